@@ -3,7 +3,7 @@
 --
 -- KEYS[1]  the lock: a string that contains the token of the holder
 -- KEYS[2]  the queue: a list of tokens, oldest first
--- KEYS[3]  the deadlines: a sorted set; for each token the server time in ms until which its place is kept
+-- KEYS[3]  the deadlines: a sorted set; for each token the time in ms until which its place is kept
 -- ARGV[1]  the token: a new random value for each lock, the same in all attempts
 -- ARGV[2]  the lease in milliseconds
 -- ARGV[3]  the patience in milliseconds: how long a client keeps its place without a further attempt
@@ -24,8 +24,18 @@ for _, ms in ipairs({lease_ms, patience_ms}) do
     end
 end
 local lock, queue, deadlines, token = KEYS[1], KEYS[2], KEYS[3], ARGV[1]
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+-- The queue expires at its last deadline, so its TTL gives the time. Unlike TIME, a TTL in holdfast does not change
+-- when someone sets the system clock.
+local function last_deadline()
+    return redis.call('ZRANGE', deadlines, -1, -1, 'WITHSCORES')[2] or 0
+end
+local now = last_deadline() - redis.call('PTTL', deadlines)
+local function expire_queue()
+    local ttl_ms = string.format('%d', last_deadline() - now)
+    redis.call('PEXPIRE', queue, ttl_ms)
+    redis.call('PEXPIRE', deadlines, ttl_ms)
+end
 
 local holder = redis.call('GET', lock)
 if holder == token then
@@ -45,6 +55,7 @@ if not holder and (not first or first == token) then
     if first then
         redis.call('LPOP', queue)
         redis.call('ZREM', deadlines, token)
+        expire_queue()
     end
     redis.call('SET', lock, token, 'PX', lease_ms)
     return {1, tonumber(lease_ms)}
@@ -54,11 +65,7 @@ if not redis.call('ZSCORE', deadlines, token) then
     redis.call('RPUSH', queue, token)
 end
 redis.call('ZADD', deadlines, string.format('%d', now + patience_ms), token)
--- If all waiting clients crash, the queue expires.
-if redis.call('PTTL', queue) < tonumber(patience_ms) then
-    redis.call('PEXPIRE', queue, patience_ms)
-    redis.call('PEXPIRE', deadlines, patience_ms)
-end
+expire_queue()
 
 -- The next attempt: when the lock or the first place may have expired, but after half of the patience at most.
 local retry_ms = math.floor(patience_ms / 2)

@@ -10,16 +10,23 @@
 -- Guarantee: the other clients do not wait for a client that has left the queue.
 
 local lock, queue, deadlines = KEYS[1], KEYS[2], KEYS[3]
+-- The queue expires at its last deadline, so its TTL gives the time.
+local function last_deadline()
+    return redis.call('ZRANGE', deadlines, -1, -1, 'WITHSCORES')[2] or 0
+end
+local now = last_deadline() - redis.call('PTTL', deadlines)
+
 if redis.call('ZREM', deadlines, ARGV[1]) == 0 then
     return 0
 end
 redis.call('LREM', queue, 1, ARGV[1])
+local ttl_ms = string.format('%d', last_deadline() - now)
+redis.call('PEXPIRE', queue, ttl_ms)
+redis.call('PEXPIRE', deadlines, ttl_ms)
 if redis.call('EXISTS', lock) == 1 then
     return 1
 end
 
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local first = redis.call('LINDEX', queue, 0)
 while first and tonumber(redis.call('ZSCORE', deadlines, first) or 0) <= now do
     redis.call('LPOP', queue)

@@ -15,8 +15,8 @@ if redis.call('GET', lock) ~= ARGV[1] then
 end
 redis.call('DEL', lock)
 
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
+-- The queue expires at its last deadline, so its TTL gives the time.
+local now = (redis.call('ZRANGE', deadlines, -1, -1, 'WITHSCORES')[2] or 0) - redis.call('PTTL', deadlines)
 local first = redis.call('LINDEX', queue, 0)
 while first and tonumber(redis.call('ZSCORE', deadlines, first) or 0) <= now do
     redis.call('LPOP', queue)

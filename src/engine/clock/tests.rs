@@ -171,3 +171,27 @@ fn entries_with_the_same_wall_clock_offset_are_applied_quickly() {
     }
     assert!(clock.now_us() - start_us < 5_000_000, "500 million visits take longer");
 }
+
+#[test]
+fn steps_of_the_wall_clock_do_not_change_the_queue_of_the_fair_recipe() {
+    let run = |stage: &mut Stage, source: &str, args: &str| {
+        let words = ["EVAL", source, "3", "lock", "queue", "deadlines"].into_iter().chain(args.split(' '));
+        stage.send("A", words.map(Vec::from).collect());
+        stage.next_reply("A").expect("a reply")
+    };
+    let acquire = include_str!("../../../lua/fair_acquire.lua");
+    for step_us in [-3_600_000_000, 3_600_000_000] {
+        let stage = &mut Stage::new();
+        for args in ["holder 30000 1000", "crashed 30000 1000", "next 30000 5000", "cancelled 30000 9000"] {
+            run(stage, acquire, args);
+        }
+        stage.clock.step_wall_us(step_us);
+        stage.advance(400);
+        assert_eq!(run(stage, include_str!("../../../lua/fair_release.lua"), "holder turn:"), ":1");
+        assert_eq!(run(stage, include_str!("../../../lua/fair_cancel.lua"), "cancelled turn:"), ":1");
+        assert_eq!(run(stage, acquire, "next 30000 2000"), "[:0, :600]", "the first client keeps its place");
+        stage.advance(600);
+        assert_eq!(run(stage, acquire, "next 30000 2000"), "[:1, :30000]");
+        stage.play("A: EXISTS queue deadlines\nA= :0");
+    }
+}
