@@ -58,6 +58,46 @@ fn second_server_in_a_directory_does_not_start() {
 }
 
 #[test]
+fn second_server_does_not_start_after_the_lock_files_were_deleted() {
+    let dir = Scratch::new("deleted-lock-files");
+    let options = ["--dir", dir.text(), "--appendonly", "yes"];
+    let first = Server::start(&options);
+    for file in ["holdfast.lock", "appendonlydir/holdfast.lock"] {
+        std::fs::remove_file(dir.path().join(file)).expect("a lock file");
+    }
+    let text = refusal(&options);
+    assert!(text.contains("is in use by another holdfast server"), "{text}");
+    assert_eq!(first.connect().ask("SAVE"), "+OK");
+}
+
+#[test]
+fn server_does_not_write_to_the_directory_that_replaced_its_own() {
+    let dir = Scratch::new("replaced-directory");
+    let data = dir.path().join("data");
+    let options = ["--dir", data.to_str().expect("text"), "--appendonly", "yes"];
+    std::fs::create_dir(&data).expect("a directory");
+    let first = Server::start(&options);
+    let mut client = first.connect();
+    assert_eq!(client.ask("SET lock first"), "+OK");
+    terminate(first.pid(), Signal::SIGSTOP);
+    std::fs::rename(&data, dir.path().join("old")).and_then(|()| std::fs::create_dir(&data)).expect("a directory");
+    let second = Server::start(&options);
+    assert_eq!(second.connect().ask("SET lock second"), "+OK");
+    terminate(first.pid(), Signal::SIGCONT);
+    client.ask("BGREWRITEAOF");
+    let deadline = std::time::Instant::now() + SOON;
+    while !client.ask("SET lock first").contains("is in use by another holdfast server") {
+        assert!(std::time::Instant::now() < deadline, "the first server still accepts writes");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    drop(second);
+    // The directory is free again, but it contains acknowledged locks.
+    std::thread::sleep(Duration::from_millis(1500));
+    drop(first);
+    assert_eq!(Server::start(&options).connect().ask("GET lock"), "\"second\"");
+}
+
+#[test]
 fn servers_cannot_share_a_log_through_links() {
     let dir = Scratch::new("shared-log");
     let [a, b, log] = ["a", "b", "log"].map(|name| {

@@ -2,7 +2,8 @@
 //!
 //! The lock is an advisory lock on a file in the directory. So it also works between containers, through symbolic links
 //! and, if the file system supports it, between machines. The kernel releases it when the process ends, even after a
-//! crash. redis-server does not use this lock.
+//! crash. Someone can delete the file, so the server also locks the directory itself, which works on one machine only.
+//! redis-server does not use these locks.
 
 use super::Engine;
 use crate::config::Config;
@@ -21,12 +22,14 @@ const TEXT_BYTES_MAX: u64 = 100;
 /// A lock on one directory, released when dropped.
 struct DirectoryLock {
     path: PathBuf,
-    file: File,
+    /// `None` if the server cannot create the file, for example on a full disk.
+    file: Option<File>,
+    directory: File,
 }
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
-        if is_same(self.file.metadata(), self.path.metadata()) {
+        if self.file.as_ref().is_some_and(|file| is_same(file.metadata(), self.path.metadata())) {
             // After an error the file remains, and the next owner locks it again.
             let _ = std::fs::remove_file(&self.path);
         }
@@ -69,42 +72,24 @@ impl DirectoryLocks {
         Ok(guard)
     }
 
-    /// Locks `dir`. If the file system does not support locks or is read-only, logs a warning and returns an empty
-    /// guard.
+    /// Locks `dir`. If the file system does not support locks or is read-only, logs a warning and continues.
     ///
     /// # Errors
     /// As [`DirectoryLocks::lock_for`].
     pub fn lock(&mut self, dir: &Path) -> io::Result<DirectoryGuard> {
-        let path = dir.join(FILE);
-        let unlocked = |error| {
-            tracing::warn!("{} cannot be locked against a second server: {error}", dir.display());
-            Vec::new()
+        let Ok(directory) = File::open(dir).inspect_err(|error| warn_of_missing_lock(dir, error)) else {
+            return Ok(self.guard(Vec::new()));
         };
-        loop {
-            let file = match open(&path) {
-                Ok(file) => file,
-                Err(error) if path.exists() => return Err(error),
-                Err(error) => return Ok(self.guard(unlocked(error))),
-            };
-            if let Some(own) = self.locks.iter().find(|lock| is_same(lock.file.metadata(), file.metadata())) {
-                return Ok(self.guard(vec![Arc::clone(own)]));
-            }
-            match file.try_lock() {
-                // If these are different files, the last owner has removed the one that was opened here: try again.
-                Ok(()) if is_same(file.metadata(), path.metadata()) => {
-                    write_owner(&file);
-                    let lock = Arc::new(DirectoryLock { path, file });
-                    self.locks.push(Arc::clone(&lock));
-                    return Ok(self.guard(vec![lock]));
-                }
-                Ok(()) => {}
-                Err(TryLockError::WouldBlock) => {
-                    let text = format!("{} is in use by another holdfast server, {}", dir.display(), owner(file));
-                    return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
-                }
-                Err(TryLockError::Error(error)) => return Ok(self.guard(unlocked(error))),
-            }
+        if let Some(own) = self.locks.iter().find(|lock| is_same(lock.directory.metadata(), directory.metadata())) {
+            return Ok(self.guard(vec![Arc::clone(own)]));
         }
+        // After other errors only the file is locked: some network file systems cannot lock a directory.
+        if let Err(TryLockError::WouldBlock) = directory.try_lock() {
+            return Err(in_use_error(dir));
+        }
+        let lock = Arc::new(DirectoryLock { path: dir.join(FILE), file: lock_file(dir)?, directory });
+        self.locks.push(Arc::clone(&lock));
+        Ok(self.guard(vec![lock]))
     }
 
     fn guard(&self, locks: Vec<Arc<DirectoryLock>>) -> DirectoryGuard {
@@ -115,6 +100,34 @@ impl DirectoryLocks {
     pub fn release_unused(&mut self) {
         self.locks.retain(|lock| Arc::strong_count(lock) > 1);
     }
+}
+
+/// Locks the lock file of `dir`; `None` if the file system does not allow that.
+fn lock_file(dir: &Path) -> io::Result<Option<File>> {
+    let path = dir.join(FILE);
+    let error = loop {
+        let file = match open(&path) {
+            Ok(file) => file,
+            Err(error) if path.exists() => return Err(error),
+            Err(error) => break error,
+        };
+        match file.try_lock() {
+            Ok(()) if is_same(file.metadata(), path.metadata()) => {
+                write_owner(&file);
+                return Ok(Some(file));
+            }
+            // The last owner has removed the file that was opened here: try again.
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(in_use_error(dir)),
+            Err(TryLockError::Error(error)) => break error,
+        }
+    };
+    warn_of_missing_lock(dir, &error);
+    Ok(None)
+}
+
+fn warn_of_missing_lock(dir: &Path, error: &io::Error) {
+    tracing::warn!("{} cannot be locked against a second server: {error}", dir.display());
 }
 
 fn open(path: &Path) -> io::Result<File> {
@@ -137,13 +150,14 @@ fn write_owner(file: &File) {
     let _ = file.write_all_at(text.as_bytes(), 0).and_then(|()| file.set_len(text.len() as u64));
 }
 
-/// The process that the lock file names. Shortly after a change of owners this may be the previous one.
-fn owner(file: File) -> String {
-    let mut text = Vec::new();
+/// The error that names `dir` and its owner. Shortly after a change of owners this may be the previous one.
+fn in_use_error(dir: &Path) -> io::Error {
+    let mut text = String::new();
     // After an error the text is empty, which gives "pid unknown".
-    let _ = file.take(TEXT_BYTES_MAX).read_to_end(&mut text);
-    let text = String::from_utf8_lossy(&text);
-    text.lines().next().unwrap_or("pid unknown").to_owned()
+    let _ = File::open(dir.join(FILE)).and_then(|file| file.take(TEXT_BYTES_MAX).read_to_string(&mut text));
+    let owner = text.lines().next().unwrap_or("pid unknown");
+    let text = format!("{} is in use by another holdfast server, {owner}", dir.display());
+    io::Error::new(io::ErrorKind::ResourceBusy, text)
 }
 
 impl Engine {

@@ -92,7 +92,7 @@ pub(crate) struct Local {
     pub(super) newest_entry: NewestEntry,
     /// The log that CONFIG SET appendonly yes is starting.
     pub(crate) log_start: Option<LogStart>,
-    /// Someone has deleted files of the log, and no new log contains all data yet.
+    /// Someone has deleted files of the log, and the server still tries to write a new log with all data.
     pub(crate) log_is_deleted: bool,
     /// The locks on directories that the server uses.
     pub(crate) directory_locks: DirectoryLocks,

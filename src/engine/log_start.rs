@@ -10,7 +10,7 @@ use super::commands::{Context, Flow, ServerContext};
 use super::durability::{fsync_policy, open_log};
 use super::local::Local;
 use super::{Engine, Purpose, ServerResult};
-use crate::journal::{Journal, Memory, Wal};
+use crate::journal::{Journal, Memory, Wal, WriteClass};
 use crate::reply::{Reply, Sink};
 use crate::request::ClientId;
 use crate::time::Millis;
@@ -110,10 +110,16 @@ impl Engine {
             self.local.log_is_deleted = true;
             self.drop_log(None);
         }
-        // If one of these fails, the log cannot be started, which reports the error.
+        // If this fails, the log cannot be started, which reports the error.
         let _ = std::fs::create_dir_all(self.local.config.log_dir());
-        let _ = self.lock_directories();
-        self.start_log(true);
+        match self.lock_directories() {
+            Ok(()) => self.start_log(true),
+            Err(error) => {
+                self.fail_log_start(&error.to_string());
+                // Another attempt would overwrite the log of the other server as soon as that server stops.
+                self.local.log_is_deleted = error.kind() != io::ErrorKind::ResourceBusy;
+            }
+        }
     }
 
     /// Stops the log, or cancels its start. All entries are on disk then.
@@ -126,7 +132,7 @@ impl Engine {
 
     /// Continues without a log. Refuses all writes if there is a `refusal`.
     fn drop_log(&mut self, refusal: Option<String>) {
-        if self.journal.records() || self.local.log_is_deleted {
+        if self.journal.records() || refusal.is_some() || self.journal.check_space(WriteClass::Release).is_err() {
             if self.running_snapshot() == Some(Purpose::Journal) {
                 self.cancel_snapshot();
             }

@@ -50,13 +50,21 @@ pub(super) trait DiskFile: Send {
 /// A directory of this machine.
 pub(super) struct Directory {
     path: PathBuf,
+    handle: File,
 }
 
 impl Directory {
     /// Opens the directory at `path`. Creates it if there is none.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         fs::create_dir_all(path)?;
-        Ok(Self { path: path.to_owned() })
+        Ok(Self { path: path.to_owned(), handle: File::open(path)? })
+    }
+
+    /// The path of a file. Fails if another directory has replaced this one, because another server may use that one.
+    fn path(&self, name: &str) -> io::Result<PathBuf> {
+        let found = fs::metadata(&self.path)?;
+        let is_same = (found.dev(), found.ino()) == self.handle.id()?;
+        if is_same { Ok(self.path.join(name)) } else { Err(Errno::ENOENT.into()) }
     }
 }
 
@@ -66,7 +74,7 @@ impl Disk for Directory {
     }
 
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
-        let path = self.path.join(name);
+        let path = self.path(name)?;
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(&path)?;
         if len > 0
             && let Err(error) = reserve(&file, len)
@@ -79,11 +87,11 @@ impl Disk for Directory {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(OpenOptions::new().write(true).open(self.path.join(name))?))
+        Ok(Box::new(OpenOptions::new().write(true).open(self.path(name)?)?))
     }
 
     fn has(&self, name: &str, file: &dyn DiskFile) -> io::Result<bool> {
-        match fs::metadata(self.path.join(name)) {
+        match self.path(name).and_then(fs::metadata) {
             Ok(found) => Ok((found.dev(), found.ino()) == file.id()?),
             Err(error) if is_gone(&error) => Ok(false),
             Err(error) => Err(error),
@@ -91,18 +99,18 @@ impl Disk for Directory {
     }
 
     fn read(&self, name: &str) -> io::Result<Box<dyn Read>> {
-        Ok(Box::new(File::open(self.path.join(name))?))
+        Ok(Box::new(File::open(self.path(name)?)?))
     }
 
     fn drop_cache(&self, name: &str) -> io::Result<()> {
-        let file = File::open(self.path.join(name))?;
+        let file = File::open(self.path(name)?)?;
         // Only what is on the disk leaves the memory.
         file.sync_data()?;
         Ok(posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?)
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        let mut file = File::open(self.path.join(name))?;
+        let mut file = File::open(self.path(name)?)?;
         file.seek(SeekFrom::Start(offset))?;
         let mut bytes = Vec::with_capacity(length);
         file.take(length as u64).read_to_end(&mut bytes)?;
@@ -110,25 +118,25 @@ impl Disk for Directory {
     }
 
     fn truncate(&self, name: &str, len: u64) -> io::Result<()> {
-        let file = OpenOptions::new().write(true).open(self.path.join(name))?;
+        let file = OpenOptions::new().write(true).open(self.path(name)?)?;
         file.set_len(len)?;
         file.sync_all()
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.path.join(from), self.path.join(to))
+        fs::rename(self.path(from)?, self.path(to)?)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.path.join(name))
+        fs::remove_file(self.path(name)?)
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        File::open(&self.path)?.sync_all()
+        self.handle.sync_all()
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        free_bytes(&File::open(&self.path).ok()?)
+        free_bytes(&self.handle)
     }
 }
 
