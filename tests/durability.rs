@@ -305,6 +305,18 @@ fn sigterm_under_load_loses_no_acknowledged_write() {
 }
 
 #[test]
+fn crash_directly_after_a_reply_loses_nothing_with_any_appendfsync() {
+    let dir = Scratch::new("crash-after-reply");
+    for (count, policy) in (1..=30).zip(["everysec", "no", "always"].iter().cycle()) {
+        let server = start(&dir, &["--appendfsync", policy]);
+        let mut client = server.connect();
+        let reply = client.ask("INCR count");
+        crash(server);
+        assert_eq!(reply, format!(":{count}"));
+    }
+}
+
+#[test]
 fn shutdown_loses_nothing_with_any_appendfsync() {
     for policy in ["always", "everysec", "no"] {
         let dir = Scratch::new(&format!("end-{policy}"));

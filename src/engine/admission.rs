@@ -98,7 +98,7 @@ impl Engine {
         };
         check_memory(self, all)?;
         if all.contains(Flags::WRITE) {
-            self.check_write(|engine| !engine.may_grow(client, row, argv))?;
+            self.check_write(|engine| engine.write_class(client, row, argv))?;
             let queued: usize = queued_requests(client, row).map(Owned::memory_usage).sum();
             self.check_size(queued + argv.iter().map(|word| word.len()).sum::<usize>())?;
         }
@@ -138,8 +138,8 @@ impl Engine {
             .fold(Flags::empty(), |all, row| all | row.spec.flags)
     }
 
-    /// Whether the request, or any that EXEC is about to run, may add data.
-    fn may_grow(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
+    /// [`WriteClass::Growth`] if the request, or any that EXEC is about to run, may add data.
+    fn write_class(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> WriteClass {
         let commands = self.local.commands;
         let mut adds = |row: &Row, argv: Argv<'_>| {
             // LOCK renews or waits for a lock that exists.
@@ -147,7 +147,19 @@ impl Engine {
             row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv))
         };
         let mut queued = queued_requests(client, row).map(Owned::argv);
-        adds(row, argv) || queued.any(|argv| commands.lookup(&argv).is_ok_and(|row| adds(row, &argv)))
+        let grows = adds(row, argv) || queued.any(|argv| commands.lookup(&argv).is_ok_and(|row| adds(row, &argv)));
+        if grows { WriteClass::Growth } else { WriteClass::Release }
+    }
+
+    /// The class of a script whose first write is this request.
+    pub(super) fn script_write_class(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> WriteClass {
+        if !row.spec.may_grow(argv) || self.changes_lock(db, row, argv) {
+            WriteClass::Release
+        } else if self.all_keys_exist(db, row, argv) {
+            WriteClass::Update
+        } else {
+            WriteClass::Growth
+        }
     }
 
     /// The flags of the request, and if it is EXEC those of all queued requests. A script has the flags that it
@@ -194,14 +206,14 @@ impl Engine {
         self.replica.recorder.dirty != self.dirty_before
     }
 
-    /// Whether a write may run. `releases` returns whether it only releases or renews locks: such a write can use disk
-    /// space that is reserved for it. The function is called only if the journal refuses other writes.
-    pub(super) fn check_write(&mut self, releases: impl FnOnce(&mut Self) -> bool) -> Result<(), CommandError> {
-        if self.has_changed_data() {
+    /// Whether a write may run. Calls `classify` only if the journal refuses new data: other classes of writes can use
+    /// disk space that is reserved for them.
+    pub(super) fn check_write(&mut self, classify: impl FnOnce(&mut Self) -> WriteClass) -> Result<(), CommandError> {
+        if self.has_changed_data() || self.check_journal(WriteClass::Growth).is_ok() {
             return Ok(());
         }
-        let Err(refusal) = self.check_journal(WriteClass::Growth) else { return Ok(()) };
-        if releases(self) { self.check_journal(WriteClass::Release) } else { Err(refusal) }
+        let class = classify(self);
+        self.check_journal(class)
     }
 
     /// Refuses a large request or transaction if the disk has no space for it. Otherwise all later writes would wait

@@ -85,7 +85,8 @@ pub(super) fn fsync_policy(fsync: Fsync) -> FsyncPolicy {
 fn warn_of_early_replies(config: &Config) {
     if config.appendfsync != Fsync::Always {
         tracing::warn!(
-            "Clients can lose locks in a crash: replies do not wait for the disk. `appendfsync always` prevents that"
+            "Clients can lose locks if the machine crashes: replies do not wait for the disk. `appendfsync always` \
+             prevents that"
         );
     }
 }

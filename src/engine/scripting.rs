@@ -439,7 +439,7 @@ impl ScriptHost<'_> {
         }
         if row.is(Flags::WRITE) {
             let db = self.client.db;
-            self.engine.check_write(|engine| !row.spec.may_grow(argv) || engine.all_keys_exist(db, row, argv))?;
+            self.engine.check_write(|engine| engine.script_write_class(db, row, argv))?;
             self.engine.check_size(argv.iter().map(|word| word.len()).sum())?;
         }
         if row.is(Flags::WRITE) && !self.wrote {

@@ -91,6 +91,8 @@ pub enum Progress {
 pub enum WriteClass {
     /// It may add data, for example a new lock.
     Growth,
+    /// A script may add data to a key that exists. Some libraries renew or release their locks in this way.
+    Update,
     /// It deletes a key whose deadline has passed. Until then the key counts as missing.
     Expiry,
     /// It only deletes or changes existing data: it releases or renews a lock.
@@ -99,7 +101,7 @@ pub enum WriteClass {
 
 impl WriteClass {
     /// All classes.
-    pub const ALL: &[Self] = &[Self::Growth, Self::Expiry, Self::Release];
+    pub const ALL: &[Self] = &[Self::Growth, Self::Update, Self::Expiry, Self::Release];
 }
 
 /// The journal has no space for another entry. The write must be refused before it runs (MISCONF).

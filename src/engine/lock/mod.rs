@@ -21,6 +21,7 @@ use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult}
 use crate::command::args::{self, is};
 use crate::command::lock::{self, Holder};
 use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};
+use crate::journal::WriteClass;
 use crate::replica::Replica;
 use crate::reply::{Reply, Sink};
 use crate::request::{Argv, ClientId};
@@ -198,7 +199,7 @@ impl Engine {
             if !self.has_changed_data() {
                 self.check_memory(Flags::DENYOOM)?;
             }
-            self.check_write(|_| false)?;
+            self.check_write(|_| WriteClass::Growth)?;
             // If the owner waits for this lock again, its place is the last one.
             self.local.blocked_clients.leave_lock_queue(db, key, owner);
         }

@@ -82,7 +82,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use writer::Writer;
 
-/// When records are synced.
+/// When records are synced. With each policy, replies wait until the operating system has their records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum FsyncPolicy {
     /// Before any reply that depends on them.

@@ -73,7 +73,7 @@ pub(super) struct Shared {
     progress: Condvar,
     policy: AtomicU8,
     durable: AtomicU64,
-    /// Index of the last record that was committed by a policy that does not wait for the disk. It stays committed.
+    /// Index of the last record that was committed without a sync.
     committed_early: AtomicU64,
     on_progress: Mutex<Option<Callback>>,
     /// Why writes are refused.
@@ -162,14 +162,11 @@ impl Shared {
 
     /// Syncs records by this policy from now on. Committed records stay committed.
     pub(super) fn set_policy(&self, policy: FsyncPolicy) {
+        // Under the lock, so that the thread does not miss the change before it waits.
         let queue = self.queue.lock();
-        if self.policy() != FsyncPolicy::Always {
-            self.committed_early.store(queue.last, Ordering::Relaxed);
-        }
         self.policy.store(policy as u8, Ordering::Relaxed);
         drop(queue);
         self.work.notify_one();
-        self.notify_progress();
     }
 
     pub(super) fn set_on_progress(&self, on_progress: Callback) {
@@ -229,6 +226,12 @@ impl Shared {
         self.durable.store(index, Ordering::Release);
     }
 
+    /// Commits all records up to `index` without a sync. They must be written, so that they survive SIGKILL.
+    pub(super) fn commit_early(&self, index: u64) {
+        self.committed_early.fetch_max(index, Ordering::Relaxed);
+        self.notify_progress();
+    }
+
     /// Wakes the threads in [`Shared::wait_until`].
     pub(super) fn wake_waiting_threads(&self) {
         // Under the lock, so that a thread which looks before it waits does not miss the change.
@@ -244,25 +247,17 @@ impl Shared {
 
     /// Index of the last committed record, if `last` is the newest.
     pub(super) fn committed(&self, last: u64) -> u64 {
-        if !self.counts() {
-            last
-        } else if self.has_failed.load(Ordering::Acquire) {
-            self.durable()
-        } else if self.policy() == FsyncPolicy::Always {
-            self.durable().max(self.committed_early.load(Ordering::Relaxed))
-        } else {
-            last
-        }
+        if self.counts() { self.durable().max(self.committed_early.load(Ordering::Relaxed)) } else { last }
     }
 
     /// Whether a write of this class may append another record. When the disk is full, the last half segment of the
-    /// log is reserved for releases; expiries may use half of it. The same applies when the disks of so many nodes are
-    /// full that the others are no majority.
+    /// log is reserved for releases; updates and expiries may use half of it. The same applies when the disks of so
+    /// many nodes are full that the others are no majority.
     pub(super) fn check_space(&self, class: WriteClass) -> Result<(), Full> {
         let (own, majority) = (self.space(), self.majority_space.load(Ordering::Relaxed));
         let needed = match class {
             WriteClass::Growth => u64::MAX,
-            WriteClass::Expiry => self.segment_bytes / 4,
+            WriteClass::Update | WriteClass::Expiry => self.segment_bytes / 4,
             // The rest is for a script that writes more than others, and for the heads of batches.
             WriteClass::Release => self.segment_bytes / 32,
         };

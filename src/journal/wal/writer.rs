@@ -232,6 +232,9 @@ impl Writer {
             written => written?,
         }
         self.unwritten = 0;
+        if !sync || self.shared.policy() != FsyncPolicy::Always {
+            self.shared.commit_early(self.log.last());
+        }
         self.shared.add_log_bytes(self.batch.len() - BATCH_HEAD);
         self.batch.truncate(BATCH_HEAD);
         self.batch.shrink_to(KEPT_BYTES);

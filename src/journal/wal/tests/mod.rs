@@ -261,21 +261,23 @@ fn a_start_after_a_failing_sync_reads_what_is_on_the_disk() {
 }
 
 #[test]
-fn without_waiting_all_is_committed_at_once_and_stays_so() {
-    let disk = Simulated::default();
-    let lazy = WalOptions { fsync: FsyncPolicy::Never, ..options() };
-    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &lazy, 3, None).expect("an empty directory");
-    let committed = |wal: &Wal| match wal.progress() {
-        Progress::Good { committed, .. } => committed,
-        Progress::Lost { .. } => panic!("a log loses nothing"),
-    };
-    let second = (1..=2).map(|index| wal.append(&entry(index))).max().expect("two");
-    assert_eq!(second, Position { term: 3, index: 2 });
-    assert_eq!(committed(&wal), second);
-    wal.set_fsync(FsyncPolicy::Always);
-    assert_eq!(committed(&wal), second, "a committed record stays committed");
-    write(&mut wal, 3, 3);
-    assert_eq!(committed(&wal).index, 3);
+fn record_is_committed_without_a_sync_but_not_without_a_write() {
+    for fsync in [FsyncPolicy::EverySecond, FsyncPolicy::Never] {
+        let (disk, options) = (Simulated::default(), WalOptions { fsync, ..options() });
+        let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 3, Clock::manual(Millis(0)), None);
+        let (mut wal, mut writer) = opened.expect("an empty directory");
+        let durable = wal.last();
+        let first = wal.append(&entry(1));
+        wal.shared.flush();
+        assert_eq!(wal.progress(), Progress::Good { committed: durable, durable });
+        let Next::Perform(task) = writer.next() else { panic!("there is a record") };
+        assert!(writer.perform(task));
+        assert_eq!(wal.progress(), Progress::Good { committed: first, durable });
+        assert!(recovered(&mut open(&disk.copy()).expect("sound")) == entries(1..=1), "it survives SIGKILL");
+        wal.append(&entry(2));
+        wal.set_fsync(FsyncPolicy::Always);
+        assert_eq!(wal.progress(), Progress::Good { committed: first, durable }, "a new policy changes nothing");
+    }
 }
 
 #[test]
