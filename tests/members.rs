@@ -1,6 +1,7 @@
 //! Nodes join and leave a cluster while clients use it.
 
 use crate::cluster::{Cluster, SOON, ask};
+use crate::full_disk::SmallDisk;
 use crate::harness::{Connection, free_port, wait_for_listener};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -213,6 +214,32 @@ fn a_removed_node_stops_although_other_old_members_are_gone() {
     // Of the members that it knows, only one is left.
     cluster.start_node(0);
     cluster.wait_for_exit(0);
+}
+
+#[test]
+fn a_removed_learner_stops() {
+    let Some(disk) = SmallDisk::new("members-learner-disk") else { return };
+    let mut cluster = Cluster::start("members-learner", Vec::new());
+    // The new node has no space for this entry, so it stays a learner.
+    assert_eq!(cluster.connect_to_leader().ask("EVAL \"redis.call('set', 'k', string.rep('x', 2^21))\" 0"), "nil");
+    // Without a restart, the entries of a second ago would be enough for a vote.
+    (0..3).for_each(|node| cluster.kill(node));
+    (0..3).for_each(|node| cluster.start_node(node));
+    cluster.leader();
+    let space = disk.0.path().join("space");
+    std::fs::write(&space, vec![1; 3 << 19]).expect("a file");
+    disk.fill();
+    std::fs::remove_file(space).expect("a file");
+    let new = cluster.add_node();
+    std::os::unix::fs::symlink(disk.0.path(), cluster.dir.path().join(new.to_string())).expect("a link");
+    cluster.start_node(new);
+    assert_eq!(cluster.administer(0, &cluster.meet(new)), "+OK");
+    cluster.wait_for_addresses();
+    // Until it knows the leader.
+    cluster.wait_for_members(new, 4, "slave -");
+    assert!(cluster.members(cluster.leader()).iter().any(|line| line.contains("learner")));
+    assert_eq!(cluster.administer(0, &format!("CLUSTER FORGET {}", cluster.id(new))), "+OK");
+    cluster.wait_for_exit(new);
 }
 
 #[test]

@@ -157,6 +157,10 @@ impl Core {
             // It votes, but does not stand for election.
             self.node.raft.election_elapsed += 1;
         }
+        if !self.node.raft.promotable() && self.node.raft.pass_election_timeout() {
+            // A voter forgets a silent leader when it stands for election. A learner never stands for election.
+            self.node.raft.leader_id = 0;
+        }
         self.draw_election_timeout();
         self.ticks += 1;
         if !self.status().leads {

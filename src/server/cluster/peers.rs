@@ -16,11 +16,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Messages in the queue for one node, and their bytes. One message may be longer.
 const QUEUED_MESSAGES: usize = 4096;
@@ -34,6 +34,8 @@ const PIECE_BYTES: usize = 1 << 20;
 /// The receiver sends nothing else.
 const NO_MEMBER: u8 = b'-';
 const MESSAGES_PER_NOTICE: u64 = 8;
+/// The pause between two notices to a node that sends no messages.
+const NOTICE_PAUSE: Duration = Duration::from_secs(1);
 /// Messages that are written with one system call.
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -210,14 +212,17 @@ pub(super) async fn read_messages(
 ) -> io::Result<()> {
     let (mut reader, mut statement) = (BufReader::with_capacity(BUFFER_BYTES, stream), Some(statement));
     for count in 0_u64.. {
+        // A learner only answers, so it sends nothing after its removal.
+        while timeout(NOTICE_PAUSE, reader.fill_buf()).await.ok().transpose()?.is_none() {
+            if cluster.has_removed(node) {
+                report_removal(cluster, node, reader.get_mut()).await?;
+            }
+        }
         let message = read_frame(&mut reader, u32::MAX).await?;
         // A follower may lack the entry that has added the node. So it waits for more messages.
         let first = if *cluster.leadership.borrow() == Leadership::Own { 0 } else { MESSAGES_PER_NOTICE - 1 };
-        if count % MESSAGES_PER_NOTICE == first
-            && let Some(number) = cluster.find_removal(node)
-        {
-            reader.write_all(&[&[NO_MEMBER][..], &number.to_le_bytes()].concat()).await?;
-            reader.flush().await?;
+        if count % MESSAGES_PER_NOTICE == first {
+            report_removal(cluster, node, reader.get_mut()).await?;
         }
         let sender = statement.take();
         if let Some(stated) = sender.as_ref().and_then(|_| Statement::decode(str::from_utf8(&message).ok()?)) {
@@ -230,6 +235,13 @@ pub(super) async fn read_messages(
         }
     }
     Ok(())
+}
+
+/// Sends [`NO_MEMBER`] to `node` if it is no member.
+async fn report_removal(cluster: &Cluster, node: NodeId, stream: &mut PeerStream) -> io::Result<()> {
+    let Some(number) = cluster.find_removal(node) else { return Ok(()) };
+    stream.write_all(&[&[NO_MEMBER][..], &number.to_le_bytes()].concat()).await?;
+    stream.flush().await
 }
 
 /// Writes a message with its length.
