@@ -289,18 +289,47 @@ fn a_cluster_grows_and_shrinks() {
 }
 
 #[test]
-fn a_node_logs_that_its_files_were_deleted() {
-    let cluster = Cluster::start("cluster-deleted", ["--logfile", "server.log"].map(str::to_owned).to_vec());
+fn a_node_stops_when_its_files_are_deleted() {
+    let mut cluster = Cluster::start("cluster-deleted", ["--logfile", "server.log"].map(str::to_owned).to_vec());
     assert_eq!(cluster.connect_to_leader().ask("SET lock a"), "+OK");
-    let dir = cluster.dir.path();
-    let read_log = |node: usize| std::fs::read_to_string(dir.join(format!("{node}/server.log"))).expect("a log");
-    std::fs::remove_dir_all(dir.join("0/appendonlydir")).expect("its log");
-    let deadline = Instant::now() + SOON;
-    while !read_log(0).contains("was deleted or replaced") {
-        assert!(Instant::now() < deadline, "{}", read_log(0));
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    assert!(!read_log(1).contains("was deleted or replaced"));
+    let dir = cluster.dir.path().to_owned();
+    let delete_log = |node: usize| std::fs::remove_dir_all(dir.join(format!("{node}/appendonlydir"))).expect("a log");
+    let first = cluster.leader();
+    delete_log(first);
+    cluster.wait_for_exit(first);
+    let text = std::fs::read_to_string(dir.join(format!("{first}/server.log"))).expect("a log");
+    assert!(text.contains("was deleted or replaced"), "{text}");
+    let second = cluster.leader();
+    let mut client = Connection::to(cluster.ports[second].0);
+    assert_eq!(client.ask("GET lock"), "\"a\"");
+    // The leader needs this follower for a majority.
+    delete_log(3 - first - second);
+    assert_eq!(ask(&mut client, "SET other a"), None);
+}
+
+#[test]
+fn a_node_that_starts_without_its_newest_snapshot_continues() {
+    let mut cluster = Cluster::start("members-snapshot", Vec::new());
+    let node = cluster.leader();
+    let mut client = Connection::to(cluster.ports[node].0);
+    assert_eq!(client.ask("SET lock a"), "+OK");
+    client.ask("BGREWRITEAOF");
+    let (dir, deadline) = (cluster.dir.path().join(format!("{node}/appendonlydir")), Instant::now() + SOON);
+    let snapshot = loop {
+        let mut files = std::fs::read_dir(&dir).expect("a log").map(|file| file.expect("a file").path());
+        if let Some(snapshot) = files.find(|file| file.extension().is_some_and(|name| name == "snapshot")) {
+            break snapshot;
+        }
+        assert!(Instant::now() < deadline, "the node writes no snapshot");
+        std::thread::sleep(Duration::from_millis(10));
+    };
+    // After this reply the manifest names the snapshot.
+    assert_eq!(client.ask("SET other a"), "+OK");
+    cluster.kill(node);
+    cluster.kill((node + 1) % 3);
+    std::fs::remove_file(snapshot).expect("a file");
+    cluster.start_node(node);
+    assert_eq!(cluster.connect_to_leader().ask("SET lock b GET"), "\"a\"");
 }
 
 #[test]

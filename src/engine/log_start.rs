@@ -87,23 +87,14 @@ impl Engine {
     }
 
     /// If someone has deleted or replaced files that a restart needs, starts a new log. All data are in memory, so
-    /// nothing is lost. If there can be no new log, refuses all writes and tries again with the next call. A node of a
-    /// cluster only logs an error.
+    /// nothing is lost. If there can be no new log, refuses all writes and tries again with the next call. In a cluster
+    /// the journal fails instead.
     pub(super) fn replace_deleted_log(&mut self) {
         if self.local.log_start.is_some() {
             return;
         }
         if !self.local.log_is_deleted {
             let Some(file) = self.journal.deleted_file() else { return };
-            if self.local.config.is_clustered() {
-                // A new log cannot replace it: the other nodes count on what this one has stored.
-                return tracing::error!(
-                    limited = true,
-                    "{file} was deleted or replaced. This node continues, but loses its copy of all locks when it \
-                     stops. Replace one such node at a time: stop it, empty `dir`, start it, and send the command \
-                     CLUSTER MEET that it logs"
-                );
-            }
             tracing::error!(
                 "{file} was deleted or replaced. The server writes a new log; until that is complete, a crash loses locks"
             );

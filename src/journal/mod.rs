@@ -203,7 +203,7 @@ pub trait Journal: Send {
         None
     }
     /// A file that a restart needs, and that someone has deleted while the journal is open. To be called regularly:
-    /// each call returns what was found after the last one.
+    /// each call returns what was found after the last one. The journal of a node never returns a file: it fails.
     fn deleted_file(&self) -> Option<String> {
         None
     }

@@ -3,7 +3,7 @@
 use super::disk::Disk;
 use super::files::{End, Files, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::Batch;
-use super::manifest::{MANIFEST, Parts};
+use super::manifest::{MANIFEST, Manifest, Parts};
 use super::snapshot::{SoundSnapshot, check_snapshot, read_snapshot};
 use super::{WalError, log_warning};
 use crate::journal::Entry;
@@ -59,6 +59,14 @@ impl Contents {
             Some(error) if base.is_some() || self.files.segments.first() != Some(&1) => Err(error),
             _ => Ok(None),
         }
+    }
+
+    /// If older files replace a missing snapshot, removes it from the manifest. Else a node would stop because of it.
+    pub(super) fn forget_missing_snapshot(&self, manifest: &Manifest) -> std::io::Result<()> {
+        if manifest.parts().snapshot <= self.files.snapshots.first().copied() {
+            return Ok(());
+        }
+        manifest.update(|parts| parts.snapshot = self.snapshot.as_ref().map(|used| used.index))
     }
 
     /// The server time in a log that ends at `end`.
