@@ -21,6 +21,19 @@ fn a_follower_that_loses_power_while_it_receives_a_snapshot_has_a_usable_log() {
     assert!(installed > 0);
 }
 
+#[test]
+fn a_follower_asks_for_a_snapshot_only_when_it_has_space() {
+    let mut world = World::new(0);
+    let (_, follower) = world.strand_follower();
+    world.set_free_bytes(follower, Some(300));
+    world.pass(3_000);
+    assert_eq!(world.snapshot_requests, 0);
+    world.set_free_bytes(follower, None);
+    world.pass(3_000);
+    assert!(world.snapshot_requests > 0);
+    world.assert_converged();
+}
+
 /// The records of a deposed leader stay in its log when others replace them. So the last record in the log is not the
 /// last one that it has applied.
 #[test]

@@ -26,9 +26,10 @@ const SEGMENT_BYTES: u64 = 32 << 10;
 /// Time between two ticks of an engine.
 const TICK_US: i64 = 250_000;
 
-/// Types of messages: the follower has stored entries; a part of a snapshot.
+/// Types of messages: the follower has stored entries; a part of a snapshot; the request for one.
 pub(super) const ENTRIES_STORED: u8 = 1;
 const SNAPSHOT_PART: u8 = 10;
+const SNAPSHOT_REQUEST: u8 = 11;
 
 /// Messages that nodes have sent: sender, receiver, bytes.
 type Sent = Arc<Mutex<Vec<(NodeId, NodeId, Vec<u8>)>>>;
@@ -134,6 +135,8 @@ pub(super) struct World {
     committed: Vec<(u64, u32)>,
     /// Messages with parts of snapshots, or offers of one.
     pub(super) snapshot_parts: u64,
+    /// Messages that ask for a part of a snapshot.
+    pub(super) snapshot_requests: u64,
     /// How often a node has replaced its entries by a snapshot of the leader.
     pub(super) snapshots_installed: u64,
     /// Replies that have arrived; `None` if the connection was closed without one.
@@ -161,6 +164,7 @@ impl World {
             leaders: BTreeMap::new(),
             committed: Vec::new(),
             snapshot_parts: 0,
+            snapshot_requests: 0,
             snapshots_installed: 0,
             replies: Vec::new(),
         };
@@ -360,6 +364,7 @@ impl World {
         let sent = std::mem::take(&mut *self.sent.lock());
         for (from, to, bytes) in sent {
             self.snapshot_parts += u64::from(bytes[0] == SNAPSHOT_PART);
+            self.snapshot_requests += u64::from(bytes[0] == SNAPSHOT_REQUEST);
             let is_lost = self.cut.contains(&(from, to)) || self.lost == Some((from, bytes[0]));
             if is_lost || self.random.random_bool(self.loss) {
                 continue;

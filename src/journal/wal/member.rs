@@ -75,6 +75,8 @@ pub(super) struct Member {
     snapshots: Vec<SoundSnapshot>,
     /// The snapshot that this node receives from the leader.
     download: Option<Download>,
+    /// No download begins before this time, because the last one has failed.
+    next_download_us: i64,
     /// Changes of members that wait for the one before them.
     changes: VecDeque<MemberChange>,
 }
@@ -117,6 +119,7 @@ impl Member {
             taken: None,
             snapshots: found.snapshot.into_iter().collect(),
             download: None,
+            next_download_us: now_us,
             changes: VecDeque::new(),
         })
     }

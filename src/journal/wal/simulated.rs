@@ -117,7 +117,7 @@ impl Simulated {
     }
 
     /// Room for so many bytes in all.
-    pub(super) fn set_capacity(&self, bytes: Option<usize>) {
+    pub(crate) fn set_capacity(&self, bytes: Option<usize>) {
         self.0.lock().capacity = bytes;
     }
 
@@ -162,7 +162,7 @@ impl Simulated {
     }
 
     /// Bytes that all files take.
-    pub(super) fn used(&self) -> usize {
+    pub(crate) fn used(&self) -> usize {
         self.0.lock().used()
     }
 

@@ -151,6 +151,12 @@ impl World {
         self.node(id).disk = disk;
     }
 
+    /// The disk of a node has space for so many more bytes; `None` for any number.
+    pub(in crate::simulation) fn set_free_bytes(&mut self, id: NodeId, bytes: Option<usize>) {
+        let disk = &self.node(id).disk;
+        disk.set_capacity(bytes.map(|bytes| disk.used() + bytes));
+    }
+
     /// The ids of all nodes.
     pub(in crate::simulation) fn ids(&self) -> Vec<NodeId> {
         self.nodes.keys().copied().collect()

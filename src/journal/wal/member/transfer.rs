@@ -26,6 +26,8 @@ const PART_BYTES: u64 = if cfg!(test) { 100 } else { 1 << 20 };
 const UNSYNCED_PARTS: u64 = 8;
 /// Time after which the follower asks for a part again.
 const REPEAT_US: i64 = 500_000;
+/// Time after a failed download until the next one begins.
+const RETRY_US: i64 = 2_000_000;
 /// The file that is being received.
 const RECEIVED: &str = "holdfast.received.part";
 
@@ -77,8 +79,8 @@ impl Member {
         };
         match received {
             Err(error) if is_full(&error) => {
-                log_warning(&format!("Cannot store a snapshot of the leader: {error}"));
-                self.download = None;
+                tracing::warn!(limited = true, "Cannot store a snapshot of the leader: {error}");
+                (self.download, self.next_download_us) = (None, now_us + RETRY_US);
                 // If the file cannot be removed, the next snapshot or the next start replaces it.
                 let _ = log.disk().remove(RECEIVED);
                 Ok(())
@@ -123,29 +125,34 @@ impl Member {
             }
             Some(download) if now_us - download.asked_us < REPEAT_US || is_made(Mistake::AskOnce) => return Ok(()),
             Some(download) if download.last == part.last => download.asked_us = now_us,
+            _ if now_us < self.next_download_us => return Ok(()),
             _ => {
-                let file = log.disk().create(RECEIVED, 0)?;
+                // Reserves the space, so that the leader sends nothing to a node that cannot store all of it.
+                let file = log.disk().create(RECEIVED, part.length)?;
                 self.download = Some(Download { file, last: part.last, next: 0, asked_us: now_us });
             }
         }
         let next = self.download.as_ref().map_or(0, |download| download.next);
         if next * PART_BYTES >= part.length {
-            return self.install_snapshot(log, from, part);
+            return self.install_snapshot(log, from, part, now_us);
         }
         self.send_about_snapshot(from, SnapshotMessage::Request(SnapshotPart { number: next, ..part.clone() }));
         Ok(())
     }
 
     /// Replaces the log by the snapshot that was received.
-    fn install_snapshot(&mut self, log: &mut Log, from: NodeId, part: &SnapshotPart) -> io::Result<()> {
+    fn install_snapshot(&mut self, log: &mut Log, from: NodeId, part: &SnapshotPart, now_us: i64) -> io::Result<()> {
         let Some(Download { mut file, last, .. }) = self.download.take() else { return Ok(()) };
         let index = log.last() + 1;
         file.write_at(&head(index, Some(last)), 0)?;
         if !is_made(Mistake::InstallBeforeSync) {
             file.sync()?;
         }
-        // If it is damaged, the next offer of the leader begins again.
-        let Ok(snapshot) = check_file(log.disk(), RECEIVED.to_owned(), index) else { return Ok(()) };
+        // If it is damaged, a later offer of the leader begins again.
+        let Ok(snapshot) = check_file(log.disk(), RECEIVED.to_owned(), index) else {
+            self.next_download_us = now_us + RETRY_US;
+            return Ok(());
+        };
         self.ballot.committed = last.number;
         // Any error ends the server, even if the disk is only full: the next start may find the snapshot, and then the
         // log must not have later records.
