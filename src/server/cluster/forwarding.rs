@@ -39,7 +39,7 @@ const ATTEMPTS: u32 = 40;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The first byte that the leader sends.
 const SERVING: u8 = b'+';
-/// How long the last replies of an old leader may take to arrive.
+/// How long a follower waits for the next bytes of an old leader.
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a client that has closed its side of the connection waits for the leader.
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_millis(100);
@@ -104,12 +104,7 @@ async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Cluster, replac
             let silence = session_timeout(acceptor);
             close_after_silence(&leader, silence)?;
             let stream = open(client.socket, silence).await?;
-            select! {
-                // First, so that it copies all replies that have arrived.
-                biased;
-                ended = relay(stream, leader, closes) => ended?,
-                () = has_ended(leadership, node) => {}
-            }
+            relay(stream, leader, closes, || has_ended(leadership.clone(), node)).await?;
         }
         None => refuse(client.socket, NO_LEADER).await?,
     }
@@ -288,13 +283,19 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
 }
 
 /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection. It
-/// does so after the last reply, when the client has closed it, or when `closes` becomes true.
-async fn relay(client: impl Stream, leader: impl Stream, mut closes: watch::Receiver<bool>) -> io::Result<()> {
+/// does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns
+/// if `give_up` returns while the leader sends nothing.
+async fn relay<F: Future<Output = ()>>(
+    client: impl Stream,
+    leader: impl Stream,
+    mut closes: watch::Receiver<bool>,
+    give_up: impl Fn() -> F,
+) -> io::Result<()> {
     let (mut requests, mut client) = split(client);
     let (mut replies, mut leader) = split(leader);
     let requests = async {
         let is_copied = select! {
-            copied = copy(&mut requests, &mut leader) => copied.is_ok(),
+            copied = copy(&mut requests, &mut leader, pending) => copied.is_ok(),
             _ = closes.wait_for(|closes| *closes) => false,
         };
         if !is_copied {
@@ -304,15 +305,20 @@ async fn relay(client: impl Stream, leader: impl Stream, mut closes: watch::Rece
         pending().await
     };
     select! {
-        ended = copy(&mut replies, &mut client) => ended,
+        ended = copy(&mut replies, &mut client, give_up) => ended,
         () = requests => Ok(()),
     }
 }
 
 /// Copies bytes until the end of the stream, which it passes on. Reads nothing more while `to` accepts nothing.
-async fn copy(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+/// Calls `give_up` each time that it waits for `from`, and ends if that returns first.
+async fn copy<F: Future<Output = ()>>(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    give_up: impl Fn() -> F,
+) -> io::Result<()> {
     loop {
-        let (count, unsent) = poll_fn(|cx| {
+        let read = poll_fn(|cx| {
             BUFFER.with_borrow_mut(|buffer| {
                 let mut buffer = ReadBuf::new(buffer);
                 ready!(Pin::new(&mut *from).poll_read(cx, &mut buffer))?;
@@ -324,8 +330,12 @@ async fn copy(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + U
                 }
                 Poll::Ready(io::Result::Ok((buffer.filled().len(), bytes.to_vec())))
             })
-        })
-        .await?;
+        });
+        let (count, unsent) = select! {
+            biased;
+            read = read => read?,
+            () = give_up() => return Ok(()),
+        };
         to.write_all(&unsent).await?;
         if count == 0 {
             return to.shutdown().await;
@@ -362,7 +372,7 @@ mod tests {
     async fn half_closed_client_gets_pending_replies() {
         let ((mut client, near), (far, mut leader)) = (pair().await, pair().await);
         let (_closes, receiver) = watch::channel(false);
-        let relay = tokio::spawn(relay(near, far, receiver));
+        let relay = tokio::spawn(relay(near, far, receiver, pending));
         client.write_all(b"PING").await.expect("open");
         client.shutdown().await.expect("open");
         let mut request = String::new();
@@ -380,7 +390,7 @@ mod tests {
     async fn slow_reader_stops_the_sender_and_loses_nothing() {
         let ((mut client, near), (far, mut leader)) = (duplex(1000), duplex(1000));
         let (_closes, receiver) = watch::channel(false);
-        tokio::spawn(relay(near, far, receiver));
+        tokio::spawn(relay(near, far, receiver, pending));
         let sent = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&sent);
         tokio::spawn(async move {
