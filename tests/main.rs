@@ -9,6 +9,7 @@ mod directory;
 mod durability;
 mod exchange;
 mod export;
+mod forwarding;
 mod full_disk;
 mod harness;
 mod http;

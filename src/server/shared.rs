@@ -418,6 +418,11 @@ impl Shared {
         self.links.iter().any(|link| link.owes_output())
     }
 
+    /// Whether there are connections that close as soon as their replies are sent.
+    pub(super) fn sends_last_replies(&self) -> bool {
+        self.links.iter().any(|link| link.session.has(SessionFlags::CLOSE_AFTER_REPLY))
+    }
+
     /// Whether there are clients that the engine of this server does not serve, because another node leads.
     pub(super) fn forwards_clients(&self) -> bool {
         self.permits.load(Ordering::Relaxed) > self.links.len()

@@ -33,7 +33,7 @@ pub(super) fn split_tcp(stream: TcpStream) -> (Reader, Writer) {
     (Reader::Tcp(reader), Writer::Tcp(writer))
 }
 
-pub(super) fn split_unix(stream: UnixStream) -> (Reader, Writer) {
+fn split_unix(stream: UnixStream) -> (Reader, Writer) {
     let (reader, writer) = stream.into_split();
     (Reader::Unix(reader), Writer::Unix(writer))
 }

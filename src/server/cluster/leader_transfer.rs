@@ -260,11 +260,11 @@ impl Cluster {
     }
 
     /// Closes the connections that this node forwards, before its process ends. A client whose request runs on the
-    /// leader gets its reply first.
+    /// leader gets its reply first. So does a client whose request has run on this node while it led.
     pub(in crate::server) async fn close_clients(&self, shared: &Shared) {
         self.closes_clients.send_replace(true);
         let deadline = after(shared, CLOSE_TIMEOUT);
-        while shared.forwards_clients() && shared.clock.now() < deadline {
+        while (shared.forwards_clients() || shared.sends_last_replies()) && shared.clock.now() < deadline {
             sleep(Duration::from_millis(1)).await;
         }
     }

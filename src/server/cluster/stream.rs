@@ -4,7 +4,7 @@ use super::handshake::{Greeting, Greetings, MESSAGE_BYTES_MAX, Nonce, Refusal};
 use super::{ClusterId, Purpose};
 use crate::config::NodeAddress;
 use crate::journal::NodeId;
-use crate::server::stream::{Reader, Writer, split_tcp, split_unix};
+use crate::server::stream::{Reader, Writer, split_tcp};
 use crate::server::tls::{self, PeerTls};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
@@ -108,14 +108,16 @@ impl PeerStream {
     }
 
     /// The halves that an I/O thread serves. Must be called on this thread, so that tokio registers the socket with its
-    /// reactor.
+    /// reactor. Only for a connection that this node has accepted.
     pub(in crate::server) fn split(self) -> io::Result<(Reader, Writer)> {
         match self {
             Self::Tcp(stream) => TcpStream::from_std(stream.into_std()?).map(split_tcp),
-            Self::Tls(mut stream) => {
-                let (near, mut far) = UnixStream::pair()?;
-                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut far, &mut stream).await });
-                Ok(split_unix(near))
+            Self::Tls(stream) => {
+                let TlsStream::Server(stream) = *stream else { return Err(io::ErrorKind::InvalidInput.into()) };
+                // The session contains no request: the other node sends none during the handshake.
+                let (socket, session) = stream.into_inner();
+                let (reader, writer) = tls::split_session(TcpStream::from_std(socket.into_std()?)?, session);
+                Ok((Reader::Tls(Box::new(reader)), Writer::Tls(Box::new(writer))))
             }
         }
     }

@@ -8,7 +8,7 @@ mod socket;
 pub(super) use certificates::server_config;
 pub(super) use peers::{PeerTls, session_key};
 pub(super) use rustls::ServerConfig;
-pub(super) use socket::{TlsReader, TlsWriter, refuse, split};
+pub(super) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

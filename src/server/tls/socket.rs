@@ -45,13 +45,17 @@ pub(in crate::server) struct TlsWriter {
 
 /// Starts a TLS session on an accepted connection. The first reads do the handshake.
 pub(in crate::server) fn split(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<(TlsReader, TlsWriter)> {
-    let mut session = ServerConnection::new(config).map_err(io::Error::other)?;
+    Ok(split_session(stream, ServerConnection::new(config).map_err(io::Error::other)?))
+}
+
+/// Continues a TLS session that contains no unread plaintext.
+pub(in crate::server) fn split_session(stream: TcpStream, mut session: ServerConnection) -> (TlsReader, TlsWriter) {
     // No limit is needed, because the writing half encrypts only when the socket has accepted everything before.
     session.set_buffer_limit(None);
     let session = Arc::new(Mutex::new(session));
     let (read_half, write_half) = stream.into_split();
     let reader = TlsReader { half: read_half, session: Arc::clone(&session), ended: false };
-    Ok((reader, TlsWriter { half: write_half, session }))
+    (reader, TlsWriter { half: write_half, session })
 }
 
 /// Does the handshake, sends `error` and closes the connection.

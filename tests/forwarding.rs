@@ -1,0 +1,39 @@
+//! A client of a follower receives a long reply while the leader changes.
+
+use crate::certificates::Certificates;
+use crate::cluster::{Cluster, SOON};
+use crate::harness::Connection;
+use std::io::Read;
+use std::time::Duration;
+
+/// More than the buffers of all sockets on the way can hold.
+const VALUE_BYTES: usize = 24 << 20;
+
+/// Sends `request` to the Sentinel port of the leader while the reply is on its way.
+fn assert_long_reply_survives(request: &str) {
+    let certificates = Certificates::new();
+    let options = [certificates.args(0, "no"), vec!["--tls-cluster".to_owned(), "yes".to_owned()]].concat();
+    let cluster = Cluster::start(&format!("forwarding-{request}"), options);
+    let leader = cluster.leader();
+    let mut client = Connection::to(cluster.ports[(leader + 1) % 3].0);
+    client.send(&format!("EVAL \"return string.rep(string.rep('x', 1024), {})\" 0", VALUE_BYTES / 1024));
+    client.socket.set_read_timeout(Some(SOON)).expect("an option");
+    client.socket.peek(&mut [0]).expect("the start of the reply");
+    let mut administrator = Connection::to(cluster.sentinel_ports[leader]);
+    administrator.send(request);
+    // The client is slower than the change.
+    std::thread::sleep(Duration::from_millis(600));
+    let mut reply = Vec::new();
+    client.socket.read_to_end(&mut reply).expect("the connection closes");
+    assert_eq!(reply.len(), format!("${VALUE_BYTES}\r\n\r\n").len() + VALUE_BYTES);
+}
+
+#[test]
+fn a_long_reply_survives_failover() {
+    assert_long_reply_survives("FAILOVER");
+}
+
+#[test]
+fn a_long_reply_survives_the_shutdown_of_the_leader() {
+    assert_long_reply_survives("SHUTDOWN");
+}
