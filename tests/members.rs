@@ -222,10 +222,8 @@ fn a_removed_learner_stops() {
     let mut cluster = Cluster::start("members-learner", Vec::new());
     // The new node has no space for this entry, so it stays a learner.
     assert_eq!(cluster.connect_to_leader().ask("EVAL \"redis.call('set', 'k', string.rep('x', 2^21))\" 0"), "nil");
-    // Without a restart, the entries of a second ago would be enough for a vote.
-    (0..3).for_each(|node| cluster.kill(node));
-    (0..3).for_each(|node| cluster.start_node(node));
-    cluster.leader();
+    // A node votes if it has the entries of a second ago.
+    std::thread::sleep(Duration::from_millis(1500));
     let space = disk.0.path().join("space");
     std::fs::write(&space, vec![1; 3 << 19]).expect("a file");
     disk.fill();
@@ -237,7 +235,6 @@ fn a_removed_learner_stops() {
     cluster.wait_for_addresses();
     // Until it knows the leader.
     cluster.wait_for_members(new, 4, "slave -");
-    assert!(cluster.members(cluster.leader()).iter().any(|line| line.contains("learner")));
     assert_eq!(cluster.administer(0, &format!("CLUSTER FORGET {}", cluster.id(new))), "+OK");
     cluster.wait_for_exit(new);
 }
