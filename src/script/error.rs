@@ -6,6 +6,7 @@ use std::mem::MaybeUninit;
 use mlua::ffi::{self, lua_Debug, lua_State};
 
 use super::number;
+use super::proxy::is_proxy;
 use super::stack::{add_text, bytes, is, push, push_field, set_field};
 use super::state::{State, state};
 use crate::reply::quoting;
@@ -111,7 +112,8 @@ pub(super) unsafe extern "C-unwind" fn message_handler(l: *mut lua_State) -> c_i
                 }
             }
         }
-        if has_position {
+        // All scripts share the protected tables.
+        if has_position && !is_proxy(l, 1) {
             ffi::lua_pushstring_(l, (*position.as_ptr()).source);
             set_field(l, 1, b"source");
             ffi::lua_pushinteger(l, (*position.as_ptr()).currentline as ffi::lua_Integer);

@@ -15,8 +15,8 @@ pub(super) struct Meter {
     pub(super) limit_bytes: Cell<usize>,
     /// Bytes in use after the last full collection.
     pub(super) live_bytes: Cell<usize>,
-    /// While set, the limit does not apply, because Rust frames with destructors may be on the stack. If the system has
-    /// no memory, the process aborts.
+    /// While set, the limit does not apply, because Lua must not raise an error: no protected call runs, or Rust frames
+    /// with destructors may be on the stack. If the system has no memory, the process aborts.
     pub(super) infallible: Cell<bool>,
     /// An allocation has failed since this was last cleared.
     pub(super) allocation_failed: Cell<bool>,

@@ -28,6 +28,7 @@ mod library;
 mod memory;
 mod number;
 mod pattern;
+mod proxy;
 mod random;
 mod redis;
 mod return_value;

@@ -10,6 +10,7 @@ use mlua::ffi::{self, lua_State};
 
 use super::cache::Cache;
 use super::environment::Environment;
+use super::proxy::unwrap_proxy;
 use super::sandbox::SandboxKind;
 use super::shebang::{self, Flags};
 use super::stack::{add_text, array_capacity, bytes, is, push, push_field, set_field};
@@ -127,7 +128,7 @@ impl Vm {
             push(l, b"KEYS");
             push(l, b"ARGV");
             push_field(l, GLOBALS, b"redis");
-            sandbox::unwrap_proxy(l, REDIS);
+            unwrap_proxy(l, REDIS);
             ffi::lua_createtable(l, 0, 1);
             ffi::lua_pushvalue(l, GLOBALS);
             set_field(l, ENVIRONMENT_METATABLE, b"__index");
@@ -139,7 +140,6 @@ impl Vm {
             l
         };
         let vm = Self { l, state, cache: Cache::default(), limits, environments: Vec::new() };
-        vm.state().meter.infallible.set(false);
         vm
     }
 
@@ -200,7 +200,6 @@ impl Vm {
     /// compile some texts of a megabyte.
     pub fn load_with_host(&mut self, source: &[u8], keep: bool, host: &mut dyn Host) -> Result<Script, Vec<u8>> {
         self.begin_run(host);
-        self.state().meter.infallible.set(false);
         let loaded = self.load(source, keep);
         self.state().host.set(None);
         self.state().killed.set(false);
@@ -236,16 +235,16 @@ impl Vm {
 
     /// Frees the arguments of the last script, which stay in the globals `KEYS` and `ARGV` until the next run.
     fn drop_arguments(&self) {
-        let infallible = self.state().meter.infallible.replace(true);
         // SAFETY: no script runs, so the main stack is as `new` laid it out.
         unsafe { set_arguments(self.l, GLOBALS, [&[], &[]]) };
-        self.state().meter.infallible.set(infallible);
     }
 
-    /// Changes the memory limit. Lua keeps what it has already allocated until it is garbage.
+    /// Changes the memory limit. Evicts scripts if they take too much of it.
     pub fn set_memory_limit(&mut self, bytes: usize) {
-        self.limits.memory_bytes = bytes;
         self.state().meter.limit_bytes.set(bytes);
+        if bytes < std::mem::replace(&mut self.limits.memory_bytes, bytes) {
+            self.limit_cache_memory();
+        }
     }
 
     /// Figures for INFO.
@@ -288,9 +287,10 @@ impl Vm {
         // SAFETY: loading is protected by Lua; after it the allocator is infallible, so nothing raises.
         unsafe {
             ffi::lua_checkstack(l, 16);
+            self.state().meter.infallible.set(false);
             let status = compile_text(l, body, c"@user_script".as_ptr());
             self.state().meter.infallible.set(true);
-            let loaded = if status == 0 {
+            if status == 0 {
                 // With the deprecated API, a script can read its environment, so it must not get the real table.
                 let behaviour = bytecode::inspect(l);
                 let mut environment = None;
@@ -308,9 +308,7 @@ impl Vm {
                 let text = [COMPILE_ERROR, compile_error(l)].concat();
                 ffi::lua_pop(l, 1);
                 Err(text)
-            };
-            self.state().meter.infallible.set(false);
-            loaded
+            }
         }
     }
 
@@ -340,10 +338,15 @@ impl Vm {
             }
             ran
         };
-        if self.needs_collection() {
+        let collects = self.needs_collection();
+        if collects {
             self.drop_arguments();
         }
         self.end_run();
+        if collects {
+            // Cached scripts grow when they keep their arguments.
+            self.limit_cache_memory();
+        }
         ran
     }
 
@@ -406,7 +409,7 @@ impl Vm {
         let host: NonNull<dyn Host> = unsafe { std::mem::transmute(NonNull::from(host)) };
         let state = self.state();
         debug_assert!(state.host.get().is_none(), "a script runs already");
-        state.meter.infallible.set(true);
+        debug_assert!(state.meter.infallible.get(), "the limit applies only in protected calls");
         state.host.set(Some(host));
         state.resp.set(2);
         state.killed.set(false);
@@ -431,7 +434,6 @@ impl Vm {
         if self.needs_collection() {
             self.collect();
         }
-        state.meter.infallible.set(false);
     }
 }
 
@@ -439,7 +441,6 @@ impl Drop for Vm {
     fn drop(&mut self) {
         // SAFETY: nothing uses the state after this; `with_sandbox` leaked the box.
         unsafe {
-            self.state().meter.infallible.set(true);
             ffi::lua_close(self.l);
             drop(Box::from_raw(self.state.as_ptr()));
         }

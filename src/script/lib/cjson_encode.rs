@@ -7,7 +7,7 @@ use mlua::ffi::{self, lua_State};
 use super::cjson::{MAX_DEPTH, Settings, settings};
 use super::{Buffer, LibraryError, LibraryResult};
 use crate::script::number;
-use crate::script::sandbox::unwrap_proxy;
+use crate::script::proxy::unwrap_proxy;
 use crate::script::stack::{bytes, is, push};
 use crate::script::state::State;
 

@@ -9,7 +9,7 @@ use mlua::ffi::{self, lua_State};
 
 use super::{Buffer, LibraryError, LibraryResult, check_memory, guarded};
 use crate::script::number::to_integer;
-use crate::script::sandbox::unwrap_proxy;
+use crate::script::proxy::unwrap_proxy;
 use crate::script::stack::{add_function, add_text, bytes, check_bytes, is, push};
 use crate::script::state::State;
 

@@ -253,3 +253,37 @@ fn random_input_never_crashes_a_library() {
         assert_eq!(eval(&mut vm, &mut Stub::default(), "return 7"), Reply::Int(7));
     }
 }
+
+#[test]
+fn error_does_not_change_a_protected_table() {
+    let (mut vm, host) = (Vm::new(Limits::default()), &mut Stub::default());
+    for table in ["redis", "string", "_G"] {
+        error(eval(&mut vm, host, &format!("error({table})")));
+        let source = format!("return pcall(function() return {table}.line + 1 end)");
+        assert_eq!(eval(&mut vm, host, &source), Reply::Nil, "{table}");
+    }
+}
+
+#[test]
+fn memory_limit_can_be_lowered_below_the_used_memory() {
+    let (mut vm, host) = (Vm::new(Limits::default()), &mut Stub::default());
+    eval(&mut vm, host, "local t = {} for i = 1, 1e5 do t[i] = 'x' .. i end");
+    vm.set_memory_limit(100_000);
+    eval(&mut vm, host, "return 1");
+    vm.set_memory_limit(10_000_000);
+    assert_eq!(eval(&mut vm, host, "return 1"), Reply::Int(1));
+}
+
+#[test]
+fn arguments_of_cached_scripts_do_not_fill_the_memory() {
+    const LIMIT: usize = 2 << 20;
+    let mut vm = Vm::new(Limits { memory_bytes: LIMIT, ..Limits::default() });
+    let load = |n| vm.load(format!("return {n}").as_bytes(), true).expect("a script").sha;
+    for (n, sha) in (0..500).map(load).collect::<Vec<_>>().iter().enumerate() {
+        let Some(script) = vm.find(sha) else { continue };
+        let words: Vec<_> = (0..64).map(|nth| format!("{:032}", n * 64 + nth)).collect();
+        let words: Vec<_> = words.iter().map(String::as_bytes).collect();
+        vm.run(&script, &words[..32], &words[32..], &mut Stub::default(), &mut Tree::new(false));
+        assert!(vm.memory().vm_bytes < LIMIT, "after {n} scripts");
+    }
+}
