@@ -102,3 +102,23 @@ fn server_does_not_start_with_a_damaged_file() {
     assert!(text.contains("dump.rdb: unknown string encoding (near byte 15)"), "{text}");
     assert_eq!(files(&dir), ["dump.rdb"]);
 }
+
+#[test]
+fn server_starts_with_the_users_that_config_rewrite_has_saved() {
+    let dir = Scratch::new("saved-users");
+    let file = dir.path().join("holdfast.conf");
+    std::fs::write(&file, "").expect("a directory");
+    let start = || {
+        let port = crate::harness::free_port();
+        Server::start_at(port, &[file.to_str().expect("text"), "--port", &port.to_string()])
+    };
+    let first = start();
+    let mut client = first.connect();
+    assert_eq!(client.ask(r#"ACL SETUSER "o'neil" >secret '~a"b' "&it's" (+get)"#), "+OK");
+    for rule in ["+select|a b", "+select|a\\nb", "(+select|a) +get)"] {
+        assert!(client.ask(&format!("ACL SETUSER other \"{rule}\"")).starts_with("-ERR"), "{rule}");
+    }
+    assert_eq!(client.ask("CONFIG REWRITE"), "+OK");
+    let show = r#"ACL GETUSER "o'neil""#;
+    assert_eq!(start().connect().ask(show), client.ask(show));
+}

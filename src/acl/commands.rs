@@ -93,6 +93,10 @@ impl CommandSet {
             self.set_command(catalog, sub, true);
             return Ok(());
         }
+        if rule.iter().any(|byte| *byte <= b' ') || rule.ends_with(b")") {
+            // Redis 7.0 accepts such an argument, but cannot read the file to which it saves the user.
+            return Err(RuleError::Syntax);
+        }
         self.allow_first_arg(command, &rule[bar + 1..]);
         Ok(())
     }

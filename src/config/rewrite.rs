@@ -63,11 +63,11 @@ impl Config {
         let mut new = Vec::with_capacity(old.len());
         let mut written = vec![false; self.values.len()];
         let mut has_signature = false;
-        let mut users = users.iter().filter(|_| self.aclfile.is_none()).peekable();
+        let mut users = users.iter().filter(|_| self.aclfile.is_none()).map(|user| quote_user(user)).peekable();
         for line in old.strip_suffix(b"\n").unwrap_or(old).split(|&b| b == b'\n').filter(|_| !old.is_empty()) {
             has_signature |= trim(line) == SIGNATURE;
             if is_user(line) {
-                users.next().into_iter().for_each(|user| push_line(&mut new, user));
+                users.next().into_iter().for_each(|user| push_line(&mut new, &user));
                 continue;
             }
             let Some((index, row, words)) = setting_of(line) else {
@@ -98,7 +98,7 @@ impl Config {
         if users.peek().is_some() && !has_signature {
             push_line(&mut new, SIGNATURE);
         }
-        users.for_each(|user| push_line(&mut new, user));
+        users.for_each(|user| push_line(&mut new, &user));
         new
     }
 
@@ -196,4 +196,10 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
         let _ = fs::remove_file(&temporary);
     }
     written
+}
+
+/// A line of ACL LIST as a line of the config file, where quotes have a meaning.
+fn quote_user(line: &[u8]) -> Vec<u8> {
+    let quote = |word: &[u8]| if word.contains(&b'"') || word.contains(&b'\'') { quoted(word) } else { word.to_vec() };
+    line.split(|byte| *byte == b' ').map(quote).collect::<Vec<_>>().join(&b' ')
 }
