@@ -10,7 +10,7 @@ use crate::value::{Scalar, Value};
 
 /// The approximate number of bytes in one entry.
 const ENTRY_BYTES: usize = 1 << 20;
-/// The maximum number of elements that one effect adds.
+/// The number of elements that one effect adds. Each effect repeats the key, so one with a long key adds more.
 const ELEMENTS: usize = 1024;
 
 /// Calls `take` with entries that rebuild `state` from an empty State, in order. They include expired keys. O(size of
@@ -111,7 +111,7 @@ fn push_all<const N: usize>(
 ) {
     let mut elements = elements.peekable();
     while elements.peek().is_some() {
-        let some: Vec<[Vec<u8>; N]> = elements.by_ref().take(ELEMENTS).collect();
+        let some: Vec<[Vec<u8>; N]> = elements.by_ref().take(ELEMENTS.max(key.len())).collect();
         let mut words = vec![command, key];
         words.extend(some.iter().flatten().map(Vec::as_slice));
         effects.push(db, &words);

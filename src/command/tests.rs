@@ -70,3 +70,12 @@ fn no_command_looks_at_more_elements_than_requested() {
         assert_eq!(slow, None, "looks at all elements");
     }
 }
+
+#[test]
+fn snapshot_does_not_repeat_a_long_key_many_times() {
+    let mut stage = Stage::new();
+    stage.play(&format!("A: RPUSH {}{}\nA= :50000", "k".repeat(100_000), " 1".repeat(50_000)));
+    let (replica, mut bytes) = (&stage.engine.replica, 0);
+    super::snapshot(&replica.state, replica.now, |entry| bytes += entry.effects.as_bytes().len());
+    assert!(bytes < 1_000_000, "{bytes}");
+}

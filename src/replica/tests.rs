@@ -54,3 +54,20 @@ fn an_entry_of_a_server_with_more_databases_is_refused() {
     let error = follower(0).apply(&entry).expect_err("there is only one");
     assert_eq!(error, "the setting `databases` must be at least 13");
 }
+
+/// The journal stores ZRANGESTORE and ZREMRANGEBYLEX as they were sent.
+#[test]
+fn snapshot_does_not_change_lexicographic_ranges_of_members_with_different_scores() {
+    let mut stage = crate::transcript::Stage::new();
+    (0..500).for_each(|n| stage.play(&format!("A: ZADD z {} m{n:03}\nA= :1", n * 7919 % 503)));
+    let [before, after] = [(); 2].map(|()| {
+        let count = |n| {
+            stage.play(&format!("A: ZRANGESTORE d z - [m{n:03} BYLEX"));
+            stage.next_reply("A")
+        };
+        let counts: Vec<_> = (0..500).step_by(25).map(count).collect();
+        stage.engine.replica.state = stage.engine.replica.copy_state().expect("valid entries");
+        counts
+    });
+    assert_eq!(before, after);
+}

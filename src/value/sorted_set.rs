@@ -180,13 +180,13 @@ impl SortedSet {
     /// The ranks of the members that are lexicographically within the bounds; empty if the bounds are in the wrong
     /// order. If the scores differ, the result is an arbitrary range, as in Redis. O(log n).
     pub fn ranks_by_lex(&self, min: LexBound<'_>, max: LexBound<'_>) -> Range<usize> {
-        let start = self.partition_point(|member, _| match min {
+        let start = self.lex_partition_point(|member| match min {
             LexBound::Lowest => false,
             LexBound::Including(min) => member < min,
             LexBound::Excluding(min) => member <= min,
             LexBound::Highest => true,
         });
-        let end = self.partition_point(|member, _| match max {
+        let end = self.lex_partition_point(|member| match max {
             LexBound::Lowest => false,
             LexBound::Including(max) => member <= max,
             LexBound::Excluding(max) => member < max,
@@ -306,6 +306,25 @@ impl SortedSet {
             Encoding::Small(entries) => entries.partition_point(|(score, member)| before(member.as_slice(), *score)),
             Encoding::Tree(tree) => tree.partition_point(before),
         }
+    }
+
+    /// The number of members for which `before` returns true. If the scores differ, these need not be the first ones.
+    /// The result then depends only on the members, not on the shape of the tree, so that a replay gives the same one.
+    fn lex_partition_point(&self, before: impl Fn(&[u8]) -> bool) -> usize {
+        let score = |(_, score)| score;
+        if self.iter().next().map(score) == self.iter().next_back().map(score) {
+            return self.partition_point(|member, _| before(member));
+        }
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.range(middle..middle + 1).any(|(member, _)| before(member)) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        low
     }
 
     fn clamp(&self, ranks: Range<usize>) -> Range<usize> {
