@@ -46,6 +46,7 @@ impl Engine {
         if self.local.scheduled_shutdown.is_none() {
             return ShutdownResult::Aborted;
         }
+        self.check_log_files();
         let forced = self.local.scheduled_shutdown.is_some_and(|options| options.contains(ShutdownOptions::FORCE));
         if self.local.tick_paused || (self.local.log_start.is_some() && !forced) {
             // Redis checks for signals once a tick. A log that is being started does not contain all data yet.
@@ -72,6 +73,7 @@ impl Engine {
     /// Saves the data if the options or the save points demand it, and ends the server. Returns false, and keeps the
     /// server running, if saving fails or a log is being started; [`ShutdownOptions::FORCE`] ends the server anyway.
     pub(crate) fn save_and_shut_down(&mut self, options: ShutdownOptions) -> bool {
+        self.check_log_files();
         if self.local.log_start.is_some() {
             if !options.contains(ShutdownOptions::FORCE) {
                 tracing::warn!("Writing initial AOF, can't exit.");
@@ -104,6 +106,14 @@ impl Engine {
         self.halted = true;
         self.shut_down(0);
         true
+    }
+
+    /// Starts a new log if someone has just deleted files of the present one.
+    fn check_log_files(&mut self) {
+        if self.journal.records() {
+            self.journal.check_files();
+            self.replace_deleted_log();
+        }
     }
 
     /// Logs the number of keys with a deadline, which are probably locks.

@@ -207,6 +207,8 @@ pub trait Journal: Send {
     fn deleted_file(&self) -> Option<String> {
         None
     }
+    /// Looks for deleted files now, and waits for the disk. [`Journal::deleted_file`] returns the result.
+    fn check_files(&self) {}
     /// Begins a snapshot of the State that results from all entries up to [`Journal::last`]; `None` if this kind has no
     /// snapshots, or if another snapshot is being written. The caller may add its entries later, from another thread.
     fn begin_snapshot(&mut self) -> Option<Box<dyn Snapshot>> {

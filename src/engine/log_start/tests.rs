@@ -304,3 +304,17 @@ fn log_reloaded_in_a_transaction_has_its_changes() {
     stage.play("A: MULTI\nA= +OK\nA: SET k w\nA= +QUEUED\nA: CONFIG SET appendonly no\nA= +QUEUED\nA: SET l w");
     stage.play("A= +QUEUED\nA: EXEC\nA= [+OK, +OK, +OK]");
 }
+
+#[test]
+fn shutdown_waits_until_a_deleted_log_is_replaced() {
+    let dir = Scratch::new();
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes");
+    stage.finish_log_start();
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
+    stage.engine.schedule_shutdown(true);
+    assert_eq!(stage.engine.run_scheduled_shutdown(), crate::engine::ShutdownResult::Retry);
+    stage.finish_log_start();
+    assert_eq!(stage.engine.run_scheduled_shutdown(), crate::engine::ShutdownResult::Done);
+    assert_eq!(recovered(&dir), stage.engine.replica.state);
+}

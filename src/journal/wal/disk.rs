@@ -91,7 +91,7 @@ impl Disk for Directory {
     }
 
     fn has(&self, name: &str, file: &dyn DiskFile) -> io::Result<bool> {
-        match self.path(name).and_then(fs::metadata) {
+        match fs::metadata(self.path.join(name)) {
             Ok(found) => Ok((found.dev(), found.ino()) == file.id()?),
             Err(error) if is_gone(&error) => Ok(false),
             Err(error) => Err(error),

@@ -44,13 +44,8 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn list(disk: &dyn Disk) -> io::Result<Self> {
-        disk.list().map(Self::of)
-    }
-
-    /// The files with these names.
-    pub(super) fn of(names: Vec<String>) -> Self {
         let mut files = Self::default();
-        for name in names {
+        for name in disk.list()? {
             if let Some(first) = index_of(&name, SEGMENT) {
                 files.segments.push(first);
             } else if let Some(last) = index_of(&name, SNAPSHOT) {
@@ -61,7 +56,7 @@ impl Files {
         }
         files.segments.sort_unstable();
         files.snapshots.sort_unstable_by(|a, b| b.cmp(a));
-        files
+        Ok(files)
     }
 }
 

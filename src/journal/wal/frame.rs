@@ -172,6 +172,31 @@ pub(super) fn count_records(mut body: &[u8]) -> Option<u32> {
     Some(count)
 }
 
+/// The head of the batch that `bytes` begin with. It may be damaged.
+fn batch_head(bytes: &[u8]) -> Option<&[u8]> {
+    match *bytes.strip_prefix(BATCH_MAGIC)?.first()? {
+        WITH_PLACE => bytes.get(..BATCH_HEAD),
+        WITHOUT_PLACE => bytes.get(..SHORT_HEAD),
+        _ => None,
+    }
+}
+
+/// What follows the records of the damaged or unfinished batch that `bytes` begin with, if its first record is `first`.
+/// Skips only what both its head and its records claim, so that one damaged length hides no later batch.
+fn skip_records(bytes: &[u8], first: u64) -> &[u8] {
+    let Some(head) = batch_head(bytes).filter(|head| u64_at(head, 16) == first) else { return bytes };
+    let (body, mut at) = (&bytes[head.len()..], 0);
+    for _ in 0..u32_at(head, 32) {
+        let Some(record) = body[at..].get(..RECORD_HEAD) else { break };
+        let end = (at + RECORD_HEAD).saturating_add(record_head(record).0);
+        if end as u64 > u64_at(head, 8) {
+            break;
+        }
+        at = end.min(body.len());
+    }
+    &body[at..]
+}
+
 /// A whole batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Batch<'a> {
@@ -184,12 +209,8 @@ pub(super) struct Batch<'a> {
 impl<'a> Batch<'a> {
     /// The batch that `bytes` begin with, if there is one and it is sound.
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let head_bytes = match *bytes.strip_prefix(BATCH_MAGIC)?.first()? {
-            WITH_PLACE => BATCH_HEAD,
-            WITHOUT_PLACE => SHORT_HEAD,
-            _ => return None,
-        };
-        let head = bytes.get(..head_bytes)?;
+        let head = batch_head(bytes)?;
+        let head_bytes = head.len();
         let length = usize::try_from(u64_at(head, 8)).ok()?;
         let batch = bytes.get(..head_bytes.checked_add(length)?)?;
         let sum = u32_at(head, 4);
@@ -296,7 +317,8 @@ impl<'a> Iterator for Batches<'a> {
 /// Whether an undamaged batch after `from`, wherever it begins, shows that what was at `from` had been durable. That
 /// began with record `next`.
 pub(super) fn was_durable(bytes: &[u8], from: usize, next: u64) -> bool {
-    let rest = &bytes[from.min(bytes.len())..];
+    // The value of a client can look like a batch.
+    let rest = skip_records(&bytes[from.min(bytes.len())..], next);
     let batches = memchr::memmem::find_iter(rest, BATCH_MAGIC).filter_map(|at| Batch::parse(&rest[at..]));
     batches.into_iter().any(|batch| match batch.head_bytes {
         BATCH_HEAD => batch.head.durable > from as u64,

@@ -3,7 +3,7 @@
 
 use super::disk::{Disk, DiskFile, is_full};
 use super::files::{PART, Tail, segment_name};
-use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD, segment_head};
+use super::frame::{BATCH_HEAD, Batches, Format, Head, Place, SEGMENT_HEAD, segment_head};
 use super::manifest::Manifest;
 use super::snapshot::reserve_space;
 use std::io;
@@ -255,9 +255,19 @@ impl Log {
         Ok(())
     }
 
-    /// See [`Manifest::deleted_file`].
+    /// The name of a file that a restart needs, and that someone has deleted, replaced or emptied.
     pub(super) fn deleted_file(&self) -> Option<String> {
-        self.manifest.deleted_file()
+        self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| {
+            let name = segment_name(self.segment.first);
+            let head = self.disk.read_at(&name, 0, SEGMENT_HEAD).ok()?;
+            Batches::new(&head, self.segment.first).is_none().then_some(name)
+        })
+    }
+
+    /// The name of the newest segment if someone has deleted or replaced it. Faster than [`Log::deleted_file`].
+    pub(super) fn deleted_segment(&self) -> Option<String> {
+        let name = segment_name(self.segment.first);
+        (!self.disk.has(&name, &*self.segment.file).ok()?).then_some(name)
     }
 
     pub(super) fn disk(&self) -> &dyn Disk {

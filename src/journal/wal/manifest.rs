@@ -173,6 +173,19 @@ struct State {
     number: u64,
     /// `None` until the first write.
     file: Option<Box<dyn DiskFile>>,
+    /// The first index of each segment that a restart reads, oldest first.
+    segments: Vec<u64>,
+}
+
+impl State {
+    /// Must be called after the parts have changed.
+    fn update_segments(&mut self) {
+        self.segments.retain(|first| *first < self.parts.newest);
+        self.segments.push(self.parts.newest);
+        let after = self.parts.snapshot.unwrap_or(0);
+        let oldest = self.segments.iter().rposition(|first| *first <= after + 1);
+        self.segments.drain(..oldest.unwrap_or(0));
+    }
 }
 
 impl Manifest {
@@ -180,11 +193,14 @@ impl Manifest {
     /// that finds space makes it.
     pub(super) fn open(disk: Arc<dyn Disk>, initial: Parts) -> Result<Self, WalError> {
         let io = |error| WalError::Io { file: MANIFEST.to_owned(), error };
+        let segments = Files::list(&*disk).map_err(io)?.segments;
         if let Some((parts, number)) = Parts::read_numbered(&*disk)? {
             let file = Some(disk.open(MANIFEST).map_err(io)?);
-            return Ok(Self { disk, state: Mutex::new(State { parts, number, file }) });
+            let mut state = State { parts, number, file, segments };
+            state.update_segments();
+            return Ok(Self { disk, state: Mutex::new(state) });
         }
-        let manifest = Self { disk, state: Mutex::new(State { parts: initial, number: 0, file: None }) };
+        let manifest = Self { disk, state: Mutex::new(State { parts: initial, number: 0, file: None, segments }) };
         match manifest.update(|_| ()) {
             Err(error) if !is_full(&error) => Err(io(error)),
             _ => Ok(manifest),
@@ -201,8 +217,8 @@ impl Manifest {
         self.state.lock().parts
     }
 
-    /// The name of a file that the log needs, and that someone has deleted or replaced. Does not look for the segments
-    /// between the oldest and the newest. If someone replaces the whole directory, the manifest is another file.
+    /// The name of a file that the log needs, and that someone has deleted or replaced. If someone replaces the whole
+    /// directory, the manifest is another file.
     pub(super) fn deleted_file(&self) -> Option<String> {
         // While it is locked, the log replaces none of these files.
         let state = self.state.lock();
@@ -212,11 +228,8 @@ impl Manifest {
             return Some(MANIFEST.to_owned());
         }
         let files = self.disk.list().ok()?;
-        let needed = [state.parts.snapshot.map(snapshot_name), Some(segment_name(state.parts.newest))];
-        let deleted = needed.into_iter().flatten().find(|name| !files.contains(name));
-        let first = state.parts.snapshot.unwrap_or(0) + 1;
-        let has_first = Files::of(files).segments.first().is_some_and(|oldest| *oldest <= first);
-        deleted.or_else(|| (!has_first).then(|| segment_name(first)))
+        let segments = state.segments.iter().copied().map(segment_name);
+        segments.chain(state.parts.snapshot.map(snapshot_name)).find(|name| !files.contains(name))
     }
 
     /// Makes the ballot durable in both slots: damage to one of them must not make the node vote twice.
@@ -245,6 +258,7 @@ impl Manifest {
             state.file = Some(file);
         }
         (state.parts, state.number) = (parts, number);
+        state.update_segments();
         Ok(())
     }
 }

@@ -302,7 +302,7 @@ impl Member {
 
     /// All that was written is durable. Does the work that follows from this.
     pub(super) fn synced(&mut self, log: &mut Log) -> io::Result<()> {
-        Self::check_files(log)?;
+        Self::fail_if_deleted(log.deleted_segment())?;
         if self.unwritten.is_empty() {
             self.report_durable();
         }
@@ -311,8 +311,8 @@ impl Member {
 
     /// Fails if someone has deleted a file that a restart needs. Writes to such a file succeed, but the node must not
     /// count for a majority any more.
-    pub(super) fn check_files(log: &Log) -> io::Result<()> {
-        let Some(file) = log.deleted_file() else { return Ok(()) };
+    pub(super) fn fail_if_deleted(deleted_file: Option<String>) -> io::Result<()> {
+        let Some(file) = deleted_file else { return Ok(()) };
         Err(io::Error::other(format!(
             "{file} was deleted or replaced. If this node does not start again, empty its `dir`, start it, and send the \
              command CLUSTER MEET that it logs"

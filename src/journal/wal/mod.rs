@@ -257,16 +257,17 @@ impl Wal {
         }
         let contents = Contents::find(&*disk, None)?;
         let mut found = FoundEntries::after(contents.snapshot.clone());
-        let (mut records, after) = (0, contents.snapshot.as_ref().map_or(0, |snapshot| snapshot.index));
+        let (mut records, mut log_bytes) = (0, 0);
+        let after = contents.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         let end = contents.read_segments(&*disk, &mut |batch| {
-            records += (batch.next_index() - 1).saturating_sub(after).min(batch.head.records.into());
+            let newer = (batch.next_index() - 1).saturating_sub(after).min(batch.head.records.into());
+            records += newer;
+            log_bytes += if newer > 0 { batch.body().len() as u64 } else { 0 };
             if membership.is_some() && batch.head.place.number > 0 { found.add(batch) } else { Ok(()) }
         })?;
         let logged_time = contents.logged_time(&end);
         let End { mut last, mut tail, .. } = end;
-        for part in &contents.files.parts {
-            disk.remove(part).map_err(io(part))?;
-        }
+        contents.files.parts.iter().try_for_each(|part| disk.remove(part).map_err(io(part)))?;
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), Parts::of(&contents.files))?);
         if membership.is_none() && manifest.parts().ballot != Ballot::default() {
             return Err(WalError::Membership("belongs to a node of a cluster"));
@@ -282,7 +283,6 @@ impl Wal {
         }
         let snapshot = contents.snapshot;
         let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes);
-        let log_bytes = tail.as_ref().map_or(0, |tail| tail.at);
         let shared = Arc::new(Shared::new(options, membership.is_some(), last, log_bytes, snapshot_bytes));
         let open_member = |membership| {
             Member::open(membership, Arc::clone(&shared), Arc::clone(&manifest), found, is_new, clock.now_us())
@@ -455,6 +455,15 @@ impl Journal for Wal {
 
     fn deleted_file(&self) -> Option<String> {
         self.shared.deleted_file()
+    }
+
+    fn check_files(&self) {
+        if self.cluster.is_none()
+            && self.shared.counts()
+            && let Some(file) = self.manifest.deleted_file()
+        {
+            self.shared.set_deleted_file(Some(file));
+        }
     }
 
     fn begin_snapshot(&mut self) -> Option<Box<dyn Snapshot>> {

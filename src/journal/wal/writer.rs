@@ -198,7 +198,7 @@ impl Writer {
                 self.prepare();
                 Ok(())
             }
-            Task::Check if self.member.is_some() => Member::check_files(&self.log),
+            Task::Check if self.member.is_some() => Member::fail_if_deleted(self.log.deleted_file()),
             Task::Check => {
                 self.shared.set_deleted_file(self.log.deleted_file().filter(|_| self.shared.counts()));
                 Ok(())

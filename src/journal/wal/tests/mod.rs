@@ -1,5 +1,6 @@
 //! The log on a disk that loses power, runs out of room, fails, and flips bits.
 
+mod changed_files;
 mod full_disk;
 
 use super::contents::Contents;
@@ -89,6 +90,19 @@ fn what_was_written_comes_back_over_many_segments_and_starts() {
     }
     assert!(Files::list(&disk).expect("a directory").segments.len() > 10);
     assert_eq!(open(&disk).expect("a sound log").logged_time().last, Some(Millis(1300)));
+}
+
+/// Otherwise a server that restarts often never compacts its log.
+#[test]
+fn restart_keeps_the_size_of_the_log() {
+    let disk = Simulated::default();
+    let mut wal = open(&disk).expect("an empty directory");
+    write(&mut wal, 1, 30);
+    take_snapshot(&mut wal);
+    write(&mut wal, 31, 130);
+    let bytes = wal.shared.status().log_bytes;
+    drop(wal);
+    assert_eq!(open(&disk).expect("a sound log").shared.status().log_bytes, bytes);
 }
 
 #[test]

@@ -1,0 +1,45 @@
+//! Files that someone changes while the log is open, and values that look like a part of the log.
+
+use super::*;
+use crate::journal::wal::frame::Head;
+
+#[test]
+fn open_log_notices_a_replaced_truncated_or_deleted_segment() {
+    let changes: [fn(&Simulated, &str) -> io::Result<()>; 3] = [
+        |disk, name| {
+            let bytes = disk.read_at(name, 0, SEGMENT as usize)?;
+            disk.create(name, 0)?.write_at(&bytes, 0)
+        },
+        |disk, name| disk.truncate(name, 0),
+        |disk, name| disk.remove(name),
+    ];
+    for (change, age) in changes.into_iter().zip([0, 0, 1]) {
+        let disk = Simulated::default();
+        write(&mut open(&disk).expect("an empty directory"), 1, 100);
+        let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)), None);
+        let (wal, mut writer) = opened.expect("a sound log");
+        writer.perform(Task::Check);
+        assert_eq!(wal.deleted_file(), None);
+        let segments = Files::list(&disk).expect("a directory").segments;
+        let name = segment_name(segments[segments.len() - 1 - age]);
+        change(&disk, &name).expect("a sound disk");
+        writer.perform(Task::Check);
+        assert_eq!(wal.deleted_file(), Some(name));
+    }
+}
+
+#[test]
+fn value_that_looks_like_a_batch_does_not_turn_an_unfinished_write_into_damage() {
+    let disk = Simulated::default();
+    let mut wal = open(&disk).expect("an empty directory");
+    write(&mut wal, 1, 3);
+    let head = Head { first: 5, records: 0, durable: 4, before: 0, place: Place::default() };
+    let value = [head.seal(false, &mut [0; BATCH_HEAD]).1, &[7; 2000]].concat();
+    let mut forged = entry(4);
+    forged.effects.push(0, &[b"SET", b"key", &value]);
+    wal.append(&forged);
+    wal.shared.wait_until_durable(4).expect("a sound disk");
+    let torn = disk.copy();
+    torn.open(&segment_name(1)).and_then(|mut file| file.write_at(&[0; 2048], 2048)).expect("a file");
+    assert!(recovered(&mut open(&torn).expect("no damage")) == entries(1..=3));
+}
