@@ -18,12 +18,18 @@ pub(super) struct NewestEntry {
 }
 
 impl Engine {
-    /// If the wall clock was stepped by more than 100 ms, adjusts the deadlines that were given as Unix time.
-    pub(super) fn apply_wall_clock_step(&mut self) {
+    /// Wall time minus server time, if it differs from the offset in State by more than 100 ms.
+    pub(super) fn stepped_wall_offset_ms(&self) -> Option<i64> {
         const STEP_MS: i64 = 100;
         let offset_ms = (self.replica.clock.wall_us() - self.replica.clock.now_us()).div_euclid(1000);
-        let stepped = (offset_ms - self.replica.state.wall_offset_ms()).abs() > STEP_MS;
-        if stepped && self.journal.check_space(WriteClass::Expiry).is_ok() {
+        ((offset_ms - self.replica.state.wall_offset_ms()).abs() > STEP_MS).then_some(offset_ms)
+    }
+
+    /// If the wall clock was stepped, adjusts the deadlines that were given as Unix time.
+    pub(super) fn apply_wall_clock_step(&mut self) {
+        if let Some(offset_ms) = self.stepped_wall_offset_ms()
+            && self.journal.check_space(WriteClass::Release).is_ok()
+        {
             self.replica.state.set_wall_offset(offset_ms);
             if let Some(next) = self.replica.state.next_deadline() {
                 self.local.request_timer(next);

@@ -212,9 +212,14 @@ impl Engine {
             self.local.pause.delay(client);
             return Flow::Paused;
         }
+        let begins_turn = self.turn_start_us.is_none();
         self.read_clock();
         if self.local.blocked_clients.lock_calls > 0 || self.local.session_locks.any_held() {
             self.serve_expired_locks();
+        }
+        if begins_turn && self.leads() {
+            // The request may contain a Unix time.
+            self.apply_wall_clock_step();
         }
         self.local.running = client.session.id;
         self.local.has_just_appended = false;

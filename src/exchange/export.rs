@@ -1,8 +1,8 @@
 //! Exports files that redis-server reads: an RDB image of all data, and the append-only directory of Redis 7.0 with a
 //! manifest and a base that contains all data.
 
-use super::{CLOCK_NOTE, DATE_NOTE, TOKEN_NOTE, clock_note};
-use crate::keyspace::State;
+use super::{CLOCK_NOTE, DATE_NOTE, LOCK_NOTE, SESSION_LOCK_NOTE, TOKEN_NOTE, clock_note};
+use crate::keyspace::{State, Token};
 use crate::rdb::{ImageOptions, ImageWriter};
 use crate::time::{ClockAnchor, Deadline};
 use crate::value::Value;
@@ -109,6 +109,15 @@ impl ImageFile {
         self.image.library(code)
     }
 
+    /// Notes the fencing token of the next key, if it has one.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn token(&mut self, token: Option<Token>) -> io::Result<()> {
+        let Some(Token { number, session }) = token else { return Ok(()) };
+        self.image.note(if session { SESSION_LOCK_NOTE } else { LOCK_NOTE }, number.to_string().as_bytes())
+    }
+
     /// Adds a key.
     ///
     /// # Errors
@@ -126,8 +135,10 @@ impl ImageFile {
     /// # Errors
     /// Those of the operating system.
     pub fn state(&mut self, state: &State) -> io::Result<()> {
+        self.last_token(state.last_token())?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
         for (db, key, value, deadline) in state.all() {
+            self.token(state.token(db, key))?;
             self.key(db, key, value, deadline)?;
         }
         Ok(())

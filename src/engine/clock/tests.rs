@@ -24,13 +24,18 @@ impl Host {
     }
 
     fn start(dir: &Scratch, machine: &Machine, appendonly: bool) -> Stage {
+        let mut stage = Self::replay(dir, machine, appendonly);
+        stage.engine.finish_startup(0).expect("sound data");
+        stage
+    }
+
+    /// The first part of a start.
+    fn replay(dir: &Scratch, machine: &Machine, appendonly: bool) -> Stage {
         let appendonly = if appendonly { "yes" } else { "no" };
         let options = ["--dir", dir.text(), "--appendonly", appendonly].map(Into::into);
         let Ok(Invocation::Serve(config)) = Invocation::parse(&options, &mut std::io::empty()) else { panic!() };
         let (journal, logged_time) = open_journal(&config, &DirectoryGuard::default()).expect("a sound log");
-        let mut stage = Stage::with_clock(*config, journal, Clock::resume(machine.clone(), logged_time));
-        stage.engine.finish_startup(0).expect("sound data");
-        stage
+        Stage::with_clock(*config, journal, Clock::resume(machine.clone(), logged_time))
     }
 
     /// Stops the server, or kills it if `cleanly` is false, calls `meanwhile`, and starts another server.
@@ -193,5 +198,48 @@ fn steps_of_the_wall_clock_do_not_change_the_queue_of_the_fair_recipe() {
         stage.advance(600);
         assert_eq!(run(stage, acquire, "next 30000 2000"), "[:1, :30000]");
         stage.play("A: EXISTS queue deadlines\nA= :0");
+    }
+}
+
+#[test]
+fn unix_deadline_is_correct_directly_after_a_step_of_the_wall_clock() {
+    let mut stage = Stage::new();
+    stage.play("A: SET lock a PX 30000\nA= +OK");
+    stage.clock.step_wall_us(-3_600_000_000);
+    stage.play("A: EXPIREAT lock 1699996460\nA= :1\nA: PTTL lock\nA= :60000");
+}
+
+#[test]
+fn slow_start_does_not_shorten_the_lease_of_a_session_lock() {
+    let mut host = Host::new();
+    host.request("LOCK lock a SESSION");
+    host.stage = Stage::new();
+    host.stage = Host::replay(&host.dir, &host.machine, true);
+    host.machine.advance_us(15_000_000);
+    host.stage.engine.finish_startup(0).expect("sound data");
+    assert_eq!(host.request("PTTL lock"), 10_000);
+}
+
+#[test]
+fn session_lock_survives_swapdb_between_two_restarts() {
+    let mut host = Host::new();
+    host.request("LOCK lock a SESSION");
+    host.run(20);
+    host.restart(false, |_| ());
+    host.request("SWAPDB 0 1");
+    host.restart(false, |_| ());
+    host.request("SELECT 1");
+    assert_eq!(host.request("PTTL lock"), 10_000);
+}
+
+#[test]
+fn failed_import_is_repeated_after_a_step_of_the_wall_clock() {
+    let (dir, machine) = (Scratch::new(), Machine::manual(BEGINNING));
+    for _ in 0..2 {
+        let mut stage = Host::replay(&dir, &machine, true);
+        let manifest = dir.path().join("appendonlydir/appendonly.aof.manifest");
+        std::fs::write(manifest, "file missing.aof seq 1 type i\n").expect("a directory");
+        stage.clock.step_wall_us(-3_600_000_000);
+        stage.engine.finish_startup(0).expect_err("a file of redis-server is missing");
     }
 }

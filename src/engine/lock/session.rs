@@ -163,14 +163,15 @@ impl Engine {
         }
     }
 
-    /// Must be called after SWAPDB, which has removed the tokens of all locks in both databases. Gives those of open
-    /// connections new ones.
+    /// Must be called after SWAPDB, which has removed the tokens of all locks in both databases. Gives session locks
+    /// new ones, also those whose owner has not connected since a restart.
     pub(in crate::engine) fn follow_moved_locks(&mut self) {
         for (db, key, token) in std::mem::take(&mut self.replica.recorder.moved_session_locks) {
-            let Some(lock) = self.local.session_locks.remove(token) else { continue };
             let number = self.replica.state.next_token(self.replica.now);
             self.replica.db_handle(db).set_token(&key, Token { number, session: true });
-            self.local.session_locks.add(number, SessionLock { db, ..lock });
+            if let Some(lock) = self.local.session_locks.remove(token) {
+                self.local.session_locks.add(number, SessionLock { db, ..lock });
+            }
         }
     }
 

@@ -87,7 +87,10 @@ impl Engine {
     /// The file that cannot be loaded, or the error of the journal. The server must not start without these data.
     pub fn import_aof(&mut self) -> Result<Option<Loaded>, String> {
         self.replica.read_clock();
-        self.apply_wall_clock_step();
+        // Only the snapshot logs a new offset: after a failed import the journal must be empty, so that the next start
+        // tries again.
+        let logged_offset_ms = self.replica.state.wall_offset_ms();
+        self.replica.state.set_wall_offset(self.stepped_wall_offset_ms().unwrap_or(logged_offset_ms));
         let dir = self.local.config.dir.join(self.setting(b"appenddirname"));
         let may_be_torn = self.setting(b"aof-load-truncated") == "yes";
         let name = self.setting(b"appendfilename");
@@ -99,6 +102,8 @@ impl Engine {
             self.journal_state().map_err(|error| format!("Cannot write the imported data into the log: {error}"))?;
             let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
             tracing::info!("Imported the append-only file of a redis-server: {files} files, {commands} commands{torn}");
+        } else {
+            self.replica.state.set_wall_offset(logged_offset_ms);
         }
         Ok(loaded)
     }

@@ -397,3 +397,16 @@ fn restarts_from_an_image_do_not_shorten_a_lease() {
     let left_ms: i64 = last.next_reply("A").and_then(|reply| reply[1..].parse().ok()).expect("a number");
     assert!((30_000..30_200).contains(&left_ms), "{left_ms}");
 }
+
+#[test]
+fn image_keeps_session_locks_and_fencing_tokens() {
+    for save in ["A: SAVE\nA= +OK", "A: BGSAVE\nA= +Background saving started"] {
+        let (dir, machine) = (Scratch::new(), Machine::manual(BEGINNING));
+        let lock = "A: LOCK lock a PX 90000\nA= :1700000000000000";
+        let mut first = start_from_image(&dir, &machine);
+        first.play(&format!("{lock}\nA: LOCK session a SESSION\nA~ :\n{save}"));
+        wait_for_save(&mut first);
+        machine.advance_us(20_000_000);
+        start_from_image(&dir, &machine).play(&format!("A: PTTL session\nA= :10000\n{lock}"));
+    }
+}
