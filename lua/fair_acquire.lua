@@ -31,6 +31,10 @@ local function last_deadline()
     return redis.call('ZRANGE', deadlines, -1, -1, 'WITHSCORES')[2] or 0
 end
 local now = last_deadline() - redis.call('PTTL', deadlines)
+if redis.call('EXISTS', deadlines) == 0 then
+    local time = redis.call('TIME')
+    now = time[1] * 1000 + math.floor(time[2] / 1000)
+end
 local function expire_queue()
     local ttl_ms = string.format('%d', last_deadline() - now)
     redis.call('PEXPIRE', queue, ttl_ms)

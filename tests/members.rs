@@ -222,7 +222,7 @@ fn a_removed_learner_stops() {
     let mut cluster = Cluster::start("members-learner", Vec::new());
     // The new node has no space for this entry, so it stays a learner.
     assert_eq!(cluster.connect_to_leader().ask("EVAL \"redis.call('set', 'k', string.rep('x', 2^21))\" 0"), "nil");
-    // A node votes if it has the entries of a second ago.
+    // A learner becomes a voter if it has all entries that are older than a second.
     std::thread::sleep(Duration::from_millis(1500));
     let space = disk.0.path().join("space");
     std::fs::write(&space, vec![1; 3 << 19]).expect("a file");
@@ -233,7 +233,7 @@ fn a_removed_learner_stops() {
     cluster.start_node(new);
     assert_eq!(cluster.administer(0, &cluster.meet(new)), "+OK");
     cluster.wait_for_addresses();
-    // Until it knows the leader.
+    // Waits until the new node knows the leader.
     cluster.wait_for_members(new, 4, "slave -");
     assert_eq!(cluster.administer(0, &format!("CLUSTER FORGET {}", cluster.id(new))), "+OK");
     cluster.wait_for_exit(new);
@@ -326,6 +326,8 @@ fn a_node_that_starts_without_its_newest_snapshot_continues() {
     cluster.kill((node + 1) % 3);
     std::fs::remove_file(snapshot).expect("a file");
     cluster.start_node(node);
+    // The node looks for its files once a second.
+    std::thread::sleep(Duration::from_millis(1500));
     assert_eq!(cluster.connect_to_leader().ask("SET lock b GET"), "\"a\"");
 }
 

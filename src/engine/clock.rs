@@ -21,8 +21,12 @@ impl Engine {
     /// Wall time minus server time, if it differs from the offset in State by more than 100 ms.
     pub(super) fn stepped_wall_offset_ms(&self) -> Option<i64> {
         const STEP_MS: i64 = 100;
-        let offset_ms = (self.replica.clock.wall_us() - self.replica.clock.now_us()).div_euclid(1000);
-        ((offset_ms - self.replica.state.wall_offset_ms()).abs() > STEP_MS).then_some(offset_ms)
+        let measure = || {
+            let offset_ms = (self.replica.clock.wall_us() - self.replica.clock.now_us()).div_euclid(1000);
+            ((offset_ms - self.replica.state.wall_offset_ms()).abs() > STEP_MS).then_some(offset_ms)
+        };
+        // Twice, because a pause of this thread between the two clocks looks like a step.
+        measure().and_then(|_| measure())
     }
 
     /// If the wall clock was stepped, adjusts the deadlines that were given as Unix time.

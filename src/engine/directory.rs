@@ -127,7 +127,7 @@ fn lock_file(dir: &Path) -> io::Result<Option<File>> {
 }
 
 fn warn_of_missing_lock(dir: &Path, error: &io::Error) {
-    tracing::warn!("{} cannot be locked against a second server: {error}", dir.display());
+    tracing::warn!("{} cannot be locked reliably against a second server: {error}", dir.display());
 }
 
 fn open(path: &Path) -> io::Result<File> {

@@ -187,7 +187,7 @@ impl Engine {
         }
         self.replica.read_clock();
         self.apply_wall_clock_step();
-        // Their owners could not connect while the data were loaded.
+        // The owners of session locks could not connect while the data were loaded.
         self.restart_session_locks();
         let grace_ms = self.local.config.restart_lease_grace_ms;
         if grace_ms > 0 {

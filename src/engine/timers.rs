@@ -113,7 +113,7 @@ impl Engine {
     pub fn tick(&mut self) {
         if self.recover_if_lost() {
             if !self.halted {
-                // A follower has files that someone can delete, too.
+                // The journal of a follower fails if this finds a deleted file.
                 self.replace_deleted_log();
                 self.compact_if_due();
             }

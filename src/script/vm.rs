@@ -139,8 +139,7 @@ impl Vm {
             ffi::lua_gc(l, ffi::LUA_GCCOLLECT, 0);
             l
         };
-        let vm = Self { l, state, cache: Cache::default(), limits, environments: Vec::new() };
-        vm
+        Self { l, state, cache: Cache::default(), limits, environments: Vec::new() }
     }
 
     pub(super) fn state(&self) -> &State {
@@ -242,7 +241,7 @@ impl Vm {
     /// Changes the memory limit. Evicts scripts if they take too much of it.
     pub fn set_memory_limit(&mut self, bytes: usize) {
         self.state().meter.limit_bytes.set(bytes);
-        if bytes < std::mem::replace(&mut self.limits.memory_bytes, bytes) {
+        if bytes < std::mem::replace(&mut self.limits.memory_bytes, bytes) && self.cache.len() > 0 {
             self.limit_cache_memory();
         }
     }

@@ -178,7 +178,7 @@ impl SortedSet {
     }
 
     /// The ranks of the members that are lexicographically within the bounds; empty if the bounds are in the wrong
-    /// order. If the scores differ, the result is an arbitrary range, as in Redis. O(log n).
+    /// order. O(log n). If the scores differ, the result is an arbitrary range, as in Redis, and takes O(log² n).
     pub fn ranks_by_lex(&self, min: LexBound<'_>, max: LexBound<'_>) -> Range<usize> {
         let start = self.lex_partition_point(|member| match min {
             LexBound::Lowest => false,
@@ -308,7 +308,7 @@ impl SortedSet {
         }
     }
 
-    /// The number of members for which `before` returns true. If the scores differ, these need not be the first ones.
+    /// A rank at which `before` changes from true to false. If the scores differ, there may be several such ranks.
     /// The result then depends only on the members, not on the shape of the tree, so that a replay gives the same one.
     fn lex_partition_point(&self, before: impl Fn(&[u8]) -> bool) -> usize {
         let score = |(_, score)| score;

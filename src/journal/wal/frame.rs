@@ -181,8 +181,8 @@ fn batch_head(bytes: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// What follows the records of the damaged or unfinished batch that `bytes` begin with, if its first record is `first`.
-/// Skips only what both its head and its records claim, so that one damaged length hides no later batch.
+/// The bytes after the records of the damaged or unfinished batch that `bytes` begin with, if its first record is
+/// `first`. Skips only records that fit into the length in the head, so that one damaged length hides no later batch.
 fn skip_records(bytes: &[u8], first: u64) -> &[u8] {
     let Some(head) = batch_head(bytes).filter(|head| u64_at(head, 16) == first) else { return bytes };
     let (body, mut at) = (&bytes[head.len()..], 0);

@@ -458,11 +458,8 @@ impl Journal for Wal {
     }
 
     fn check_files(&self) {
-        if self.cluster.is_none()
-            && self.shared.counts()
-            && let Some(file) = self.manifest.deleted_file()
-        {
-            self.shared.set_deleted_file(Some(file));
+        if self.cluster.is_none() {
+            self.shared.check_files();
         }
     }
 

@@ -88,6 +88,8 @@ pub(super) struct Shared {
     has_spare_files: AtomicBool,
     /// A file that a restart needs, and that someone has deleted.
     deleted_file: Mutex<Option<String>>,
+    /// How often the thread has looked for deleted files.
+    checks: AtomicU64,
     /// Why the log ended.
     failure: Mutex<Option<String>>,
     has_failed: AtomicBool,
@@ -141,6 +143,7 @@ impl Shared {
             segment_bytes: options.segment_bytes,
             has_spare_files: AtomicBool::new(false),
             deleted_file: Mutex::new(None),
+            checks: AtomicU64::new(0),
             failure: Mutex::new(None),
             has_failed: AtomicBool::new(false),
             log_bytes: AtomicU64::new(log_bytes),
@@ -435,6 +438,16 @@ impl Shared {
 
     pub(super) fn set_deleted_file(&self, file: Option<String>) {
         *self.deleted_file.lock() = file;
+        self.checks.fetch_add(1, Ordering::Release);
+        self.wake_waiting_threads();
+    }
+
+    /// Waits until the thread has looked for deleted files.
+    pub(super) fn check_files(&self) {
+        let before = self.checks.load(Ordering::Acquire);
+        self.queue.lock().check_wanted = true;
+        // `failure` reports an error of the log.
+        let _ = self.wait_until(|| self.checks.load(Ordering::Acquire) > before);
     }
 
     /// Whether there are files besides the newest snapshot and the log since then.

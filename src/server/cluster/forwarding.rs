@@ -284,7 +284,7 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
 
 /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection. It
 /// does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns
-/// if `give_up` returns while the leader sends nothing.
+/// if the future of `give_up` completes while the leader sends nothing.
 async fn relay<F: Future<Output = ()>>(
     client: impl Stream,
     leader: impl Stream,
@@ -311,7 +311,7 @@ async fn relay<F: Future<Output = ()>>(
 }
 
 /// Copies bytes until the end of the stream, which it passes on. Reads nothing more while `to` accepts nothing.
-/// Calls `give_up` each time that it waits for `from`, and ends if that returns first.
+/// Calls `give_up` each time that it waits for `from`, and ends if that future completes first.
 async fn copy<F: Future<Output = ()>>(
     from: &mut (impl AsyncRead + Unpin),
     to: &mut (impl AsyncWrite + Unpin),
