@@ -76,9 +76,10 @@ impl TlsReader {
         debug_assert!(out.len() > MAX_RECORD_BYTES, "the buffer is larger than a record");
         let room = out.len().saturating_sub(MAX_RECORD_BYTES).min(MAX_READ_BYTES);
         while !self.ended {
+            let mut has_more = false;
             let count = CIPHERTEXT.with_borrow_mut(|bytes| {
                 let count = ready!(self.poll_receive(cx, &mut bytes[..room]))?;
-                self.ended = count == 0;
+                (self.ended, has_more) = (count == 0, count == room);
                 Poll::Ready(self.decrypt(&bytes[..count], out))
             });
             let count = ready!(count).inspect_err(|error| self.log_error(error))?;
@@ -86,6 +87,11 @@ impl TlsReader {
                 return Poll::Ready(Ok(count));
             }
             ready!(self.poll_flush(cx))?;
+            if has_more {
+                // Otherwise a peer that sends only key updates and empty records would occupy this thread.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
         }
         Poll::Ready(Ok(0))
     }
@@ -230,6 +236,29 @@ impl Write for NonBlocking<'_> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::Waker;
+
+    #[tokio::test]
+    async fn reader_yields_while_the_input_contains_no_plaintext() -> io::Result<()> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let mut client = std::net::TcpStream::connect(listener.local_addr()?)?;
+        let start_of_record = [22, 3, 3, 16, 0, 1, 0, 15];
+        client.write_all(&start_of_record)?;
+        let (stream, _) = listener.accept().await?;
+        stream.readable().await?;
+        let no_certificate = Arc::new(rustls::server::ResolvesServerCertUsingSni::new());
+        let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(no_certificate);
+        let (mut reader, writer) = split(stream, Arc::new(config))?;
+        // With this buffer, each read from the socket takes one byte.
+        assert!(reader.poll_read(&mut Context::from_waker(Waker::noop()), &mut [0; MAX_RECORD_BYTES + 1]).is_pending());
+        assert_eq!(writer.socket().try_read(&mut [0; 100])?, start_of_record.len() - 1);
         Ok(())
     }
 }
