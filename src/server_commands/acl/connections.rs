@@ -19,7 +19,7 @@ impl ServerContext<'_> {
     }
 
     /// Closes all connections whose user matches; `None` is the default user. [`Flow::Close`] if this is one of them.
-    pub(crate) fn close_users(&mut self, matches: impl Fn(Option<&[u8]>) -> bool) -> Flow {
+    fn close_users(&mut self, matches: impl Fn(Option<&[u8]>) -> bool) -> Flow {
         self.close_sessions(|session| matches(session.info.lock().user.as_deref()))
     }
 
@@ -50,7 +50,8 @@ impl ServerContext<'_> {
         self.close_sessions(|session| ids.contains(&session.id))
     }
 
-    fn close_sessions(&mut self, matches: impl Fn(&Session) -> bool) -> Flow {
+    /// Closes all connections that match. [`Flow::Close`] if this is one of them.
+    pub(super) fn close_sessions(&mut self, matches: impl Fn(&Session) -> bool) -> Flow {
         let mut flow = Flow::Next;
         for session in self.engine.open_sessions().iter().filter(|session| matches(session)) {
             if session.id == self.client.session.id {

@@ -4,6 +4,7 @@ use super::{ADMIN, PER_USER};
 use crate::command::{CommandError, Group, Spec};
 use crate::engine::{Flow, ServerCommand, ServerContext, ServerResult, read_acl_file};
 use crate::reply::Sink;
+use crate::session::SessionFlags;
 
 const NO_FILE: CommandError = CommandError::Text(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
@@ -14,7 +15,7 @@ const NO_FILE: CommandError = CommandError::Text(
 pub(super) const LOAD: ServerCommand = ServerCommand::engine(
     Spec {
         since: "6.0.0",
-        summary: "Replaces all users by those in the ACL file, and closes the connections of all but the default user.",
+        summary: "Replaces all users by those in the ACL file. Closes clients of named users without session locks.",
         complexity: PER_USER,
         ..Spec::new("load", 2, Group::Server, ADMIN)
     },
@@ -29,8 +30,9 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     let users =
         read_acl_file(config, &cx.engine.local.rights.users).map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
-    // Redis 7.0 closes these connections even if their users have not changed.
-    let mut flow = cx.close_users(|name| name.is_some());
+    // Redis 7.0 closes these connections even if their users have not changed. That would release session locks.
+    let mut flow =
+        cx.close_sessions(|session| session.info.lock().user.is_some() && !session.has(SessionFlags::SESSION_LOCK));
     if cx.replace_users(users) == Flow::Close {
         flow = Flow::Close;
     }

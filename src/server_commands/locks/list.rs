@@ -73,3 +73,21 @@ impl LockMonitor {
         self.list_requests.is_empty()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::Observer;
+    use crate::session::{ClientInfo, Session};
+    use crate::time::Millis;
+
+    #[test]
+    fn request_ends_when_its_client_leaves() {
+        let mut monitor = LockMonitor::default();
+        for client in [(1, 1), (2, 2)] {
+            monitor.add_list_request(ListRequest { client, ..ListRequest::new(ListOrder::Age, None, 1) }, Millis(0));
+        }
+        monitor.client_left(&Session::new(1, 0, Millis(0), ClientInfo::default()));
+        assert!(monitor.list_requests.iter().map(|request| request.client).eq([(2, 2)]));
+    }
+}

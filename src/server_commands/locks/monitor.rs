@@ -282,5 +282,6 @@ impl Observer for LockMonitor {
 
     fn client_left(&mut self, session: &Session) {
         self.clients.add_disconnected(session);
+        self.list_requests.retain(|request| request.client.0 != session.id);
     }
 }

@@ -266,3 +266,14 @@ fn a_lock_that_the_journal_lost_is_free_again() {
     journal.commit_all();
     stage.play("F= :1700000000000000");
 }
+
+#[test]
+fn a_session_lock_survives_acl_load_unless_its_user_is_removed() {
+    let dir = Scratch::new();
+    let file = dir.path().join("users.acl");
+    std::fs::write(&file, "user app on nopass ~* +@all\n").expect("a directory");
+    let mut stage = Stage::with_options(&["--aclfile", file.to_str().expect("text")]);
+    stage.play("A: AUTH app x\nA= +OK\nA: LOCK lock a SESSION\nA~ :\nB: ACL LOAD\nB= +OK\nB: EXISTS lock\nB= :1");
+    std::fs::write(&file, "").expect("a directory");
+    stage.play("B: ACL LOAD\nB= +OK\nB: EXISTS lock\nB= :0");
+}
