@@ -1,7 +1,7 @@
 //! Exports files that redis-server reads: an RDB image of all data, and the append-only directory of Redis 7.0 with a
 //! manifest and a base that contains all data.
 
-use super::{CLOCK_NOTE, DATE_NOTE, LOCK_NOTE, SESSION_LOCK_NOTE, TOKEN_NOTE, clock_note};
+use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, TOKEN_NOTE, clock_note};
 use crate::keyspace::{State, Token};
 use crate::rdb::{ImageOptions, ImageWriter};
 use crate::time::{ClockAnchor, Deadline};
@@ -109,13 +109,13 @@ impl ImageFile {
         self.image.library(code)
     }
 
-    /// Notes the fencing token of the next key, if it has one.
+    /// Notes that the next key is a session lock, if its token says so. Does not store the number: after someone has
+    /// restored an old image, LOCK would return it again, although later owners had larger ones.
     ///
     /// # Errors
     /// Those of the operating system.
     pub fn token(&mut self, token: Option<Token>) -> io::Result<()> {
-        let Some(Token { number, session }) = token else { return Ok(()) };
-        self.image.note(if session { SESSION_LOCK_NOTE } else { LOCK_NOTE }, number.to_string().as_bytes())
+        if token.is_some_and(|token| token.session) { self.image.note(SESSION_LOCK_NOTE, b"") } else { Ok(()) }
     }
 
     /// Adds a key.

@@ -56,9 +56,7 @@ const CLOCK_NOTE: &[u8] = b"holdfast-clock";
 const TOKEN_NOTE: &[u8] = b"holdfast-token";
 /// The name of the note before a key whose deadline was given as a date. It follows the wall clock.
 const DATE_NOTE: &[u8] = b"holdfast-date";
-/// The name of the note before a key that LOCK took. It contains the fencing token.
-const LOCK_NOTE: &[u8] = b"holdfast-lock";
-/// The same for LOCK .. SESSION.
+/// The name of the note before a key that LOCK .. SESSION took.
 const SESSION_LOCK_NOTE: &[u8] = b"holdfast-session-lock";
 
 fn clock_note(anchor: ClockAnchor) -> String {
@@ -88,8 +86,8 @@ struct Import<'a> {
     lead_ms: Option<i64>,
     /// The deadline of the next key was given as a date.
     is_date: bool,
-    /// The fencing token of the next key.
-    token: Option<Token>,
+    /// The next key is a session lock.
+    is_session_lock: bool,
 }
 
 /// The number of keys in an image.
@@ -130,7 +128,18 @@ fn open(file: &Path) -> Result<BufReader<File>, ImportError> {
 impl<'a> Import<'a> {
     fn new(state: &'a mut State, now: Millis, limits: &'a EncodingLimits) -> Self {
         let (expires, replaces, count) = (false, false, KeyCount::default());
-        Self { state, now, limits, expires, replaces, count, clock: None, lead_ms: None, is_date: false, token: None }
+        Self {
+            state,
+            now,
+            limits,
+            expires,
+            replaces,
+            count,
+            clock: None,
+            lead_ms: None,
+            is_date: false,
+            is_session_lock: false,
+        }
     }
 
     /// Reads an image and stops after its last byte.
@@ -172,9 +181,9 @@ impl<'a> Import<'a> {
             None => self.state.wall_deadline(at),
         };
         let keep = expires_ms.map_or(NewDeadline::None, |at| NewDeadline::At(deadline(at)));
-        let token = self.token.take();
+        let is_session_lock = std::mem::take(&mut self.is_session_lock);
         // A session lock gets a new lease after the start.
-        let expires = self.expires && !token.is_some_and(|token| token.session);
+        let expires = self.expires && !is_session_lock;
         if expires && matches!(keep, NewDeadline::At(deadline) if deadline.passed(self.now)) {
             self.count.expired += 1;
             return Ok(());
@@ -187,8 +196,8 @@ impl<'a> Import<'a> {
             return Err(format!("duplicate key '{}'", name.escape_ascii()));
         }
         keys.put(&name, value, keep);
-        if let Some(token) = token {
-            keys.set_token(&name, token);
+        if is_session_lock {
+            keys.set_token(&name, Token { number: keys.state.next_token(self.now), session: true });
         }
         if let Some(idle_s) = idle_s {
             keys.set_idle(&name, idle_s);
@@ -202,12 +211,12 @@ impl<'a> Import<'a> {
             // Rounded up, because no restart may shorten a lease.
             self.lead_ms = same_boot.map(|(then, now)| (now.ahead_us - then.ahead_us + 999).div_euclid(1000));
         }
-        match (name, std::str::from_utf8(value).ok().and_then(|text| text.parse().ok())) {
-            (TOKEN_NOTE, Some(number)) => self.state.raise_last_token(number),
-            (LOCK_NOTE, Some(number)) => self.token = Some(Token { number, session: false }),
-            (SESSION_LOCK_NOTE, Some(number)) => self.token = Some(Token { number, session: true }),
-            _ => {}
+        if name == TOKEN_NOTE
+            && let Some(number) = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok())
+        {
+            self.state.raise_last_token(number);
         }
+        self.is_session_lock |= name == SESSION_LOCK_NOTE;
         self.is_date |= name == DATE_NOTE;
     }
 

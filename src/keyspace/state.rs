@@ -142,10 +142,17 @@ impl State {
         std::mem::replace(&mut self.dbs[index], Db::new(now))
     }
 
-    /// Takes over what an RDB image may lack from the State that this one replaces: the largest fencing token, and
-    /// the scripts and settings of a cluster.
+    /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens of unchanged locks,
+    /// and the scripts and settings of a cluster.
     pub fn keep_unsaved_data(&mut self, before: Self) {
         self.raise_last_token(before.last_token);
+        for (db, key, value, _) in before.all() {
+            if let Some(token) = before.token(db, key)
+                && self.value(db, key) == Some(value)
+            {
+                self.set_token(db, key, token);
+            }
+        }
         (self.scripts, self.cluster_settings) = (before.scripts, before.cluster_settings);
     }
 
