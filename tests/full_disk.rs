@@ -115,3 +115,31 @@ fn flushall_frees_a_disk_that_has_no_space_for_a_compaction() {
     assert_eq!(client.ask("FLUSHALL"), "+OK");
     wait_until_lock_is_granted(&mut client);
 }
+
+#[test]
+fn large_values_leave_space_for_renewals() {
+    for bytes in [500_000, 6_000_000] {
+        let Some(disk) = SmallDisk::new("large-values") else { return };
+        let server = disk.start();
+        let mut client = server.connect();
+        assert_eq!(client.ask("SET lock token"), "+OK");
+        disk.fill();
+        write_until_full(&mut client, 1);
+        let replace = redis::cmd("SET").arg("filler0").arg("x".repeat(bytes)).arg("XX").get_packed_command();
+        for _ in 0..18_000_000 / bytes {
+            client.send_raw(&replace);
+            client.reply_within(Duration::from_secs(20)).expect("the log takes the value or refuses it");
+        }
+        assert_eq!(client.ask("SET lock token IFEQ token PX 60000"), "+OK");
+    }
+}
+
+#[test]
+fn script_ends_before_its_changes_exceed_the_disk() {
+    let Some(disk) = SmallDisk::new("large-script") else { return };
+    let server = disk.start();
+    let mut client = server.connect();
+    let reply = client.ask("EVAL \"local v = ('x'):rep(1e5) for i = 1, 1000 do redis.call('set', 'k', v) end\" 0");
+    assert!(reply.starts_with(FULL), "{reply}");
+    wait_until_lock_is_granted(&mut client);
+}

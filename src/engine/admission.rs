@@ -114,7 +114,6 @@ impl Engine {
             // As in Redis 7.0, PING fails while the server refuses writes. But Redisson closes a connection whose PING
             // fails, and then it cannot renew or release its locks. So PING fails only if releases are refused, too.
             self.check_journal(WriteClass::Release)?;
-            self.check_saves()?;
         }
         check_subscribed(client, row)?;
         if client.session.has(SessionFlags::MONITOR | SessionFlags::SYNC_STREAM) {
@@ -138,22 +137,26 @@ impl Engine {
             .fold(Flags::empty(), |all, row| all | row.spec.flags)
     }
 
-    /// [`WriteClass::Growth`] if the request, or any that EXEC is about to run, may add data.
+    /// The class of the request. For EXEC, the class among its requests that a full disk refuses first.
     fn write_class(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> WriteClass {
         let commands = self.local.commands;
-        let mut adds = |row: &Row, argv: Argv<'_>| {
+        let mut classify = |row: &Row, argv: Argv<'_>| {
             // LOCK renews or waits for a lock that exists.
             let takes_lock = row.spec.name == "lock" && !argv.iter().any(|word| word.eq_ignore_ascii_case(b"xx"));
-            row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv))
+            if row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv)) {
+                WriteClass::Growth
+            } else {
+                self.script_write_class(client.db, row, argv)
+            }
         };
-        let mut queued = queued_requests(client, row).map(Owned::argv);
-        let grows = adds(row, argv) || queued.any(|argv| commands.lookup(&argv).is_ok_and(|row| adds(row, &argv)));
-        if grows { WriteClass::Growth } else { WriteClass::Release }
+        let own = classify(row, argv);
+        let queued = queued_requests(client, row).map(Owned::argv);
+        queued.filter_map(|argv| Some(classify(commands.lookup(&argv).ok()?, &argv))).fold(own, WriteClass::min)
     }
 
     /// The class of a script whose first write is this request.
     pub(super) fn script_write_class(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> WriteClass {
-        if !row.spec.may_grow(argv) || self.changes_lock(db, row, argv) {
+        if !row.is(Flags::DENYOOM) || self.changes_lock(db, row, argv) {
             WriteClass::Release
         } else if self.all_keys_exist(db, row, argv) {
             WriteClass::Update
@@ -201,7 +204,7 @@ impl Engine {
     }
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
-    /// so that it does not end after half of its changes (Redis 7.0).
+    /// so that it does not end after half of its changes (Redis 7.0). The exception is [`Engine::check_size`].
     pub(super) fn has_changed_data(&self) -> bool {
         self.replica.recorder.dirty != self.dirty_before
     }
@@ -216,11 +219,12 @@ impl Engine {
         self.check_journal(class)
     }
 
-    /// Refuses a large request or transaction if the disk has no space for it. Otherwise all later writes would wait
-    /// for it, even releases of locks.
+    /// Refuses a request if the disk has no space for it and for the changes that its script has made so far. Otherwise
+    /// all later writes would wait for it, even releases of locks.
     pub(super) fn check_size(&self, bytes: usize) -> Result<(), CommandError> {
         const LARGE_BYTES: usize = 1 << 20;
-        if bytes < LARGE_BYTES || self.has_changed_data() {
+        let bytes = bytes + self.replica.recorder.effects.as_bytes().len();
+        if bytes < LARGE_BYTES {
             return Ok(());
         }
         self.journal.check_size(bytes).map_err(|full| CommandError::Owned(full.to_string()))
@@ -239,6 +243,9 @@ impl Engine {
     /// this refuses writes that add data. Redis also refuses releases then, but that protects no data.
     pub(super) fn check_journal(&self, class: WriteClass) -> Result<(), CommandError> {
         self.journal.check_space(class).map_err(|full| CommandError::Owned(full.to_string()))?;
+        if class == WriteClass::Growth && self.local.log_is_deleted {
+            return Err(CommandError::Text("MISCONF The log was deleted, and the new one is not complete yet"));
+        }
         if class == WriteClass::Growth { self.check_saves() } else { Ok(()) }
     }
 }

@@ -221,7 +221,7 @@ impl Engine {
             let mut keys = self.replica.state.db_handle(&mut self.replica.recorder, db, Millis(i64::MIN));
             keys.set_deadline(&key, deadline);
             keys.changed_by(&key, None, 1);
-            if self.journal.check_space(WriteClass::Release).is_ok() {
+            if self.journal.check_space(WriteClass::Update).is_ok() {
                 // If this is not logged, the next start extends the lease again.
                 args::log_words(&[b"PEXPIREAT", &key], deadline, |words| self.replica.recorder.log(db, words));
             }
@@ -380,7 +380,7 @@ impl Engine {
         let is_incomplete = self.local.log_start.is_some() || !self.replica.recorder.effects.is_empty();
         if self.journal.status().is_none() || is_incomplete {
             self.replica.state = self.replica.copy_state()?;
-            self.reload_functions()?;
+            self.reload_functions();
         } else {
             self.rebuild().inspect_err(|error| self.end_without_data(error))?;
         }

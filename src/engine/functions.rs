@@ -185,9 +185,11 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 fn delete(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let name = cx.args[2];
-    let functions = cx.engine.local.functions.as_mut();
-    if !functions.is_some_and(|functions| functions.delete(name)) {
+    if !cx.engine.replica.state.libraries().contains_key(name) {
         return Err(CommandError::Text("ERR Library not found"));
+    }
+    if let Some(functions) = &mut cx.engine.local.functions {
+        functions.delete(name);
     }
     cx.engine.change_libraries([LibraryChange::Delete(name)]);
     out.status("OK");
@@ -367,27 +369,31 @@ impl Engine {
         });
     }
 
-    /// Loads all libraries of a new State into a new VM. There is no limit of time or memory, because the server must
-    /// start: in another order, or with other settings, the libraries may need more memory than before.
-    ///
-    /// # Errors
-    /// The error of the first library that cannot be loaded.
-    pub(crate) fn reload_functions(&mut self) -> Result<(), String> {
+    /// Loads all libraries of a new State into a new VM. There is no limit of memory: in another order, or with other
+    /// settings, the libraries may need more than before. A library that fails stays in State without its functions,
+    /// because the server must start.
+    pub(crate) fn reload_functions(&mut self) {
+        const TIMEOUT_US: i64 = 20 * LOAD_TIMEOUT_US;
         self.local.functions = None;
-        let codes: Vec<_> = self.replica.state.libraries().values().collect();
-        if !codes.is_empty() {
+        let (libraries, clock) = (self.replica.state.libraries(), &self.replica.clock);
+        if !libraries.is_empty() {
             let limits = script_limits(&self.local.config);
             let mut functions = Box::new(Functions::new(Limits { memory_bytes: usize::MAX, ..limits }));
-            let mut host = LoadingHost::new(&self.replica.clock, i64::MAX, "");
-            functions
-                .restore(&codes, RestorePolicy::Flush, &mut host)
-                .map_err(|error| String::from_utf8_lossy(&error).into_owned())?;
+            let host = || LoadingHost::new(clock, clock.now_us() + TIMEOUT_US, "FUNCTION LOAD timeout");
+            // One at a time, many libraries take much longer.
+            let codes: Vec<_> = libraries.values().collect();
+            if functions.restore(&codes, RestorePolicy::Flush, &mut host()).is_err() {
+                for (name, code) in libraries {
+                    if let Err(error) = functions.load(code, false, &mut host()) {
+                        let (name, error) = (name.escape_ascii(), error.escape_ascii());
+                        tracing::error!("The functions of library {name} are missing: {error}. Load it again");
+                    }
+                }
+            }
             functions.set_memory_limit(limits.memory_bytes);
             self.local.functions = Some(functions);
         }
         self.count_libraries();
-        debug_assert_eq!(self.local.function_counts.libraries, self.replica.state.libraries().len());
-        Ok(())
     }
 }
 

@@ -81,7 +81,7 @@ impl Engine {
         self.restart_session_locks();
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
         tracing::info!("This server leads the cluster in term {term}");
-        self.reload_functions()?;
+        self.reload_functions();
         self.apply_wall_clock_step();
         self.local.request_timer(self.replica.now);
         Ok(())
@@ -166,7 +166,8 @@ impl Engine {
         self.local.node_settings.state_replaced();
         self.adopt_cluster_settings();
         self.restart_session_locks();
-        self.reload_functions()
+        self.reload_functions();
+        Ok(())
     }
 
     /// Builds State from the journal. A node of a cluster writes its log meanwhile, and removes files that a snapshot

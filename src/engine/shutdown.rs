@@ -74,7 +74,7 @@ impl Engine {
     /// server running, if saving fails or a log is being started; [`ShutdownOptions::FORCE`] ends the server anyway.
     pub(crate) fn save_and_shut_down(&mut self, options: ShutdownOptions) -> bool {
         self.check_log_files();
-        if self.local.log_start.is_some() {
+        if self.local.log_start.is_some() || self.local.log_is_deleted {
             if !options.contains(ShutdownOptions::FORCE) {
                 tracing::warn!("Writing initial AOF, can't exit.");
                 return false;

@@ -87,11 +87,11 @@ pub enum Progress {
 
 /// Classes of writes. A journal whose disk becomes full refuses them in this order: first no client can take a new
 /// lock, while clients can still release and renew the locks that they hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WriteClass {
     /// It may add data, for example a new lock.
     Growth,
-    /// A script may add data to a key that exists. Some libraries renew or release their locks in this way.
+    /// It replaces a long value, or a script adds to a key that exists. Some libraries renew their locks in this way.
     Update,
     /// It deletes a key whose deadline has passed. Until then the key counts as missing.
     Expiry,

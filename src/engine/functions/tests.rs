@@ -53,6 +53,19 @@ fn libraries_that_need_more_memory_than_allowed_do_not_prevent_a_start() {
         A= +OK
         "##,
     );
-    stage.engine.reload_functions().expect("the server starts");
+    stage.engine.reload_functions();
     stage.play("A: CONFIG SET lua-memory-limit 10mb\nA= +OK\nA: FCALL f 0\nA= :3000000");
+}
+
+/// The code of a library can depend on addresses in memory. So it may fail although it was loaded before.
+#[test]
+fn library_that_cannot_be_loaded_again_does_not_prevent_a_start() {
+    let mut stage = Stage::new();
+    let good = b"#!lua name=good\nredis.register_function('f', function() return 7 end)";
+    stage.engine.change_libraries([
+        super::LibraryChange::Load { name: b"bad", code: b"#!lua name=bad\nfail()" },
+        super::LibraryChange::Load { name: b"good", code: good },
+    ]);
+    stage.engine.reload_log().expect("the server starts");
+    stage.play("A: FCALL f 0\nA= :7\nA: FUNCTION DELETE bad\nA= +OK");
 }

@@ -249,6 +249,7 @@ fn writes_are_refused_while_a_deleted_log_cannot_be_replaced() {
         A= "a"
         "#,
     );
+    stage.play("A: SHUTDOWN\nA= -ERR Errors trying to SHUTDOWN. Check logs.");
     std::fs::remove_file(&log).expect("a file");
     stage.tick_until(|stage| !stage.engine.local.log_is_deleted);
     stage.play("A: SET other a NX");
@@ -274,6 +275,7 @@ fn log_whose_directory_was_replaced_is_written_anew() {
     stage.write_log();
     stage.play("A= +OK");
     stage.tick_until(|stage| stage.engine.local.log_is_deleted);
+    stage.play("A: SET other a NX\nA~ -MISCONF .*");
     stage.tick_until(|stage| !stage.engine.local.log_is_deleted);
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }

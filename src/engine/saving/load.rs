@@ -64,8 +64,6 @@ impl Engine {
         if let Err(error) = self.load_into_state(merges) {
             tracing::warn!("{error}");
             self.replica.state = before;
-            // Cannot fail, because the same libraries were loaded before.
-            let _ = self.reload_functions();
             return Err(CommandError::Text("ERR Error trying to load the RDB dump"));
         }
         self.replica.state.keep_unsaved_data(before);
@@ -98,7 +96,7 @@ impl Engine {
             load_aof(&mut self.replica.state, &dir, &name, may_be_torn, self.replica.now, &self.replica.limits)
                 .map_err(|error| error.to_string())?;
         if let Some(Loaded { files, commands, torn }) = loaded {
-            self.reload_functions()?;
+            self.reload_functions();
             self.journal_state().map_err(|error| format!("Cannot write the imported data into the log: {error}"))?;
             let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
             tracing::info!("Imported the append-only file of a redis-server: {files} files, {commands} commands{torn}");
@@ -148,7 +146,8 @@ impl Engine {
         let KeyCount { loaded, expired } = load_rdb(state, &file, replaces, *now, clock.anchor(), limits)?;
         self.local.saves.loaded = loaded;
         self.local.saves.expired = expired;
-        self.reload_functions().map_err(|text| ImportError::Content { file, text })
+        self.reload_functions();
+        Ok(())
     }
 
     /// Logs the complete State as one entry, because it has changed without entries.

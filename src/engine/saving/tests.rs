@@ -167,7 +167,7 @@ fn failed_save_refuses_writes_until_a_save_succeeds() {
         A: SET a 2
         A~ -MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. .*
         A: PING
-        A~ -MISCONF Redis is configured to save .*
+        A= +PONG
         A: EVAL "return redis.pcall('set', 'b', 2)" 0
         A~ -MISCONF Redis is configured to save .*
         A: GET a
@@ -182,18 +182,18 @@ fn failed_save_refuses_writes_until_a_save_succeeds() {
         A= +OK
         A: CONFIG SET stop-writes-on-bgsave-error yes save ""
         A= +OK
-        A: PING
-        A= +PONG
+        A: SET new 1
+        A= +OK
         A: CONFIG SET save "900 1"
         A= +OK
-        A: PING
+        A: SET new 1
         A~ -MISCONF .*
         A: SHUTDOWN
         A= -ERR Errors trying to SHUTDOWN. Check logs.
         "#,
     );
     std::fs::remove_dir(&file).expect("still empty");
-    stage.play("A: SAVE\nA= +OK\nA: PING\nA= +PONG");
+    stage.play("A: SAVE\nA= +OK\nA: SET new 1\nA= +OK");
     stage.play("A: CONFIG SET save \"\"\nA= +OK");
     let left: Vec<_> =
         std::fs::read_dir(dir.path()).expect("there").map(|entry| entry.expect("named").path()).collect();
@@ -399,14 +399,14 @@ fn restarts_from_an_image_do_not_shorten_a_lease() {
 }
 
 #[test]
-fn image_keeps_session_locks_and_fencing_tokens() {
+fn image_keeps_session_locks_and_gives_them_new_tokens() {
     for save in ["A: SAVE\nA= +OK", "A: BGSAVE\nA= +Background saving started"] {
         let (dir, machine) = (Scratch::new(), Machine::manual(BEGINNING));
-        let lock = "A: LOCK lock a PX 90000\nA= :1700000000000000";
+        let lock = "A: LOCK session a SESSION";
         let mut first = start_from_image(&dir, &machine);
-        first.play(&format!("{lock}\nA: LOCK session a SESSION\nA~ :\n{save}"));
+        first.play(&format!("{lock}\nA= :1700000000000000\n{save}"));
         wait_for_save(&mut first);
-        machine.advance_us(20_000_000);
-        start_from_image(&dir, &machine).play(&format!("A: PTTL session\nA= :10000\n{lock}"));
+        machine.advance_us(1_000_000_000);
+        start_from_image(&dir, &machine).play(&format!("A: PTTL session\nA= :10000\n{lock}\nA~ :17000010"));
     }
 }

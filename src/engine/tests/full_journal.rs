@@ -208,3 +208,14 @@ fn blocked_client_is_served_after_the_disk_has_space_again() {
     fixture.journal.commit_all();
     fixture.stage.play("W= [\"list\", \"x\"]");
 }
+
+#[test]
+fn restart_lease_grace_leaves_space_for_releases() {
+    let mut fixture = Fixture::new();
+    fixture.play(&[("CONFIG SET restart-lease-grace 60000", "+OK"), ("SET lock owner PX 1000", "+OK")]);
+    let entries = fixture.journal.len();
+    fixture.journal.refuse(&[WriteClass::Growth, WriteClass::Update]);
+    fixture.stage.engine.finish_startup(0).expect("nothing else to load");
+    fixture.play(&[("PTTL lock", ":60000")]);
+    assert_eq!(fixture.journal.len(), entries);
+}

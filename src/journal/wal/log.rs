@@ -60,6 +60,10 @@ struct Segment {
     noted: u64,
     /// Offset after the last batch that is not a mark.
     data_end: u64,
+    /// Offset and first bytes of the last batch; they include its checksum.
+    last_batch: Option<(u64, [u8; 8])>,
+    /// The value of `last_batch` at the last call of [`Log::overwritten_segment`].
+    checked_batch: Option<(u64, [u8; 8])>,
 }
 
 impl Log {
@@ -147,6 +151,7 @@ impl Log {
             }
             _ => segment.file.write_at(batch, segment.at)?,
         }
+        segment.last_batch = batch.first_chunk().map(|start| (segment.at, *start));
         segment.at += batch.len() as u64;
         segment.before = sum;
         segment.noted = segment.durable;
@@ -255,13 +260,25 @@ impl Log {
         Ok(())
     }
 
-    /// The name of a file that a restart needs, and that someone has deleted, replaced or emptied.
-    pub(super) fn deleted_file(&self) -> Option<String> {
-        self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| {
-            let name = segment_name(self.segment.first);
-            let head = self.disk.read_at(&name, 0, SEGMENT_HEAD).ok()?;
-            Batches::new(&head, self.segment.first).is_none().then_some(name)
-        })
+    /// The name of a file that a restart needs, and that someone has deleted, replaced or overwritten.
+    pub(super) fn deleted_file(&mut self) -> Option<String> {
+        self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| self.overwritten_segment())
+    }
+
+    /// The name of the newest segment if it lacks its head, or the batch that was the last one in the previous call.
+    /// Later batches prove nothing: they are there even if someone has copied a backup over the file.
+    fn overwritten_segment(&mut self) -> Option<String> {
+        let (name, segment) = (segment_name(self.segment.first), &mut self.segment);
+        if Batches::new(&self.disk.read_at(&name, 0, SEGMENT_HEAD).ok()?, segment.first).is_none() {
+            return Some(name);
+        }
+        if let Some((at, start)) = segment.checked_batch
+            && self.disk.read_at(&name, at, start.len()).ok()? != start
+        {
+            return Some(name);
+        }
+        segment.checked_batch = segment.last_batch;
+        None
     }
 
     /// The name of the newest segment if someone has deleted or replaced it. Faster than [`Log::deleted_file`].
@@ -307,7 +324,20 @@ impl Segment {
 
     /// A segment of which `at` bytes are written and durable.
     fn after(first: u64, format: Format, file: Box<dyn DiskFile>, reserved: u64, at: u64, before: u32) -> Self {
-        Self { first, format, file, reserved, at, filled: at, before, durable: at, noted: at, data_end: at }
+        Self {
+            first,
+            format,
+            file,
+            reserved,
+            at,
+            filled: at,
+            before,
+            durable: at,
+            noted: at,
+            data_end: at,
+            last_batch: None,
+            checked_batch: None,
+        }
     }
 
     fn change_format(&mut self, format: Format) -> io::Result<()> {

@@ -346,7 +346,7 @@ impl Journal for Wal {
         let entries = bytes as u64 + self.shared.queued_bytes();
         // After large entries the log reserves another segment, which needs space, too.
         let needed = entries + self.shared.segment_bytes();
-        let is_small = entries < self.shared.segment_bytes() / 4;
+        let is_small = entries < self.shared.segment_bytes().min(self.shared.space()) / 4;
         if is_small || !self.shared.counts() || self.disk.free_bytes().is_none_or(|free| free >= needed) {
             return Ok(());
         }

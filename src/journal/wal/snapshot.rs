@@ -260,7 +260,14 @@ impl Drop for SnapshotWriter {
             // It is found and removed at the next start, if not now.
             let _ = self.disk.remove(&(snapshot_name(self.index) + PART));
         }
-        reserve_space(&*self.disk, self.shared.segment_bytes(), self.written);
+        let segment_bytes = self.shared.segment_bytes();
+        if !reserve_space(&*self.disk, segment_bytes, self.written)
+            && !self.shared.is_cluster()
+            && let Some(free) = self.disk.free_bytes().filter(|free| *free >= segment_bytes / 16)
+        {
+            // On a full disk only a part of the old reserve is left. Other programs must not take it.
+            let _ = self.disk.create(RESERVE, free.min(segment_bytes / 4));
+        }
         self.shared.end_snapshot();
     }
 }

@@ -192,3 +192,15 @@ fn locks_are_renewed_and_released_while_the_disk_is_slow() {
         assert_eq!(wal.check_space(WriteClass::Growth), Ok(()));
     }
 }
+
+#[test]
+fn a_snapshot_on_a_full_disk_keeps_space_for_the_next_one() {
+    let disk = Simulated::default();
+    let mut wal = open(&disk).expect("an empty directory");
+    for index in 1..=2 {
+        write(&mut wal, index, index);
+        // Another program takes all free space.
+        disk.set_capacity(Some(disk.used()));
+        take_small_snapshot(&mut wal);
+    }
+}
