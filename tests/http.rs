@@ -85,7 +85,11 @@ fn the_users_of_the_server_apply() {
 fn without_a_password_a_foreign_host_name_is_refused() {
     let (_server, port) = start(&[]);
     for path in ["/", "/locks", "/metrics"] {
-        assert!(request(port, &format!("GET {path}"), "Host: evil.example\r\n").starts_with("HTTP/1.1 403"), "{path}");
+        // A user without a password accepts any password.
+        for login in ["", "Authorization: Basic Ong=\r\n"] {
+            let response = request(port, &format!("GET {path}"), &format!("Host: evil.example\r\n{login}"));
+            assert!(response.starts_with("HTTP/1.1 403"), "{path} {login}");
+        }
     }
 }
 

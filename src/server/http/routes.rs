@@ -116,7 +116,7 @@ async fn route(
         return metrics(request.headers(), peer, acceptor).await;
     }
     let mut client = log_in(request.headers(), peer, acceptor).await?;
-    check_host(request.headers())?;
+    check_host(request.headers(), user_has_password(request.headers(), &acceptor.shared))?;
     let query = Query::of(request.uri().query().unwrap_or_default());
     let reply = match (&method, &*path) {
         (&Method::GET, "/") => return Ok(typed(StatusCode::OK, "text/html; charset=utf-8", PAGE.to_owned())),
@@ -148,8 +148,9 @@ async fn metrics(
 ) -> Result<HttpResponse, HttpResponse> {
     // LOCKS SLOW shows more than the other metrics, so a user who may run it may read them all.
     let request: &[&[u8]] = &[b"LOCKS", b"SLOW", b"COUNT", b"500"];
-    let totals = totals(acceptor)?;
-    let slow = if totals.leader {
+    let mut leads = false;
+    acceptor.with_engine(|engine| leads = engine.leads());
+    let slow = if leads {
         log_in(headers, peer, acceptor).await?.call(request).await?
     } else {
         check_right(&hello(headers)?, "locks|slow", &acceptor.shared)?;
@@ -157,9 +158,9 @@ async fn metrics(
     };
     // Prometheus may use any host name, but a browser on this machine must not.
     if peer.ip().to_canonical().is_loopback() {
-        check_host(headers)?;
+        check_host(headers, user_has_password(headers, &acceptor.shared))?;
     }
-    Ok(typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&totals, &slow)))
+    Ok(typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&totals(acceptor)?, &slow)))
 }
 
 /// Checks whether the user whom HELLO names may run a command, without the engine.
@@ -238,16 +239,22 @@ fn credentials(value: &HeaderValue) -> Option<(Vec<u8>, Vec<u8>)> {
     Some((user, decoded[colon + 1..].to_vec()))
 }
 
+/// Whether the request names a user that has a password. A user without one accepts any password.
+fn user_has_password(headers: &HeaderMap, shared: &Shared) -> bool {
+    let Some((name, _)) = headers.get(header::AUTHORIZATION).and_then(credentials) else { return false };
+    shared.busy_handler.users.read().find(&name).is_some_and(|user| !user.has_no_password())
+}
+
 /// Refuses host names in requests without a password, against DNS rebinding: a foreign site can let its own name point
 /// to this server, and the browser then lets the site's script read the responses.
-fn check_host(headers: &HeaderMap) -> Result<(), HttpResponse> {
+fn check_host(headers: &HeaderMap, has_password: bool) -> Result<(), HttpResponse> {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
-    if address.is_ok() || name == "localhost" || headers.contains_key(header::AUTHORIZATION) {
+    if address.is_ok() || name == "localhost" || has_password {
         return Ok(());
     }
     Err(plain(
@@ -303,19 +310,18 @@ mod tests {
 
     #[test]
     fn foreign_host_names_need_a_password() {
-        let allowed = |host: &str, header: Option<&'static str>| {
+        let allowed = |host: &str, has_password: bool| {
             let mut headers = HeaderMap::new();
             headers.insert(header::HOST, HeaderValue::from_str(host).expect("a header"));
-            headers.extend(header.map(|value| (header::AUTHORIZATION, HeaderValue::from_static(value))));
-            check_host(&headers).is_ok()
+            check_host(&headers, has_password).is_ok()
         };
         for host in ["localhost:1", "localhost", "127.0.0.1:80", "[::1]:80", "[::1]", "10.1.2.3"] {
-            assert!(allowed(host, None), "{host}");
+            assert!(allowed(host, false), "{host}");
         }
         for host in ["", "evil.example", "evil.example:80", "localhost.evil.example", "127.0.0.1.evil.example:80"] {
-            assert!(!allowed(host, None), "{host}");
+            assert!(!allowed(host, false), "{host}");
         }
-        assert!(allowed("locks.example", Some("Basic YTpi")));
+        assert!(allowed("locks.example", true));
     }
 
     #[test]
