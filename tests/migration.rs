@@ -52,3 +52,15 @@ fn only_writers_wait_for_a_migrate_target_that_does_not_reply() {
 }
 
 const REFUSED: &str = "-IOERR error or timeout writing to target instance";
+
+#[test]
+fn other_clients_write_between_pipelined_migrations() {
+    let server = Server::start(&["--io-threads", "1"]);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let request = format!("MIGRATE 127.0.0.1 {} k 0 500\r\n", silent.local_addr().expect("an address").port());
+    let (mut migrating, mut other) = (server.connect(), server.connect());
+    assert_eq!(other.ask("SET k v"), "+OK");
+    migrating.send_raw(request.repeat(200).as_bytes());
+    let _first = silent.accept().expect("the server connects");
+    assert_eq!(other.ask("SET lock a"), "+OK");
+}

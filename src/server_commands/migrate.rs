@@ -280,10 +280,11 @@ impl Observer for Migration {
             pending.session.outbox.lock().push(&text, ticket);
         }
         pending.session.clear_flags(SessionFlags::BLOCKED);
-        engine.wake(&pending.session);
         for session in engine.local.pause.set_migrating(false) {
             engine.wake(&session);
         }
+        // Last, because its next request may be another MIGRATE.
+        engine.wake(&pending.session);
     }
 
     /// Drops the running MIGRATE, because its reply must not delete keys of the rebuilt State.
