@@ -61,8 +61,8 @@ impl Contents {
         }
     }
 
-    /// If older files replace a missing snapshot, removes the snapshot from the manifest. Otherwise the node would
-    /// take the snapshot for a file that was just deleted, and stop.
+    /// If older files replace a missing snapshot, removes the snapshot from the manifest. Otherwise the log would
+    /// take the snapshot for a file that was just deleted.
     pub(super) fn forget_missing_snapshot(&self, manifest: &Manifest) -> std::io::Result<()> {
         if manifest.parts().snapshot <= self.files.snapshots.first().copied() {
             return Ok(());

@@ -173,15 +173,13 @@ struct State {
     number: u64,
     /// `None` until the first write.
     file: Option<Box<dyn DiskFile>>,
-    /// The first index of each segment that a restart reads, oldest first.
+    /// The first index of each segment, oldest first.
     segments: Vec<u64>,
 }
 
 impl State {
-    /// Must be called after the parts have changed.
-    fn update_segments(&mut self) {
-        self.segments.retain(|first| *first < self.parts.newest);
-        self.segments.push(self.parts.newest);
+    /// Keeps only the segments that a restart reads.
+    fn forget_old_segments(&mut self) {
         let after = self.parts.snapshot.unwrap_or(0);
         let oldest = self.segments.iter().rposition(|first| *first <= after + 1);
         self.segments.drain(..oldest.unwrap_or(0));
@@ -196,9 +194,7 @@ impl Manifest {
         let segments = Files::list(&*disk).map_err(io)?.segments;
         if let Some((parts, number)) = Parts::read_numbered(&*disk)? {
             let file = Some(disk.open(MANIFEST).map_err(io)?);
-            let mut state = State { parts, number, file, segments };
-            state.update_segments();
-            return Ok(Self { disk, state: Mutex::new(state) });
+            return Ok(Self { disk, state: Mutex::new(State { parts, number, file, segments }) });
         }
         let manifest = Self { disk, state: Mutex::new(State { parts: initial, number: 0, file: None, segments }) };
         match manifest.update(|_| ()) {
@@ -221,7 +217,8 @@ impl Manifest {
     /// directory, the manifest is another file.
     pub(super) fn deleted_file(&self) -> Option<String> {
         // While it is locked, the log replaces none of these files.
-        let state = self.state.lock();
+        let mut state = self.state.lock();
+        state.forget_old_segments();
         if let Some(file) = &state.file
             && !self.disk.has(MANIFEST, &**file).ok()?
         {
@@ -258,7 +255,9 @@ impl Manifest {
             state.file = Some(file);
         }
         (state.parts, state.number) = (parts, number);
-        state.update_segments();
+        state.segments.retain(|first| *first < parts.newest);
+        // 0 until the first segment has begun.
+        state.segments.extend((parts.newest > 0).then_some(parts.newest));
         Ok(())
     }
 }

@@ -278,9 +278,7 @@ impl Wal {
             // Its snapshot must not take the name of one that the log has.
             (last, tail) = (last + 1, None);
         }
-        if membership.is_some() {
-            contents.forget_missing_snapshot(&manifest).map_err(io(MANIFEST))?;
-        }
+        contents.forget_missing_snapshot(&manifest).map_err(io(MANIFEST))?;
         let snapshot = contents.snapshot;
         let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes);
         let shared = Arc::new(Shared::new(options, membership.is_some(), last, log_bytes, snapshot_bytes));

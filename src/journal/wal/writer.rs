@@ -221,9 +221,9 @@ impl Writer {
 
     /// Writes the batch. If the disk is full, it stays unwritten for now: its commands have run, so it must be written.
     /// New writes are refused meanwhile. The same applies if the directory was deleted, until the engine begins a new
-    /// log.
+    /// log. A log that is still being started fails instead.
     fn write(&mut self, sync: bool) -> io::Result<()> {
-        let can_wait = |error: &io::Error| is_full(error) || is_gone(error);
+        let can_wait = |error: &io::Error| self.shared.counts() && (is_full(error) || is_gone(error));
         match self.log.write(&mut self.batch, self.unwritten, Place::default()) {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
                 self.last_full_us = self.clock.now_us();

@@ -204,3 +204,16 @@ fn a_snapshot_on_a_full_disk_keeps_space_for_the_next_one() {
         take_small_snapshot(&mut wal);
     }
 }
+
+/// Otherwise CONFIG SET appendonly yes gets no reply.
+#[test]
+fn a_log_that_is_being_started_fails_on_a_full_disk() {
+    let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..options() });
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 1, Clock::manual(Millis(0)), None);
+    let (mut wal, mut writer) = opened.expect("an empty directory");
+    disk.full_after(Some(0));
+    wal.append(&entry(1));
+    wal.shared.flush();
+    let Next::Perform(task) = writer.next() else { panic!("there is a record") };
+    assert!(!writer.perform(task) && wal.failure().is_some());
+}
