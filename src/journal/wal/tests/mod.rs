@@ -282,15 +282,20 @@ fn record_is_committed_without_a_sync_but_not_without_a_write() {
         let (mut wal, mut writer) = opened.expect("an empty directory");
         let durable = wal.last();
         let first = wal.append(&entry(1));
+        assert_eq!(first, Position { term: 3, index: 1 });
         wal.shared.flush();
         assert_eq!(wal.progress(), Progress::Good { committed: durable, durable });
         let Next::Perform(task) = writer.next() else { panic!("there is a record") };
         assert!(writer.perform(task));
         assert_eq!(wal.progress(), Progress::Good { committed: first, durable });
         assert!(recovered(&mut open(&disk.copy()).expect("sound")) == entries(1..=1), "it survives SIGKILL");
-        wal.append(&entry(2));
+        let second = wal.append(&entry(2));
         wal.set_fsync(FsyncPolicy::Always);
         assert_eq!(wal.progress(), Progress::Good { committed: first, durable }, "a new policy changes nothing");
+        wal.shared.flush();
+        let Next::Perform(task) = writer.next() else { panic!("there is a record") };
+        assert!(writer.perform(task));
+        assert_eq!(wal.progress(), Progress::Good { committed: second, durable: second });
     }
 }
 
