@@ -30,8 +30,10 @@ local lock, queue, deadlines, token = KEYS[1], KEYS[2], KEYS[3], ARGV[1]
 local function last_deadline()
     return redis.call('ZRANGE', deadlines, -1, -1, 'WITHSCORES')[2] or 0
 end
-local now = last_deadline() - redis.call('PTTL', deadlines)
-if redis.call('EXISTS', deadlines) == 0 then
+local now
+if redis.call('EXISTS', deadlines) == 1 then
+    now = last_deadline() - redis.call('PTTL', deadlines)
+else
     local time = redis.call('TIME')
     now = time[1] * 1000 + math.floor(time[2] / 1000)
 end

@@ -243,10 +243,13 @@ impl Engine {
     /// this refuses writes that add data. Redis also refuses releases then, but that protects no data.
     pub(super) fn check_journal(&self, class: WriteClass) -> Result<(), CommandError> {
         self.journal.check_space(class).map_err(|full| CommandError::Owned(full.to_string()))?;
-        if class == WriteClass::Growth && self.local.log_is_deleted {
+        if class != WriteClass::Growth {
+            return Ok(());
+        }
+        if self.local.log_is_deleted {
             return Err(CommandError::Text("MISCONF The log was deleted, and the new one is not complete yet"));
         }
-        if class == WriteClass::Growth { self.check_saves() } else { Ok(()) }
+        self.check_saves()
     }
 }
 

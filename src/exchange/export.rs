@@ -109,20 +109,22 @@ impl ImageFile {
         self.image.library(code)
     }
 
-    /// Notes that the next key is a session lock, if its token says so. Does not store the number: after someone has
-    /// restored an old image, LOCK would return it again, although later owners had larger ones.
+    /// Adds a key. Notes whether it is a session lock, but not the number of its token: after someone has restored an
+    /// old image, LOCK would return that number again, although later owners had larger ones.
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn token(&mut self, token: Option<Token>) -> io::Result<()> {
-        if token.is_some_and(|token| token.session) { self.image.note(SESSION_LOCK_NOTE, b"") } else { Ok(()) }
-    }
-
-    /// Adds a key.
-    ///
-    /// # Errors
-    /// Those of the operating system.
-    pub fn key(&mut self, db: usize, name: &[u8], value: &Value, deadline: Option<Deadline>) -> io::Result<()> {
+    pub fn key(
+        &mut self,
+        db: usize,
+        name: &[u8],
+        value: &Value,
+        deadline: Option<Deadline>,
+        token: Option<Token>,
+    ) -> io::Result<()> {
+        if token.is_some_and(|token| token.session) {
+            self.image.note(SESSION_LOCK_NOTE, b"")?;
+        }
         if deadline.is_some_and(|deadline| deadline.wall) {
             self.image.note(DATE_NOTE, b"")?;
         }
@@ -138,8 +140,7 @@ impl ImageFile {
         self.last_token(state.last_token())?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
         for (db, key, value, deadline) in state.all() {
-            self.token(state.token(db, key))?;
-            self.key(db, key, value, deadline)?;
+            self.key(db, key, value, deadline, state.token(db, key))?;
         }
         Ok(())
     }

@@ -224,8 +224,7 @@ impl Engine {
         self.replica.state.libraries().values().try_for_each(|code| image.library(code))?;
         let mut delay = self.local.save_delay();
         for (db, key, value, deadline) in self.replica.state.all() {
-            image.token(self.replica.state.token(db, key))?;
-            image.key(db, key, value, deadline)?;
+            image.key(db, key, value, deadline, self.replica.state.token(db, key))?;
             delay.sleep(&self.replica.clock);
         }
         image.finish()
@@ -249,8 +248,7 @@ impl Engine {
             image.last_token(stream.last_token)?;
             stream.libraries.iter().try_for_each(|code| image.library(code))?;
             stream.keys(|key| {
-                image.token(key.token)?;
-                image.key(key.db, &key.key, &key.value, key.deadline)?;
+                image.key(key.db, &key.key, &key.value, key.deadline, key.token)?;
                 delay.sleep(&clock);
                 Ok(())
             })?;
