@@ -34,6 +34,30 @@ fn a_follower_asks_for_a_snapshot_only_when_it_has_space() {
     world.assert_converged();
 }
 
+/// Two nodes write different files for the same entries, so their parts do not fit together.
+#[test]
+fn a_follower_begins_its_download_again_with_a_new_leader() {
+    let mut world = World::new(0);
+    let old = world.wait_for_leader(None);
+    let (follower, new) = (old % 3 + 1, (old + 1) % 3 + 1);
+    world.isolate(follower);
+    for n in 0..100 {
+        assert_eq!(world.ask(old, "a", &format!("SET key{n} value")).as_deref(), Some("+OK"));
+    }
+    world.pass(100);
+    world.compact(old);
+    world.compact(new);
+    world.pass(500);
+    world.heal();
+    while world.snapshot_requests < 10 {
+        world.pass(1);
+    }
+    world.crash(old, 1.0);
+    // The new leader can commit only together with the follower.
+    world.pass(1_500);
+    assert_eq!(world.leader(), Some(new));
+}
+
 /// The records of a deposed leader stay in its log when others replace them. So the last record in the log is not the
 /// last one that it has applied.
 #[test]

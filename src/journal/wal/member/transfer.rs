@@ -34,6 +34,8 @@ const RECEIVED: &str = "holdfast.received.part";
 /// A snapshot that this node receives.
 pub(super) struct Download {
     file: Box<dyn DiskFile>,
+    /// The node that sends it. The file of another node has other bytes, even if it ends with the same entry.
+    from: NodeId,
     last: EntryId,
     /// Number of the next part.
     next: u64,
@@ -115,7 +117,7 @@ impl Member {
             }
             return Ok(());
         }
-        match &mut self.download {
+        match self.download.as_mut().filter(|download| download.from == from) {
             Some(download) if download.last == part.last && download.next == part.number && !bytes.is_empty() => {
                 download.file.write_at(bytes, part.number * PART_BYTES)?;
                 (download.next, download.asked_us) = (part.number + 1, now_us);
@@ -129,7 +131,7 @@ impl Member {
             _ => {
                 // Reserves the space, so that the leader sends nothing to a node that cannot store all of it.
                 let file = log.disk().create(RECEIVED, part.length)?;
-                self.download = Some(Download { file, last: part.last, next: 0, asked_us: now_us });
+                self.download = Some(Download { file, from, last: part.last, next: 0, asked_us: now_us });
             }
         }
         let next = self.download.as_ref().map_or(0, |download| download.next);
