@@ -29,11 +29,13 @@ pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_wi
 
 use crate::journal::Entry;
 use crate::keyspace::{DbHandle, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State};
-use crate::reply::{Sink, Tree};
+use crate::reply::Sink;
 use crate::request::Argv;
+use crate::resp::Encoder;
 use crate::value::EncodingLimits;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use std::sync::LazyLock;
 
 /// The input of a data command.
 pub struct DataContext<'a> {
@@ -96,17 +98,17 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
     let mut recorder = Recorder::new(false);
     recorder.mode = RecorderMode::Applying;
     let mut random = SmallRng::seed_from_u64(0);
-    for effect in entry.effects.iter() {
-        if effect.db >= state.databases() {
-            return Err(format!("the setting `databases` must be at least {}", effect.db + 1));
+    let mut reply = Vec::new();
+    for (db, argv) in entry.effects.borrowed() {
+        if db >= state.databases() {
+            return Err(format!("the setting `databases` must be at least {}", db + 1));
         }
-        let argv: Vec<&[u8]> = effect.argv.iter().map(Vec::as_slice).collect();
         if let [b"CLOCK", offset] = argv[..] {
             let offset_ms = crate::number::parse_int(offset).ok_or("CLOCK without a number")?;
             state.set_wall_offset(offset_ms);
             continue;
         }
-        if state.apply_token(effect.db, &argv) {
+        if state.apply_token(db, &argv) {
             continue;
         }
         if let Some(change) = LibraryChange::from_effect(&argv) {
@@ -123,15 +125,25 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
         }
         let name = argv.first().ok_or("an effect without a name")?;
         let command = find(name).ok_or_else(|| format!("unknown effect '{}'", String::from_utf8_lossy(name)))?;
-        let keys = state.db_handle(&mut recorder, effect.db, entry.at);
+        let keys = state.db_handle(&mut recorder, db, entry.at);
         let mut cx = DataContext { keys, args: &argv, random: &mut random, limits, reads_all: true, scripted: false };
-        (command.run)(&mut cx, &mut Tree::new(false))
+        (command.run)(&mut cx, &mut Encoder::new(&mut reply, false))
             .map_err(|error| format!("effect '{}' refused: {error}", String::from_utf8_lossy(name)))?;
         recorder.garbage.clear();
+        reply.clear();
     }
     Ok(())
 }
 
 fn find(name: &[u8]) -> Option<&'static DataCommand> {
-    FAMILIES.iter().copied().flatten().find(|command| name.eq_ignore_ascii_case(command.spec.name.as_bytes()))
+    /// A restart looks up millions of names.
+    static BY_FIRST_LETTER: LazyLock<[Vec<&DataCommand>; 256]> = LazyLock::new(|| {
+        let mut lists = [const { Vec::new() }; 256];
+        for command in FAMILIES.iter().copied().flatten() {
+            lists[usize::from(command.spec.name.as_bytes()[0])].push(command);
+        }
+        lists
+    });
+    let commands = &BY_FIRST_LETTER[usize::from(name.first()?.to_ascii_lowercase())];
+    commands.iter().copied().find(|command| name.eq_ignore_ascii_case(command.spec.name.as_bytes()))
 }

@@ -65,7 +65,7 @@ impl Engine {
             let transaction = entry.as_ref().is_some_and(|entry| {
                 // Redis 7.0 sends deletions of keys that SWAPDB finds expired after SWAPDB, not in a transaction with
                 // it.
-                let swaps = entry.effects.iter().next().is_some_and(|effect| effect.argv[0] == b"SWAPDB");
+                let swaps = entry.effects.borrowed().next().is_some_and(|(_, argv)| argv[0] == b"SWAPDB");
                 entry.effects.len() > expiries + usize::from(swaps)
             });
             self.notify(|observer, engine| observer.entry_appended(engine, entry.as_ref(), transaction));

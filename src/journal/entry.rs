@@ -1,6 +1,7 @@
 //! The entries of the journal. They consist of effects: commands with absolute times and without random choices.
 
 use crate::time::Millis;
+use smallvec::SmallVec;
 
 /// One effect: a command in absolute terms, in one database.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,14 +73,19 @@ impl Effects {
         Some(effects)
     }
 
-    /// The effects in order.
+    /// Copies of the effects, in order.
     pub fn iter(&self) -> impl Iterator<Item = Effect> + '_ {
+        self.borrowed().map(|(db, argv)| Effect { db, argv: argv.iter().map(|arg| arg.to_vec()).collect() })
+    }
+
+    /// The database and the arguments of each effect, in order.
+    pub fn borrowed(&self) -> impl Iterator<Item = (usize, SmallVec<[&[u8]; 6]>)> {
         let mut at = 0;
         std::iter::from_fn(move || {
-            let mut argv = Vec::new();
-            let (db, next) = self.read(at, |arg| argv.push(arg.to_vec()))?;
+            let mut argv = SmallVec::new();
+            let (db, next) = self.read(at, |arg| argv.push(arg))?;
             at = next;
-            Some(Effect { db, argv })
+            Some((db, argv))
         })
     }
 
@@ -89,7 +95,7 @@ impl Effects {
     }
 
     /// Passes the arguments of the effect at offset `at` to `take`. Returns its database, and the offset after it.
-    fn read(&self, at: usize, mut take: impl FnMut(&[u8])) -> Option<(usize, usize)> {
+    fn read<'a>(&'a self, at: usize, mut take: impl FnMut(&'a [u8])) -> Option<(usize, usize)> {
         let mut rest = Cursor { bytes: self.bytes.get(at..)?, at };
         let db = rest.number()?;
         let argc = rest.number()?;

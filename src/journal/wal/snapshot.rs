@@ -289,7 +289,7 @@ fn read_file(
     take: &mut dyn FnMut(Entry) -> Result<(), String>,
 ) -> Result<SoundSnapshot, WalError> {
     let source = disk.read(&name).map_err(|error| WalError::Io { file: name.clone(), error })?;
-    let mut reader = Frames { source: BufReader::with_capacity(CHUNK, source), name, at: 0 };
+    let mut reader = Frames { source: BufReader::new(source), name, at: 0 };
     let mut found = reader.bytes(HEAD)?;
     let last = if found.starts_with(CLUSTER_MAGIC) {
         found.extend(reader.bytes(CLUSTER_HEAD - HEAD)?);
@@ -350,9 +350,9 @@ struct Frames<R> {
 }
 
 impl<R: Read> Frames<R> {
-    /// The next bytes. Never allocates more than the file has.
+    /// The next bytes. A damaged `length` allocates at most 2 MiB more than the file has.
     fn bytes(&mut self, length: usize) -> Result<Vec<u8>, WalError> {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(length.min(2 * CHUNK));
         let read = self.source.by_ref().take(length as u64).read_to_end(&mut bytes);
         let count = read.map_err(|error| WalError::Io { file: self.name.clone(), error })?;
         if count < length {
