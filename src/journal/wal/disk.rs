@@ -43,6 +43,8 @@ pub(super) trait DiskFile: Send {
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Syncs the written data.
     fn sync(&mut self) -> io::Result<()>;
+    /// Another handle of the file. If both sync at the same time, only one may get the error.
+    fn duplicate(&self) -> io::Result<Box<dyn DiskFile>>;
     /// Numbers that no other file has.
     fn id(&self) -> io::Result<(u64, u64)>;
 }
@@ -176,6 +178,10 @@ impl DiskFile for File {
 
     fn sync(&mut self) -> io::Result<()> {
         self.sync_data()
+    }
+
+    fn duplicate(&self) -> io::Result<Box<dyn DiskFile>> {
+        Ok(Box::new(self.try_clone()?))
     }
 
     fn id(&self) -> io::Result<(u64, u64)> {

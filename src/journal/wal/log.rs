@@ -1,5 +1,5 @@
-//! Writes batches to the newest segment, and begins the next one when that is full. No threads: the caller waits for
-//! the disk.
+//! Writes batches to the newest segment, and begins the next one when that is full. The caller waits for the disk,
+//! except in [`Log::begin_background_sync`].
 
 use super::disk::{Disk, DiskFile, is_full};
 use super::files::{PART, Tail, segment_name};
@@ -8,6 +8,7 @@ use super::manifest::Manifest;
 use super::snapshot::reserve_space;
 use std::io;
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 
 /// Zeros are written ahead of the records in pieces of this size. If space was only reserved, each sync also waits for
 /// the journal of the file system, which has to note that the space is in use now. That doubles the time of a sync.
@@ -36,6 +37,15 @@ pub(super) struct Log {
     /// Whether something was written since the last sync.
     dirty: bool,
     prepared: Option<Reserved>,
+    background_sync: Option<BackgroundSync>,
+}
+
+/// A sync of the newest segment on another thread.
+struct BackgroundSync {
+    thread: JoinHandle<io::Result<()>>,
+    /// The offset and the index of the record up to which it makes the segment durable.
+    at: u64,
+    last: u64,
 }
 
 /// A file for a segment, and the bytes reserved for it.
@@ -105,7 +115,8 @@ impl Log {
         segment_bytes: u64,
         next: u64,
     ) -> Self {
-        Self { disk, manifest, segment_bytes, segment, next, durable: next - 1, dirty: false, prepared: None }
+        let (durable, prepared, background_sync) = (next - 1, None, None);
+        Self { disk, manifest, segment_bytes, segment, next, durable, dirty: false, prepared, background_sync }
     }
 
     /// Writes a batch of `records` records; its head goes into the first [`BATCH_HEAD`] bytes. After an error the
@@ -165,6 +176,7 @@ impl Log {
 
     /// Makes durable what was written. After an error its state is unknown, and the caller must not sync again.
     pub(super) fn sync(&mut self) -> io::Result<()> {
+        self.finish_background_sync()?;
         if self.dirty {
             self.segment.file.sync()?;
             self.dirty = false;
@@ -172,6 +184,37 @@ impl Log {
         self.segment.durable = self.segment.at;
         self.durable = self.next - 1;
         Ok(())
+    }
+
+    /// Has another thread call `sync` for the newest segment. The caller may write meanwhile. Fails if there is no free
+    /// thread or file descriptor.
+    pub(super) fn begin_background_sync(
+        &mut self,
+        sync: impl FnOnce(&mut dyn DiskFile) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        assert!(self.background_sync.is_none(), "only one of two syncs would get an error");
+        let mut file = self.segment.file.duplicate()?;
+        let thread = thread::Builder::new().name("log sync".to_owned()).spawn(move || sync(&mut *file))?;
+        self.background_sync = Some(BackgroundSync { thread, at: self.segment.at, last: self.last() });
+        Ok(())
+    }
+
+    /// Whether the thread of the background sync has ended; `None` without such a sync.
+    pub(super) fn has_background_sync_ended(&self) -> Option<bool> {
+        self.background_sync.as_ref().map(|sync| sync.thread.is_finished())
+    }
+
+    /// Waits for the background sync, if there is one. An error means the same as one of [`Log::sync`].
+    pub(super) fn finish_background_sync(&mut self) -> io::Result<()> {
+        let Some(BackgroundSync { thread, at, last }) = self.background_sync.take() else { return Ok(()) };
+        thread.join().map_err(|_| io::Error::other("the thread of a sync panicked"))??;
+        (self.segment.durable, self.durable, self.dirty) = (at, last, at < self.segment.at);
+        Ok(())
+    }
+
+    /// Bytes that are written but not durable.
+    pub(super) fn unsynced_bytes(&self) -> u64 {
+        self.segment.at - self.segment.durable
     }
 
     /// Whether something other than a mark waits for a sync.

@@ -36,6 +36,8 @@ struct Inner {
     /// Operations until the disk is full.
     left_until_full: Option<u64>,
     sync_fails: bool,
+    /// A sync does not begin while this is locked.
+    sync_lock: Arc<Mutex<()>>,
     capacity: Option<usize>,
 }
 
@@ -114,6 +116,12 @@ impl Simulated {
 
     pub(super) fn set_sync_fails(&self, fails: bool) {
         self.0.lock().sync_fails = fails;
+    }
+
+    /// No sync begins until the result is dropped.
+    pub(super) fn delay_syncs(&self) -> impl Drop + use<> {
+        let lock = Arc::clone(&self.0.lock().sync_lock);
+        lock.lock_arc()
     }
 
     /// Room for so many bytes in all.
@@ -299,6 +307,7 @@ impl DiskFile for Opened {
     }
 
     fn sync(&mut self) -> io::Result<()> {
+        drop(self.disk.delay_syncs());
         let mut inner = self.disk.0.lock();
         inner.operate()?;
         let fails = inner.sync_fails;
@@ -313,6 +322,10 @@ impl DiskFile for Opened {
             safe[at..at + bytes.len()].copy_from_slice(&bytes);
         }
         Ok(())
+    }
+
+    fn duplicate(&self) -> io::Result<Box<dyn DiskFile>> {
+        Ok(Box::new(Self { disk: self.disk.clone(), content: self.content }))
     }
 
     fn id(&self) -> io::Result<(u64, u64)> {

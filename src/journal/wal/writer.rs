@@ -21,13 +21,18 @@ const MARK_AFTER_US: i64 = 5_000;
 const RETRY_US: i64 = 50_000;
 /// Time between two syncs with `appendfsync everysec`.
 const SECOND_US: i64 = 1_000_000;
+/// With `appendfsync everysec`, so many bytes are synced earlier. Replies wait for the last sync of each segment, so
+/// that one must be short.
+const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+/// Time between two checks whether a background sync has ended.
+const POLL_US: i64 = 5_000;
 /// Larger buffers are freed after use.
 const KEPT_BYTES: usize = 4 << 20;
 
 pub(super) struct Writer {
     shared: Arc<Shared>,
     log: Log,
-    clock: Clock,
+    clock: Arc<Clock>,
     /// Time of the last sync.
     synced_us: i64,
     /// When the disk last had no space; [`i64::MIN`] if it has space.
@@ -56,6 +61,8 @@ pub(crate) enum Task {
     /// The Raft node takes all input.
     Step,
     Sync,
+    BeginBackgroundSync,
+    FinishBackgroundSync,
     Mark,
     Prepare,
     /// Looks for deleted files.
@@ -65,7 +72,7 @@ pub(crate) enum Task {
 
 impl Writer {
     pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Clock, member: Option<Member>) -> Self {
-        let (synced_us, last_full_us) = (clock.now_us(), i64::MIN);
+        let (synced_us, last_full_us, clock) = (clock.now_us(), i64::MIN, Arc::new(clock));
         Self { shared, log, clock, synced_us, last_full_us, batch: vec![0; BATCH_HEAD], unwritten: 0, member }
     }
 
@@ -121,19 +128,30 @@ impl Writer {
             };
         }
         let policy = self.shared.policy();
+        let is_sync_due =
+            || self.left_us(self.synced_us, SECOND_US) <= 0 || self.log.unsynced_bytes() > UNSYNCED_BYTES_MAX;
+        match self.log.has_background_sync_ended() {
+            Some(true) => return Next::Perform(Task::FinishBackgroundSync),
+            None if policy == FsyncPolicy::EverySecond && self.log.is_dirty() && is_sync_due() => {
+                return Next::Perform(Task::BeginBackgroundSync);
+            }
+            _ => {}
+        }
         let sync_wanted = std::mem::take(&mut queue.sync_wanted);
         if queue.is_due() || queue.records > 0 && (sync_wanted || queue.is_closing) {
             queue.flush_wanted = false;
             std::mem::swap(&mut queue.batch, &mut self.batch);
             self.unwritten = std::mem::take(&mut queue.records);
-            let is_late = policy == FsyncPolicy::EverySecond && self.left_us(self.synced_us, SECOND_US) <= 0;
-            return Next::Perform(Task::Write { sync: policy == FsyncPolicy::Always || sync_wanted || is_late });
+            return Next::Perform(Task::Write { sync: policy == FsyncPolicy::Always || sync_wanted });
         }
         if queue.is_closing {
             return Next::Perform(Task::End);
         }
         if sync_wanted || policy == FsyncPolicy::Always && self.log.wants_sync() {
             return Next::Perform(Task::Sync);
+        }
+        if self.log.has_background_sync_ended().is_some() {
+            return wait_us(POLL_US);
         }
         self.next_idle_task(policy, queue.records > 0)
     }
@@ -168,10 +186,11 @@ impl Writer {
     /// What to do next when no record is to be written now.
     fn next_idle_task(&self, policy: FsyncPolicy, has_records: bool) -> Next {
         let (refuses, is_always) = (self.shared.refuses_writes(), policy == FsyncPolicy::Always);
+        let syncs_later = policy == FsyncPolicy::EverySecond && self.log.is_dirty();
         let tasks = [
             (Task::Prepare, refuses, self.last_full_us, RETRY_US),
             (Task::Mark, is_always && !refuses && !has_records && self.log.wants_mark(), self.synced_us, MARK_AFTER_US),
-            (Task::Sync, policy == FsyncPolicy::EverySecond && self.log.is_dirty(), self.synced_us, SECOND_US),
+            (Task::BeginBackgroundSync, syncs_later, self.synced_us, SECOND_US),
         ];
         let wanted = tasks.into_iter().filter(|(_, is_wanted, ..)| *is_wanted);
         let next = wanted.map(|(task, _, start_us, period_us)| (task, self.left_us(start_us, period_us)));
@@ -193,6 +212,8 @@ impl Writer {
             Task::Write { sync } => self.write(sync),
             Task::Step => self.step(),
             Task::Sync => self.sync(),
+            Task::BeginBackgroundSync => self.begin_background_sync().or_else(|_| self.sync()),
+            Task::FinishBackgroundSync => self.log.finish_background_sync().and_then(|()| self.report_durable()),
             Task::Mark => self.log.mark().or_else(unless_full),
             Task::Prepare => {
                 self.prepare();
@@ -302,6 +323,18 @@ impl Writer {
         if let Some(member) = &mut self.member {
             member.synced(&mut self.log)?;
         }
+        self.report_durable()
+    }
+
+    /// Syncs on another thread, because replies wait for the writes of this one.
+    fn begin_background_sync(&mut self) -> io::Result<()> {
+        let (shared, clock, start_us) = (Arc::clone(&self.shared), Arc::clone(&self.clock), self.clock.now_us());
+        self.synced_us = start_us;
+        self.log.begin_background_sync(move |file| file.sync().map(|()| shared.count_sync(clock.now_us() - start_us)))
+    }
+
+    /// Must be called after a sync.
+    fn report_durable(&mut self) -> io::Result<()> {
         self.shared.set_durable(self.log.durable());
         self.report_progress();
         // After the callback, so that no reply waits for it.

@@ -1,5 +1,6 @@
 //! The log on a disk that loses power, runs out of room, fails, and flips bits.
 
+mod background_sync;
 mod changed_files;
 mod full_disk;
 
