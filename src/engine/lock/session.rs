@@ -53,7 +53,7 @@ impl SessionLocks {
     }
 
     /// Whether this client has such locks.
-    pub(in crate::engine) fn any_held_by(&self, client: ClientId) -> bool {
+    pub(crate) fn any_held_by(&self, client: ClientId) -> bool {
         self.by_client.range((client, 0)..=(client, u64::MAX)).next().is_some()
     }
 

@@ -4,7 +4,7 @@ use super::{ADMIN, PER_USER};
 use crate::command::{CommandError, Group, Spec};
 use crate::engine::{Flow, ServerCommand, ServerContext, ServerResult, read_acl_file};
 use crate::reply::Sink;
-use crate::session::SessionFlags;
+use ahash::AHashSet;
 
 const NO_FILE: CommandError = CommandError::Text(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
@@ -31,8 +31,15 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let users =
         read_acl_file(config, &cx.engine.local.rights.users).map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
     // Redis 7.0 closes these connections even if their users have not changed. That would release session locks.
-    let mut flow =
-        cx.close_sessions(|session| session.info.lock().user.is_some() && !session.has(SessionFlags::SESSION_LOCK));
+    let mut closed = AHashSet::new();
+    for session in cx.engine.open_sessions() {
+        let Some(name) = session.info.lock().user.clone() else { continue };
+        let is_enabled = users.find(&name).is_some_and(|user| user.is_enabled());
+        if !(is_enabled && cx.engine.local.session_locks.any_held_by(session.id)) {
+            closed.insert(session.id);
+        }
+    }
+    let mut flow = cx.close_sessions(|session| closed.contains(&session.id));
     if cx.replace_users(users) == Flow::Close {
         flow = Flow::Close;
     }

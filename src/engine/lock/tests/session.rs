@@ -268,12 +268,16 @@ fn a_lock_that_the_journal_lost_is_free_again() {
 }
 
 #[test]
-fn a_session_lock_survives_acl_load_unless_its_user_is_removed() {
+fn a_session_lock_survives_acl_load_unless_its_user_is_removed_or_disabled() {
     let dir = Scratch::new();
     let file = dir.path().join("users.acl");
-    std::fs::write(&file, "user app on nopass ~* +@all\n").expect("a directory");
-    let mut stage = Stage::with_options(&["--aclfile", file.to_str().expect("text")]);
-    stage.play("A: AUTH app x\nA= +OK\nA: LOCK lock a SESSION\nA~ :\nB: ACL LOAD\nB= +OK\nB: EXISTS lock\nB= :1");
-    std::fs::write(&file, "").expect("a directory");
-    stage.play("B: ACL LOAD\nB= +OK\nB: EXISTS lock\nB= :0");
+    for later_users in ["", "user app off nopass ~* +@all\n"] {
+        std::fs::write(&file, "user app on nopass ~* +@all\n").expect("a directory");
+        let mut stage = Stage::with_options(&["--aclfile", file.to_str().expect("text")]);
+        stage.play("C: AUTH app x\nC= +OK\nC: LOCK lock c SESSION\nC~ :\nC: UNLOCK lock c\nC= :1");
+        stage.play("A: AUTH app x\nA= +OK\nA: LOCK lock a SESSION\nA~ :\nB: ACL LOAD\nB= +OK\nB: EXISTS lock\nB= :1");
+        stage.play("B: CLIENT KILL ID 1\nB= :0");
+        std::fs::write(&file, later_users).expect("a directory");
+        stage.play("B: ACL LOAD\nB= +OK\nB: EXISTS lock\nB= :0");
+    }
 }
