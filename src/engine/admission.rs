@@ -156,7 +156,10 @@ impl Engine {
 
     /// The class of a script whose first write is this request.
     pub(super) fn script_write_class(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> WriteClass {
-        if !row.is(Flags::DENYOOM) || self.changes_lock(db, row, argv) {
+        if row.spec.name == "spop" {
+            // The request is short, but its effect contains all removed members.
+            WriteClass::Growth
+        } else if !row.is(Flags::DENYOOM) || self.changes_lock(db, row, argv) {
             WriteClass::Release
         } else if self.all_keys_exist(db, row, argv) {
             WriteClass::Update

@@ -92,6 +92,15 @@ fn full_disk_refuses_new_locks_but_allows_releases_and_renewals() {
 }
 
 #[test]
+fn spop_leaves_space_for_releases() {
+    let mut fixture = Fixture::new();
+    fixture.play(&[("SADD set a b c", ":3")]);
+    fixture.journal.refuse(&[WriteClass::Growth]);
+    fixture.script("return redis.call('spop', KEYS[1], 2)", &["set"], &[], "-MISCONF *");
+    fixture.play(&[("SPOP set 2", FULL), ("SREM set a", ":1")]);
+}
+
+#[test]
 fn full_disk_allows_transactions_that_only_release() {
     let mut fixture = Fixture::new();
     fixture.play(&[("SET a 1", "+OK"), ("MULTI", "+OK"), ("DEL a", "+QUEUED"), ("SET b 1", "+QUEUED")]);
