@@ -10,7 +10,7 @@ const MATCH_MIN: usize = 3;
 const MATCH_MAX: usize = 264;
 const DISTANCE_MAX: usize = 1 << 13;
 /// The greatest ratio of output to input: three bytes encode the longest match.
-const EXPANSION_MAX: usize = MATCH_MAX / 3;
+pub(super) const EXPANSION_MAX: usize = MATCH_MAX / 3;
 
 /// Compresses `source`; `None` if the result would not be shorter than `limit`.
 pub(super) fn compress(source: &[u8], limit: usize) -> Option<Vec<u8>> {

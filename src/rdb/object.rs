@@ -177,7 +177,7 @@ pub fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimi
         QUICKLIST | QUICKLIST2 => quicklist(from, kind == QUICKLIST2).map(Value::List),
         LIST_ZIPLIST => {
             let mut list = List::new();
-            push_all(&mut list, ziplist::Elements::new(&from.string()?)?)?;
+            push_all(&mut list, ziplist::Elements::new(&from.string()?)?, from)?;
             Ok(Value::List(list))
         }
         SET_INTSET => read_intset(&from.string()?, limits).map(Value::Set),
@@ -214,18 +214,26 @@ fn read_elements<R: Read, T>(
 fn quicklist<R: Read>(from: &mut Reader<R>, kinds: bool) -> Result<List, Error> {
     read_elements(from, List::new(), |list, from| {
         if !kinds {
-            return push_all(list, ziplist::Elements::new(&from.string()?)?);
+            return push_all(list, ziplist::Elements::new(&from.string()?)?, from);
         }
         match from.length()? {
             PLAIN => push_back(list, Scalar::Bytes(&from.string()?)),
-            PACKED => push_all(list, listpack::Elements::new(&from.string()?)?),
+            PACKED => push_all(list, listpack::Elements::new(&from.string()?)?, from),
             _ => Err(Error::Corrupt("unknown type of list node")),
         }
     })
 }
 
-fn push_all<'a>(list: &mut List, mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>) -> Result<(), Error> {
-    elements.try_for_each(|element| push_back(list, element?))
+fn push_all<'a>(
+    list: &mut List,
+    mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>,
+    from: &mut Reader<impl Read>,
+) -> Result<(), Error> {
+    elements.try_for_each(|element| {
+        // A small allocation for the element, and its place in a list that may be half empty.
+        from.count_memory(32)?;
+        push_back(list, element?)
+    })
 }
 
 fn push_back(list: &mut List, element: Scalar<'_>) -> Result<(), Error> {

@@ -34,7 +34,7 @@ pub fn unseal(sealed: &[u8]) -> Option<&[u8]> {
 /// # Errors
 /// [`Error::Foreign`] if the payload contains anything but libraries, and those of [`Reader::string`].
 pub fn read_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
-    let mut reader = Reader::new(payload);
+    let mut reader = Reader::for_client(payload);
     let mut codes = Vec::new();
     while reader.remaining() > 0 {
         match reader.byte()? {

@@ -3,6 +3,9 @@
 use super::{COMPRESSED, ENCODED, INT8, INT16, INT32, LENGTH32, LENGTH64, lzf};
 use std::io::{self, Read};
 
+/// The memory that even a short payload may take: as much as the longest string.
+const PAYLOAD_MEMORY_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 512 << 20 };
+
 /// Why data could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -15,6 +18,9 @@ pub enum Error {
     /// The data are valid, but holdfast does not support them.
     #[error("{0} is not supported")]
     Foreign(String),
+    /// The payload of a client needs more memory than [`Reader::for_client`] allows.
+    #[error("the payload is too large after decompression")]
+    TooLarge,
     /// The source returned an error.
     #[error(transparent)]
     Io(io::Error),
@@ -30,6 +36,8 @@ impl From<io::Error> for Error {
 #[derive(Debug)]
 pub struct Reader<R> {
     source: R,
+    /// Bytes of memory that decompressed strings and the elements of lists may still take.
+    memory_left: u64,
 }
 
 /// The first byte starts either a length or a string in a special encoding.
@@ -41,7 +49,13 @@ enum Prefix {
 impl<R: Read> Reader<R> {
     /// Reads from `source`, which should be a slice or buffered.
     pub fn new(source: R) -> Self {
-        Self { source }
+        Self { source, memory_left: u64::MAX }
+    }
+
+    /// Must be called before data take more memory than their bytes in the source.
+    pub(super) fn count_memory(&mut self, bytes: u64) -> Result<(), Error> {
+        self.memory_left = self.memory_left.checked_sub(bytes).ok_or(Error::TooLarge)?;
+        Ok(())
     }
 
     /// The source, from the next byte on.
@@ -122,6 +136,8 @@ impl<R: Read> Reader<R> {
     fn compressed(&mut self) -> Result<Vec<u8>, Error> {
         let (packed, length) = (self.length()?, self.length()?);
         let packed = self.bytes(packed)?;
+        // A greater length is invalid.
+        self.count_memory(length.min(packed.len() as u64 * lzf::EXPANSION_MAX as u64))?;
         let bytes = usize::try_from(length).ok().and_then(|length| lzf::decompress(&packed, length));
         bytes.ok_or(Error::Corrupt("invalid compressed string"))
     }
@@ -129,6 +145,11 @@ impl<R: Read> Reader<R> {
 
 /// Methods that require a slice.
 impl<'a> Reader<&'a [u8]> {
+    /// Reads the payload of a client, with a limit on memory: a compressed list can take 400 times its length.
+    pub fn for_client(payload: &'a [u8]) -> Self {
+        Self { source: payload, memory_left: PAYLOAD_MEMORY_BYTES + 16 * payload.len() as u64 }
+    }
+
     /// The number of remaining bytes.
     pub(super) fn remaining(&self) -> usize {
         self.source.len()

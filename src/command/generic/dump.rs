@@ -66,7 +66,7 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if ttl < 0 {
         return Err(NEGATIVE);
     }
-    let value = parse_payload(cx.args[3], cx.limits)?;
+    let value = parse_payload(cx.args[3], cx.limits, cx.keys.recorder.mode)?;
     let unit = if options.absolute { TimeUnit::UnixMillis } else { TimeUnit::Millis };
     let mut deadline = match ttl {
         0 => None,
@@ -121,11 +121,16 @@ fn options(cx: &DataContext<'_>) -> Result<Options, CommandError> {
     Ok(options)
 }
 
-fn parse_payload(sealed: &[u8], limits: &EncodingLimits) -> Result<Value, CommandError> {
+fn parse_payload(sealed: &[u8], limits: &EncodingLimits, mode: RecorderMode) -> Result<Value, CommandError> {
     const UNSOUND: CommandError = CommandError::Text("ERR DUMP payload version or checksum are wrong");
     const BAD: CommandError = CommandError::Text("ERR Bad data format");
     let (kind, payload) = rdb::unseal(sealed).ok_or(UNSOUND)?.split_first().ok_or(BAD)?;
-    let value = rdb::read_value(*kind, &mut Reader::new(payload), limits).map_err(|_| BAD)?;
+    // Earlier versions have logged payloads of any size.
+    let mut reader = if mode == RecorderMode::Executing { Reader::for_client(payload) } else { Reader::new(payload) };
+    let value = rdb::read_value(*kind, &mut reader, limits).map_err(|error| match error {
+        rdb::Error::TooLarge => CommandError::Owned(format!("ERR {error}")),
+        _ => BAD,
+    })?;
     if matches!(value, Value::String(_)) || !value.is_empty() { Ok(value) } else { Err(BAD) }
 }
 

@@ -4,6 +4,7 @@ use super::super::{COMPRESSED, seal, unseal};
 use super::*;
 use proptest::prelude::*;
 use proptest::sample::Index;
+use std::collections::BTreeMap;
 
 fn written(value: &Value) -> Vec<u8> {
     let mut out = vec![value_type(value)];
@@ -75,7 +76,8 @@ fn value() -> impl Strategy<Value = Value> {
         many(text()).prop_map(|elements| list(&elements)),
         many(text()).prop_map(|members| set(&members)),
         many(int()).prop_map(|members| set(&members)),
-        many((text(), text())).prop_map(|pairs| hash(&pairs)),
+        // Distinct fields: a hash keeps the encoding of an overwritten long value, but its copy does not.
+        many((text(), text())).prop_map(|pairs| hash(&Vec::from_iter(BTreeMap::from_iter(pairs)))),
         many((text(), score())).prop_map(|pairs| sorted_set(&pairs)),
     ]
 }

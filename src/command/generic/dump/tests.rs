@@ -105,3 +105,19 @@ fn restore_publishes_an_event() {
             "#,
     );
 }
+
+#[test]
+fn restore_refuses_a_short_payload_that_takes_much_memory() {
+    check(
+        r#"
+            A: EVAL "for i = 1, 50000 do redis.call('rpush', 'list', 1) end" 0
+            A= nil
+            A: EVAL "return redis.call('restore', 'copy', 0, redis.call('dump', 'list'))" 0
+            A~ -ERR the payload is too large after decompression
+            A: SETRANGE text 2000000 x
+            A= :2000001
+            A: EVAL "return redis.call('restore', 'copy', 0, redis.call('dump', 'text'))" 0
+            A~ -ERR the payload is too large after decompression
+            "#,
+    );
+}
