@@ -190,6 +190,11 @@ impl Tree {
         std::mem::take(&mut self.done)
     }
 
+    /// Drops the complete replies, and keeps their buffer.
+    pub fn clear(&mut self) {
+        self.done.clear();
+    }
+
     fn open(&mut self, kind: Kind, remaining: usize) {
         self.open.push(OpenAggregate { kind, remaining, items: Vec::new() });
         self.close_complete();

@@ -29,9 +29,8 @@ pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_wi
 
 use crate::journal::Entry;
 use crate::keyspace::{DbHandle, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State};
-use crate::reply::Sink;
+use crate::reply::{Sink, Tree};
 use crate::request::Argv;
-use crate::resp::Encoder;
 use crate::value::EncodingLimits;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -98,7 +97,7 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
     let mut recorder = Recorder::new(false);
     recorder.mode = RecorderMode::Applying;
     let mut random = SmallRng::seed_from_u64(0);
-    let mut reply = Vec::new();
+    let mut reply = Tree::new(false);
     for (db, argv) in entry.effects.borrowed() {
         if db >= state.databases() {
             return Err(format!("the setting `databases` must be at least {}", db + 1));
@@ -127,7 +126,7 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
         let command = find(name).ok_or_else(|| format!("unknown effect '{}'", String::from_utf8_lossy(name)))?;
         let keys = state.db_handle(&mut recorder, db, entry.at);
         let mut cx = DataContext { keys, args: &argv, random: &mut random, limits, reads_all: true, scripted: false };
-        (command.run)(&mut cx, &mut Encoder::new(&mut reply, false))
+        (command.run)(&mut cx, &mut reply)
             .map_err(|error| format!("effect '{}' refused: {error}", String::from_utf8_lossy(name)))?;
         recorder.garbage.clear();
         reply.clear();

@@ -142,13 +142,13 @@ pub(super) fn read_log(
     {
         start -= 1;
     }
-    let mut next = segments[start];
+    let (mut next, mut bytes) = (segments[start], Vec::new());
     for (nth, &first) in segments.iter().enumerate().skip(start) {
         if first != next {
             return Err(gap(next, first));
         }
         let is_last = nth + 1 == segments.len();
-        let mut bytes = Vec::new();
+        bytes.clear();
         let read = disk.read(&segment_name(first)).and_then(|mut source| source.read_to_end(&mut bytes));
         read.map_err(|error| WalError::Io { file: segment_name(first), error })?;
         let Some(mut batches) = Batches::new(&bytes, first) else {

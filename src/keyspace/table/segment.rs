@@ -47,25 +47,23 @@ impl Segment {
     /// or more if many entries are displaced at its end.
     pub(super) fn build(entries: impl Iterator<Item = Cell>, capacity: usize, depth: u8) -> Segment {
         let homes = capacity - overhang(capacity);
-        let mut cells = Vec::with_capacity(capacity);
-        let mut len = 0;
+        let mut cells = vec![EMPTY_CELL; capacity];
+        let (mut len, mut end) = (0, 0);
         let mut last_hash = 0;
         for entry in entries {
             debug_assert!(last_hash <= entry.hash, "entries are ordered by hash");
             last_hash = entry.hash;
-            let home = home(entry.hash, depth, homes as u32);
-            while cells.len() < home {
-                cells.push(EMPTY_CELL);
+            let index = home(entry.hash, depth, homes as u32).max(end);
+            match cells.get_mut(index) {
+                Some(cell) => *cell = entry,
+                None => cells.push(entry),
             }
-            cells.push(entry);
-            len += 1;
+            (len, end) = (len + 1, index + 1);
         }
-        if cells.len() >= capacity && capacity > 0 {
+        if end >= capacity && capacity > 0 {
             // A tiny array, or many equal hashes: adds an eighth, so that not every further insertion rebuilds the
             // segment.
             cells.resize(cells.len() + cells.len() / 8 + 1, EMPTY_CELL);
-        } else {
-            cells.resize(capacity, EMPTY_CELL);
         }
         Segment { cells: cells.into_boxed_slice(), len, homes: homes as u32, depth }
     }
