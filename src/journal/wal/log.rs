@@ -3,7 +3,7 @@
 
 use super::disk::{Disk, DiskFile, is_full};
 use super::files::{PART, Tail, segment_name};
-use super::frame::{BATCH_HEAD, Batches, Format, Head, Place, SEGMENT_HEAD, segment_head};
+use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD, segment_head};
 use super::manifest::Manifest;
 use super::snapshot::reserve_space;
 use std::io;
@@ -308,13 +308,10 @@ impl Log {
         self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| self.overwritten_segment())
     }
 
-    /// The name of the newest segment if it lacks its head, or the batch that was the last one in the previous call.
+    /// The name of the newest segment if it lacks the batch that was the last one in the previous call.
     /// Later batches prove nothing: they are there even if someone has copied a backup over the file.
     fn overwritten_segment(&mut self) -> Option<String> {
         let (name, segment) = (segment_name(self.segment.first), &mut self.segment);
-        if Batches::new(&self.disk.read_at(&name, 0, SEGMENT_HEAD).ok()?, segment.first).is_none() {
-            return Some(name);
-        }
         if let Some((at, start)) = segment.checked_batch
             && self.disk.read_at(&name, at, start.len()).ok()? != start
         {

@@ -19,6 +19,7 @@
 use super::WalError;
 use super::disk::{Disk, DiskFile, is_full};
 use super::files::{Files, PART, segment_name, snapshot_name};
+use super::frame::{Batches, SEGMENT_HEAD};
 use crate::time::ClockAnchor;
 use parking_lot::Mutex;
 use std::io::{self, Read};
@@ -175,6 +176,8 @@ struct State {
     file: Option<Box<dyn DiskFile>>,
     /// The first index of each segment, oldest first.
     segments: Vec<u64>,
+    /// The index and the length of a snapshot that was sound.
+    snapshot_length: Option<(u64, u64)>,
 }
 
 impl State {
@@ -194,9 +197,13 @@ impl Manifest {
         let segments = Files::list(&*disk).map_err(io)?.segments;
         if let Some((parts, number)) = Parts::read_numbered(&*disk)? {
             let file = Some(disk.open(MANIFEST).map_err(io)?);
-            return Ok(Self { disk, state: Mutex::new(State { parts, number, file, segments }) });
+            return Ok(Self {
+                disk,
+                state: Mutex::new(State { parts, number, file, segments, snapshot_length: None }),
+            });
         }
-        let manifest = Self { disk, state: Mutex::new(State { parts: initial, number: 0, file: None, segments }) };
+        let state = State { parts: initial, number: 0, file: None, segments, snapshot_length: None };
+        let manifest = Self { disk, state: Mutex::new(state) };
         match manifest.update(|_| ()) {
             Err(error) if !is_full(&error) => Err(io(error)),
             _ => Ok(manifest),
@@ -226,7 +233,33 @@ impl Manifest {
         }
         let files = self.disk.list().ok()?;
         let segments = state.segments.iter().copied().map(segment_name);
-        segments.chain(state.parts.snapshot.map(snapshot_name)).find(|name| !files.contains(name))
+        let missing = segments.chain(state.parts.snapshot.map(snapshot_name)).find(|name| !files.contains(name));
+        missing.or_else(|| self.overwritten_file(&state))
+    }
+
+    /// The name of a file that someone has truncated or overwritten, as far as a few of its bytes show that.
+    fn overwritten_file(&self, state: &State) -> Option<String> {
+        match Parts::read_numbered(&*self.disk) {
+            Ok(Some((_, number))) if number >= state.number => {}
+            Err(WalError::Io { .. }) => return None,
+            _ if state.file.is_some() => return Some(MANIFEST.to_owned()),
+            _ => {}
+        }
+        if let Some((index, length)) = state.snapshot_length.filter(|(index, _)| state.parts.snapshot == Some(*index))
+            && self.disk.read_at(&snapshot_name(index), length - 1, 2).ok()?.len() != 1
+        {
+            return Some(snapshot_name(index));
+        }
+        let lacks_head = |first: &u64| {
+            let head = self.disk.read_at(&segment_name(*first), 0, SEGMENT_HEAD);
+            head.is_ok_and(|head| Batches::new(&head, *first).is_none())
+        };
+        state.segments.iter().copied().find(lacks_head).map(segment_name)
+    }
+
+    /// Sets the index and the length of the snapshot that [`Manifest::deleted_file`] expects.
+    pub(super) fn expect_snapshot(&self, index_and_length: Option<(u64, u64)>) {
+        self.state.lock().snapshot_length = index_and_length;
     }
 
     /// Makes the ballot durable in both slots: damage to one of them must not make the node vote twice.

@@ -280,6 +280,7 @@ impl Wal {
         }
         contents.forget_missing_snapshot(&manifest).map_err(io(MANIFEST))?;
         let snapshot = contents.snapshot;
+        manifest.expect_snapshot(snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes)));
         let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes);
         let shared = Arc::new(Shared::new(options, membership.is_some(), last, log_bytes, snapshot_bytes));
         let open_member = |membership| {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::journal::wal::frame::Head;
+use crate::journal::wal::manifest::MANIFEST;
 
 #[test]
 fn open_log_notices_a_replaced_truncated_or_deleted_segment() {
@@ -69,4 +70,20 @@ fn log_that_opens_without_its_newest_snapshot_misses_only_older_files() {
     assert_eq!(wal.manifest.deleted_file(), None);
     disk.remove(&segment_name(1)).expect("a segment");
     assert_eq!(wal.manifest.deleted_file(), Some(segment_name(1)));
+}
+
+#[test]
+fn open_log_notices_each_truncated_file_that_a_restart_needs() {
+    for nth in 0..3 {
+        let disk = Simulated::default();
+        let mut wal = open(&disk).expect("an empty directory");
+        write(&mut wal, 1, 5);
+        take_snapshot(&mut wal);
+        take_small_snapshot(&mut wal);
+        write(&mut wal, 6, 100);
+        assert_eq!(wal.manifest.deleted_file(), None);
+        let (name, length) = &[(snapshot_name(5), 60), (segment_name(1), 0), (MANIFEST.to_owned(), 0)][nth];
+        disk.truncate(name, *length).expect("a file");
+        assert_eq!(wal.manifest.deleted_file().as_ref(), Some(name));
+    }
 }
