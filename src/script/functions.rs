@@ -172,6 +172,8 @@ impl Functions {
                 let status = self.vm.protected_call(0, 0, 0);
                 let outcome = if status != 0 {
                     Err([b"ERR Error registering functions: ".as_slice(), &library::error_text_of(l)].concat())
+                } else if self.description_bytes() > self.vm.state().meter.limit_bytes.get() {
+                    Err(b"ERR Error registering functions: not enough memory".to_vec())
                 } else {
                     library::open_globals(l, assigns);
                     Ok(self.take_registrations())
@@ -185,6 +187,26 @@ impl Functions {
             functions if functions.is_empty() => Err(b"ERR No functions registered".to_vec()),
             functions => Ok(PendingLibrary { name, functions }),
         }
+    }
+
+    /// The memory for copies of all registered descriptions. In Lua they may be one string.
+    ///
+    /// # Safety
+    /// As [`Functions::take_registrations`].
+    unsafe fn description_bytes(&self) -> usize {
+        let (l, mut bytes) = (self.vm.l, 0);
+        // SAFETY: by contract; each registration is a table.
+        unsafe {
+            ffi::lua_rawgeti_(l, ffi::LUA_REGISTRYINDEX, self.vm.state().registrations_ref.get());
+            for index in 1..=ffi::lua_objlen(l, -1) as c_int {
+                ffi::lua_rawgeti_(l, -1, index);
+                ffi::lua_rawgeti_(l, -1, DESCRIPTION);
+                bytes += ffi::lua_objlen(l, -1);
+                ffi::lua_pop(l, 2);
+            }
+            ffi::lua_pop(l, 1);
+        }
+        bytes
     }
 
     /// Returns the registered functions, in the order of registration.

@@ -21,6 +21,11 @@ const READ_ONLY: &str = "Attempt to modify a readonly table";
 /// Globals of the base library that Redis does not offer.
 const REMOVED: [&[u8]; 5] = [b"dofile", b"loadfile", b"print", b"module", b"require"];
 
+/// `lua_resume` creates these strings outside of a protected call, where a failed allocation ends the process. If they
+/// exist already, it allocates nothing.
+const RESUME_ERRORS: [&[u8]; 3] =
+    [b"C stack overflow", b"error in error handling", b"cannot resume non-suspended coroutine"];
+
 /// `table.sort` asks during the sorting of larger tables whether the script was killed.
 const SMALL_TABLE: usize = 1000;
 
@@ -59,6 +64,10 @@ pub(super) unsafe fn set_up(l: *mut lua_State, limits: &Limits, kind: SandboxKin
         for open in [ffi::luaopen_base as lua_CFunction, ffi::luaopen_table, ffi::luaopen_string, ffi::luaopen_math] {
             ffi::lua_pushcclosure(l, open, 0);
             ffi::lua_call(l, 0, 0);
+        }
+        for text in RESUME_ERRORS {
+            push(l, text);
+            ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX);
         }
         ffi::lua_createtable(l, 0, 64);
         let proxied_tables = ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX);

@@ -107,6 +107,18 @@ fn huge_reply_fails_at_the_memory_limit() {
 }
 
 #[test]
+fn copies_of_a_description_count_for_the_memory_limit() {
+    check(
+        r##"
+        A: CONFIG SET lua-memory-limit 4mb
+        A= +OK
+        A: FUNCTION LOAD "#!lua name=l\nlocal text = ('x'):rep(1e5) for i = 1, 50 do redis.register_function{function_name = 'f' .. i, callback = function() end, description = text} end"
+        A= -ERR Error registering functions: not enough memory
+        "##,
+    );
+}
+
+#[test]
 fn deprecated_api_exists_only_if_enabled() {
     check(
         r##"
