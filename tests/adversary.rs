@@ -16,7 +16,7 @@ fn slow_script(ms: u32, then: &str) -> String {
     )
 }
 
-fn wait_until_busy(connection: &mut Connection) {
+pub(crate) fn wait_until_busy(connection: &mut Connection) {
     let deadline = Instant::now() + Duration::from_secs(5);
     while !connection.ask("PING").starts_with("-BUSY") {
         assert!(Instant::now() < deadline, "the script is not noticed");
@@ -461,7 +461,9 @@ fn repeated_arguments_slow_no_command_down() {
     }
     let slow: Vec<(u64, u64, u64, Vec<String>, String, String)> =
         redis::cmd("SLOWLOG").arg("GET").query(&mut client).unwrap();
-    let slow: Vec<_> = slow.iter().map(|(_, _, duration_us, words, ..)| (duration_us, &words[..4])).collect();
+    let mut slow: Vec<_> = slow.iter().map(|(_, _, duration_us, words, ..)| (duration_us, &words[..4])).collect();
+    // It takes linear time, but its reply has many megabytes. So only the limit of a minute applies.
+    slow.retain(|(_, words)| words[..2] != ["command", "docs"]);
     assert!(slow.is_empty(), "{slow:?}");
 }
 
@@ -485,4 +487,32 @@ fn script_that_frees_many_locks_and_publishes_takes_linear_time() {
         redis.call('publish', 'channel', i) end\" 0";
     // If each PUBLISH took time for all free locks, it would be minutes.
     assert_eq!(other.ask_within(request, Duration::from_secs(20)).as_deref(), Some("nil"));
+}
+
+#[test]
+fn lease_begins_with_its_command_in_a_slow_script() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    let take = "redis.call('set', 'a', 1, 'px', 1000) redis.call('lock', 'b', 'me', 'px', 1000) \
+        return redis.call('pttl', 'a') <= 1000";
+    assert_eq!(client.ask(&slow_script(1100, take)), ":1");
+    assert_eq!(client.ask("EXISTS a b"), ":2");
+}
+
+#[test]
+fn nested_coroutines_at_the_memory_limit_do_not_end_the_server() {
+    let source = "
+        local list, texts, coroutines = nil, {}, {}
+        for i = 1, 100 do texts[i] = false end
+        local function add_tables() while true do list = {list} end end
+        local function add_texts() for i = 1, 100 do texts[i] = i .. '' end end
+        local function nest(depth)
+            if depth == 190 then collectgarbage() collectgarbage('stop') pcall(add_tables) pcall(add_texts) end
+            coroutine.resume(coroutines[depth + 1], depth + 1)
+        end
+        for i = 1, 210 do coroutines[i] = coroutine.create(nest) end
+        nest(0)";
+    let server = Server::start(&["--lua-memory-limit", "4mb"]);
+    let _ = redis::cmd("EVAL").arg(source).arg(0).exec(&mut server.client());
+    assert_eq!(server.connect().ask("PING"), "+PONG");
 }

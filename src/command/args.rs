@@ -111,7 +111,7 @@ impl TimeUnit {
             Self::Millis | Self::UnixMillis => value,
         };
         match self {
-            Self::Seconds | Self::Millis => Deadline::after(keys.now, value_ms).ok_or(invalid),
+            Self::Seconds | Self::Millis => keys.deadline_after(value_ms).ok_or(invalid),
             _ if keys.recorder.mode == RecorderMode::Applying => Ok(Deadline { at: Millis(value_ms), wall: false }),
             Self::UnixSeconds | Self::UnixMillis => Ok(keys.state.wall_deadline(value_ms)),
         }
@@ -122,7 +122,9 @@ impl TimeUnit {
 /// `WALL` if the deadline was given as Unix time. While an entry is applied, such commands ([`TimeUnit::UnixMillis`]:
 /// `SET .. PXAT`, `PEXPIREAT`) accept this word as an option ([`is_wall`]).
 pub fn log_until(keys: &mut DbHandle<'_>, command: &[&[u8]], deadline: Deadline) {
-    log_words(command, deadline, |words| keys.log(words));
+    if keys.recorder.mode != RecorderMode::Applying {
+        log_words(command, deadline, |words| keys.log(words));
+    }
 }
 
 /// Calls `log` with the words that [`log_until`] logs.

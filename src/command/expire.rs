@@ -210,7 +210,7 @@ fn write_deadline(
 }
 
 fn remaining_ms(cx: &DataContext<'_>, deadline: Deadline) -> i64 {
-    deadline.at.since(cx.keys.now).max(0)
+    deadline.at.since(cx.keys.now).saturating_sub(cx.keys.recorder.elapsed_ms).max(0)
 }
 
 /// Redis 7.0 rounds to the nearest second.

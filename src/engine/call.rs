@@ -18,6 +18,9 @@ use crate::session::{Client, SessionFlags};
 /// engine closes all connections.
 pub(crate) const JOURNAL_LOST: &str = "ERR The journal lost entries";
 
+/// In a script or transaction that is faster than this, all TTLs count from its beginning.
+const SLOW_MS: i64 = 10;
+
 impl Engine {
     /// Runs a command that has passed the checks, and writes its reply or error to `out`. Notifies of its changes, so
     /// that the next command of the same script or transaction sees their effects. The caller must call
@@ -44,6 +47,7 @@ impl Engine {
             self.notify(|observer, engine| observer.script_starts(engine, call));
         }
         self.replica.recorder.keeps_expired = !row.is(Flags::WRITE | Flags::MAY_REPLICATE) && self.defers_expiry();
+        self.replica.recorder.elapsed_ms = self.elapsed_ms(context);
         let result = match row.function {
             Function::Data(run) => {
                 // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
@@ -62,6 +66,7 @@ impl Engine {
         };
         // The engine may now give free locks to the next owners.
         self.replica.recorder.keeps_expired = false;
+        self.replica.recorder.elapsed_ms = 0;
         if !self.replica.recorder.changes.is_empty() {
             self.notify_of_changes(Some(client.session.id).filter(|_| context != Context::Script));
         }
@@ -88,6 +93,12 @@ impl Engine {
                 Flow::Next
             }
         }
+    }
+
+    /// How long the running script or transaction has taken so far; 0 unless it is slow.
+    fn elapsed_ms(&self, context: Context) -> i64 {
+        let elapsed_ms = self.read_us / 1000 - self.replica.now.0;
+        if context != Context::Direct && elapsed_ms >= SLOW_MS { elapsed_ms } else { 0 }
     }
 
     /// Runs a data command.

@@ -149,6 +149,9 @@ fn has_log_files(config: &Config) -> bool {
     std::fs::read_dir(config.log_dir()).is_ok_and(|mut files| files.any(is_log))
 }
 
+/// The timer deletes further expired keys, because leases run while clients cannot connect.
+const EXPIRIES_AT_START_MAX: usize = 10_000;
+
 /// Opens the log. `term` is 0 at the start of the server. It is greater if the server has been running without a log:
 /// then the data in the log are not those of the server. With `repair`, removes the damaged part of the log. Waits
 /// until no thread of this process uses the log.
@@ -193,7 +196,10 @@ impl Engine {
         if grace_ms > 0 {
             self.extend_leases(grace_ms);
         }
-        while !self.defers_expiry() && self.replica.expire_one() {
+        for _ in 0..EXPIRIES_AT_START_MAX {
+            if self.defers_expiry() || !self.replica.expire_one() {
+                break;
+            }
             self.notify_of_changes(None);
             self.finish_command();
         }

@@ -172,6 +172,12 @@ impl DbHandle<'_> {
         handle
     }
 
+    /// The deadline for a TTL; `None` after an overflow. Even in a slow script, a lease begins with its command (Redis
+    /// 7.0).
+    pub fn deadline_after(&self, ttl_ms: i64) -> Option<Deadline> {
+        Deadline::after(self.now, if ttl_ms > 0 { ttl_ms.checked_add(self.recorder.elapsed_ms)? } else { ttl_ms })
+    }
+
     /// Stores `value` under `key` and replaces an existing value.
     pub fn put(&mut self, key: &[u8], value: Value, deadline: NewDeadline) {
         let (hash, found) = self.find(key);

@@ -139,6 +139,8 @@ pub struct Recorder {
     pub stats: KeyspaceStats,
     /// The client whose command runs; 0 for none.
     pub author: u64,
+    /// How long a slow script or transaction had run before its present command. Server time is frozen meanwhile.
+    pub elapsed_ms: i64,
     /// What happened to locks.
     pub locks: LockActivity,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
@@ -183,6 +185,7 @@ impl Recorder {
             garbage: Vec::new(),
             stats: KeyspaceStats::default(),
             author: 0,
+            elapsed_ms: 0,
             locks: LockActivity::default(),
             seen: Position::default(),
             written: SmallVec::new(),

@@ -26,7 +26,6 @@ use crate::replica::Replica;
 use crate::reply::{Reply, Sink};
 use crate::request::{Argv, ClientId};
 use crate::session::SessionFlags;
-use crate::time::Deadline;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[LOCK, UNLOCK];
 
@@ -186,7 +185,8 @@ impl Engine {
         let LockRequest { key, owner, lease, mode } = *request;
         let is_session = lease == Lease::Session;
         let lease_ms = if let Lease::Ms(ms) = lease { ms } else { self.session_lease_ms() };
-        let deadline = Deadline::after(self.replica.now, lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
+        let deadline =
+            self.replica.db_handle(db).deadline_after(lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
         let holder = lock::holder(&mut self.replica.db_handle(db), key, owner)?;
         if holder == Holder::None && !is_next {
             let blocked_clients = &self.local.blocked_clients;
