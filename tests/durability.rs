@@ -154,6 +154,20 @@ fn deleted_log_is_replaced_before_the_next_restart() {
 }
 
 #[test]
+fn log_that_is_deleted_during_a_slow_script_is_replaced_before_a_shutdown() {
+    let dir = Scratch::new("deleted-busy");
+    let mut server = start(&dir, &["--busy-reply-threshold", "10"]);
+    let [mut client, mut other] = [(); 2].map(|()| server.connect());
+    assert_eq!(client.ask("SET lock owner PX 600000"), "+OK");
+    client.send("EVAL 'while true do end' 0");
+    crate::adversary::wait_until_busy(&mut other);
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("it is there");
+    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+    assert!(server.end_within(SOON).is_some());
+    assert_eq!(start(&dir, &[]).connect().ask("GET lock"), "\"owner\"");
+}
+
+#[test]
 fn log_can_be_enabled_and_disabled_while_the_server_runs() {
     let dir = Scratch::new("switch");
     let server = Server::start(&["--dir", dir.text()]);

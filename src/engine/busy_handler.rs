@@ -146,10 +146,12 @@ impl BusyHandler {
         if running.function.is_some() != function && self.script_state.load(Ordering::Acquire) != WROTE {
             return Err(running.busy());
         }
-        match self.script_state.compare_exchange(CLEAN, KILLED, Ordering::AcqRel, Ordering::Acquire) {
-            Err(WROTE) => Err(UNKILLABLE),
-            _ => Ok(()),
-        }
+        if self.try_kill() { Ok(()) } else { Err(UNKILLABLE) }
+    }
+
+    /// Kills the running script or function. Returns false if it has written.
+    pub fn try_kill(&self) -> bool {
+        self.script_state.compare_exchange(CLEAN, KILLED, Ordering::AcqRel, Ordering::Acquire) != Err(WROTE)
     }
 }
 

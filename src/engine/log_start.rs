@@ -104,7 +104,10 @@ impl Engine {
         // If this fails, the log cannot be started, which reports the error.
         let _ = std::fs::create_dir_all(self.local.config.log_dir());
         match self.lock_directories() {
-            Ok(()) => self.start_log(true),
+            Ok(()) => {
+                self.local.pause.set_replacing_log(true);
+                self.start_log(true);
+            }
             Err(error) => {
                 self.fail_log_start(&error.to_string());
                 // Another attempt would overwrite the log of the other server as soon as that server stops.
@@ -211,6 +214,9 @@ impl Engine {
         let clients = self.local.log_start.take().map_or(Vec::new(), |start| start.clients);
         for (client, order) in clients {
             self.reply_to_blocked_client(client, order, reply);
+        }
+        for session in self.local.pause.set_replacing_log(false) {
+            self.wake(&session);
         }
     }
 }

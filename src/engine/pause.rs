@@ -21,6 +21,8 @@ pub(crate) struct Pause {
     current: Option<(PauseMode, Millis)>,
     /// A MIGRATE is running, and no command may change its keys.
     migrating: bool,
+    /// A new log is replacing a deleted one. A crash would lose all changes until it is complete.
+    replacing_log: bool,
     /// The leadership is being transferred to another node, and no request may run.
     transferring: bool,
     paused_clients: Vec<Arc<Session>>,
@@ -48,6 +50,13 @@ impl Pause {
     pub(crate) fn set_transferring(&mut self, transferring: bool) -> Vec<Arc<Session>> {
         self.transferring = transferring;
         if transferring { Vec::new() } else { self.take_clients() }
+    }
+
+    /// Delays commands that may write while a deleted log is replaced. Returns the clients whose commands must be tried
+    /// again.
+    pub(crate) fn set_replacing_log(&mut self, replacing: bool) -> Vec<Arc<Session>> {
+        let was_replacing = std::mem::replace(&mut self.replacing_log, replacing);
+        if was_replacing { self.take_clients() } else { Vec::new() }
     }
 
     pub(crate) fn is_transferring(&self) -> bool {
@@ -80,7 +89,7 @@ impl Pause {
 
     /// Whether [`Pause::delay_if_paused`] can be true for any command.
     pub(crate) fn may_delay(&self) -> bool {
-        self.current.is_some() || self.migrating || self.transferring
+        self.current.is_some() || self.migrating || self.replacing_log || self.transferring
     }
 
     /// Whether CLIENT PAUSE or a transfer of the leadership is in effect. No key is deleted meanwhile (Redis 7.0).
@@ -92,7 +101,7 @@ impl Pause {
     /// with those of the queued commands.
     pub(crate) fn delay_if_paused(&mut self, flags: Flags, now: Millis, client: &Client) -> bool {
         let mode = self.current.filter(|(_, until)| *until > now).map(|(mode, _)| mode);
-        let must_wait = match mode.or(self.migrating.then_some(PauseMode::Writes)) {
+        let must_wait = match mode.or((self.migrating || self.replacing_log).then_some(PauseMode::Writes)) {
             // In Redis 7.0 only replicas pass. Even CLIENT UNPAUSE waits.
             Some(PauseMode::All) => true,
             Some(PauseMode::Writes) => flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),

@@ -12,6 +12,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The pause between two attempts to shut down while a slow script holds the engine or DEBUG PAUSE-CRON is on.
 const RETRY: Duration = Duration::from_millis(10);
+/// How often a shutdown tries to kill a slow script.
+const KILLS_MAX: u32 = 100;
 
 pub(super) struct ShutdownSignals {
     term: Signal,
@@ -113,9 +115,9 @@ async fn shut_down(shared: &Arc<Shared>, signal: &str, exit: &mut UnboundedRecei
 }
 
 /// Asks the engine to shut down until it has done so, has failed, or SHUTDOWN ABORT has cancelled it. `None` if a slow
-/// script holds the engine and there is nothing to save.
+/// script cannot be killed and there are no save points.
 fn shut_down_engine(shared: &Shared, is_term: bool) -> Option<ShutdownResult> {
-    let (mut scheduled, mut result) = (false, ShutdownResult::Retry);
+    let (mut scheduled, mut kills, mut result) = (false, 0, ShutdownResult::Retry);
     loop {
         if !shared.atomics.shutting_down.load(Ordering::Relaxed) {
             // SHUTDOWN ABORT came while a slow script held the engine.
@@ -128,7 +130,11 @@ fn shut_down_engine(shared: &Shared, is_term: bool) -> Option<ShutdownResult> {
             result = engine.run_scheduled_shutdown();
         });
         if !called && !shared.atomics.saves_on_shutdown.load(Ordering::Relaxed) {
-            return None;
+            // Only the engine can replace a log that was deleted meanwhile.
+            if kills == KILLS_MAX || !shared.busy_handler.try_kill() {
+                return None;
+            }
+            kills += 1;
         }
         if result != ShutdownResult::Retry {
             return Some(result);

@@ -275,8 +275,10 @@ fn log_whose_directory_was_replaced_is_written_anew() {
     stage.write_log();
     stage.play("A= +OK");
     stage.tick_until(|stage| stage.engine.local.log_is_deleted);
-    stage.play("A: SET other a NX\nA~ -MISCONF .*");
+    stage.play("A: SET other a NX\nA~ -MISCONF .*\nA: PEXPIRE lock 9000\nA! nothing");
     stage.tick_until(|stage| !stage.engine.local.log_is_deleted);
+    stage.write_log();
+    stage.play("A= :1");
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
