@@ -29,6 +29,9 @@ const ROUND_US: i64 = 1_000;
 const CONNECTIONS_PER_CLOCK_READ: usize = 8;
 /// Sessions that are sent their messages in one round.
 const MESSAGE_RECEIVERS_PER_ROUND: usize = 64;
+/// If more sessions than this wait for messages, they need many rounds. These rounds are shorter, because each request
+/// that arrives meanwhile waits for two of them.
+const MANY_RECEIVERS: usize = 1024;
 
 /// The longest time that appended entries wait for more while every round appends some: about the duration of a sync. A
 /// sync costs as much processor time as ten requests, and all entries that are there when it starts share it. With a
@@ -246,7 +249,10 @@ impl EventLoop {
     fn send(&self, shared: &Shared) {
         let mut queues = self.queues.lock();
         let mut replies = std::mem::take(&mut queues.replies);
-        let count = queues.messages.len().min(MESSAGE_RECEIVERS_PER_ROUND);
+        let count = match queues.messages.len() {
+            waiting @ ..=MANY_RECEIVERS => waiting.min(MESSAGE_RECEIVERS_PER_ROUND),
+            _ => replies.len().clamp(MESSAGE_RECEIVERS_PER_ROUND / 4, MESSAGE_RECEIVERS_PER_ROUND),
+        };
         let messages: Vec<Arc<Session>> = queues.messages.drain(..count).collect();
         drop(queues);
         shared.send_scheduled(&messages);

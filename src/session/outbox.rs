@@ -159,7 +159,9 @@ impl Outbox {
             return Verdict::Fine;
         }
         let since = *self.soft_since.get_or_insert(now);
-        if now.since(since) > limit.soft_s as i64 * 1000 { Verdict::Overrun } else { Verdict::Fine }
+        // Redis counts whole seconds, so it also allows a little more than the limit.
+        const EXTRA_MS: i64 = 100;
+        if now.since(since) > limit.soft_s as i64 * 1000 + EXTRA_MS { Verdict::Overrun } else { Verdict::Fine }
     }
 }
 
@@ -257,7 +259,8 @@ mod tests {
         let mut outbox = Outbox::default();
         outbox.push(b"12345", None);
         assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Fine);
-        assert_eq!(outbox.verdict(limit, Millis(2_001)), Verdict::Overrun);
+        assert_eq!(outbox.verdict(limit, Millis(2_001)), Verdict::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(2_101)), Verdict::Overrun);
         outbox.advance(4);
         assert_eq!(outbox.verdict(limit, Millis(3_000)), Verdict::Fine);
         outbox.push(b"123456789", None);
