@@ -99,6 +99,17 @@ fn log_has_files_left_when_maxclients_is_reached() {
     assert_eq!(client.ask("SAVE"), "+OK");
 }
 
+#[test]
+fn maxclients_leaves_files_for_http() {
+    let maxclients = |http_port: u16| {
+        // Not even root may open so many files.
+        let args = ["--maxclients", "4000000000", "--http-port", &http_port.to_string()];
+        start_with_limits("ulimit -n 256", &args).connect().ask("CONFIG GET maxclients")
+    };
+    assert_eq!(maxclients(0), r#"["maxclients", "224"]"#);
+    assert_eq!(maxclients(free_port()), r#"["maxclients", "128"]"#);
+}
+
 /// The kernel sends a signal that ends most programs.
 #[test]
 fn files_of_limited_size_do_not_end_the_server() {

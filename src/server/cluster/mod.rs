@@ -41,7 +41,6 @@ pub(in crate::server) use stream::PeerStream;
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, Engine, open_member_log};
 use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal};
-use crate::server::process::reserve_files;
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;
 use crate::time::LoggedTime;
@@ -65,6 +64,11 @@ use tokio::sync::{Notify, watch};
 
 /// For connections to and from another node.
 const FILES_PER_NODE: usize = 8;
+
+/// How many files the connections between `nodes` nodes may take.
+pub(super) fn files_for(nodes: usize) -> u64 {
+    (2 * admission::HANDSHAKES_MAX + FILES_PER_NODE * nodes) as u64
+}
 
 /// After so many checks, one a second, without a message of the log, this node does not lead any more.
 const SILENT_SECONDS_MAX: u32 = 2;
@@ -169,8 +173,6 @@ impl Cluster {
                 );
             }
         }
-        let files = 2 * admission::HANDSHAKES_MAX + FILES_PER_NODE * config.cluster.nodes.len();
-        reserve_files(files as u64).map_err(|error| format!("Cannot reserve files: {error}"))?;
         let secret = config.cluster.secret.clone();
         if secret.is_empty() {
             tracing::warn!(

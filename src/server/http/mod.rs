@@ -32,7 +32,7 @@ use tokio::time::timeout;
 /// One more connection closes the oldest one. So clients that only occupy connections cannot keep a health check out.
 const MAX_CONNECTIONS: usize = 32;
 /// Each connection has a socket for HTTP and two for its commands.
-const FILES_PER_CONNECTION: u64 = 3;
+pub(super) const FILES: u64 = 3 * MAX_CONNECTIONS as u64;
 /// A connection is closed if it sends no complete request head for this time.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longer request heads are refused. The URL may contain the name of a key.
@@ -51,7 +51,7 @@ pub(super) struct HttpThread {
 
 impl HttpThread {
     pub(super) fn start() -> io::Result<Self> {
-        reserve_files(MAX_CONNECTIONS as u64 * FILES_PER_CONNECTION)?;
+        reserve_files(FILES)?;
         let runtime = run_thread("http")?;
         Ok(Self { runtime, connections: Mutex::default() })
     }
