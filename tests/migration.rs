@@ -15,7 +15,7 @@ fn migrated_key_keeps_its_ttl() {
     assert_eq!(a.ask("HSET hash f 1"), ":1");
     let refused = a.ask(&format!("MIGRATE 127.0.0.1 {port} lock 3 5000"));
     assert_eq!(refused, "-ERR Target instance replied with error: NOAUTH Authentication required.");
-    assert_eq!(a.ask(&format!("MIGRATE 127.0.0.1 {port} \"\" 3 5000 AUTH pw KEYS lock none hash")), "+OK");
+    assert_eq!(a.ask(&format!("MIGRATE 127.0.0.1 {port} \"\" 3 5000 AUTH pw KEYS lock none hash lock")), "+OK");
     assert_eq!(a.ask("EXISTS lock hash"), ":0");
     assert_eq!(b.ask("GET lock"), "\"me\"");
     assert_eq!(b.ask("HGET hash f"), "\"1\"");

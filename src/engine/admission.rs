@@ -233,6 +233,23 @@ impl Engine {
         self.journal.check_size(bytes).map_err(|full| CommandError::Owned(full.to_string()))
     }
 
+    /// [`Engine::check_size`] for a write of a script. A script may also write no more than a client may send.
+    pub(super) fn check_script_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
+        let bytes: usize = argv.iter().map(|word| word.len()).sum();
+        let total = bytes + self.replica.recorder.effects.as_bytes().len();
+        let checked = if total as u64 > self.local.config.client_query_buffer_limit_bytes {
+            Err(CommandError::Text("ERR The changes of this script exceed client-query-buffer-limit"))
+        } else {
+            self.check_size(bytes)
+        };
+        checked.or_else(|error| {
+            // A script that has taken a lock can always set its deadline.
+            let sets_deadline = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name);
+            let is_first = sets_deadline && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
+            if is_first && self.has_changed_data() { Ok(()) } else { Err(error) }
+        })
+    }
+
     /// Refuses writes if `min-replicas-to-write` requires replicas. Clients of SYNC do not count, because they do not
     /// acknowledge what they get.
     pub(crate) fn check_replicas(&self) -> Result<(), CommandError> {

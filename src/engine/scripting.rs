@@ -440,10 +440,7 @@ impl ScriptHost<'_> {
         if row.is(Flags::WRITE) {
             let db = self.client.db;
             self.engine.check_write(|engine| engine.script_write_class(db, row, argv))?;
-            // A script that has taken a lock can always set its deadline.
-            if row.is(Flags::DENYOOM) || !self.wrote {
-                self.engine.check_size(argv.iter().map(|word| word.len()).sum())?;
-            }
+            self.engine.check_script_size(db, row, argv)?;
         }
         if row.is(Flags::WRITE) && !self.wrote {
             self.engine.check_replicas()?;

@@ -230,8 +230,7 @@ fn push_all<'a>(
     from: &mut Reader<impl Read>,
 ) -> Result<(), Error> {
     elements.try_for_each(|element| {
-        // A small allocation for the element, and its place in a list that may be half empty.
-        from.count_memory(32)?;
+        from.count_memory(List::ELEMENT_BYTES as u64)?;
         push_back(list, element?)
     })
 }

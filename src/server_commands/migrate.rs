@@ -112,10 +112,12 @@ fn migrate(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     requests.push(&[b"SELECT", db.to_string().as_bytes()]);
     let setup_requests = requests.count;
+    // A short request could otherwise copy a large value thousands of times.
+    let mut seen = ahash::AHashSet::new();
     let keys: Vec<Box<[u8]>> = options
         .keys
         .iter()
-        .filter(|key| cx.add_restore(key, options.replace, &mut requests))
+        .filter(|key| seen.insert(**key) && cx.add_restore(key, options.replace, &mut requests))
         .map(|key| Box::from(*key))
         .collect();
     if keys.is_empty() {

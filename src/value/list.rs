@@ -14,6 +14,9 @@ use super::string::StringValue;
 pub struct List(UnalignedBox<VecDeque<StringValue>>);
 
 impl List {
+    /// The memory that an element can take besides its text: its allocation, and its place in a half empty list.
+    pub const ELEMENT_BYTES: usize = 32;
+
     /// An empty list.
     pub fn new() -> List {
         List(UnalignedBox::new(VecDeque::new()))

@@ -6,7 +6,7 @@ use crate::command::{
     Access, Categories, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::event::EventClasses;
-use crate::keyspace::{DbHandle, Event, NewDeadline};
+use crate::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
 use crate::number;
 use crate::reply::Sink;
 use crate::value::{List, Scalar, Value};
@@ -58,6 +58,10 @@ pub(super) const SORT_RO: DataCommand = Command::new(
 const BY_DENIED: CommandError = CommandError::Text("ERR BY option of SORT denied due to insufficient ACL permissions.");
 const GET_DENIED: CommandError =
     CommandError::Text("ERR GET option of SORT denied due to insufficient ACL permissions.");
+const TOO_LARGE: CommandError = CommandError::Text("ERR The result of SORT is too large to be stored");
+
+/// The memory that STORE may take. With GET, a short request can copy a large value once for each element.
+const STORED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
 
 struct Options<'a> {
     by: Option<&'a [u8]>,
@@ -129,9 +133,16 @@ fn sort(cx: &mut DataContext<'_>, out: &mut dyn Sink, may_store: bool) -> Comman
     let len = elements.len() * options.gets.len();
     let mut results = elements.iter().flat_map(|element| options.gets.iter().map(move |pattern| (*pattern, element)));
     if let Some(key) = options.store {
-        out.int(len as i64);
+        // Earlier versions have logged commands with any result.
+        let mut bytes_left =
+            if cx.keys.recorder.mode == RecorderMode::Executing { STORED_BYTES_MAX } else { usize::MAX };
         let mut list = List::new();
-        results.for_each(|(pattern, element)| list.push_back(&substitute(cx, pattern, element).unwrap_or_default()));
+        for (pattern, element) in results {
+            let found = substitute(cx, pattern, element).unwrap_or_default();
+            bytes_left = bytes_left.checked_sub(found.len() + List::ELEMENT_BYTES).ok_or(TOO_LARGE)?;
+            list.push_back(&found);
+        }
+        out.int(len as i64);
         store(cx, key, list);
         return Ok(());
     }
@@ -294,6 +305,22 @@ fn store(cx: &mut DataContext<'_>, key: &[u8], result: List) {
 mod tests {
     use super::*;
     use crate::value::StringValue;
+
+    #[test]
+    fn huge_result_is_not_stored() {
+        crate::transcript::check(
+            r#"
+            A: SETRANGE value1 599999 x
+            A= :600000
+            A: RPUSH list 1 1
+            A= :2
+            A: SORT list GET value* STORE list
+            A= -ERR The result of SORT is too large to be stored
+            A: LINDEX list 0
+            A= "1"
+            "#,
+        );
+    }
 
     /// With a copy for each element, a short request could use all memory.
     #[test]

@@ -228,3 +228,14 @@ fn restart_lease_grace_leaves_space_for_releases() {
     fixture.play(&[("PTTL lock", ":60000")]);
     assert_eq!(fixture.journal.len(), entries);
 }
+
+#[test]
+fn script_that_writes_without_end_fails_but_can_set_the_deadline_of_its_lock() {
+    let mut fixture = Fixture::new();
+    fixture.play(&[("CONFIG SET client-query-buffer-limit 1mb", "+OK"), ("SET old a PX 1000", "+OK")]);
+    let source = "redis.call('set', 'new', 'a') \
+        local ok, error = pcall(function() for i = 1, 50000 do redis.call('pexpire', 'old', 1000) end end) \
+        redis.call('pexpire', 'new', 5000) return error";
+    fixture.script(source, &[], &[], "\"ERR The changes of this script exceed client-query-buffer-limit*");
+    fixture.play(&[("PTTL new", ":5000")]);
+}
