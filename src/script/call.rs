@@ -29,6 +29,10 @@ unsafe fn run_command(l: *mut lua_State, raise: bool) -> c_int {
             push_error(l, text);
             return if raise { ffi::lua_error(l) } else { 1 };
         }
+        // The host reads its clock when it is asked, and a lease must not count from an old reading.
+        if state.steps.get() > 0 && state.is_killed() {
+            error::end_killed_script(l);
+        }
         let failed = call_host(l, state);
         // When a script is killed, the host refuses all its commands. This ends it before the hook does.
         if state.killed.get() || failed && state.is_killed() {

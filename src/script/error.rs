@@ -146,6 +146,10 @@ unsafe fn value_to_text(l: *mut lua_State) {
 pub(super) unsafe extern "C-unwind" fn pcall(l: *mut lua_State) -> c_int {
     // SAFETY: a C function of a live VM; lua_insert needs the slot that lua_pushboolean takes, and 20 are free.
     unsafe {
+        if ffi::lua_gettop(l) == 0 {
+            // Redis 7.0 calls the unused slot above its stack, which contains a boolean.
+            ffi::lua_pushboolean(l, 1);
+        }
         let count = ffi::lua_gettop(l);
         ffi::lua_pushboolean(l, 1);
         ffi::lua_insert(l, 1);

@@ -125,6 +125,14 @@ impl Drop for FreeBlocks {
     }
 }
 
+/// Whether the block may be for a table whose keys move from its hash part to its array part. That allocation must not
+/// fail: the keys would stay in both parts, and `lua_next` would never reach the end. The new hash part is not larger
+/// than the old one, which Lua frees next.
+fn may_replace_hash_part(old: usize, new: usize, used: usize) -> bool {
+    const NODE_BYTES: usize = 40;
+    old == 0 && new <= used && new.is_multiple_of(NODE_BYTES) && (new / NODE_BYTES).is_power_of_two()
+}
+
 /// The `lua_Alloc` of every VM.
 ///
 /// # Safety
@@ -134,7 +142,9 @@ pub(super) unsafe extern "C" fn allocate(ud: *mut c_void, block: *mut c_void, ol
     let State { meter, free_blocks, main_coroutine, .. } = unsafe { &*ud.cast::<State>() };
     let old = if block.is_null() { 0 } else { old };
     let used = meter.used_bytes.get();
-    if new > old && !meter.infallible.get() && used + (new - old) > meter.limit_bytes.get() {
+    let limit = meter.limit_bytes.get();
+    let exceeds_limit = new > old && !meter.infallible.get() && used + (new - old) > limit;
+    if exceeds_limit && !(used <= limit && may_replace_hash_part(old, new, used)) {
         meter.allocation_failed.set(true);
         return ptr::null_mut();
     }

@@ -131,6 +131,7 @@ unsafe fn replace_in_libraries(l: *mut lua_State) {
     unsafe {
         push_field(l, -1, b"table");
         replace_function(l, b"insert", Original::Insert, insert);
+        add_function(l, b"remove", remove);
         replace_function(l, b"sort", Original::Sort, sort);
         replace_function(l, b"foreach", Original::Foreach, foreach);
         replace_function(l, b"foreachi", Original::Foreachi, foreachi);
@@ -350,6 +351,28 @@ unsafe extern "C-unwind" fn insert(l: *mut lua_State) -> c_int {
         ffi::lua_rawseti_(l, 1, position);
     }
     0
+}
+
+/// Lua's own loop cannot be interrupted, and a table of 30 items with gaps can have the length 2^30.
+unsafe extern "C-unwind" fn remove(l: *mut lua_State) -> c_int {
+    // SAFETY: as above.
+    unsafe {
+        ffi::luaL_checktype(l, 1, ffi::LUA_TTABLE);
+        let last = ffi::lua_objlen(l, 1) as c_int;
+        let position = ffi::luaL_optinteger(l, 2, last.into()) as c_int;
+        if !(1..=last).contains(&position) {
+            return 0;
+        }
+        ffi::lua_rawgeti_(l, 1, position);
+        for at in position..last {
+            error::count_steps(l, 1);
+            ffi::lua_rawgeti_(l, 1, at + 1);
+            ffi::lua_rawseti_(l, 1, at);
+        }
+        ffi::lua_pushnil(l);
+        ffi::lua_rawseti_(l, 1, last);
+    }
+    1
 }
 
 /// Lua's quicksort takes quadratic time for some orders.

@@ -49,9 +49,7 @@ use tokio::sync::mpsc::unbounded_channel;
 /// # Errors
 /// The reason why the server could not start.
 pub fn run(mut config: Config) -> Result<i32, StartError> {
-    let http_files = if config.http_port == 0 { 0 } else { http::FILES };
-    let cluster_files = if config.is_clustered() { cluster::files_for(config.cluster.nodes.len()) } else { 0 };
-    process::raise_file_limit(&mut config, http_files + cluster_files)?;
+    process::raise_file_limit(&mut config)?;
     if config.set_proc_title {
         title::set_title(&config);
     }

@@ -76,9 +76,8 @@ pub fn prepare(config: &Config) -> Result<(), StartError> {
 ///
 /// # Errors
 /// The limit allows not even one client.
-/// `other_files` are for connections that do not count as clients.
-pub(super) fn raise_file_limit(config: &mut Config, other_files: u64) -> Result<(), StartError> {
-    fit_file_limit(config, other_files)?;
+pub(super) fn raise_file_limit(config: &mut Config) -> Result<(), StartError> {
+    fit_file_limit(config)?;
     let files = u64::from(config.maxclients) * files_per_client(config) + config.reserved_files();
     if let Err(error) = grow_file_table(files) {
         tracing::warn!("Cannot grow the table of open files. New connections may delay other clients: {error}");
@@ -115,10 +114,10 @@ fn files_per_client(settings: &Settings) -> u64 {
     if settings.is_clustered() { 2 } else { 1 }
 }
 
-fn fit_file_limit(config: &mut Config, other_files: u64) -> Result<(), StartError> {
+fn fit_file_limit(config: &mut Config) -> Result<(), StartError> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(io::Error::from)?;
     let files_per_client = files_per_client(config);
-    let reserved = config.reserved_files() + other_files;
+    let reserved = config.reserved_files();
     let wanted = u64::from(config.maxclients) * files_per_client + reserved;
     if soft >= wanted {
         return Ok(());

@@ -36,14 +36,13 @@ unsafe extern "C-unwind" fn pack(l: *mut lua_State) -> c_int {
 }
 
 unsafe fn pack_all(l: *mut lua_State, state: &State) -> LibraryResult {
-    // SAFETY: run by `guarded`.
+    // SAFETY: run by `guarded`; each C function has 20 free slots.
     unsafe {
         let count = ffi::lua_gettop(l);
         if count == 0 {
             return Err(LibraryError::Argument(0, "MessagePack pack needs input.".into()));
         }
         let mut packed = Buffer::new(state);
-        ffi::lua_checkstack(l, 4);
         for index in 1..=count {
             ffi::lua_pushvalue(l, index);
             pack_value(l, &mut packed, 0)?;
@@ -62,7 +61,9 @@ unsafe fn pack_value(l: *mut lua_State, packed: &mut Buffer, level: usize) -> Re
             ffi::LUA_TBOOLEAN => packed.extend(&[if ffi::lua_toboolean(l, -1) != 0 { 0xc3 } else { 0xc2 }])?,
             ffi::LUA_TNUMBER => pack_number(ffi::lua_tonumber(l, -1), packed)?,
             ffi::LUA_TTABLE if level < MAX_NESTING => {
-                ffi::lua_checkstack(l, 8);
+                if ffi::lua_checkstack(l, 8) == 0 {
+                    return Err(LibraryError::Argument(0, "Too many arguments for MessagePack pack.".into()));
+                }
                 unwrap_proxy(l, ffi::lua_gettop(l));
                 pack_table(l, packed, level + 1)?;
             }
@@ -269,6 +270,9 @@ impl<'a> Reader<'a> {
                     ));
                 }
                 check_memory(state)?;
+                if state.is_killed_after(1) {
+                    return Err(LibraryError::Killed);
+                }
                 if let Some(table) = self.push_next(l)? {
                     ffi::lua_createtable(l, 0, 0);
                     if table.remaining > 0 {

@@ -66,6 +66,8 @@ fn library_functions_ask_often_whether_the_script_was_killed() {
         "table.foreachi(numbers, math.randomseed)",
         "table.sort(numbers, math.randomseed)",
         "table.sort(objects)",
+        "table.remove(numbers, 1)",
+        "cmsgpack.unpack(('1'):rep(1000))",
         "loadstring(text)",
         "load(function() local piece = text text = nil return piece end)",
     ];
@@ -80,6 +82,35 @@ fn library_functions_ask_often_whether_the_script_was_killed() {
         let with = count_interrupts(call);
         assert!(with >= without + 10, "{call}: {without}, {with}");
     }
+}
+
+#[test]
+fn table_that_grows_at_the_memory_limit_keeps_its_items() {
+    let source = "local t, list = {}, nil
+        for i = 1, 1023 do t[-i] = 1 end
+        t[1] = 7
+        local function grow() t.x = 1 end
+        local space = ('x'):rep(5000)
+        pcall(function() while true do list = {list} end end)
+        space = nil collectgarbage() pcall(grow) list = nil
+        return t[1]";
+    let mut vm = Vm::new(Limits { memory_bytes: 1 << 20, ..Limits::default() });
+    assert_eq!(eval(&mut vm, &mut Stub::default(), source), Reply::Int(7));
+}
+
+#[test]
+fn host_can_read_its_clock_between_a_loop_and_a_command() {
+    let mut stub = Stub::default();
+    eval(&mut Vm::new(Limits::default()), &mut stub, "for i = 1, 200 do end redis.pcall('ping')");
+    assert_eq!(stub.interrupts, 1);
+}
+
+#[test]
+fn packing_fails_if_the_arguments_have_filled_the_stack() {
+    let source = "local values = {{}} for i = 1, 16 do values[1] = {values[1]} end
+        for i = 2, 7990 do values[i] = 1 end return cmsgpack.pack(unpack(values))";
+    let text = error(eval(&mut Vm::new(Limits::default()), &mut Stub::default(), source));
+    assert!(text.contains("Too many arguments for MessagePack pack."), "{text}");
 }
 
 #[test]
@@ -200,6 +231,7 @@ fn table_functions_change_tables_as_in_lua() {
                 t = {unpack(items)} add(t, pcall(table.remove, t, position))
             end
         end
+        add({}, pcall(table.remove, {1, 2})) add({}, pcall(table.remove, 1))
         add({}, pcall(table.insert, {}, 'x', 1)) add({}, pcall(table.insert, 1, 1, 1))
         add({}, pcall(table.insert, {}, 1, 1, 1)) add({}, pcall(table.insert, {}))
         add({}, pcall(table.sort, 'x')) add({}, pcall(table.sort, {1, 'x'})) add({}, pcall(table.concat, {{}}))
