@@ -172,11 +172,32 @@ impl Settings {
         self.min_replicas_to_write > 0 && self.min_replicas_max_lag_s > 0
     }
 
-    /// How many files the server may open besides its connections: 32, as in Redis, and some for each further I/O
-    /// thread.
-    pub fn reserved_files(&self) -> u64 {
+    /// Files for the connections to `http-port`.
+    pub const HTTP_FILES: usize = 96;
+    /// Files for the connections between the nodes of a cluster.
+    pub const CLUSTER_FILES: usize = 200;
+
+    /// How many files the server may open. With a lower limit, connections could take the files that the log needs.
+    pub fn files_needed(&self) -> u64 {
+        u64::from(self.maxclients) * self.files_per_client() + self.reserved_files()
+    }
+
+    /// The greatest `maxclients` that needs no more than `files`.
+    pub fn clients_for(&self, files: u64) -> u32 {
+        u32::try_from(files.saturating_sub(self.reserved_files()) / self.files_per_client()).unwrap_or(u32::MAX)
+    }
+
+    /// A follower in a cluster has a second connection for each client, to the leader.
+    fn files_per_client(&self) -> u64 {
+        if self.is_clustered() { 2 } else { 1 }
+    }
+
+    /// How many files the server may open besides those for clients. Redis reserves 32.
+    fn reserved_files(&self) -> u64 {
         const FILES_PER_THREAD: usize = 4;
-        (32 + self.io_threads.saturating_sub(1) * FILES_PER_THREAD) as u64
+        let http = if self.http_port == 0 { 0 } else { Self::HTTP_FILES };
+        let cluster = if self.is_clustered() { Self::CLUSTER_FILES } else { 0 };
+        (32 + self.io_threads.saturating_sub(1) * FILES_PER_THREAD + http + cluster) as u64
     }
 
     /// Whether the server runs in the background. Never under a service manager, which would take the exit of the first

@@ -78,8 +78,7 @@ pub fn prepare(config: &Config) -> Result<(), StartError> {
 /// The limit allows not even one client.
 pub(super) fn raise_file_limit(config: &mut Config) -> Result<(), StartError> {
     fit_file_limit(config)?;
-    let files = u64::from(config.maxclients) * files_per_client(config) + config.reserved_files();
-    if let Err(error) = grow_file_table(files) {
+    if let Err(error) = grow_file_table(config.files_needed()) {
         tracing::warn!("Cannot grow the table of open files. New connections may delay other clients: {error}");
     }
     Ok(())
@@ -92,13 +91,6 @@ pub(super) fn lock_directories(config: &Config) -> Result<(DirectoryLocks, Direc
     Ok((locks, guard))
 }
 
-/// Allows this process to open `files` more files than `maxclients` needs, if the hard limit permits. So connections
-/// that do not count as clients cannot take the files that the journal needs.
-pub(super) fn reserve_files(files: u64) -> io::Result<()> {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    Ok(setrlimit(Resource::RLIMIT_NOFILE, soft.saturating_add(files).min(hard), hard)?)
-}
-
 /// Makes the kernel allocate the table of open files in its final size. Otherwise the kernel doubles the table whenever
 /// it is full, and each time that blocks all threads that open a file or accept a client for ten milliseconds.
 fn grow_file_table(files: u64) -> io::Result<()> {
@@ -109,16 +101,9 @@ fn grow_file_table(files: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// A follower in a cluster has a second connection for each client, to the leader.
-fn files_per_client(settings: &Settings) -> u64 {
-    if settings.is_clustered() { 2 } else { 1 }
-}
-
 fn fit_file_limit(config: &mut Config) -> Result<(), StartError> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(io::Error::from)?;
-    let files_per_client = files_per_client(config);
-    let reserved = config.reserved_files();
-    let wanted = u64::from(config.maxclients) * files_per_client + reserved;
+    let wanted = config.files_needed();
     if soft >= wanted {
         return Ok(());
     }
@@ -130,13 +115,13 @@ fn fit_file_limit(config: &mut Config) -> Result<(), StartError> {
         setrlimit(Resource::RLIMIT_NOFILE, allowed, hard).map_err(io::Error::from)?;
         allowed
     };
-    if got <= reserved {
+    let clients = config.clients_for(got);
+    if clients == 0 {
         return Err(StartError::Other(format!(
             "Your current 'ulimit -n' of {soft} is not enough for the server to start. Please increase your open file \
              limit to at least {wanted}. Exiting."
         )));
     }
-    let clients = ((got - reserved) / files_per_client).min(u64::from(config.maxclients)) as u32;
     if clients < config.maxclients {
         tracing::warn!(
             "You requested maxclients of {} requiring at least {wanted} max file descriptors. Current maximum open files \

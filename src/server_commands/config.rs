@@ -142,7 +142,7 @@ pub(super) fn rewrite_file(cx: &mut ServerContext<'_>, all: bool) -> Result<(), 
 /// that cannot be undone come last.
 fn apply_changes(engine: &mut Engine, changed: &[&'static str], before: &Config) -> Result<(), ConfigError> {
     let config = engine.local.config.clone();
-    if config.maxclients > before.maxclients {
+    if config.files_needed() > before.files_needed() {
         raise_file_limit(&config).map_err(|why| ConfigError::not_applied("maxclients", &why))?;
     }
     lock_directories(engine, changed, before)?;
@@ -224,14 +224,14 @@ fn reset_counters(engine: &mut Engine) {
 
 /// Raises the limit on open files if `maxclients` connections need more.
 fn raise_file_limit(config: &Config) -> Result<(), String> {
-    let needed = u64::from(config.maxclients) + config.reserved_files();
+    let needed = config.files_needed();
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(|error| error.desc().to_owned())?;
     if soft >= needed || (hard >= needed && setrlimit(Resource::RLIMIT_NOFILE, needed, hard).is_ok()) {
         return Ok(());
     }
     Err(format!(
         "The operating system is not able to handle the specified number of clients, try with {}",
-        soft.saturating_sub(config.reserved_files())
+        config.clients_for(soft)
     ))
 }
 

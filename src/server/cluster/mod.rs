@@ -64,11 +64,8 @@ use tokio::sync::{Notify, watch};
 
 /// For connections to and from another node.
 const FILES_PER_NODE: usize = 8;
-
-/// How many files the connections between `nodes` nodes may take.
-pub(super) fn files_for(nodes: usize) -> u64 {
-    (2 * admission::HANDSHAKES_MAX + FILES_PER_NODE * nodes) as u64
-}
+// The files are enough for nine nodes.
+const _: () = assert!(2 * admission::HANDSHAKES_MAX + 9 * FILES_PER_NODE <= crate::config::Settings::CLUSTER_FILES);
 
 /// After so many checks, one a second, without a message of the log, this node does not lead any more.
 const SILENT_SECONDS_MAX: u32 = 2;

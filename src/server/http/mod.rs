@@ -10,7 +10,6 @@ mod metrics;
 mod routes;
 
 use super::listener::Acceptor;
-use super::process::reserve_files;
 use super::run_thread;
 use super::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
 use hyper::server::conn::http1;
@@ -30,9 +29,9 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 /// One more connection closes the oldest one. So clients that only occupy connections cannot keep a health check out.
-const MAX_CONNECTIONS: usize = 32;
+const MAX_CONNECTIONS: usize = crate::config::Settings::HTTP_FILES / FILES_PER_CONNECTION;
 /// Each connection has a socket for HTTP and two for its commands.
-pub(super) const FILES: u64 = 3 * MAX_CONNECTIONS as u64;
+const FILES_PER_CONNECTION: usize = 3;
 /// A connection is closed if it sends no complete request head for this time.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longer request heads are refused. The URL may contain the name of a key.
@@ -51,7 +50,6 @@ pub(super) struct HttpThread {
 
 impl HttpThread {
     pub(super) fn start() -> io::Result<Self> {
-        reserve_files(FILES)?;
         let runtime = run_thread("http")?;
         Ok(Self { runtime, connections: Mutex::default() })
     }
