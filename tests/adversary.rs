@@ -516,3 +516,14 @@ fn nested_coroutines_at_the_memory_limit_do_not_end_the_server() {
     let _ = redis::cmd("EVAL").arg(source).arg(0).exec(&mut server.client());
     assert_eq!(server.connect().ask("PING"), "+PONG");
 }
+
+#[test]
+fn client_without_a_password_gets_little_output_during_a_slow_script() {
+    let server = Server::start(&["--requirepass", "p", "--busy-reply-threshold", "10"]);
+    let [mut client, mut other, mut stranger] = [(); 3].map(|()| server.connect());
+    assert_eq!([client.ask("AUTH p"), other.ask("AUTH p")], ["+OK"; 2]);
+    client.send("EVAL 'while true do end' 0");
+    wait_until_busy(&mut other);
+    stranger.try_send_raw(&b"a\n".repeat(4000));
+    assert!(stranger.is_closed_within(Duration::from_secs(5)));
+}

@@ -125,7 +125,7 @@ use local::Local;
 use std::sync::Arc;
 
 /// The output buffer limit of a client that has not logged in.
-const UNAUTHENTICATED_OUTPUT_MAX: usize = 16 * 1024;
+pub(crate) const UNAUTHENTICATED_OUTPUT_MAX: usize = 16 * 1024;
 
 /// The maximum length of a reply to a client without an output buffer limit. The engine omits further strings of a
 /// longer reply, and closes the connection. Otherwise a short request could fill the memory: `MGET key key ...`, or a

@@ -488,6 +488,10 @@ impl Connection {
         outbox.push(&reply, None);
         let unsent = outbox.len();
         drop(outbox);
+        let must_log_in = !self.client.authenticated && self.shared.atomics.auth_required.load(Ordering::Relaxed);
+        if must_log_in && unsent > crate::engine::UNAUTHENTICATED_OUTPUT_MAX {
+            self.session().set_flags(SessionFlags::KILLED);
+        }
         self.queue_replies(unsent);
         (stopped, used)
     }
