@@ -168,6 +168,18 @@ fn log_that_is_deleted_during_a_slow_script_is_replaced_before_a_shutdown() {
 }
 
 #[test]
+fn shutdown_commits_no_part_of_a_transaction_with_a_slow_script() {
+    let dir = Scratch::new("busy-transaction");
+    let mut server = start(&dir, &["--busy-reply-threshold", "10"]);
+    let mut client = server.connect();
+    client.send_raw(b"MULTI\r\nSET a 1\r\nEVAL 'while true do end' 0\r\nEXEC\r\n");
+    crate::adversary::wait_until_busy(&mut server.connect());
+    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+    assert!(server.end_within(SOON).is_some());
+    assert_eq!(start(&dir, &[]).connect().ask("GET a"), "nil");
+}
+
+#[test]
 fn log_can_be_enabled_and_disabled_while_the_server_runs() {
     let dir = Scratch::new("switch");
     let server = Server::start(&["--dir", dir.text()]);

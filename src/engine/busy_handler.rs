@@ -44,6 +44,8 @@ pub struct BusyHandler {
     /// [`CLEAN`], [`WROTE`] or [`KILLED`]. One atomic value, because a script that was killed must not write, and one
     /// that has written must not be killed.
     script_state: AtomicU8,
+    /// Whether EXEC has called the running script.
+    is_in_transaction: AtomicBool,
     pub(crate) users: RwLock<Arc<Users>>,
     /// `enable-debug-command`, which cannot change.
     pub(super) enable_debug_command: Permission,
@@ -82,6 +84,7 @@ impl BusyHandler {
             busy: AtomicBool::new(false),
             running: Mutex::new(None),
             script_state: AtomicU8::new(CLEAN),
+            is_in_transaction: AtomicBool::new(false),
             users: RwLock::new(Arc::clone(users)),
             enable_debug_command: config.enable_debug_command,
         }
@@ -93,8 +96,9 @@ impl BusyHandler {
     }
 
     /// The engine starts a script.
-    pub(crate) fn start_script(&self) {
+    pub(crate) fn start_script(&self, is_in_transaction: bool) {
         debug_assert!(!self.is_busy(), "the last script has ended");
+        self.is_in_transaction.store(is_in_transaction, Ordering::Relaxed);
         self.script_state.store(CLEAN, Ordering::Relaxed);
     }
 
@@ -149,8 +153,16 @@ impl BusyHandler {
         if self.try_kill() { Ok(()) } else { Err(UNKILLABLE) }
     }
 
+    /// Kills the slow script, if one still runs. Returns false if it has written, or if it is a part of a transaction,
+    /// whose other commands would be committed without it.
+    pub fn kill_for_shutdown(&self) -> bool {
+        // While this is locked, no other script begins.
+        let running = self.running.lock();
+        running.is_none() || !self.is_in_transaction.load(Ordering::Relaxed) && self.try_kill()
+    }
+
     /// Kills the running script or function. Returns false if it has written.
-    pub fn try_kill(&self) -> bool {
+    fn try_kill(&self) -> bool {
         self.script_state.compare_exchange(CLEAN, KILLED, Ordering::AcqRel, Ordering::Acquire) != Err(WROTE)
     }
 }

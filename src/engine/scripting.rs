@@ -286,7 +286,7 @@ impl ServerContext<'_> {
         }
         let (db, no_touch) = (self.client.db, self.client.no_touch);
         let (keys, _) = split_keys(self.args)?;
-        self.engine.local.busy_handler.start_script();
+        self.engine.local.busy_handler.start_script(self.context == Context::Exec);
         let mut host = ScriptHost {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The pause between two attempts to shut down while a slow script holds the engine or DEBUG PAUSE-CRON is on.
 const RETRY: Duration = Duration::from_millis(10);
-/// How often a shutdown tries to kill a slow script.
+/// How many times a shutdown tries to kill a slow script.
 const KILLS_MAX: u32 = 100;
 
 pub(super) struct ShutdownSignals {
@@ -131,8 +131,11 @@ fn shut_down_engine(shared: &Shared, is_term: bool) -> Option<ShutdownResult> {
         });
         if !called && !shared.atomics.saves_on_shutdown.load(Ordering::Relaxed) {
             // Only the engine can replace a log that was deleted meanwhile.
-            if kills == KILLS_MAX || !shared.busy_handler.try_kill() {
+            if kills == KILLS_MAX || !shared.busy_handler.kill_for_shutdown() {
                 return None;
+            }
+            if kills == 0 {
+                tracing::warn!("The shutdown kills a slow script");
             }
             kills += 1;
         }
