@@ -19,7 +19,7 @@ const NO_KEYSPACE: CommandError = CommandError::Text("ERR Replica can't interact
 /// The reason why a request does not run.
 enum Refusal {
     Error(CommandError),
-    /// CLIENT PAUSE delays the request.
+    /// A pause delays the request.
     Paused,
 }
 
@@ -100,7 +100,7 @@ impl Engine {
         if all.contains(Flags::WRITE) {
             self.check_write(|engine| engine.write_class(client, row, argv))?;
             let queued: usize = queued_requests(client, row).map(Owned::memory_usage).sum();
-            self.check_size(queued + argv.iter().map(|word| word.len()).sum::<usize>())?;
+            self.check_size(queued + self.entry_bytes_with(argv))?;
         }
         if self.local.config.maxmemory_bytes > 0 || self.local.config.requires_replicas() {
             // Finding the flags that a script declares is slow, so it is done only if they matter.
@@ -207,7 +207,8 @@ impl Engine {
     }
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
-    /// so that it does not end after half of its changes (Redis 7.0). The exception is [`Engine::check_size`].
+    /// so that it does not end after half of its changes (Redis 7.0). See [`Engine::check_script_size`] for
+    /// the exception.
     pub(super) fn has_changed_data(&self) -> bool {
         self.replica.recorder.dirty != self.dirty_before
     }
@@ -222,11 +223,10 @@ impl Engine {
         self.check_journal(class)
     }
 
-    /// Refuses a request if the disk has no space for it and for the changes that its script has made so far. Otherwise
-    /// all later writes would wait for it, even releases of locks.
-    pub(super) fn check_size(&self, bytes: usize) -> Result<(), CommandError> {
+    /// Refuses a request if the disk has no space for its entry of `bytes`. Otherwise all later writes would wait for
+    /// it, even releases of locks.
+    fn check_size(&self, bytes: usize) -> Result<(), CommandError> {
         const LARGE_BYTES: usize = 1 << 20;
-        let bytes = bytes + self.replica.recorder.effects.as_bytes().len();
         if bytes < LARGE_BYTES {
             return Ok(());
         }
@@ -235,19 +235,26 @@ impl Engine {
 
     /// [`Engine::check_size`] for a write of a script. A script may also write no more than a client may send.
     pub(super) fn check_script_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
-        let bytes: usize = argv.iter().map(|word| word.len()).sum();
-        let total = bytes + self.replica.recorder.effects.as_bytes().len();
-        let checked = if total as u64 > self.local.config.client_query_buffer_limit_bytes {
+        /// So a script that has changed a lock can still delete it or renew it.
+        const MARGIN_BYTES: usize = 64 << 10;
+        let margin = if self.has_changed_data() && !row.is(Flags::DENYOOM) { MARGIN_BYTES } else { 0 };
+        let bytes = self.entry_bytes_with(argv).saturating_sub(margin);
+        let checked = if bytes as u64 > self.local.config.client_query_buffer_limit_bytes {
             Err(CommandError::Text("ERR The changes of this script exceed client-query-buffer-limit"))
         } else {
             self.check_size(bytes)
         };
         checked.or_else(|error| {
             // A script that has taken a lock can always set its deadline.
-            let sets_deadline = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name);
-            let is_first = sets_deadline && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
-            if is_first && self.has_changed_data() { Ok(()) } else { Err(error) }
+            let sets_first_deadline = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
+                && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
+            if sets_first_deadline && self.has_changed_data() { Ok(()) } else { Err(error) }
         })
+    }
+
+    /// The approximate size of the next journal entry after this request.
+    fn entry_bytes_with(&self, argv: Argv<'_>) -> usize {
+        self.replica.recorder.effects.as_bytes().len() + argv.iter().map(|word| word.len()).sum::<usize>()
     }
 
     /// Refuses writes if `min-replicas-to-write` requires replicas. Clients of SYNC do not count, because they do not

@@ -37,7 +37,7 @@ impl From<io::Error> for Error {
 pub struct Reader<R> {
     source: R,
     /// Bytes of memory that decompressed strings and the elements of lists may still take.
-    memory_left: u64,
+    memory_left_bytes: u64,
 }
 
 /// The first byte starts either a length or a string in a special encoding.
@@ -49,12 +49,12 @@ enum Prefix {
 impl<R: Read> Reader<R> {
     /// Reads from `source`, which should be a slice or buffered.
     pub fn new(source: R) -> Self {
-        Self { source, memory_left: u64::MAX }
+        Self { source, memory_left_bytes: u64::MAX }
     }
 
     /// Must be called before data take more memory than their bytes in the source.
     pub(super) fn count_memory(&mut self, bytes: u64) -> Result<(), Error> {
-        self.memory_left = self.memory_left.checked_sub(bytes).ok_or(Error::TooLarge)?;
+        self.memory_left_bytes = self.memory_left_bytes.checked_sub(bytes).ok_or(Error::TooLarge)?;
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl<R: Read> Reader<R> {
 impl<'a> Reader<&'a [u8]> {
     /// Reads the payload of a client, with a limit on memory: a compressed list can take 400 times its length.
     pub fn for_client(payload: &'a [u8]) -> Self {
-        Self { source: payload, memory_left: PAYLOAD_MEMORY_BYTES + 16 * payload.len() as u64 }
+        Self { source: payload, memory_left_bytes: PAYLOAD_MEMORY_BYTES + 16 * payload.len() as u64 }
     }
 
     /// The number of remaining bytes.

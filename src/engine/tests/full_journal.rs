@@ -239,3 +239,11 @@ fn script_that_writes_without_end_fails_but_can_set_the_deadline_of_its_lock() {
     fixture.script(source, &[], &[], "\"ERR The changes of this script exceed client-query-buffer-limit*");
     fixture.play(&[("PTTL new", ":5000")]);
 }
+
+#[test]
+fn script_that_may_add_no_more_data_can_release_a_lock() {
+    let mut fixture = Fixture::new();
+    fixture.play(&[("CONFIG SET client-query-buffer-limit 1mb", "+OK"), ("SET lock a", "+OK")]);
+    let source = "while pcall(redis.call, 'set', 'k', 1) do end return redis.call('del', 'lock')";
+    fixture.script(source, &[], &[], ":1");
+}
