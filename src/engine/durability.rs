@@ -149,7 +149,8 @@ fn has_log_files(config: &Config) -> bool {
     std::fs::read_dir(config.log_dir()).is_ok_and(|mut files| files.any(is_log))
 }
 
-/// The timer deletes further expired keys, because leases run while clients cannot connect.
+/// The most expired keys that the server deletes at its start. The timer deletes the others, because leases run while
+/// clients cannot connect.
 const EXPIRIES_AT_START_MAX: usize = 10_000;
 
 /// Opens the log. `term` is 0 at the start of the server. It is greater if the server has been running without a log:
@@ -209,7 +210,7 @@ impl Engine {
 
     /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now. Never
     /// shortens a lease.
-    fn extend_leases(&mut self, grace_ms: i64) {
+    pub(super) fn extend_leases(&mut self, grace_ms: i64) {
         let now = self.replica.now;
         let extended = |deadline: Deadline| {
             let at = Millis(deadline.at.0.min(now.0).saturating_add(grace_ms));

@@ -105,7 +105,7 @@ impl Engine {
         let _ = std::fs::create_dir_all(self.local.config.log_dir());
         match self.lock_directories() {
             Ok(()) => {
-                self.local.pause.set_replacing_log(true);
+                self.local.pause.replacing_log_since = Some(self.replica.now);
                 self.start_log(true);
             }
             Err(error) => {
@@ -168,7 +168,15 @@ impl Engine {
             _ if !self.writes_first_snapshot() => {}
             Ok(()) => {
                 self.local.log_is_deleted = false;
+                let paused_since = self.local.pause.replacing_log_since;
+                if let Some(since) = paused_since {
+                    // No holder could renew its lease meanwhile.
+                    self.extend_leases(self.replica.now.since(since));
+                }
                 self.end_log_start(&Reply::Status("OK".to_owned()));
+                if paused_since.is_some() {
+                    self.resume_deferred();
+                }
             }
             Err(error) => self.fail_log_start(&error.to_string()),
         }
@@ -215,8 +223,11 @@ impl Engine {
         for (client, order) in clients {
             self.reply_to_blocked_client(client, order, reply);
         }
-        for session in self.local.pause.set_replacing_log(false) {
-            self.wake(&session);
+        if self.local.pause.replacing_log_since.take().is_some() {
+            for session in self.local.pause.take_clients() {
+                self.wake(&session);
+            }
+            self.local.request_timer(self.replica.now);
         }
     }
 }

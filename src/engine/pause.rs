@@ -21,8 +21,8 @@ pub(crate) struct Pause {
     current: Option<(PauseMode, Millis)>,
     /// A MIGRATE is running, and no command may change its keys.
     migrating: bool,
-    /// A new log is replacing a deleted one. A crash would lose all changes until it is complete.
-    replacing_log: bool,
+    /// When a new log began to replace a deleted one. A crash would lose all changes until it is complete.
+    pub(super) replacing_log_since: Option<Millis>,
     /// The leadership is being transferred to another node, and no request may run.
     transferring: bool,
     paused_clients: Vec<Arc<Session>>,
@@ -52,13 +52,6 @@ impl Pause {
         if transferring { Vec::new() } else { self.take_clients() }
     }
 
-    /// Delays commands that may write while a deleted log is replaced. Returns the clients whose commands must be tried
-    /// again.
-    pub(crate) fn set_replacing_log(&mut self, replacing: bool) -> Vec<Arc<Session>> {
-        let was_replacing = std::mem::replace(&mut self.replacing_log, replacing);
-        if was_replacing { self.take_clients() } else { Vec::new() }
-    }
-
     pub(crate) fn is_transferring(&self) -> bool {
         self.transferring
     }
@@ -69,7 +62,8 @@ impl Pause {
         self.take_clients()
     }
 
-    fn take_clients(&mut self) -> Vec<Arc<Session>> {
+    /// Returns the clients whose commands must be tried again.
+    pub(super) fn take_clients(&mut self) -> Vec<Arc<Session>> {
         for session in &self.paused_clients {
             debug_assert!(session.has(SessionFlags::PAUSED), "the flag and the list agree");
             session.clear_flags(SessionFlags::PAUSED);
@@ -89,24 +83,25 @@ impl Pause {
 
     /// Whether [`Pause::delay_if_paused`] can be true for any command.
     pub(crate) fn may_delay(&self) -> bool {
-        self.current.is_some() || self.migrating || self.replacing_log || self.transferring
+        self.current.is_some() || self.migrating || self.replacing_log_since.is_some() || self.transferring
     }
 
-    /// Whether CLIENT PAUSE or a transfer of the leadership is in effect. No key is deleted meanwhile (Redis 7.0).
+    /// Whether a pause other than that of MIGRATE is in effect. No key is deleted meanwhile (Redis 7.0).
     pub(crate) fn runs(&self, now: Millis) -> bool {
-        self.transferring || self.current.is_some_and(|(_, until)| until > now)
+        self.transferring || self.replacing_log_since.is_some() || self.current.is_some_and(|(_, until)| until > now)
     }
 
     /// Returns whether a command must wait, and then remembers its client. `flags` are those of the command, for EXEC
     /// with those of the queued commands.
     pub(crate) fn delay_if_paused(&mut self, flags: Flags, now: Millis, client: &Client) -> bool {
         let mode = self.current.filter(|(_, until)| *until > now).map(|(mode, _)| mode);
-        let must_wait = match mode.or((self.migrating || self.replacing_log).then_some(PauseMode::Writes)) {
-            // In Redis 7.0 only replicas pass. Even CLIENT UNPAUSE waits.
-            Some(PauseMode::All) => true,
-            Some(PauseMode::Writes) => flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
-            None => false,
-        };
+        let must_wait =
+            match mode.or((self.migrating || self.replacing_log_since.is_some()).then_some(PauseMode::Writes)) {
+                // In Redis 7.0 only replicas pass. Even CLIENT UNPAUSE waits.
+                Some(PauseMode::All) => true,
+                Some(PauseMode::Writes) => flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
+                None => false,
+            };
         if must_wait {
             self.delay(client);
         }

@@ -68,8 +68,8 @@ impl Engine {
         self.local.pause.runs(self.replica.now) || self.journal.check_space(WriteClass::Expiry).is_err()
     }
 
-    /// Continues what had to wait because the disk was full.
-    fn resume_deferred(&mut self) {
+    /// Continues what had to wait because the disk was full or the log was replaced.
+    pub(super) fn resume_deferred(&mut self) {
         if self.expires_keys() && self.replica.state.next_deadline().is_some_and(|at| at <= self.replica.now) {
             self.local.request_timer(self.replica.now);
         }

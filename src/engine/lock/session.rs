@@ -192,8 +192,7 @@ impl Engine {
         }
     }
 
-    /// Releases the locks of connections that have ended. Postpones this during CLIENT PAUSE and while the disk is
-    /// full.
+    /// Releases the locks of connections that have ended. Postpones this during a pause and while the disk is full.
     pub(in crate::engine) fn release_ended_locks(&mut self) {
         if self.is_stale() || self.local.pause.may_delay() || self.journal.check_space(WriteClass::Release).is_err() {
             return;

@@ -271,11 +271,12 @@ fn log_whose_directory_was_replaced_is_written_anew() {
         let path = entry.expect("a file").path();
         std::fs::copy(&path, log.join(path.file_name().expect("a name"))).expect("copied");
     }
-    stage.play("A: SET lock b");
+    stage.play("A: SET lock b PX 1000");
     stage.write_log();
     stage.play("A= +OK");
     stage.tick_until(|stage| stage.engine.local.log_is_deleted);
     stage.play("A: SET other a NX\nA~ -MISCONF .*\nA: PEXPIRE lock 9000\nA! nothing");
+    stage.advance(2000);
     stage.tick_until(|stage| !stage.engine.local.log_is_deleted);
     stage.write_log();
     stage.play("A= :1");
@@ -321,4 +322,18 @@ fn shutdown_waits_until_a_deleted_log_is_replaced() {
     stage.finish_log_start();
     assert_eq!(stage.engine.run_scheduled_shutdown(), crate::engine::ShutdownResult::Done);
     assert_eq!(recovered(&dir), stage.engine.replica.state);
+}
+
+#[test]
+fn sync_waits_for_the_first_snapshot_of_a_log() {
+    let dir = Scratch::new();
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    let access = stage.engine.local.directory_guard.log.lock_arc();
+    stage.play("A: CONFIG SET appendonly yes\nF: SYNC");
+    stage.advance(1);
+    assert_eq!(stage.engine.running_snapshot(), None);
+    assert!(stage.take_bytes("F").is_empty());
+    drop(access);
+    stage.finish_log_start();
+    stage.play("A= +OK");
 }

@@ -186,7 +186,7 @@ impl Log {
         Ok(())
     }
 
-    /// Has another thread call `sync` for the newest segment. The caller may write meanwhile. Fails if there is no free
+    /// Calls `sync` for the newest segment on another thread. The caller may write meanwhile. Fails if there is no free
     /// thread or file descriptor.
     pub(super) fn begin_background_sync(
         &mut self,

@@ -177,7 +177,7 @@ struct State {
     /// The first index of each segment, oldest first.
     segments: Vec<u64>,
     /// The index and the length of a snapshot that was sound.
-    snapshot_length: Option<(u64, u64)>,
+    expected_snapshot: Option<(u64, u64)>,
 }
 
 impl State {
@@ -199,10 +199,10 @@ impl Manifest {
             let file = Some(disk.open(MANIFEST).map_err(io)?);
             return Ok(Self {
                 disk,
-                state: Mutex::new(State { parts, number, file, segments, snapshot_length: None }),
+                state: Mutex::new(State { parts, number, file, segments, expected_snapshot: None }),
             });
         }
-        let state = State { parts: initial, number: 0, file: None, segments, snapshot_length: None };
+        let state = State { parts: initial, number: 0, file: None, segments, expected_snapshot: None };
         let manifest = Self { disk, state: Mutex::new(state) };
         match manifest.update(|_| ()) {
             Err(error) if !is_full(&error) => Err(io(error)),
@@ -237,7 +237,7 @@ impl Manifest {
         missing.or_else(|| self.overwritten_file(&state))
     }
 
-    /// The name of a file that someone has truncated or overwritten, as far as a few of its bytes show that.
+    /// The name of a file that someone has truncated or overwritten. Reads only a few bytes of each file.
     fn overwritten_file(&self, state: &State) -> Option<String> {
         match Parts::read_numbered(&*self.disk) {
             Ok(Some((_, number))) if number >= state.number => {}
@@ -245,7 +245,7 @@ impl Manifest {
             _ if state.file.is_some() => return Some(MANIFEST.to_owned()),
             _ => {}
         }
-        if let Some((index, length)) = state.snapshot_length.filter(|(index, _)| state.parts.snapshot == Some(*index))
+        if let Some((index, length)) = state.expected_snapshot.filter(|(index, _)| state.parts.snapshot == Some(*index))
             && self.disk.read_at(&snapshot_name(index), length - 1, 2).ok()?.len() != 1
         {
             return Some(snapshot_name(index));
@@ -259,7 +259,7 @@ impl Manifest {
 
     /// Sets the index and the length of the snapshot that [`Manifest::deleted_file`] expects.
     pub(super) fn expect_snapshot(&self, index_and_length: Option<(u64, u64)>) {
-        self.state.lock().snapshot_length = index_and_length;
+        self.state.lock().expected_snapshot = index_and_length;
     }
 
     /// Makes the ballot durable in both slots: damage to one of them must not make the node vote twice.

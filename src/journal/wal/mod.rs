@@ -3,7 +3,8 @@
 //! A directory holds *segments*, *snapshots* and the *manifest*. Segments are preallocated files of records in order. A
 //! snapshot is a file of entries that replaces all records up to one. The manifest names the newest of both. One thread
 //! ([`writer`]) waits for the disk; the engine never does. `frame.rs` describes the records, `contents.rs` and
-//! `files.rs` read a log, `log.rs` writes it, and `disk.rs` is the interface to the disk.
+//! `files.rs` read a log, `log.rs` writes it, and `disk.rs` is the interface to the disk. With `appendfsync everysec`
+//! a second thread syncs.
 //!
 //! A crash may leave an unfinished write at the end of the newest segment. The next start removes it and logs that: no
 //! reply depended on it. Damage is something else. Each batch notes what was durable when it was written. If a later

@@ -233,7 +233,7 @@ impl SnapshotWriter {
     /// Makes the snapshot the one that a recovery begins with. `change` changes the manifest in the same write.
     fn publish(&mut self, change: impl FnOnce(&mut Parts)) -> io::Result<()> {
         let name = snapshot_name(self.index);
-        // It may replace a snapshot of the same records, which has another length.
+        // The new file may replace a snapshot of the same records, which has another length.
         self.manifest.expect_snapshot(None);
         self.disk.rename(&(name.clone() + PART), &name)?;
         self.manifest.expect_snapshot(Some((self.index, self.written)));

@@ -21,8 +21,8 @@ const MARK_AFTER_US: i64 = 5_000;
 const RETRY_US: i64 = 50_000;
 /// Time between two syncs with `appendfsync everysec`.
 const SECOND_US: i64 = 1_000_000;
-/// With `appendfsync everysec`, so many bytes are synced earlier. Replies wait for the last sync of each segment, so
-/// that one must be short.
+/// With `appendfsync everysec`, the writer begins a sync early when more bytes than this are unsynced. Replies wait for
+/// the last sync of each segment, so that one must be short.
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 /// Time between two checks whether a background sync has ended.
 const POLL_US: i64 = 5_000;

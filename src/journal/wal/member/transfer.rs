@@ -166,6 +166,7 @@ impl Member {
         self.last_records.clear();
         self.unwritten.clear();
         self.unsent.clear();
+        self.manifest.expect_snapshot(Some((index, snapshot.bytes)));
         self.snapshots = vec![snapshot];
         self.cluster.set_status(self.core.status());
         self.cluster.install_snapshot(Committed::new(last, index));
