@@ -369,16 +369,18 @@ impl Engine {
         });
     }
 
-    /// Loads all libraries of a new State into a new VM. There is no limit of memory: in another order, or with other
+    /// Loads all libraries of a new State into a new VM. The memory limit is higher: in another order, or with other
     /// settings, the libraries may need more than before. A library that fails stays in State without its functions,
     /// because the server must start.
     pub(crate) fn reload_functions(&mut self) {
         const TIMEOUT_US: i64 = 20 * LOAD_TIMEOUT_US;
+        const EXTRA_MEMORY_BYTES: usize = if cfg!(test) { 16 << 20 } else { 1 << 30 };
         self.local.functions = None;
         let (libraries, clock) = (self.replica.state.libraries(), &self.replica.clock);
         if !libraries.is_empty() {
             let limits = script_limits(&self.local.config);
-            let mut functions = Box::new(Functions::new(Limits { memory_bytes: usize::MAX, ..limits }));
+            let memory_bytes = limits.memory_bytes.saturating_add(EXTRA_MEMORY_BYTES);
+            let mut functions = Box::new(Functions::new(Limits { memory_bytes, ..limits }));
             let host = || LoadingHost::new(clock, clock.now_us() + TIMEOUT_US, "FUNCTION LOAD timeout");
             // One at a time, many libraries take much longer.
             let codes: Vec<_> = libraries.values().collect();

@@ -69,3 +69,12 @@ fn library_that_cannot_be_loaded_again_does_not_prevent_a_start() {
     stage.engine.reload_log().expect("the server starts");
     stage.play("A: FCALL f 0\nA= :7\nA: FUNCTION DELETE bad\nA= +OK");
 }
+
+#[test]
+fn libraries_cannot_take_all_memory_at_a_start() {
+    let mut stage = Stage::with_options(&["--lua-memory-limit", "1mb"]);
+    let code = b"#!lua name=huge\nlocal data = ('x'):rep(2e7) redis.register_function('f', function() return 7 end)";
+    stage.engine.change_libraries([super::LibraryChange::Load { name: b"huge", code }]);
+    stage.engine.reload_functions();
+    stage.play("A: FCALL f 0\nA= -ERR Function not found");
+}
