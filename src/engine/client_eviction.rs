@@ -15,8 +15,8 @@ const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 
 impl Engine {
     /// Closes the largest connections until all together are below `maxmemory-clients`. Those that hold session locks
-    /// are closed last. SYNC connections and those with CLIENT NO-EVICT count, but stay open. `own` is the client whose
-    /// turn ends.
+    /// are closed last. Connections with CLIENT NO-EVICT count, but stay open. If they alone exceed the limit, holders
+    /// of session locks stay open, too. `own` is the client whose turn ends.
     pub fn evict_clients(&mut self, own: Option<ClientId>) {
         if !self.local.atomics.clients_overrun() {
             return;
@@ -32,13 +32,15 @@ impl Engine {
         }
         let mut total: usize = sizes.iter().map(|(bytes, _)| bytes).sum();
         let locks = &self.local.session_locks;
+        let stays_open = SessionFlags::NO_EVICT | SessionFlags::SYNC_STREAM;
+        if sizes.extract_if(.., |(_, session)| session.has(stays_open)).map(|(bytes, _)| bytes).sum::<usize>() >= limit
+        {
+            sizes.retain(|(_, session)| !locks.any_held_by(session.id));
+        }
         sizes.sort_unstable_by_key(|(bytes, session)| (!locks.any_held_by(session.id), *bytes, session.id));
         while total >= limit
             && let Some((bytes, session)) = sizes.pop()
         {
-            if session.has(SessionFlags::NO_EVICT | SessionFlags::SYNC_STREAM) {
-                continue;
-            }
             total -= bytes;
             tracing::info!(limited = true, "Evicting client {}, which takes {bytes} bytes", session.id);
             self.local.stats.evicted_clients += 1;
@@ -98,6 +100,20 @@ mod tests {
         assert_eq!(open_ids(&stage), [1, 3], "B is closed, although A is larger");
         stage.play("R: CONFIG SET maxmemory-clients 150000\nR= +OK");
         assert_eq!(open_ids(&stage), [3]);
+    }
+
+    #[test]
+    fn client_that_cannot_be_closed_ends_no_session_lock() {
+        for (flag, open) in [(SessionFlags::SYNC_STREAM, &[1, 2, 3][..]), (SessionFlags::NO_EVICT, &[1, 2])] {
+            let mut stage = Stage::with_options(&["--maxmemory-clients", "300000"]);
+            stage.play("A: PING\nA= +PONG\nB: LOCK k b SESSION\nB~ :\nC: PING\nC= +PONG");
+            let large = stage.engine.sessions().get(&1).expect("it is open").clone();
+            large.set_flags(flag);
+            large.outbox.lock().push(&[0; 400_000], None);
+            stage.engine.account_clients();
+            stage.engine.evict_clients(None);
+            assert_eq!(open_ids(&stage), open);
+        }
     }
 
     #[test]

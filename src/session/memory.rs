@@ -25,7 +25,8 @@ impl Session {
     /// Updates `total`, the sum over all connections, with the current size of this one. A killed connection counts as
     /// 0. Returns the size.
     pub fn account(&self, total: &AtomicI64) -> usize {
-        let bytes = if self.has(SessionFlags::KILLED) {
+        // As in Redis, the output for SYNC does not count: it contains all data.
+        let bytes = if self.has(SessionFlags::KILLED | SessionFlags::SYNC_STREAM) {
             0
         } else {
             self.memory_usage(self.query_buffer_bytes(), &self.activity.activity())
