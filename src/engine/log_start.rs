@@ -116,6 +116,12 @@ impl Engine {
         }
     }
 
+    /// Whether the engine may make a change that no write command has asked for: the disk has space for it, and no
+    /// deleted log is being replaced.
+    pub(super) fn can_log(&self, class: WriteClass) -> bool {
+        self.local.pause.replacing_log_since.is_none() && self.journal.check_space(class).is_ok()
+    }
+
     /// Stops the log, or cancels its start. All entries are on disk then.
     pub(crate) fn stop_log(&mut self) {
         self.end_log_start(&Reply::Error("ERR appendonly was set to no while the log was being started".to_owned()));

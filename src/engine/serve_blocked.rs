@@ -92,7 +92,7 @@ impl Engine {
         self.replica.read_clock();
         self.extend_session_locks();
         self.local.served = Some(Served::default());
-        while self.journal.check_space(WriteClass::Release).is_ok()
+        while self.can_log(WriteClass::Release)
             && let Some((db, key)) = self.local.blocked_clients.next_signalled()
         {
             self.serve_queue(db, &key);

@@ -165,7 +165,7 @@ impl Engine {
     pub(super) fn add_watch(&mut self, session: Arc<Session>, watched: WatchedKey) {
         let (db, key) = &watched;
         // Deletes the key if its deadline has passed, even during a pause, so that a later deletion is no change.
-        self.replica.recorder.keeps_expired = self.journal.check_space(WriteClass::Expiry).is_err();
+        self.replica.recorder.keeps_expired = !self.can_log(WriteClass::Expiry);
         self.replica.db_handle(*db).exists(key);
         self.notify_of_changes(None);
         self.local.watchers.entry(watched).or_default().insert(session.id, session);
@@ -174,7 +174,7 @@ impl Engine {
     /// Deletes watched keys whose deadline has passed, because their expiry counts as a change.
     fn expire_watched(&mut self, client: &Client) {
         self.replica.recorder.has_listeners = self.local.has_listeners();
-        self.replica.recorder.keeps_expired = self.journal.check_space(WriteClass::Expiry).is_err();
+        self.replica.recorder.keeps_expired = !self.can_log(WriteClass::Expiry);
         for (db, key) in &client.watched {
             self.replica.db_handle(*db).exists(key);
         }

@@ -337,3 +337,20 @@ fn sync_waits_for_the_first_snapshot_of_a_log() {
     stage.finish_log_start();
     stage.play("A= +OK");
 }
+
+#[test]
+fn waiters_and_watchers_end_no_lease_while_a_log_is_replaced() {
+    let dir = Scratch::new();
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    stage.play("A: LOCK lock a PX 1000\nA~ :\nB: LOCK lock b PX 9000 BLOCK 1500\nC: LOCK lock c PX 9000 BLOCK 0");
+    stage.play("A: CONFIG SET appendonly yes");
+    stage.finish_log_start();
+    std::fs::remove_file(dir.path().join("appendonlydir/holdfast.manifest")).expect("a log");
+    stage.engine.journal.check_files();
+    stage.engine.replace_deleted_log();
+    stage.clock.advance_us(2_000_000);
+    stage.play("D: WATCH lock");
+    stage.tick_until(|stage| !stage.engine.local.log_is_deleted);
+    stage.write_log();
+    stage.play("E: HEXISTS lock a\nE= :1");
+}
