@@ -30,7 +30,7 @@ unsafe fn run_command(l: *mut lua_State, raise: bool) -> c_int {
             return if raise { ffi::lua_error(l) } else { 1 };
         }
         // The host reads its clock when it is asked, and a lease must not count from an old reading.
-        if state.steps.get() > 0 && state.is_killed() {
+        if state.may_have_run_long() && state.is_killed() {
             error::end_killed_script(l);
         }
         let failed = call_host(l, state);

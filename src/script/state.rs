@@ -127,6 +127,12 @@ impl State {
         limit
     }
 
+    /// Whether Lua may have run for long since the host was last asked. With large values, a few instructions can.
+    #[inline]
+    pub(super) fn may_have_run_long(&self) -> bool {
+        self.steps.get() > 0 || self.meter.used_bytes.get() > 8 * SMALL_MEMORY_BYTES
+    }
+
     /// Asks the host whether the script was killed.
     #[cold]
     pub(super) fn is_killed(&self) -> bool {
