@@ -527,3 +527,14 @@ fn client_without_a_password_gets_little_output_during_a_slow_script() {
     stranger.try_send_raw(&b"a\n".repeat(4000));
     assert!(stranger.is_closed_within(Duration::from_secs(5)));
 }
+
+#[test]
+fn copies_of_a_client_name_cannot_fill_the_memory() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    assert!(client.ask(&format!("CLIENT SETNAME {}", "x".repeat(4097))).starts_with("-ERR Client names cannot be"));
+    assert_eq!(client.ask(&format!("CLIENT SETNAME {}", "x".repeat(4096))), "+OK");
+    let ids = client.ask("CLIENT ID").replace(':', " ").repeat(70_000);
+    let reply = client.ask_within(&format!("CLIENT LIST ID{ids}"), Duration::from_secs(60));
+    assert_eq!(reply.as_deref(), Some("-ERR The list of clients is too long"));
+}

@@ -152,8 +152,13 @@ impl ConnectionContext<'_> {
 /// Checks a name that CLIENT LIST will show. `what` is the subject of the error text.
 ///
 /// # Errors
-/// If `name` contains spaces, line ends or special characters, as in Redis 7.0.
+/// If `name` contains spaces, line ends or special characters, as in Redis 7.0. Also if it is long, because SLOWLOG
+/// and ACL LOG keep many copies.
 pub(crate) fn check_name(name: &[u8], what: &str) -> Result<(), CommandError> {
+    const NAME_BYTES_MAX: usize = 4096;
+    if name.len() > NAME_BYTES_MAX {
+        return Err(CommandError::Owned(format!("ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes.")));
+    }
     if name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         return Ok(());
     }

@@ -130,7 +130,7 @@ pub(crate) const UNAUTHENTICATED_OUTPUT_MAX: usize = 16 * 1024;
 /// The maximum length of a reply to a client without an output buffer limit. The engine omits further strings of a
 /// longer reply, and closes the connection. Otherwise a short request could fill the memory: `MGET key key ...`, or a
 /// script that returns a table many times.
-const REPLY_BYTES_MAX: usize = 256 << 20;
+pub(crate) const REPLY_BYTES_MAX: usize = 256 << 20;
 
 /// The data set and the state of the server. The server keeps it in a mutex.
 pub struct Engine {

@@ -60,6 +60,9 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let own = LazyCell::new(|| cx.describe(&cx.client.session));
     let mut text = Vec::new();
     for session in &sessions {
+        if text.len() > crate::engine::REPLY_BYTES_MAX {
+            return Err(CommandError::Text("ERR The list of clients is too long"));
+        }
         if session.id == cx.client.session.id {
             text.extend_from_slice(&own);
         } else {
