@@ -20,7 +20,9 @@ impl ServerContext<'_> {
 
     /// Closes all connections whose user matches; `None` is the default user. [`Flow::Close`] if this is one of them.
     fn close_users(&mut self, matches: impl Fn(Option<&[u8]>) -> bool) -> Flow {
-        self.close_sessions(|session| matches(session.info.lock().user.as_deref()))
+        let mut sessions = self.engine.open_sessions();
+        sessions.retain(|session| matches(session.info.lock().user.as_deref()));
+        self.close_sessions(&sessions)
     }
 
     fn close_forbidden_subscribers(&mut self, before: &Users, now: &Users) -> Flow {
@@ -46,14 +48,14 @@ impl ServerContext<'_> {
         };
         let sessions = self.engine.open_sessions();
         let subscribers = sessions.iter().filter(|session| session.has(SessionFlags::SUBSCRIBED));
-        let ids: Vec<_> = subscribers.filter(|session| is_forbidden(session)).map(|session| session.id).collect();
-        self.close_sessions(|session| ids.contains(&session.id))
+        let forbidden: Vec<_> = subscribers.filter(|session| is_forbidden(session)).cloned().collect();
+        self.close_sessions(&forbidden)
     }
 
-    /// Closes all connections that match. [`Flow::Close`] if this is one of them.
-    pub(super) fn close_sessions(&mut self, matches: impl Fn(&Session) -> bool) -> Flow {
+    /// Closes these connections. [`Flow::Close`] if this is one of them.
+    pub(super) fn close_sessions(&mut self, sessions: &[Arc<Session>]) -> Flow {
         let mut flow = Flow::Next;
-        for session in self.engine.open_sessions().iter().filter(|session| matches(session)) {
+        for session in sessions {
             if session.id == self.client.session.id {
                 flow = Flow::Close;
             } else {

@@ -4,7 +4,6 @@ use super::{ADMIN, PER_USER};
 use crate::command::{CommandError, Group, Spec};
 use crate::engine::{Flow, ServerCommand, ServerContext, ServerResult, read_acl_file};
 use crate::reply::Sink;
-use ahash::AHashSet;
 
 const NO_FILE: CommandError = CommandError::Text(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
@@ -31,15 +30,13 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let users =
         read_acl_file(config, &cx.engine.local.rights.users).map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
     // Redis 7.0 closes these connections even if their users have not changed. That would release session locks.
-    let mut closed = AHashSet::new();
-    for session in cx.engine.open_sessions() {
-        let Some(name) = session.info.lock().user.clone() else { continue };
+    let mut to_close = cx.engine.open_sessions();
+    to_close.retain(|session| {
+        let Some(name) = session.info.lock().user.clone() else { return false };
         let is_enabled = users.find(&name).is_some_and(|user| user.is_enabled());
-        if !(is_enabled && cx.engine.local.session_locks.any_held_by(session.id)) {
-            closed.insert(session.id);
-        }
-    }
-    let mut flow = cx.close_sessions(|session| closed.contains(&session.id));
+        !(is_enabled && cx.engine.local.session_locks.any_held_by(session.id))
+    });
+    let mut flow = cx.close_sessions(&to_close);
     if cx.replace_users(users) == Flow::Close {
         flow = Flow::Close;
     }
