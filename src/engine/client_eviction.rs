@@ -33,8 +33,9 @@ impl Engine {
         let mut total: usize = sizes.iter().map(|(bytes, _)| bytes).sum();
         let locks = &self.local.session_locks;
         let stays_open = SessionFlags::NO_EVICT | SessionFlags::SYNC_STREAM;
-        if sizes.extract_if(.., |(_, session)| session.has(stays_open)).map(|(bytes, _)| bytes).sum::<usize>() >= limit
-        {
+        let exempt = sizes.extract_if(.., |(_, session)| session.has(stays_open));
+        let exempt_bytes: usize = exempt.map(|(bytes, _)| bytes).sum();
+        if exempt_bytes >= limit {
             sizes.retain(|(_, session)| !locks.any_held_by(session.id));
         }
         sizes.sort_unstable_by_key(|(bytes, session)| (!locks.any_held_by(session.id), *bytes, session.id));

@@ -83,7 +83,12 @@ impl Pause {
 
     /// Whether [`Pause::delay_if_paused`] can be true for any command.
     pub(crate) fn may_delay(&self) -> bool {
-        self.current.is_some() || self.migrating || self.replacing_log_since.is_some() || self.transferring
+        self.current.is_some() || self.engine_delays_writes() || self.transferring
+    }
+
+    /// Whether commands that may write must wait even without CLIENT PAUSE.
+    fn engine_delays_writes(&self) -> bool {
+        self.migrating || self.replacing_log_since.is_some()
     }
 
     /// Whether a pause other than that of MIGRATE is in effect. No key is deleted meanwhile (Redis 7.0).
@@ -95,13 +100,12 @@ impl Pause {
     /// with those of the queued commands.
     pub(crate) fn delay_if_paused(&mut self, flags: Flags, now: Millis, client: &Client) -> bool {
         let mode = self.current.filter(|(_, until)| *until > now).map(|(mode, _)| mode);
-        let must_wait =
-            match mode.or((self.migrating || self.replacing_log_since.is_some()).then_some(PauseMode::Writes)) {
-                // In Redis 7.0 only replicas pass. Even CLIENT UNPAUSE waits.
-                Some(PauseMode::All) => true,
-                Some(PauseMode::Writes) => flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
-                None => false,
-            };
+        let must_wait = match mode.or(self.engine_delays_writes().then_some(PauseMode::Writes)) {
+            // In Redis 7.0 only replicas pass. Even CLIENT UNPAUSE waits.
+            Some(PauseMode::All) => true,
+            Some(PauseMode::Writes) => flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
+            None => false,
+        };
         if must_wait {
             self.delay(client);
         }

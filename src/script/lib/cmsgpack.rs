@@ -7,7 +7,7 @@ use std::ffi::c_int;
 
 use mlua::ffi::{self, lua_State};
 
-use super::{Buffer, LibraryError, LibraryResult, check_memory, guarded};
+use super::{Buffer, LibraryError, LibraryResult, check_killed, check_memory, guarded};
 use crate::script::number::to_integer;
 use crate::script::proxy::unwrap_proxy;
 use crate::script::stack::{add_function, add_text, bytes, check_bytes, is, push};
@@ -270,9 +270,7 @@ impl<'a> Reader<'a> {
                     ));
                 }
                 check_memory(state)?;
-                if state.is_killed_after(1) {
-                    return Err(LibraryError::Killed);
-                }
+                check_killed(state)?;
                 if let Some(table) = self.push_next(l)? {
                     ffi::lua_createtable(l, 0, 0);
                     if table.remaining > 0 {

@@ -150,8 +150,13 @@ impl<'a> Buffer<'a> {
 
     /// Must be called for each table: one that contains others many times can take hours.
     pub(super) fn check_killed(&self) -> Result<(), LibraryError> {
-        if self.state.is_killed_after(1) { Err(LibraryError::Killed) } else { Ok(()) }
+        check_killed(self.state)
     }
+}
+
+/// Counts one step. Returns an error if the script was killed.
+pub(super) fn check_killed(state: &State) -> Result<(), LibraryError> {
+    if state.is_killed_after(1) { Err(LibraryError::Killed) } else { Ok(()) }
 }
 
 /// Returns an error if Lua uses more than its memory limit; for functions that build Lua values.
