@@ -27,7 +27,6 @@ pub enum NewDeadline {
 
 const EXPIRED: Event = Event::new(EventClasses::EXPIRED, "expired");
 const DELETED: Event = Event::new(EventClasses::GENERIC, "del");
-const MISSED: Event = Event::new(EventClasses::KEY_MISS, "keymiss");
 const CREATED: Event = Event::new(EventClasses::NEW_KEY, "new");
 
 /// Access to one database. `now` does not change while a command, script or transaction runs.
@@ -100,8 +99,7 @@ impl DbHandle<'_> {
         if found.is_some() {
             self.recorder.stats.hits += 1;
         } else {
-            self.recorder.stats.misses += 1;
-            self.recorder.record(self.db, key, Some(MISSED), ChangeKind::EventOnly);
+            self.recorder.record_miss(self.db, key);
         }
         found
     }

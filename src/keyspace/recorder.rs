@@ -84,6 +84,10 @@ pub struct KeyspaceStats {
 
 const POSITIONS: usize = 65_536;
 
+const MISSED: Event = Event::new(EventClasses::KEY_MISS, "keymiss");
+/// The memory for the `keymiss` events of one command. A short SORT can look up millions of long keys.
+const MISS_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+
 /// For each of 65,536 classes of keys, the journal position of the last change of one of them, deletions included.
 pub(super) struct Positions {
     table: Box<[Position]>,
@@ -115,6 +119,8 @@ pub struct Recorder {
     pub keeps_expired: bool,
     /// Changes in order.
     pub changes: Vec<Change>,
+    /// The memory that the `keymiss` events of the running command need.
+    miss_bytes: usize,
     /// Effects in order, for the next journal entry.
     pub effects: Effects,
     /// The number of these effects that delete expired keys.
@@ -174,6 +180,7 @@ impl Recorder {
             no_touch: false,
             keeps_expired: false,
             changes: Vec::new(),
+            miss_bytes: 0,
             effects: Effects::default(),
             expiries: 0,
             dirty: 0,
@@ -312,6 +319,16 @@ impl Recorder {
         let published = event.filter(|event| self.events.contains(event.class));
         if published.is_some() || (kind != ChangeKind::EventOnly && self.has_listeners) {
             self.changes.push(Change { db, key: key.into(), event: published, kind });
+        }
+    }
+
+    /// Counts a read of a missing key. Records no event after [`MISS_BYTES_MAX`].
+    pub(super) fn record_miss(&mut self, db: usize, key: &[u8]) {
+        self.stats.misses += 1;
+        let earlier_bytes = if self.changes.is_empty() { 0 } else { self.miss_bytes };
+        if earlier_bytes < MISS_BYTES_MAX {
+            self.miss_bytes = earlier_bytes + size_of::<Change>() + key.len();
+            self.record(db, key, Some(MISSED), ChangeKind::EventOnly);
         }
     }
 

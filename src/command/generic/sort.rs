@@ -322,6 +322,16 @@ mod tests {
         );
     }
 
+    #[test]
+    fn keymiss_events_of_one_command_are_limited() {
+        let mut stage = crate::transcript::Stage::with_options(&["--notify-keyspace-events", "Em"]);
+        stage.play("S: SUBSCRIBE __keyevent@0__:keymiss\nS~ .*\nA: RPUSH list 1 2 3 4\nA= :4");
+        for _ in 0..2 {
+            stage.play(&format!("A: SORT list BY *{} LIMIT 0 1\nA= [\"1\"]", "x".repeat(600_000)));
+            assert_eq!(std::iter::from_fn(|| stage.next_reply("S")).count(), 2);
+        }
+    }
+
     /// With a copy for each element, a short request could use all memory.
     #[test]
     fn values_for_the_order_are_not_copied() {
