@@ -39,6 +39,8 @@ const SYNC: ServerCommand = ServerCommand::engine(
 
 /// The time between two checks whether an image is complete.
 const POLL_INTERVAL_MS: i64 = 1;
+/// If the messages of one script or transaction need more memory than this, the server closes the streams.
+const MESSAGE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 
 /// The connections that have sent SYNC.
 #[derive(Default)]
@@ -54,6 +56,8 @@ pub(super) struct SyncStreams {
     db: Option<usize>,
     /// Messages that clients have published since the last entry, each with the number of effects before it.
     messages: Vec<(usize, Effect)>,
+    /// The memory that these messages need.
+    message_bytes: usize,
 }
 
 /// An image that a thread writes while commands run.
@@ -140,6 +144,18 @@ impl SyncStreams {
         }
     }
 
+    /// Closes the connections that get every change.
+    fn close_streams(&mut self, engine: &mut Engine) {
+        if let Some(started) = self.started.as_mut().filter(|started| !started.options.snapshot_only) {
+            self.sessions.append(&mut started.sessions);
+        }
+        for session in self.sessions.drain(..) {
+            engine.local.stats.output_buffer_kills += 1;
+            session.set_flags(SessionFlags::KILLED);
+            engine.wake(&session);
+        }
+    }
+
     /// Sends the image, and the changes since it began.
     fn send_image(&mut self, engine: &mut Engine, started: StartedImage, image: &[u8]) {
         engine.replica.recorder.touch_all();
@@ -188,7 +204,8 @@ impl Observer for SyncStreams {
 
     /// Messages are not in the journal, but replicas get them too, in order with the effects.
     fn message_published(&mut self, effects_before: usize, db: usize, argv: Argv<'_>) {
-        if self.wants_entries() {
+        if self.wants_entries() && self.message_bytes <= MESSAGE_BYTES_MAX {
+            self.message_bytes += argv.iter().map(|arg| size_of::<Vec<u8>>() + arg.len()).sum::<usize>();
             let argv = argv.iter().map(|arg| arg.to_vec()).collect();
             self.messages.push((effects_before, Effect { db, argv }));
         }
@@ -197,11 +214,14 @@ impl Observer for SyncStreams {
     /// Sends the effects of an entry, and the messages that the same command published, to all streams. Several of them
     /// become one transaction.
     fn entry_appended(&mut self, engine: &mut Engine, entry: Option<&Entry>, transaction: bool) {
+        let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
+        if std::mem::take(&mut self.message_bytes) > MESSAGE_BYTES_MAX {
+            return self.close_streams(engine);
+        }
         if !self.wants_entries() {
             return;
         }
         let wall_offset_ms = engine.replica.state.wall_offset_ms();
-        let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
         let transaction = transaction || messages.peek().is_some();
         let mut effects: Vec<Effect> = Vec::new();
         for (at, effect) in entry.iter().flat_map(|entry| entry.effects.iter()).enumerate() {
@@ -243,6 +263,10 @@ impl Observer for SyncStreams {
         self.waiting.retain(|(stream, _)| stream.id != session.id);
         if let Some(started) = &mut self.started {
             started.sessions.retain(|stream| stream.id != session.id);
+        }
+        if !self.wants_entries() {
+            // The last connection has ended during a slow script.
+            (self.messages, self.message_bytes) = (Vec::new(), 0);
         }
     }
 }

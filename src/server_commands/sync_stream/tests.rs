@@ -253,3 +253,15 @@ fn scan_deletes_expired_keys_except_during_a_pause() {
     lines[1..].sort();
     assert_eq!(lines, ["SELECT 0", "DEL foo1", "DEL foo2"]);
 }
+
+#[test]
+fn script_that_publishes_too_much_closes_the_stream() {
+    let mut stage = Stage::new();
+    start_sync(&mut stage);
+    for (count, closed) in [(9, 0), (9, 0), (20, 1)] {
+        let script = format!("for i = 1, {count} do redis.call('PUBLISH', 'c', ('x'):rep(100000)) end");
+        stage.play(&format!("A: EVAL \"{script}\" 0\nA= nil"));
+        assert_eq!(stage.engine.local.stats.output_buffer_kills, closed);
+        assert_eq!(stage.take_bytes("F").is_empty(), closed == 1);
+    }
+}
