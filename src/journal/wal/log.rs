@@ -72,7 +72,7 @@ struct Segment {
     data_end: u64,
     /// Offset and first bytes of the last batch; they include its checksum.
     last_batch: Option<(u64, [u8; 8])>,
-    /// The value of `last_batch` at the last call of [`Log::overwritten_segment`].
+    /// The value of `last_batch` at the last call of [`Log::overwritten_segment`], or its first value.
     checked_batch: Option<(u64, [u8; 8])>,
 }
 
@@ -163,6 +163,7 @@ impl Log {
             _ => segment.file.write_at(batch, segment.at)?,
         }
         segment.last_batch = batch.first_chunk().map(|start| (segment.at, *start));
+        segment.checked_batch = segment.checked_batch.or(segment.last_batch);
         segment.at += batch.len() as u64;
         segment.before = sum;
         segment.noted = segment.durable;
@@ -308,14 +309,14 @@ impl Log {
         self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| self.overwritten_segment())
     }
 
-    /// The name of the newest segment if it lacks the batch that was the last one in the previous call.
-    /// Later batches prove nothing: they are there even if someone has copied a backup over the file.
+    /// The name of the newest segment if it lacks its last batch, or the one that was the last in the previous call.
+    /// The last one is not enough: the log may have written it after someone copied a backup over the file.
     fn overwritten_segment(&mut self) -> Option<String> {
         let (name, segment) = (segment_name(self.segment.first), &mut self.segment);
-        if let Some((at, start)) = segment.checked_batch
-            && self.disk.read_at(&name, at, start.len()).ok()? != start
-        {
-            return Some(name);
+        for (at, start) in [segment.checked_batch, segment.last_batch].into_iter().flatten() {
+            if self.disk.read_at(&name, at, start.len()).ok()? != start {
+                return Some(name);
+            }
         }
         segment.checked_batch = segment.last_batch;
         None

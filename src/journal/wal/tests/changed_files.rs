@@ -47,15 +47,19 @@ fn value_that_looks_like_a_batch_does_not_turn_an_unfinished_write_into_damage()
 
 #[test]
 fn open_log_notices_that_a_backup_has_overwritten_its_segment() {
-    let (disk, name) = (Simulated::default(), segment_name(1));
-    let mut wal = open(&disk).expect("an empty directory");
-    let backup = disk.read_at(&name, 0, SEGMENT as usize).expect("a segment");
-    write(&mut wal, 1, 2);
-    wal.check_files();
-    disk.open(&name).and_then(|mut file| file.write_at(&backup, 0)).expect("a segment");
-    write(&mut wal, 3, 4);
-    wal.check_files();
-    assert_eq!(wal.deleted_file(), Some(name));
+    for checks_before in [true, false] {
+        let (disk, name) = (Simulated::default(), segment_name(1));
+        let mut wal = open(&disk).expect("an empty directory");
+        let backup = disk.read_at(&name, 0, SEGMENT as usize).expect("a segment");
+        write(&mut wal, 1, 2);
+        if checks_before {
+            wal.check_files();
+        }
+        disk.open(&name).and_then(|mut file| file.write_at(&backup, 0)).expect("a segment");
+        write(&mut wal, 3, 4);
+        wal.check_files();
+        assert_eq!(wal.deleted_file(), Some(name));
+    }
 }
 
 #[test]
