@@ -189,8 +189,8 @@ impl Clock {
         self.ahead_us.load(Ordering::Relaxed) + self.machine.monotonic_us()
     }
 
-    /// Server time continues from `now`, which may be earlier than the present: that of another server, which this one
-    /// replaces.
+    /// Server time continues from `now`, which may be earlier than the present. For example, it is the time of another
+    /// server, which this one replaces.
     pub fn continue_from(&self, now: Millis) {
         self.ahead_us.store(now.0.saturating_mul(1000) - self.machine.monotonic_us(), Ordering::Relaxed);
     }

@@ -10,6 +10,9 @@ const IDLE_MS: i64 = 60_000;
 /// longer by this time. Less than the second between two calls of [`Engine::tick`], which are not exact.
 const IDLE_IN_CLUSTER_MS: i64 = 900;
 
+/// The engine ignores a smaller change of the difference between wall time and server time.
+const STEP_MS: i64 = 100;
+
 /// The newest entry, and the time since when it is the newest.
 #[derive(Debug, Default)]
 pub(super) struct NewestEntry {
@@ -20,7 +23,6 @@ pub(super) struct NewestEntry {
 impl Engine {
     /// Wall time minus server time, if it differs from the offset in State by more than 100 ms.
     pub(super) fn stepped_wall_offset_ms(&self) -> Option<i64> {
-        const STEP_MS: i64 = 100;
         let measure = || {
             let offset_ms = (self.replica.clock.wall_us() - self.replica.clock.now_us()).div_euclid(1000);
             ((offset_ms - self.replica.state.wall_offset_ms()).abs() > STEP_MS).then_some(offset_ms)
@@ -39,6 +41,17 @@ impl Engine {
                 self.local.request_timer(next);
             }
             self.log_clock();
+        }
+    }
+
+    /// Sets server time back to `start`, so that the time since then counts for no lease. No command and no timer may
+    /// have run since `start`. Does nothing if at most [`STEP_MS`] have passed.
+    pub(super) fn rewind_clock(&mut self, start: Millis) {
+        debug_assert!(self.replica.now <= start, "no entry is newer than the clock");
+        if self.replica.clock.now().since(start) > STEP_MS {
+            self.replica.clock.continue_from(Millis(start.0 + 1));
+            self.journal.keep_anchor(self.replica.clock.anchor());
+            self.apply_wall_clock_step();
         }
     }
 

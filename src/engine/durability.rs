@@ -209,9 +209,9 @@ impl Engine {
     }
 
     /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now. Never
-    /// shortens a lease.
+    /// shortens a lease. Server time stands still meanwhile, because a million leases take seconds.
     pub(super) fn extend_leases(&mut self, grace_ms: i64) {
-        let now = self.replica.now;
+        let (now, start) = (self.replica.now, self.replica.clock.now());
         let extended = |deadline: Deadline| {
             let at = Millis(deadline.at.0.min(now.0).saturating_add(grace_ms));
             (at > deadline.at).then_some(Deadline { at, ..deadline })
@@ -237,6 +237,7 @@ impl Engine {
         if count > 0 {
             tracing::info!("Extended {count} leases by up to {grace_ms} ms");
         }
+        self.rewind_clock(start);
     }
 
     /// Calls `on_progress` after each advance of the commit position, also if the journal is replaced. The callback

@@ -115,6 +115,11 @@ impl Observers {
         Self { list, calls_from_us: None }
     }
 
+    #[cfg(test)]
+    pub(super) fn add(&mut self, observer: impl Observer) {
+        self.list.push(Box::new(observer));
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &dyn Observer> {
         self.list.iter().map(|observer| &**observer)
     }

@@ -1,7 +1,8 @@
 //! Checks that steps of the wall clock and restarts of the server do not change the duration of a lease.
 
 use crate::config::Invocation;
-use crate::engine::{DirectoryGuard, open_journal};
+use crate::engine::{DirectoryGuard, Engine, Observer, open_journal};
+use crate::journal::Entry;
 use crate::time::{Clock, Machine};
 use crate::transcript::{BEGINNING, Scratch, Stage};
 use rand::rngs::SmallRng;
@@ -241,5 +242,36 @@ fn failed_import_is_repeated_after_a_step_of_the_wall_clock() {
         std::fs::write(manifest, "file missing.aof seq 1 type i\n").expect("a directory");
         stage.clock.step_wall_us(-3_600_000_000);
         stage.engine.finish_startup(0).expect_err("a file of redis-server is missing");
+    }
+}
+
+/// Makes each extension of a lease take a second.
+struct SlowExtensions;
+
+impl Observer for SlowExtensions {
+    fn wants_entries(&self) -> bool {
+        true
+    }
+
+    fn entry_appended(&mut self, engine: &mut Engine, entry: Option<&Entry>, _: bool) {
+        if entry.is_some_and(|entry| entry.effects.iter().any(|effect| effect.argv[0] == b"PEXPIREAT")) {
+            engine.replica.clock.advance_us(1_000_000);
+        }
+    }
+}
+
+#[test]
+fn time_for_extending_leases_counts_for_no_lease() {
+    let mut host = Host::new();
+    for key in ["a", "b", "c"] {
+        host.request(&format!("SET {key} owner PX 100"));
+    }
+    host.request("SET long owner PX 2000");
+    host.request(&format!("SET date owner PXAT {}", host.wall_ms() + 10_000));
+    host.stage.engine.local.observers.add(SlowExtensions);
+    host.stage.engine.extend_leases(500);
+    for _ in 0..2 {
+        assert_eq!(["PTTL a", "PTTL long", "PTTL date"].map(|request| host.request(request)), [499, 1999, 7000]);
+        host.restart(false, |_| {});
     }
 }
