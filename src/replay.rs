@@ -165,9 +165,9 @@ fn snapshot_scan_between_random_commands_returns_the_initial_state() {
             }
             let mut captured = Vec::new();
             more = generator.stage.engine.replica.state.scan_snapshot(1, &mut captured, &mut garbage);
-            entries.extend(
-                captured.iter().filter_map(|key| packer.add(key.db, &key.key, &key.value, key.deadline, key.token)),
-            );
+            for key in &captured {
+                packer.add(key.db, &key.key, &key.value, key.deadline, key.token, |entry| entries.push(entry));
+            }
         }
         entries.extend(packer.finish());
         assert_eq!(state_of(&entries), before, "with seed {seed}");

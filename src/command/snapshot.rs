@@ -6,19 +6,19 @@ use crate::journal::{Effects, Entry};
 use crate::keyspace::{LibraryChange, ScriptChange, State, StoredScript, Token};
 use crate::number::format_double;
 use crate::time::{Deadline, Millis};
-use crate::value::{Scalar, Value};
+use crate::value::{IntBuffer, Scalar, Value};
 
 /// The approximate number of bytes in one entry.
 const ENTRY_BYTES: usize = 1 << 20;
-/// The number of elements that one effect adds. Each effect repeats the key, so one with a long key adds more.
-const ELEMENTS: usize = 1024;
+/// The approximate memory for the elements of one effect. Each effect repeats the key, so one with a long key has more.
+const EFFECT_BYTES: usize = 32 << 10;
 
 /// Calls `take` with entries that rebuild `state` from an empty State, in order. They include expired keys. O(size of
 /// the data set); it copies the data of one entry at a time.
 pub fn snapshot(state: &State, at: Millis, mut take: impl FnMut(Entry)) {
     let mut packer = Packer::begin(state, at);
     for (db, key, value, deadline) in state.all() {
-        packer.add(db, key, value, deadline, state.token(db, key)).into_iter().for_each(&mut take);
+        packer.add(db, key, value, deadline, state.token(db, key), &mut take);
     }
     packer.finish().for_each(take);
 }
@@ -44,7 +44,7 @@ impl Packer {
         Self { at, effects, scripts: state.scripts.all() }
     }
 
-    /// Adds a key, in any order; returns an entry when it is full.
+    /// Adds a key, in any order. Calls `take` with each entry that is full; a large collection fills several.
     pub fn add(
         &mut self,
         db: usize,
@@ -52,13 +52,21 @@ impl Packer {
         value: &Value,
         deadline: Option<Deadline>,
         token: Option<Token>,
-    ) -> Option<Entry> {
-        push_key(&mut self.effects, db, key, value, deadline);
-        if let Some(token) = token {
-            token.log(key, |words| self.effects.push(db, words));
+        mut take: impl FnMut(Entry),
+    ) {
+        let mut push = |words: &[&[u8]]| {
+            self.effects.push(db, words);
+            if self.effects.as_bytes().len() >= ENTRY_BYTES {
+                take(Entry { at: self.at, effects: std::mem::take(&mut self.effects) });
+            }
+        };
+        push_value(key, value, &mut push);
+        if let Some(deadline) = deadline {
+            log_words(&[b"PEXPIREAT", key], deadline, &mut push);
         }
-        let full = self.effects.as_bytes().len() >= ENTRY_BYTES;
-        full.then(|| Entry { at: self.at, effects: std::mem::take(&mut self.effects) })
+        if let Some(token) = token {
+            token.log(key, push);
+        }
     }
 
     /// Returns the last entries. The only one may be empty.
@@ -83,37 +91,59 @@ impl Packer {
     }
 }
 
-fn push_key(effects: &mut Effects, db: usize, key: &[u8], value: &Value, deadline: Option<Deadline>) {
+/// Calls `push` with the effects that create the value.
+fn push_value(key: &[u8], value: &Value, mut push: impl FnMut(&[&[u8]])) {
     match value {
-        Value::String(string) => effects.push(db, &[b"SET", key, &string.to_vec()]),
-        Value::List(list) => push_all(effects, db, b"RPUSH", key, list.iter().map(|element| [element.to_vec()])),
-        Value::Set(set) => push_all(effects, db, b"SADD", key, set.iter().map(|member| [member.to_vec()])),
+        Value::String(string) => push(&[b"SET", key, string.scalar().bytes(&mut IntBuffer::new())]),
+        Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [element.to_vec()]), push),
+        Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
         Value::Hash(fields) => {
             let pairs = fields.iter().map(|(field, value)| [field.to_vec(), Scalar::to_vec(value)]);
-            push_all(effects, db, b"HSET", key, pairs);
+            push_elements(b"HSET", key, pairs, push);
         }
         Value::SortedSet(set) => {
             let pairs = set.iter().map(|(member, score)| [format_double(score).to_vec(), member.to_vec()]);
-            push_all(effects, db, b"ZADD", key, pairs);
+            push_elements(b"ZADD", key, pairs, push);
         }
-    }
-    if let Some(deadline) = deadline {
-        log_words(&[b"PEXPIREAT", key], deadline, |words| effects.push(db, words));
     }
 }
 
-fn push_all<const N: usize>(
-    effects: &mut Effects,
-    db: usize,
+fn push_elements<const N: usize>(
     command: &[u8],
     key: &[u8],
     elements: impl Iterator<Item = [Vec<u8>; N]>,
+    mut push: impl FnMut(&[&[u8]]),
 ) {
+    const WORD_BYTES: usize = size_of::<Vec<u8>>();
     let mut elements = elements.peekable();
-    while elements.peek().is_some() {
-        let some: Vec<[Vec<u8>; N]> = elements.by_ref().take(ELEMENTS.max(key.len())).collect();
-        let mut words = vec![command, key];
-        words.extend(some.iter().flatten().map(Vec::as_slice));
-        effects.push(db, &words);
+    let (mut words, mut bytes) = (Vec::new(), 0);
+    while let Some(element) = elements.next() {
+        bytes += element.iter().map(|word| WORD_BYTES + word.len()).sum::<usize>();
+        words.extend(element);
+        if bytes >= EFFECT_BYTES.max(key.len() * WORD_BYTES) || elements.peek().is_none() {
+            push(&[command, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect::<Vec<_>>());
+            words.clear();
+            bytes = 0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transcript::Stage;
+
+    /// Otherwise a compaction and a start would need several copies of the collection.
+    #[test]
+    fn large_collection_is_split_into_entries() {
+        let mut stage = Stage::new();
+        for words in ["'RPUSH', 'list'", "'SADD', 'set'", "'HSET', 'hash', i", "'ZADD', 'sorted', i"] {
+            let script = format!("for i = 1, 30 do redis.call({words}, i .. ('x'):rep(100000)) end");
+            stage.play(&format!("A: EVAL \"{script}\" 0\nA= nil"));
+        }
+        stage.play("A: PEXPIRE hash 1000\nA= :1");
+        let replica = &stage.engine.replica;
+        snapshot(&replica.state, replica.now, |entry| assert!(entry.effects.as_bytes().len() < 2 * ENTRY_BYTES));
+        assert!(replica.copy_state().is_ok_and(|copy| copy == replica.state));
     }
 }

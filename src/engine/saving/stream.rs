@@ -54,9 +54,14 @@ impl SnapshotStream {
     /// As [`SnapshotStream::keys`].
     pub(crate) fn entries(self, mut take: impl FnMut(&Entry) -> io::Result<()>) -> io::Result<()> {
         let mut packer = self.packer;
-        receive(&self.batches, |key| match packer.add(key.db, &key.key, &key.value, key.deadline, key.token) {
-            Some(entry) => take(&entry),
-            None => Ok(()),
+        receive(&self.batches, |key| {
+            let mut outcome = Ok(());
+            packer.add(key.db, &key.key, &key.value, key.deadline, key.token, |entry| {
+                if outcome.is_ok() {
+                    outcome = take(&entry);
+                }
+            });
+            outcome
         })?;
         packer.finish().try_for_each(|entry| take(&entry))
     }
