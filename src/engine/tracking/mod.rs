@@ -159,7 +159,12 @@ impl Engine {
             }
             return;
         };
-        match find(redirect) {
+        // Unread messages can end a connection, and with it its session locks. No other user may cause that.
+        let user = |session: &Session| session.info.lock().user.clone();
+        let may_receive = |to: &Arc<Session>| {
+            !to.has(SessionFlags::SESSION_LOCK) || find(client).is_some_and(|from| user(&from) == user(to))
+        };
+        match find(redirect).filter(may_receive) {
             Some(to) if to.has(SessionFlags::RESP3 | SessionFlags::SUBSCRIBED) => {
                 self.queue_invalidation(&to, keys, &mut encoded.redirected, after_reply);
             }

@@ -281,3 +281,15 @@ fn a_session_lock_survives_acl_load_unless_its_user_is_removed_or_disabled() {
         stage.play("B: ACL LOAD\nB= +OK\nB: EXISTS lock\nB= :0");
     }
 }
+
+#[test]
+fn other_users_cannot_redirect_messages_to_the_holder_of_a_session_lock() {
+    let mut stage = Stage::new();
+    stage.play("A: HELLO 3\nA~ .*\nA: LOCK lock a SESSION\nA~ :.*\nA: ACL SETUSER other on nopass ~key +@all\nA= +OK");
+    let id = stage.engine.open_sessions()[0].id;
+    for (user, is_sent) in [("other", false), ("default", true)] {
+        stage.play(&format!("B: AUTH {user} x\nB= +OK\nB: CLIENT TRACKING ON BCAST REDIRECT {id}\nB= +OK"));
+        stage.play("B: SET key 1\nB= +OK\nB: CLIENT TRACKING OFF\nB= +OK");
+        assert_eq!(stage.next_reply("A").is_some(), is_sent, "{user}");
+    }
+}
