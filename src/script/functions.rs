@@ -17,7 +17,7 @@ use super::sandbox::SandboxKind;
 use super::shebang::{self, Flags};
 use super::stack::bytes;
 use super::vm::{self, RunStatus, Vm};
-use super::{Host, Limits, bytecode};
+use super::{Host, Interrupt, Limits, bytecode};
 use crate::reply::Sink;
 
 /// A registered function. Valid for [`Functions::run`] until its library is replaced or deleted.
@@ -60,6 +60,15 @@ struct PendingLibrary {
 /// Bytes that INFO counts for a function in addition to its name and description.
 const FUNCTION_BYTES: usize = 120;
 
+const NO_MEMORY: &[u8] = b"ERR Error registering functions: not enough memory";
+
+impl Function {
+    /// The memory that the function takes outside of Lua.
+    fn bytes(&self) -> usize {
+        FUNCTION_BYTES + self.name.len() + self.description.as_ref().map_or(0, Vec::len)
+    }
+}
+
 impl Functions {
     /// A VM without libraries.
     pub fn new(limits: Limits) -> Self {
@@ -89,16 +98,17 @@ impl Functions {
         host: &mut dyn Host,
     ) -> Result<Vec<Vec<u8>>, Vec<u8>> {
         let mut pending = Vec::new();
-        let mut outcome = Ok(());
-        for code in codes {
-            match self.run_library(code.as_ref(), host) {
-                Ok(library) => pending.push(library),
-                Err(error) => {
-                    outcome = Err(error);
-                    break;
-                }
+        let mut bytes = 0;
+        // The limits of time and memory also apply to all libraries together.
+        let outcome = codes.iter().try_for_each(|code| {
+            if let Interrupt::Kill(reason) = host.interrupt() {
+                return Err(format!("ERR Error registering functions: {reason}").into_bytes());
             }
-        }
+            let library = self.run_library(code.as_ref(), host)?;
+            bytes += library.functions.iter().map(|function| function.bytes()).sum::<usize>();
+            pending.push(library);
+            if bytes > self.vm.state().meter.limit_bytes.get() { Err(NO_MEMORY.to_vec()) } else { Ok(()) }
+        });
         let outcome = outcome.and_then(|()| self.check_names(&pending, policy));
         if let Err(error) = outcome {
             pending.iter().for_each(|library| self.drop_functions(&library.functions));
@@ -173,7 +183,7 @@ impl Functions {
                 let outcome = if status != 0 {
                     Err([b"ERR Error registering functions: ".as_slice(), &library::error_text_of(l)].concat())
                 } else if self.description_bytes() > self.vm.state().meter.limit_bytes.get() {
-                    Err(b"ERR Error registering functions: not enough memory".to_vec())
+                    Err(NO_MEMORY.to_vec())
                 } else {
                     library::open_globals(l, assigns);
                     Ok(self.take_registrations())
@@ -317,10 +327,7 @@ impl Functions {
     /// `used_memory_functions` without the source code of the libraries, which this module does not store.
     pub fn overhead_bytes(&self) -> usize {
         let all = self.libraries.values().flatten();
-        let bytes = |function: &Arc<Function>| {
-            FUNCTION_BYTES + function.name.len() + function.description.as_ref().map_or(0, Vec::len)
-        };
-        all.map(bytes).sum::<usize>() + self.libraries.keys().map(Vec::len).sum::<usize>()
+        all.map(|function| function.bytes()).sum::<usize>() + self.libraries.keys().map(Vec::len).sum::<usize>()
     }
 }
 

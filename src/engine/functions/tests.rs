@@ -78,3 +78,22 @@ fn libraries_cannot_take_all_memory_at_a_start() {
     stage.engine.reload_functions();
     stage.play("A: FCALL f 0\nA= -ERR Function not found");
 }
+
+#[test]
+fn limits_apply_to_all_restored_libraries_together() {
+    let code = |nth| {
+        let fields = format!("function_name = 'f{nth}', description = ('x'):rep(1e5), callback = function() end");
+        format!("#!lua name=l{nth}\nredis.register_function{{{fields}}}")
+    };
+    let mut stage = Stage::with_options(&["--lua-memory-limit", "4mb"]);
+    for (count, delay_us, error) in [(2, 0, ""), (50, 0, "not enough memory"), (2, 1_000_000, "LOAD timeout")] {
+        let restored = stage.engine.load_functions(|functions, host| {
+            stage.clock.advance_us(delay_us);
+            functions.restore(&(0..count).map(code).collect::<Vec<_>>(), super::RestorePolicy::Flush, host)
+        });
+        assert!(restored.map_or_else(
+            |found| !error.is_empty() && found.wire_text().ends_with(error.as_bytes()),
+            |_| error.is_empty()
+        ));
+    }
+}
