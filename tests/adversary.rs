@@ -402,6 +402,22 @@ fn small_maxmemory_counts_keys_and_clients_only() {
 }
 
 #[test]
+fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
+    let server = Server::start(&["--maxmemory", "8mb"]);
+    let mut client = server.connect();
+    let reply = client.ask("EVAL \"for key = 1, 5 do redis.call('SETRANGE', key, 2e8, 'x') end\" 0");
+    assert!(reply.starts_with("-OOM"), "{reply}");
+    assert_eq!(client.ask("DBSIZE"), ":3");
+    let server = Server::start(&["--maxmemory", "8mb"]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("MULTI"), "+OK");
+    for key in 1..=5 {
+        assert_eq!(client.ask(&format!("SETRANGE {key} 200000000 x")), "+QUEUED");
+    }
+    assert_eq!(client.ask("EXEC").matches("-OOM").count(), 2);
+}
+
+#[test]
 fn crafted_strings_do_not_slow_scripts_down() {
     const STRINGS: u32 = 1 << 15;
     // Long strings that differ at these four places only.
@@ -537,4 +553,13 @@ fn copies_of_a_client_name_cannot_fill_the_memory() {
     let ids = client.ask("CLIENT ID").replace(':', " ").repeat(70_000);
     let reply = client.ask_within(&format!("CLIENT LIST ID{ids}"), Duration::from_secs(60));
     assert_eq!(reply.as_deref(), Some("-ERR The list of clients is too long"));
+}
+
+#[test]
+fn client_without_a_password_can_send_little_during_a_pause() {
+    let server = Server::start(&["--requirepass", "p"]);
+    let [mut client, mut stranger] = [(); 2].map(|()| server.connect());
+    assert_eq!([client.ask("AUTH p"), client.ask("CLIENT PAUSE 60000")], ["+OK"; 2]);
+    stranger.try_send_raw(&b"AUTH x\r\n".repeat(100_000));
+    assert!(stranger.is_closed_within(Duration::from_secs(5)));
 }

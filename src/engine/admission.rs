@@ -15,6 +15,8 @@ use crate::session::{Client, SessionFlags};
 use crate::value::Value;
 
 const NO_KEYSPACE: CommandError = CommandError::Text("ERR Replica can't interact with the keyspace");
+pub(super) const OUT_OF_MEMORY: CommandError =
+    CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
 
 /// The reason why a request does not run.
 enum Refusal {
@@ -184,9 +186,15 @@ impl Engine {
     /// Refuses commands that may allocate memory while `maxmemory` is exceeded.
     pub(super) fn check_memory(&mut self, flags: Flags) -> Result<(), CommandError> {
         if flags.contains(Flags::DENYOOM) && self.out_of_memory() {
-            return Err(CommandError::Text("OOM command not allowed when used memory > 'maxmemory'."));
+            return Err(OUT_OF_MEMORY);
         }
         Ok(())
+    }
+
+    /// Refuses a command of a script or transaction that may allocate memory above its [`Engine::hard_memory_limit`].
+    pub(super) fn check_hard_memory_limit(&mut self, row: &Row, limit: Option<u64>) -> Result<(), CommandError> {
+        let is_exceeded = row.is(Flags::DENYOOM) && limit.is_some_and(|limit| self.used_memory() > limit);
+        if is_exceeded { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
     /// Whether the request renews a lock, or changes how often an owner holds it or how many permits a semaphore has.
@@ -207,8 +215,8 @@ impl Engine {
     }
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
-    /// so that it does not end after half of its changes (Redis 7.0). See [`Engine::check_script_size`] for
-    /// the exception.
+    /// so that it does not end after half of its changes (Redis 7.0). The exceptions are
+    /// [`Engine::check_script_size`] and [`Engine::check_hard_memory_limit`].
     pub(super) fn has_changed_data(&self) -> bool {
         self.replica.recorder.dirty != self.dirty_before
     }

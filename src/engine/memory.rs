@@ -15,6 +15,9 @@ use std::alloc::System as Allocator;
 #[global_allocator]
 static ALLOCATOR: Cap<Allocator> = Cap::new(Allocator, usize::MAX);
 
+/// How far a script or transaction may exceed `maxmemory`, and the memory that was used at its start.
+const EXCESS_BYTES_MAX: u64 = 512 << 20;
+
 /// The results of earlier measurements.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Memory {
@@ -36,6 +39,13 @@ impl Engine {
     pub(crate) fn out_of_memory(&mut self) -> bool {
         let limit = self.local.config.maxmemory_bytes;
         limit > 0 && self.used_memory() > limit
+    }
+
+    /// The memory above which a script or transaction that starts now may add no data. `maxmemory` itself applies only
+    /// to its first write, but a loop must not fill the memory of the machine.
+    pub(crate) fn hard_memory_limit(&mut self) -> Option<u64> {
+        let limit = self.local.config.maxmemory_bytes;
+        (limit > 0).then(|| limit.max(self.used_memory()).saturating_add(EXCESS_BYTES_MAX))
     }
 
     /// Allocated bytes. Also updates the peak.

@@ -3,6 +3,7 @@
 //! A script or function runs as one command: the journal gets all its effects as one entry, and the engine sends
 //! messages and serves blocked clients after it has ended. If it fails, the changes that it has made stay.
 
+use super::admission::OUT_OF_MEMORY;
 use super::call::JOURNAL_LOST;
 use super::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::error_recorder::ErrorRecorder;
@@ -291,6 +292,7 @@ impl ServerContext<'_> {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,
             out_of_memory_at_start: out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM),
+            hard_memory_limit: self.engine.hard_memory_limit(),
             wrote: false,
             slow: false,
             function: function.map(|name| (name, self.args)),
@@ -395,6 +397,7 @@ struct ScriptHost<'a> {
     read_only: bool,
     /// At the start of the script, `maxmemory` was exceeded.
     out_of_memory_at_start: bool,
+    hard_memory_limit: Option<u64>,
     /// The script has called a write command, so it cannot be killed any more.
     wrote: bool,
     /// The script has run longer than `busy-reply-threshold`: the busy handler replies to other clients.
@@ -441,12 +444,13 @@ impl ScriptHost<'_> {
             let db = self.client.db;
             self.engine.check_write(|engine| engine.script_write_class(db, row, argv))?;
             self.engine.check_script_size(db, row, argv)?;
+            self.engine.check_hard_memory_limit(row, self.hard_memory_limit)?;
         }
         if row.is(Flags::WRITE) && !self.wrote {
             self.engine.check_replicas()?;
             let needs_memory = self.out_of_memory_at_start && row.is(Flags::DENYOOM);
             if needs_memory && !self.engine.changes_lock(self.client.db, row, argv) {
-                return Err(CommandError::Text("OOM command not allowed when used memory > 'maxmemory'."));
+                return Err(OUT_OF_MEMORY);
             }
         }
         Ok(())

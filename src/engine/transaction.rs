@@ -71,19 +71,22 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     out.array(transaction.queue.len());
     send_unless_muted(cx.client, out);
     let mut flow = Flow::Next;
+    let memory_limit = cx.engine.hard_memory_limit();
     for request in &transaction.queue {
         let argv = request.argv();
-        match cx.engine.lookup(&argv) {
-            Err(error) => out.error(&error.wire_text()),
-            Ok(row) => {
-                // Checked again, because the rights may have changed since the request was queued.
-                if let Err(denied) = cx.engine.check_rights(cx.client, row, &argv, Origin::Multi) {
-                    let text = rights::exec_refusal(denied);
-                    cx.engine.local.stats.error(text.as_bytes());
-                    out.error(text.as_bytes());
-                } else if cx.engine.call(cx.client, row, &argv, Context::Exec, out) == Flow::Close {
-                    flow = Flow::Close;
-                }
+        let checked = cx.engine.lookup(&argv).and_then(|row| {
+            // Checked again, because the rights may have changed since the request was queued.
+            let allowed = cx.engine.check_rights(cx.client, row, &argv, Origin::Multi);
+            allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)))?;
+            cx.engine.check_hard_memory_limit(row, memory_limit).map(|()| row)
+        });
+        match checked.map(|row| cx.engine.call(cx.client, row, &argv, Context::Exec, out)) {
+            Ok(Flow::Close) => flow = Flow::Close,
+            Ok(_) => {}
+            Err(error) => {
+                let text = error.wire_text();
+                cx.engine.local.stats.error(&text);
+                out.error(&text);
             }
         }
         send_unless_muted(cx.client, out);

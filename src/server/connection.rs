@@ -37,6 +37,9 @@ const MAX_IDLE_BUFFER_BYTES: usize = 512;
 /// A client with more unsent output than this must receive some of it before its next request runs.
 const MAX_UNSENT_BYTES: usize = 64 * 1024 * 1024;
 
+/// The query buffer limit of a client that must log in. During CLIENT PAUSE its requests are not parsed.
+const MAX_UNAUTHENTICATED_INPUT_BYTES: usize = 256 * 1024;
+
 /// The half of a connection that all threads can use: they put bytes into the session's outbox and call
 /// [`Link::flush`].
 pub(super) struct Link {
@@ -265,6 +268,10 @@ impl Connection {
         &self.link.session
     }
 
+    fn must_log_in(&self) -> bool {
+        !self.client.authenticated && self.shared.atomics.auth_required.load(Ordering::Relaxed)
+    }
+
     /// Whether requests must not run now.
     fn is_suspended(&self) -> bool {
         self.closing
@@ -322,7 +329,9 @@ impl Connection {
             }
             self.publish_query_buffer_size();
             self.shared.limit_clients(self.session());
-            if self.input.len() - self.consumed > self.shared.query_buffer_limit() {
+            let limit =
+                if self.must_log_in() { MAX_UNAUTHENTICATED_INPUT_BYTES } else { self.shared.query_buffer_limit() };
+            if self.input.len() - self.consumed > limit {
                 self.shared.report_query_buffer_overrun(self.session());
                 return Poll::Ready(false);
             }
@@ -488,8 +497,7 @@ impl Connection {
         outbox.push(&reply, None);
         let unsent = outbox.len();
         drop(outbox);
-        let must_log_in = !self.client.authenticated && self.shared.atomics.auth_required.load(Ordering::Relaxed);
-        if must_log_in && unsent > crate::engine::UNAUTHENTICATED_OUTPUT_MAX {
+        if self.must_log_in() && unsent > crate::engine::UNAUTHENTICATED_OUTPUT_MAX {
             self.session().set_flags(SessionFlags::KILLED);
         }
         self.queue_replies(unsent);
