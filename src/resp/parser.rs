@@ -72,6 +72,35 @@ impl Parser {
         if self.finished {
             self.forget();
         }
+        if self.at == 0 {
+            if let Some(consumed) = self.parse_complete_request(buf, limits) {
+                self.finished = true;
+                return Ok(Parsed::Request { consumed });
+            }
+            self.args.clear();
+        }
+        self.continue_parsing(buf, limits)
+    }
+
+    /// The fast path: parses a complete and valid array from a client that has logged in, and returns its length.
+    #[inline]
+    fn parse_complete_request(&mut self, buf: &[u8], limits: &Limits) -> Option<usize> {
+        let (count, mut rest) = split_length_line(b'*', buf)?;
+        if count == 0 || count > limits.max_multibulk || !limits.authenticated {
+            return None;
+        }
+        for _ in 0..count {
+            let (len, bulk) = split_length_line(b'$', rest).filter(|(len, _)| *len <= limits.proto_max_bulk_len)?;
+            let start = buf.len() - bulk.len();
+            rest = bulk.get(len + 2..)?;
+            self.args.push(start..start + len);
+        }
+        Some(buf.len() - rest.len())
+    }
+
+    /// Parses any input, from the position that the last call has reached.
+    #[inline(never)]
+    fn continue_parsing(&mut self, buf: &[u8], limits: &Limits) -> Result<Parsed, ProtocolError> {
         if self.missing_args == 0 {
             match buf.first() {
                 None => {
@@ -152,7 +181,7 @@ impl Parser {
 
     /// Parses a `*` line. Returns 0 for all counts below 1.
     fn parse_count_line(&mut self, buf: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
-        let count = match self.parse_short_number(buf) {
+        let count = match self.parse_short_number(b'*', buf) {
             Some(count) => count,
             None => match self.line(buf, b'\r', limits, ProtocolError::TooBigMultibulkCount)? {
                 None => return Ok(None),
@@ -172,11 +201,7 @@ impl Parser {
     }
 
     fn parse_bulk_line(&mut self, buf: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
-        let len = match buf.get(self.at) {
-            Some(b'$') => self.parse_short_number(buf),
-            _ => None,
-        };
-        let len = match len {
+        let len = match self.parse_short_number(b'$', buf) {
             Some(len) => len,
             None => match self.line(buf, b'\r', limits, ProtocolError::TooBigBulkCount)? {
                 None => return Ok(None),
@@ -200,37 +225,11 @@ impl Parser {
         Ok(Some(len))
     }
 
-    /// Parses a complete line that consists of one letter, one to eight digits, CR and one more byte, and skips it.
-    /// Returns `None` and skips nothing for any other input, which the general path handles.
-    #[inline]
-    fn parse_short_number(&mut self, buf: &[u8]) -> Option<usize> {
-        let digit = |byte: u8| usize::from(byte.wrapping_sub(b'0'));
-        let (value, passed) = match buf[self.at + 1..] {
-            [one, b'\r', _, ..] if digit(one) < 10 => (digit(one), 4),
-            [ten, one, b'\r', _, ..] if ten != b'0' && digit(ten) < 10 && digit(one) < 10 => {
-                (digit(ten) * 10 + digit(one), 5)
-            }
-            _ => return self.parse_longer_number(buf),
-        };
-        self.at += passed;
-        Some(value)
-    }
-
-    /// [`Parser::parse_short_number`] with any number of digits.
-    fn parse_longer_number(&mut self, buf: &[u8]) -> Option<usize> {
-        let digits = &buf[self.at + 1..];
-        let mut value = 0;
-        for (i, &byte) in digits.iter().take(9).enumerate() {
-            match byte {
-                b'0'..=b'9' if i == 0 || value != 0 => value = value * 10 + usize::from(byte - b'0'),
-                b'\r' if i > 0 && digits.len() > i + 1 => {
-                    self.at += i + 3;
-                    return Some(value);
-                }
-                _ => return None,
-            }
-        }
-        None
+    /// Parses and skips the line at `at` if [`split_length_line`] accepts it.
+    fn parse_short_number(&mut self, kind: u8, buf: &[u8]) -> Option<usize> {
+        let (number, rest) = split_length_line(kind, &buf[self.at..])?;
+        self.at = buf.len() - rest.len();
+        Some(number)
     }
 
     /// The line at `at` up to `end`. Skips the line and, after CR, one more byte, which must have arrived.
@@ -275,6 +274,21 @@ impl Parser {
             return Ok(Parsed::Empty { consumed: self.at });
         }
         Ok(Parsed::Request { consumed: self.at })
+    }
+}
+
+/// Parses a complete line that consists of `kind`, one to eight digits, CR and one more byte. Returns the number and the
+/// bytes after the line; `None` for any other input.
+#[inline(always)]
+fn split_length_line(kind: u8, buf: &[u8]) -> Option<(usize, &[u8])> {
+    let digit = |byte: &u8| usize::from(byte - b'0');
+    match buf.strip_prefix(&[kind])? {
+        [one @ b'0'..=b'9', b'\r', _, rest @ ..] => Some((digit(one), rest)),
+        [ten @ b'1'..=b'9', one @ b'0'..=b'9', b'\r', _, rest @ ..] => Some((digit(ten) * 10 + digit(one), rest)),
+        line => {
+            let end = line.iter().take(9).position(|byte| *byte == b'\r')?;
+            Some((usize::try_from(parse_int(&line[..end])?).ok()?, line.get(end + 2..)?))
+        }
     }
 }
 
