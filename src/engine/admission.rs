@@ -66,6 +66,7 @@ impl Engine {
     }
 
     /// Counts a refused request in the statistics of errors and of its command.
+    #[cold]
     pub(crate) fn count_refusal(&mut self, argv: Argv<'_>, error: &CommandError) {
         self.local.stats.error(&error.wire_text());
         let Some(row) = argv.first().and_then(|name| self.local.commands.find(name)) else {
@@ -79,6 +80,7 @@ impl Engine {
     }
 
     /// See [`Commands::lookup`].
+    #[inline]
     pub(crate) fn lookup(&self, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
         self.local.commands.lookup(argv)
     }
@@ -140,6 +142,7 @@ impl Engine {
     }
 
     /// The class of the request. For EXEC, the class among its requests that a full disk refuses first.
+    #[cold]
     fn write_class(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> WriteClass {
         let commands = self.local.commands;
         let mut classify = |row: &Row, argv: Argv<'_>| {
@@ -276,6 +279,7 @@ impl Engine {
 
     /// Whether the journal accepts a write of this class. While background saves fail (`stop-writes-on-bgsave-error`),
     /// this refuses writes that add data. Redis also refuses releases then, but that protects no data.
+    #[inline]
     pub(super) fn check_journal(&self, class: WriteClass) -> Result<(), CommandError> {
         self.journal.check_space(class).map_err(|full| CommandError::Owned(full.to_string()))?;
         if class != WriteClass::Growth {
@@ -293,6 +297,7 @@ impl Commands {
     ///
     /// # Errors
     /// If the command is unknown or the number of arguments is wrong.
+    #[inline(always)]
     pub(crate) fn lookup(&'static self, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
         let name = argv.first().copied().unwrap_or_default();
         let row = self.find(name).ok_or_else(|| unknown_command(argv))?;
@@ -325,10 +330,14 @@ impl ServerContext<'_> {
 /// Closes the connection without a reply if the request is a line of HTTP, and logs that, as Redis 7.0.15 does. A web
 /// page can make a browser send an HTTP request to any address. The page chooses the body, and the server would run
 /// each line of it as a command.
+#[inline]
 pub(crate) fn refuse_http(client: &Client, argv: Argv<'_>) -> Option<Flow> {
-    if ![&b"POST"[..], b"Host:"].iter().any(|word| argv[0].eq_ignore_ascii_case(word)) {
-        return None;
-    }
+    let is_http = argv[0].eq_ignore_ascii_case(b"POST") || argv[0].eq_ignore_ascii_case(b"Host:");
+    is_http.then(|| close_http_client(client))
+}
+
+#[cold]
+fn close_http_client(client: &Client) -> Flow {
     tracing::warn!(
         limited = true,
         "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands to Redis. This is \
@@ -337,7 +346,7 @@ pub(crate) fn refuse_http(client: &Client, argv: Argv<'_>) -> Option<Flow> {
         client.session.info.lock().addr
     );
     client.session.set_flags(SessionFlags::KILLED);
-    Some(Flow::Close)
+    Flow::Close
 }
 
 fn check_arity(row: &'static Row, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
@@ -374,6 +383,7 @@ pub(super) fn check_subscribed(client: &Client, row: &Row) -> Result<(), Command
 }
 
 /// Queues the request if the client has started a transaction. Returns false if the command must run at once instead.
+#[inline]
 pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dyn Sink) -> bool {
     let Some(transaction) = &mut client.transaction else { return false };
     if row.is(Flags::ENDS_TRANSACTION | Flags::NOT_QUEUED) {
@@ -385,6 +395,7 @@ pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dy
 }
 
 /// The error for an unknown command. As in Redis 7.0.15, it quotes up to 128 bytes of the arguments.
+#[cold]
 fn unknown_command(argv: Argv<'_>) -> CommandError {
     let mut args = Vec::new();
     for arg in argv.iter().skip(1) {

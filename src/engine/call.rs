@@ -97,8 +97,8 @@ impl Engine {
 
     /// How long the running script or transaction has taken so far; 0 unless it is slow.
     fn elapsed_ms(&self, context: Context) -> i64 {
-        let elapsed_ms = self.read_us / 1000 - self.replica.now.0;
-        if context != Context::Direct && elapsed_ms >= SLOW_MS { elapsed_ms } else { 0 }
+        let is_slow = context != Context::Direct && self.read_us >= (self.replica.now.0 + SLOW_MS) * 1000;
+        if is_slow { self.read_us / 1000 - self.replica.now.0 } else { 0 }
     }
 
     /// Runs a data command.

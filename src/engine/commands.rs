@@ -132,6 +132,14 @@ struct Bucket {
     row: Option<usize>,
 }
 
+impl Bucket {
+    /// Not inlined, so that the search for a short name needs few registers.
+    #[inline(never)]
+    fn has_name(&self, name: &[u8]) -> bool {
+        self.name.eq_ignore_ascii_case(name)
+    }
+}
+
 /// Several times the number of commands, so that there are few collisions.
 const BUCKETS: usize = 1024;
 
@@ -211,6 +219,7 @@ impl Commands {
     }
 
     /// The top-level command with this name, in upper or lower case.
+    #[inline]
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Row> {
         let prefix = prefix(name);
         let mut at = bucket_of(prefix, name.len());
@@ -219,7 +228,7 @@ impl Commands {
             let row = bucket.row?;
             let same = match bucket.prefix {
                 Some(known) => known == prefix && bucket.name.len() == name.len(),
-                None => bucket.name.eq_ignore_ascii_case(name),
+                None => bucket.has_name(name),
             };
             if same {
                 return Some(&self.rows[row]);

@@ -28,7 +28,7 @@ impl Engine {
 
     /// Frees large values on another thread.
     pub(super) fn discard_garbage(&mut self) {
-        for garbage in self.replica.recorder.garbage.drain(..) {
+        while let Some(garbage) = self.replica.recorder.garbage.pop() {
             self.local.env.discard(garbage);
         }
     }

@@ -75,10 +75,15 @@ impl PendingMessages {
     /// Frees the memory of messages that no client can get, because earlier ones exceed the output limit of their
     /// receiver. Otherwise a script that publishes in a loop could fill the memory. Texts without a receiver are
     /// dropped. Amortized O(1) for each message.
+    #[inline]
     pub(crate) fn drop_excess(&mut self, limits: &OutputLimits) {
-        if self.bytes.len() < self.kept_bytes * 2 + SMALL_BYTES {
-            return;
+        if self.bytes.len() >= self.kept_bytes * 2 + SMALL_BYTES {
+            self.keep_deliverable(limits);
         }
+    }
+
+    #[cold]
+    fn keep_deliverable(&mut self, limits: &OutputLimits) {
         let mut sizes: AHashMap<_, u64> = AHashMap::new();
         let mut moved: AHashMap<usize, Range<usize>> = AHashMap::new();
         let all = std::mem::take(&mut self.bytes);

@@ -279,7 +279,7 @@ fn acknowledge(verb: &str, name: Option<&[u8]>, count: usize, out: &mut dyn Sink
 impl Engine {
     /// Notifies observers of PUBLISH or SPUBLISH, because SYNC sends messages to its clients, too.
     fn publish_to_observers(&mut self, db: usize, argv: Argv<'_>) {
-        if !self.local.observers.want_entries() {
+        if !self.replica.recorder.is_recording() {
             return;
         }
         let effects = self.replica.recorder.effects.len();

@@ -184,10 +184,11 @@ impl DbHandle<'_> {
             Some(handle) => {
                 self.capture_before_change(handle);
                 let item = &self.db_mut().items[handle];
-                if deadline == NewDeadline::None || item.lease.is_lock() && item.value != value {
+                let loses_deadline = deadline == NewDeadline::None && item.deadline().is_some();
+                if item.lease.is_lock() && (loses_deadline || item.value != value) {
                     self.end_hold(handle, HoldEnd::Released);
                 }
-                if deadline == NewDeadline::None {
+                if loses_deadline {
                     self.db_mut().clear_deadline(handle);
                 }
                 self.db_mut().tokens.remove(handle);
@@ -393,9 +394,9 @@ impl DbHandle<'_> {
 
     /// Drops a value; a large one is freed by another thread.
     pub fn discard(&mut self, value: Value) {
-        /// Smaller values are cheaper to free than to pass to another thread.
-        const LARGE: usize = 64;
-        if value.len() > LARGE {
+        // Smaller values are cheaper to free than to pass to another thread. A string is a single allocation.
+        let large_len = if matches!(value, Value::String(_)) { 64 << 10 } else { 64 };
+        if value.len() > large_len {
             self.recorder.garbage.push(Garbage::Value(value));
         }
     }

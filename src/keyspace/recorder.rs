@@ -315,11 +315,17 @@ impl Recorder {
         }
     }
 
+    #[inline]
     pub(super) fn record(&mut self, db: usize, key: &[u8], event: Option<Event>, kind: ChangeKind) {
         let published = event.filter(|event| self.events.contains(event.class));
         if published.is_some() || (kind != ChangeKind::EventOnly && self.has_listeners) {
-            self.changes.push(Change { db, key: key.into(), event: published, kind });
+            self.push_change(db, key, published, kind);
         }
+    }
+
+    #[inline(never)]
+    fn push_change(&mut self, db: usize, key: &[u8], event: Option<Event>, kind: ChangeKind) {
+        self.changes.push(Change { db, key: key.into(), event, kind });
     }
 
     /// Counts a read of a missing key. Records no event after [`MISS_BYTES_MAX`].

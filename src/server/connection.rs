@@ -421,7 +421,9 @@ impl Connection {
                 Ok(Parsed::Empty { consumed }) => consumed,
                 Ok(Parsed::Request { consumed }) => {
                     let source = self.parser.source(&bytes[used..]);
-                    let argv: SmallVec<[&[u8]; 16]> = self.parser.args().iter().map(|at| &source[at.clone()]).collect();
+                    // `collect` would copy all 16 places.
+                    let mut argv = SmallVec::<[&[u8]; 16]>::new();
+                    argv.extend(self.parser.args().iter().map(|at| &source[at.clone()]));
                     let flow = engine.execute(&mut self.client, &argv);
                     drop(argv);
                     match flow {

@@ -85,6 +85,7 @@ impl StringValue {
     }
 
     /// The number of bytes.
+    #[inline]
     pub fn len(&self) -> usize {
         self.scalar().len()
     }
