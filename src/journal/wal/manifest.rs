@@ -262,17 +262,32 @@ impl Manifest {
         self.state.lock().expected_snapshot = index_and_length;
     }
 
-    /// Makes the ballot durable in both slots: damage to one of them must not make the node vote twice.
+    /// Makes the ballot durable.
     pub(super) fn set_ballot(&self, ballot: Ballot) -> io::Result<()> {
-        self.update(|parts| parts.ballot = ballot)?;
-        self.update(|_| ())
+        self.update(|parts| parts.ballot = ballot)
     }
 
     /// Changes the parts, and makes that durable. After an error the old or the new parts count.
     pub(super) fn update(&self, change: impl FnOnce(&mut Parts)) -> io::Result<()> {
         let mut state = self.state.lock();
-        let (mut parts, number) = (state.parts, state.number + 1);
+        let (before, mut parts) = (state.parts, state.parts);
         change(&mut parts);
+        self.write_slot(&mut state, parts)?;
+        // If a slot is damaged, the other one counts. It may name older files, because a start finds the newer ones. Any
+        // other old field could make the server discard data, end leases or vote twice.
+        let names_newer_files =
+            parts.newest >= before.newest && parts.last >= before.last && parts.snapshot >= before.snapshot;
+        if names_newer_files
+            && parts == (Parts { newest: parts.newest, last: parts.last, snapshot: parts.snapshot, ..before })
+        {
+            return Ok(());
+        }
+        self.write_slot(&mut state, parts)
+    }
+
+    /// Overwrites the older slot.
+    fn write_slot(&self, state: &mut State, parts: Parts) -> io::Result<()> {
+        let number = state.number + 1;
         let slot = parts.slot(number);
         let offset = number % 2 * SLOT as u64;
         if let Some(file) = &mut state.file {

@@ -302,3 +302,17 @@ fn unfinished_start_with_other_data_keeps_a_log_without_records() {
     manifest.update(|parts| parts.newest = 0).expect("there is room");
     assert!(recovered(&mut open(&disk).expect("nothing is missing")) == entries(1..=3));
 }
+
+#[test]
+fn damaged_slot_does_not_undo_a_start_with_other_data() {
+    for offset in [100, 4196] {
+        let disk = Simulated::default();
+        let other_data = WalOptions { other_data: true, ..options() };
+        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &other_data, 1, None).expect("an empty directory");
+        let mut snapshot = wal.begin_snapshot().expect("the first one");
+        snapshot.push(&entry(1)).and_then(|()| snapshot.finish()).expect("a sound disk");
+        let damaged = disk.copy();
+        damaged.open(MANIFEST).and_then(|mut file| file.write_at(&[1], offset)).expect("a manifest");
+        assert!(recovered(&mut open(&damaged).expect("one sound slot")) == entries(1..=1), "{offset}");
+    }
+}
