@@ -7,7 +7,7 @@ use mlua::ffi::{self, lua_State};
 
 use super::error::{self, push_error};
 use super::number;
-use super::sink::LuaSink;
+use super::sink::{LuaSink, REPEATED_BYTES_MAX};
 use super::stack::bytes;
 use super::state::{State, state};
 
@@ -74,6 +74,10 @@ unsafe fn collect_arguments(l: *mut lua_State, state: &State) -> Result<(), &'st
                 }
                 _ => return Err(b"Lua redis lib command arguments must be strings or integers"),
             }
+        }
+        let bytes: usize = scratch.argv.iter().map(|word| word.len()).sum();
+        if bytes > state.meter.used_bytes.get() + REPEATED_BYTES_MAX {
+            return Err(b"Lua redis lib command arguments are too long");
         }
     }
     Ok(())

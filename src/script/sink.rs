@@ -11,6 +11,10 @@ use super::stack::{add_text, array_capacity, push, set_field};
 use super::state::{State, state};
 use crate::reply::Sink;
 
+/// By how much the strings of a request or a reply may exceed Lua's memory. Lua stores equal strings only once, so its
+/// memory limit does not apply to repetitions.
+pub(super) const REPEATED_BYTES_MAX: usize = if cfg!(test) { 32 << 20 } else { 256 << 20 };
+
 /// Pushes one reply. Use it only while the allocator is infallible: then pushing raises no error.
 pub(super) struct LuaSink {
     l: *mut lua_State,
@@ -20,6 +24,8 @@ pub(super) struct LuaSink {
     failed: bool,
     /// The error that the call fails with, once Lua's stack or memory is full; the rest of the reply is dropped.
     overflow_error: Option<&'static [u8]>,
+    /// The total length of the pushed strings.
+    string_bytes: usize,
     open: SmallVec<[OpenAggregate; 4]>,
 }
 
@@ -45,7 +51,8 @@ const LEVEL_SLOTS: c_int = 8;
 impl LuaSink {
     pub(super) fn new(l: *mut lua_State, state: &State) -> Self {
         let ok_ref = state.changes_no_table.get().then(|| state.ok_ref.get());
-        Self { l, resp3: state.resp.get() == 3, ok_ref, failed: false, overflow_error: None, open: SmallVec::new() }
+        let resp3 = state.resp.get() == 3;
+        Self { l, resp3, ok_ref, failed: false, overflow_error: None, string_bytes: 0, open: SmallVec::new() }
     }
 
     /// Ends the reply: leaves exactly one value above `top`. Returns whether it is an error.
@@ -175,6 +182,13 @@ impl Sink for LuaSink {
     fn bulk(&mut self, bytes: &[u8]) {
         // SAFETY: as above.
         self.push_value(|l| unsafe { push(l, bytes) });
+        self.string_bytes += bytes.len();
+        if let Some(excess_bytes) = self.string_bytes.checked_sub(REPEATED_BYTES_MAX)
+            // SAFETY: a live VM.
+            && excess_bytes > unsafe { state(self.l) }.meter.used_bytes.get()
+        {
+            self.overflow_error = Some(b"ERR not enough memory");
+        }
     }
     fn status_bytes(&mut self, text: &[u8]) {
         match self.ok_ref {

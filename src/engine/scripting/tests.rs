@@ -277,3 +277,17 @@ fn script_errors_can_contain_any_bytes() {
         "##,
     );
 }
+
+#[test]
+fn repetitions_of_a_long_string_are_limited() {
+    crate::transcript::check(
+        r#"
+        A: EVAL "local s, t = ('x'):rep(1e6), {} for i = 1, 99 do t[i] = s end redis.call('EXISTS', unpack(t))" 0
+        A~ -ERR Lua redis lib command arguments are too long.*
+        A: EVAL "redis.call('SADD', 'set', ('x'):rep(1e6)) return #redis.call('SRANDMEMBER', 'set', -9)" 0
+        A= :9
+        A: EVAL "return #redis.call('SRANDMEMBER', 'set', -99)" 0
+        A~ -ERR not enough memory.*
+        "#,
+    );
+}
