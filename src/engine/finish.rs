@@ -49,7 +49,7 @@ impl Engine {
         if !self.local.own_invalidations.is_empty() {
             self.send_own_invalidations();
         }
-        if !self.local.pending_messages.to.is_empty() {
+        if self.local.pending_messages.output_bytes > 0 {
             self.deliver_messages(self.replica.recorder.ticket());
         }
     }
@@ -84,7 +84,9 @@ impl Engine {
     /// exceeds its limit.
     pub(crate) fn deliver_messages(&mut self, ticket: Position) {
         let ticket = self.pending_ticket(ticket);
-        let PendingMessages { mut bytes, mut to, .. } = std::mem::take(&mut self.local.pending_messages);
+        let PendingMessages { mut bytes, mut to, overrun, .. } = std::mem::take(&mut self.local.pending_messages);
+        self.local.stats.output_buffer_kills += overrun.len() as u64;
+        self.local.ready.extend(overrun);
         for PendingMessage { to: session, text, after_reply } in to.drain(..) {
             let text = &bytes[text];
             if let Some(own) = self.local.own_message_buffer(session.id, after_reply) {
@@ -115,7 +117,7 @@ impl Engine {
         }
         if bytes.capacity() <= REUSED_BYTES_MAX && to.capacity() <= REUSED_RECEIVERS_MAX {
             bytes.clear();
-            self.local.pending_messages = PendingMessages { bytes, to, kept_bytes: 0 };
+            self.local.pending_messages = PendingMessages { bytes, to, ..PendingMessages::default() };
         }
     }
 

@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 /// Text that may be pending before [`PendingMessages::drop_excess`] does anything.
 const SMALL_BYTES: usize = 32 << 20;
+/// The memory that the messages of one command may take in all outboxes together.
+const OUTPUT_BYTES_MAX: usize = 512 << 20;
 
 /// Messages of the running command that are not in an outbox yet. Several receivers can share one text.
 #[derive(Default)]
@@ -18,6 +20,10 @@ pub(crate) struct PendingMessages {
     pub(crate) to: Vec<PendingMessage>,
     /// What [`PendingMessages::drop_excess`] kept last time.
     pub(crate) kept_bytes: usize,
+    /// The memory that the messages need when each receiver has its own copy.
+    pub(crate) output_bytes: usize,
+    /// Receivers of messages beyond [`OUTPUT_BYTES_MAX`]. The engine must close their connections.
+    pub(crate) overrun: Vec<Arc<Session>>,
 }
 
 /// One receiver of a message.
@@ -57,7 +63,17 @@ impl PendingMessages {
     ) {
         let resp3 = to.has(SessionFlags::RESP3);
         let text = texts.0[usize::from(resp3)].get_or_insert_with(|| self.write(resp3, encode)).clone();
-        self.to.push(PendingMessage { to: Arc::clone(to), text, after_reply });
+        self.add_receiver(to, text, after_reply);
+    }
+
+    fn add_receiver(&mut self, to: &Arc<Session>, text: Range<usize>, after_reply: bool) {
+        if self.output_bytes < OUTPUT_BYTES_MAX {
+            self.output_bytes += size_of::<PendingMessage>() + text.len();
+            self.to.push(PendingMessage { to: Arc::clone(to), text, after_reply });
+        } else if !to.has(SessionFlags::KILLED) {
+            to.set_flags(SessionFlags::KILLED);
+            self.overrun.push(Arc::clone(to));
+        }
     }
 
     /// Encodes a message. [`PendingMessages::address`] adds its receivers.
@@ -69,7 +85,7 @@ impl PendingMessages {
 
     pub(crate) fn address(&mut self, session: &Arc<Session>, text: Range<usize>) {
         debug_assert!(text.end <= self.bytes.len(), "the text belongs to the running command");
-        self.to.push(PendingMessage { to: Arc::clone(session), text, after_reply: false });
+        self.add_receiver(session, text, false);
     }
 
     /// Frees the memory of messages that no client can get, because earlier ones exceed the output limit of their
@@ -90,6 +106,7 @@ impl PendingMessages {
         self.to.retain_mut(|PendingMessage { to, text, .. }| {
             let (limit, size) = (to.message_limit(limits).hard_bytes, sizes.entry(to.id).or_default());
             if *size >= limit {
+                self.output_bytes -= size_of::<PendingMessage>() + text.len();
                 return false;
             }
             *size += text.len() as u64;
@@ -128,6 +145,18 @@ mod tests {
         assert!(most < 200 << 20, "{most} bytes");
         stage.play("A: PING\nA= +PONG");
         assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+    }
+
+    #[test]
+    fn copies_for_many_receivers_are_limited() {
+        let mut stage = Stage::new();
+        (0..200).for_each(|nth| stage.play(&format!("S{nth}: SUBSCRIBE c")));
+        for _ in 0..4 {
+            stage.engine.local.publish(b"c", &vec![b'x'; 1 << 20]);
+        }
+        assert_eq!(stage.engine.local.pending_messages.to.len(), 512);
+        stage.engine.finish_command();
+        assert_eq!((stage.engine.local.stats.output_buffer_kills, stage.engine.take_ready().len()), (200, 200));
     }
 
     /// Both have no limit by default in Redis. `MONITOR` in a terminal that was stopped has filled many a memory.

@@ -41,6 +41,8 @@ const SYNC: ServerCommand = ServerCommand::engine(
 const POLL_INTERVAL_MS: i64 = 1;
 /// If the messages of one script or transaction need more memory than this, the server closes the streams.
 const MESSAGE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
+/// While all streams together have more unsent output than this, the server closes those that need an image.
+const UNSENT_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 512 << 20 };
 
 /// The connections that have sent SYNC.
 #[derive(Default)]
@@ -149,18 +151,21 @@ impl SyncStreams {
         if let Some(started) = self.started.as_mut().filter(|started| !started.options.snapshot_only) {
             self.sessions.append(&mut started.sessions);
         }
-        for session in self.sessions.drain(..) {
-            engine.local.stats.output_buffer_kills += 1;
-            session.set_flags(SessionFlags::KILLED);
-            engine.wake(&session);
-        }
+        self.sessions.drain(..).for_each(|session| close_stream(engine, &session));
     }
 
     /// Sends the image, and the changes since it began.
     fn send_image(&mut self, engine: &mut Engine, started: StartedImage, image: &[u8]) {
         engine.replica.recorder.touch_all();
         let ticket = engine.pending_ticket(engine.replica.recorder.ticket());
+        let streams = engine.open_sessions().into_iter().filter(|session| session.has(SessionFlags::SYNC_STREAM));
+        let mut unsent_bytes: usize = streams.map(|session| session.outbox.lock().len()).sum();
         for session in started.sessions {
+            if unsent_bytes > UNSENT_BYTES_MAX {
+                close_stream(engine, &session);
+                continue;
+            }
+            unsent_bytes += image.len() + started.changes.len();
             let mut outbox = session.outbox.lock();
             // Unlike a bulk string, the image has no line end.
             outbox.push(format!("${}\r\n", image.len()).as_bytes(), ticket);
@@ -173,6 +178,13 @@ impl SyncStreams {
             }
         }
     }
+}
+
+fn close_stream(engine: &mut Engine, session: &Arc<Session>) {
+    tracing::warn!(limited = true, "Closing SYNC client {}: its output would take too much memory", session.id);
+    engine.local.stats.output_buffer_kills += 1;
+    session.set_flags(SessionFlags::KILLED);
+    engine.wake(session);
 }
 
 impl Observer for SyncStreams {

@@ -265,3 +265,12 @@ fn script_that_publishes_too_much_closes_the_stream() {
         assert_eq!(stage.take_bytes("F").is_empty(), closed == 1);
     }
 }
+
+#[test]
+fn copies_of_an_image_are_limited() {
+    let mut stage = Stage::new();
+    stage.play("A: EVAL \"for i = 1, 15000 do redis.call('RPUSH', 'l', redis.sha1hex(i)) end\" 0\nA= nil");
+    ["F", "G", "H"].into_iter().for_each(|client| stage.send(client, split("SYNC")));
+    next_bytes(&mut stage);
+    assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+}
