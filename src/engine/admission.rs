@@ -80,7 +80,7 @@ impl Engine {
     }
 
     /// See [`Commands::lookup`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn lookup(&self, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
         self.local.commands.lookup(argv)
     }
@@ -279,7 +279,7 @@ impl Engine {
 
     /// Whether the journal accepts a write of this class. While background saves fail (`stop-writes-on-bgsave-error`),
     /// this refuses writes that add data. Redis also refuses releases then, but that protects no data.
-    #[inline]
+    #[inline(always)]
     pub(super) fn check_journal(&self, class: WriteClass) -> Result<(), CommandError> {
         self.journal.check_space(class).map_err(|full| CommandError::Owned(full.to_string()))?;
         if class != WriteClass::Growth {

@@ -219,7 +219,7 @@ impl Commands {
     }
 
     /// The top-level command with this name, in upper or lower case.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Row> {
         let prefix = prefix(name);
         let mut at = bucket_of(prefix, name.len());

@@ -110,6 +110,7 @@ impl Db {
         if count == 0 { 0 } else { sum / count }
     }
 
+    #[inline(always)]
     pub(super) fn find(&self, hash: u64, key: &[u8]) -> Option<u32> {
         self.table.find(top(hash), |handle| self.items[handle].key.as_bytes() == key)
     }

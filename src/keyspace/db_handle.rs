@@ -373,6 +373,7 @@ impl DbHandle<'_> {
     }
 
     /// Like [`DbHandle::changed`], for commands that count several changes or none, or have no event.
+    #[inline(always)]
     pub fn changed_by(&mut self, key: &[u8], event: Option<Event>, dirty: u64) {
         self.recorder.dirty += dirty;
         if self.recorder.is_recording() {

@@ -71,6 +71,7 @@ macro_rules! blocks {
             /// The smallest block with space for `len` bytes, each of them `fill`.
             ///
             /// Panics if `len` exceeds [`Block::MAX_LEN`].
+            #[inline(always)]
             pub(super) fn filled(len: usize, fill: u8) -> Block {
                 if len == 0 {
                     return Block::Empty;

@@ -85,7 +85,7 @@ impl StringValue {
     }
 
     /// The number of bytes.
-    #[inline]
+    #[inline(always)]
     pub fn len(&self) -> usize {
         self.scalar().len()
     }
