@@ -125,7 +125,11 @@ impl Contents {
             None => self.files.snapshots.first().copied().unwrap_or(0),
         };
         if end.reached >= expected {
-            return Ok(());
+            let (first, length) = self.parts.unwrap_or_default().segment_length;
+            return match end.tail.as_ref().filter(|tail| tail.first == first && tail.len < length) {
+                Some(tail) => missing(first, format!("is too short: it had {length} bytes, and {} are left", tail.len)),
+                None => Ok(()),
+            };
         }
         let newest = segments.last().copied().unwrap_or(expected + 1);
         missing(newest, format!("is missing or too short: the log had {expected} records, and {} are left", end.last))

@@ -25,7 +25,7 @@ pub(super) trait Disk: Send + Sync {
     fn drop_cache(&self, name: &str) -> io::Result<()>;
     /// Reads up to `length` bytes at `offset`; fewer at the end of the file.
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;
-    /// Truncates a file to `len` bytes, and syncs it.
+    /// Truncates or extends a file to `len` bytes, and syncs it.
     fn truncate(&self, name: &str, len: u64) -> io::Result<()>;
     /// Renames a file. Replaces an existing one with the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;

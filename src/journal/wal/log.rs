@@ -87,7 +87,7 @@ impl Log {
     ) -> io::Result<Self> {
         let segment =
             Segment::begin(&*disk, None, segment_bytes, LEAST_BYTES.min(segment_bytes), next, Format::SingleServer)?;
-        manifest.name_segment(next, next - 1)?;
+        manifest.name_segment(next, segment.reserved, next - 1)?;
         Ok(Self::in_segment(segment, disk, manifest, segment_bytes, next))
     }
 
@@ -101,7 +101,7 @@ impl Log {
         tail: &Tail,
     ) -> io::Result<Self> {
         let segment = Segment::resume(&*disk, tail)?;
-        match manifest.name_segment(tail.first, next - 1) {
+        match manifest.name_segment(tail.first, segment.reserved, next - 1) {
             Err(error) if is_full(&error) && tail.is_named => {}
             named => named?,
         }
@@ -289,7 +289,7 @@ impl Log {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, needed, self.next, format)?;
-        self.manifest.name_segment(self.next, self.next - 1)?;
+        self.manifest.name_segment(self.next, segment.reserved, self.next - 1)?;
         self.segment = segment;
         Ok(())
     }
@@ -396,6 +396,8 @@ impl Segment {
             // A file system that copies on write needs space even for that.
             Err(error) if is_full(&error) => {
                 disk.truncate(&name, tail.at)?;
+                // The manifest expects this length. The added zeros take no space.
+                disk.truncate(&name, tail.len)?;
                 reserved = tail.at;
             }
             erased => erased?,

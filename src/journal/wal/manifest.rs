@@ -43,6 +43,8 @@ const NONE: u64 = u64::MAX;
 pub(super) struct Parts {
     /// First index of the newest segment.
     pub(super) newest: u64,
+    /// The first index of a segment, and the length with which it was created. A crash does not shorten it.
+    pub(super) segment_length: (u64, u64),
     /// Index of a record that the log reaches at least: the last one when the manifest was written.
     pub(super) last: u64,
     /// Last index of the newest snapshot.
@@ -75,6 +77,7 @@ impl Parts {
     pub(super) fn of(files: &Files) -> Self {
         Self {
             newest: files.segments.last().copied().unwrap_or(0),
+            segment_length: (0, 0),
             last: 0,
             snapshot: files.snapshots.first().copied(),
             // Only data from elsewhere make a snapshot before the first record.
@@ -94,6 +97,7 @@ impl Parts {
         files.parts.extend(segments);
         files.parts.extend(files.snapshots.extract_if(.., |index| *index > last).map(snapshot_name));
         self.newest = files.segments.last().copied().unwrap_or(0);
+        self.segment_length = (0, 0);
         self.last = self.last.min(last);
     }
 
@@ -130,7 +134,8 @@ impl Parts {
         // Zero in a manifest that is older than this field.
         let ends = number(80).checked_sub(1);
         let ballot = Ballot { node: number(88), term: number(96), vote: number(104), committed: number(112) };
-        Some((Self { newest, last, snapshot, base, ends, anchor, ballot }, number(16)))
+        let segment_length = (number(120), number(128));
+        Some((Self { newest, segment_length, last, snapshot, base, ends, anchor, ballot }, number(16)))
     }
 
     fn slot(&self, number: u64) -> [u8; USED] {
@@ -152,6 +157,8 @@ impl Parts {
             self.ballot.term,
             self.ballot.vote,
             self.ballot.committed,
+            self.segment_length.0,
+            self.segment_length.1,
         ];
         for (field, number) in slot[16..].chunks_mut(8).zip(numbers) {
             field.copy_from_slice(&number.to_le_bytes());
@@ -211,8 +218,8 @@ impl Manifest {
     }
 
     /// Names the newest segment. It must be durable, and so must all records up to `last`.
-    pub(super) fn name_segment(&self, first: u64, last: u64) -> io::Result<()> {
-        self.update(|parts| (parts.newest, parts.last) = (first, last))
+    pub(super) fn name_segment(&self, first: u64, bytes: u64, last: u64) -> io::Result<()> {
+        self.update(|parts| (parts.newest, parts.segment_length, parts.last) = (first, (first, bytes), last))
     }
 
     /// What the log consists of.
@@ -275,11 +282,9 @@ impl Manifest {
         self.write_slot(&mut state, parts)?;
         // If a slot is damaged, the other one counts. It may name older files, because a start finds the newer ones. Any
         // other old field could make the server discard data, end leases or vote twice.
-        let names_newer_files =
-            parts.newest >= before.newest && parts.last >= before.last && parts.snapshot >= before.snapshot;
-        if names_newer_files
-            && parts == (Parts { newest: parts.newest, last: parts.last, snapshot: parts.snapshot, ..before })
-        {
+        let Parts { newest, segment_length, last, snapshot, .. } = parts;
+        let has_grown = newest >= before.newest && last >= before.last && snapshot >= before.snapshot;
+        if has_grown && parts == (Parts { newest, segment_length, last, snapshot, ..before }) {
             return Ok(());
         }
         self.write_slot(&mut state, parts)

@@ -243,7 +243,7 @@ impl Disk for Simulated {
         inner.operate()?;
         let content = inner.content(name)?;
         let content = &mut inner.contents[content];
-        content.now.truncate(len as usize);
+        content.now.resize(len as usize, 0);
         content.safe.clone_from(&content.now);
         content.writes.clear();
         Ok(())

@@ -91,3 +91,14 @@ fn open_log_notices_each_truncated_file_that_a_restart_needs() {
         assert_eq!(wal.manifest.deleted_file().as_ref(), Some(name));
     }
 }
+
+#[test]
+fn segment_that_is_truncated_after_a_crash_is_damage() {
+    let disk = Simulated::default();
+    let mut wal = open(&disk).expect("an empty directory");
+    write(&mut wal, 1, 3);
+    let copy = disk.copy();
+    copy.truncate(&segment_name(1), 24).expect("a segment");
+    assert!(open(&copy).is_err_and(|error| error.to_string().contains("is too short")));
+    assert!(Wal::on_disk(Arc::new(copy), &WalOptions { repair: true, ..options() }, 0, None).is_ok());
+}
