@@ -13,6 +13,7 @@ use crate::reply::Sink;
 use crate::time::{Deadline, LoggedTime, Millis};
 use std::fs::DirEntry;
 use std::io;
+use std::path::Path;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[BGREWRITEAOF];
 
@@ -149,6 +150,13 @@ fn has_log_files(config: &Config) -> bool {
     std::fs::read_dir(config.log_dir()).is_ok_and(|mut files| files.any(is_log))
 }
 
+/// Warns that the server starts without the data in `file`.
+fn warn_if_exists(file: &Path, reason: &str) {
+    if file.exists() {
+        tracing::warn!("{} is not loaded, because {reason}", file.display());
+    }
+}
+
 /// The most expired keys that the server deletes at its start. The timer deletes the others, because leases run while
 /// clients cannot connect.
 const EXPIRIES_AT_START_MAX: usize = 10_000;
@@ -186,8 +194,10 @@ impl Engine {
             self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
         } else if self.journal.last().index > 0 || self.replica.state.all().next().is_some() {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
-        } else {
-            self.import_aof()?;
+            let manifest = self.local.config.log_dir().join(self.setting(b"appendfilename") + ".manifest");
+            warn_if_exists(&manifest, "holdfast has its own log there. Later changes by redis-server are missing");
+        } else if self.import_aof()?.is_none() {
+            warn_if_exists(&self.local.config.dir.join(&self.local.config.dbfilename), "appendonly is yes");
         }
         self.replica.read_clock();
         self.apply_wall_clock_step();

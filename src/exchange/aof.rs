@@ -33,8 +33,10 @@ struct Part {
     base: bool,
 }
 
-/// Adds the data of the append-only directory `dir` to `state`; `name` is the setting `appendfilename`. `None` if there
-/// is no manifest. With `may_be_torn` (`aof-load-truncated`) the last file may end within a command.
+/// Adds the data of the append-only directory `dir` to `state`; `name` is the setting `appendfilename`. Without a
+/// manifest, reads the single file of Redis 6 next to `dir`; `None` if that is missing, too.
+///
+/// With `may_be_torn` (`aof-load-truncated`) the last file may end within a command.
 ///
 /// # Errors
 /// [`ImportError`]
@@ -47,12 +49,13 @@ pub fn load_aof(
     limits: &EncodingLimits,
 ) -> Result<Option<Loaded>, ImportError> {
     let manifest = dir.join(format!("{name}.manifest"));
-    let text = match fs::read(&manifest) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(ImportError::Io { file: manifest, error }),
+    let single_file = dir.with_file_name(name);
+    let parts = match fs::read(&manifest) {
+        Ok(text) => parse_manifest(dir, &text).map_err(|text| ImportError::Content { file: manifest, text })?,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(ImportError::Io { file: manifest, error }),
+        Err(_) if single_file.is_file() => vec![Part { file: single_file, number: 1, base: true }],
+        Err(_) => return Ok(None),
     };
-    let parts = parse_manifest(dir, &text).map_err(|text| ImportError::Content { file: manifest, text })?;
     // Redis 7.0 expires no keys while it loads the log, because a later command may need them.
     let mut import = Import::new(state, now, limits);
     let mut loaded = Loaded { files: parts.len(), commands: 0, torn: false };

@@ -134,7 +134,7 @@ impl Engine {
     }
 
     /// The value of a setting as CONFIG GET returns it.
-    fn setting(&self, name: &[u8]) -> String {
+    pub(in crate::engine) fn setting(&self, name: &[u8]) -> String {
         let found = self.local.config.query(&[name]);
         found.first().map_or(String::new(), |(_, value)| String::from_utf8_lossy(value).into_owned())
     }
