@@ -15,8 +15,8 @@ const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 
 impl Engine {
     /// Closes the largest connections until all together are below `maxmemory-clients`. Those that hold session locks
-    /// are closed last. Connections with CLIENT NO-EVICT count, but stay open. If they alone exceed the limit, holders
-    /// of session locks stay open, too. `own` is the client whose turn ends.
+    /// are closed last. Connections with CLIENT NO-EVICT count, but stay open. They do not count against holders
+    /// of session locks. `own` is the client whose turn ends.
     pub fn evict_clients(&mut self, own: Option<ClientId>) {
         if !self.local.atomics.clients_overrun() {
             return;
@@ -35,13 +35,13 @@ impl Engine {
         let stays_open = SessionFlags::NO_EVICT | SessionFlags::SYNC_STREAM;
         let exempt = sizes.extract_if(.., |(_, session)| session.has(stays_open));
         let exempt_bytes: usize = exempt.map(|(bytes, _)| bytes).sum();
-        if exempt_bytes >= limit {
-            sizes.retain(|(_, session)| !locks.any_held_by(session.id));
-        }
         sizes.sort_unstable_by_key(|(bytes, session)| (!locks.any_held_by(session.id), *bytes, session.id));
         while total >= limit
             && let Some((bytes, session)) = sizes.pop()
         {
+            if total - exempt_bytes < limit && self.local.session_locks.any_held_by(session.id) {
+                return;
+            }
             total -= bytes;
             tracing::info!(limited = true, "Evicting client {}, which takes {bytes} bytes", session.id);
             self.local.stats.evicted_clients += 1;
@@ -110,7 +110,8 @@ mod tests {
             stage.play("A: PING\nA= +PONG\nB: LOCK k b SESSION\nB~ :\nC: PING\nC= +PONG");
             let large = stage.engine.sessions().get(&1).expect("it is open").clone();
             large.set_flags(flag);
-            large.outbox.lock().push(&[0; 400_000], None);
+            let output = vec![0; 299_900 - large.memory_usage(0, &large.activity.activity())];
+            large.outbox.lock().push(&output, None);
             stage.engine.account_clients();
             stage.engine.evict_clients(None);
             assert_eq!(open_ids(&stage), open);
