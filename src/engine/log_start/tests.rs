@@ -354,3 +354,14 @@ fn waiters_and_watchers_end_no_lease_while_a_log_is_replaced() {
     stage.write_log();
     stage.play("E: HEXISTS lock a\nE= :1");
 }
+
+#[test]
+fn scheduled_compaction_starts_before_the_next_bgsave() {
+    let dir = Scratch::new();
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    stage.play("A: CONFIG SET appendonly yes");
+    stage.finish_log_start();
+    stage.play("A= +OK\nA: BGSAVE\nA~ .*started\nA: BGREWRITEAOF\nA~ .*scheduled");
+    stage.run_until(|stage| stage.engine.running_snapshot() != Some(super::Purpose::Image));
+    assert!(!stage.engine.local.compactions.scheduled);
+}

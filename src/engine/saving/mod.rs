@@ -208,6 +208,11 @@ impl Engine {
             // Its thread has sent the image to the observer.
             Purpose::SyncStream => {}
         }
+        if snapshot.purpose != Purpose::Journal {
+            // At once, so that clients which repeat BGSAVE or SYNC cannot prevent the snapshots of the log.
+            self.continue_log_start();
+            self.compact_if_due();
+        }
     }
 
     /// The running snapshot in INFO: its purpose, its start, the number of scanned keys and the number of all keys.

@@ -124,11 +124,10 @@ impl SyncStreams {
     /// Starts an image for the first connection that waits, and for all others with the same options.
     fn start_image(&mut self, engine: &mut Engine) {
         let Some(&(_, options)) = self.waiting.first() else { return };
-        // Only one snapshot runs at a time. Clients that repeat SYNC must not prevent those of the log.
+        // Only one snapshot runs at a time. The first one of a log is more urgent.
         if engine.local.log_start.is_some() {
             return;
         }
-        engine.compact_if_due();
         let (sender, image) = channel();
         let write = move |stream: SnapshotStream| {
             // This fails if the engine ends.
