@@ -41,6 +41,11 @@ impl Source<'_> {
     }
 }
 
+/// The place of a line without its number.
+fn source_name(line: &SourceLine) -> &str {
+    line.place.trim_end_matches(|letter: char| letter.is_ascii_digit())
+}
+
 /// Why a line could not be loaded.
 enum LineError {
     UnknownName,
@@ -97,7 +102,10 @@ impl<'a> Loader<'a> {
                 Ok(())
             }
             (b"user", [user, rules @ ..]) => {
-                self.config.users.push(UserLine { name: user.clone(), rules: rules.to_vec(), line: line() });
+                // CONFIG REWRITE also writes the users of included files and of the command line into the main file.
+                let line = line();
+                self.config.users.retain(|other| other.name != *user || source_name(&other.line) == source_name(&line));
+                self.config.users.push(UserLine { name: user.clone(), rules: rules.to_vec(), line });
                 Ok(())
             }
             (b"loadmodule", [_, ..]) => Err("modules are not supported".into()),
