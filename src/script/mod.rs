@@ -39,6 +39,7 @@ mod stack;
 mod state;
 mod string_library;
 mod string_table;
+mod variadic;
 mod vm;
 
 #[cfg(test)]

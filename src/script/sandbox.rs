@@ -14,7 +14,7 @@ use super::stack::{
 };
 use super::state::{STEPS_MAX, state};
 use super::vm::PIECE_BYTES;
-use super::{Limits, deprecated, error, lib, library, random, redis, string_library};
+use super::{Limits, deprecated, error, lib, library, random, redis, string_library, variadic};
 
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 
@@ -28,6 +28,9 @@ const RESUME_ERRORS: [&[u8]; 3] =
 
 /// `table.sort` asks during the sorting of larger tables whether the script was killed.
 const SMALL_TABLE: usize = 1000;
+
+/// A collection begins at the earliest when the memory has grown to this percentage of what the last one left.
+const PAUSE_PERCENT_MIN: c_int = 120;
 
 /// Slots of [`super::state::State::originals`].
 #[derive(Clone, Copy)]
@@ -94,6 +97,7 @@ pub(super) unsafe fn set_up(l: *mut lua_State, limits: &Limits, kind: SandboxKin
         redis::push_redis(l, limits, kind);
         set_field(l, -2, b"redis");
         lib::open(l);
+        variadic::limit_arguments(l);
         for name in
             [b"redis".as_slice(), b"string", b"table", b"math", b"coroutine", b"cjson", b"cmsgpack", b"struct", b"bit"]
         {
@@ -473,6 +477,12 @@ unsafe extern "C-unwind" fn collectgarbage(l: *mut lua_State) -> c_int {
     unsafe {
         if is(l, 1, ffi::LUA_TSTRING) && !matches!(bytes(l, 1), b"collect" | b"count" | b"step") {
             state(l).collector_touched.set(true);
+            // Without a pause, each allocation can be a full collection, also where no hook runs. Lua ends the name of
+            // the option at a NUL byte.
+            if bytes(l, 1).starts_with(b"setpause") && (ffi::luaL_optinteger(l, 2, 0) as c_int) < PAUSE_PERCENT_MIN {
+                ffi::lua_settop(l, 1);
+                ffi::lua_pushinteger(l, PAUSE_PERCENT_MIN.into());
+            }
         }
         error::count_steps(l, STEPS_MAX);
         original(l, Original::Collect)

@@ -242,3 +242,31 @@ fn table_functions_change_tables_as_in_lua() {
     let mut vm = Vm::new(Limits::default());
     assert_eq!(eval(&mut vm, &mut Stub::default(), source), Reply::Bulk(run_in_lua(source).into_bytes()));
 }
+
+#[test]
+fn functions_refuse_many_repetitions_of_a_long_string() {
+    for call in ["math.max(", "string.char(", "bit.bor(", "string.format(('%d'):rep(99), ", "struct.pack('b', "] {
+        let source = format!("local s, t = ('0'):rep(1e6), {{}} for i = 1, 99 do t[i] = s end {call}unpack(t))");
+        let text = error(eval(&mut Vm::new(Limits::default()), &mut Stub::default(), &source));
+        assert!(text.contains("arguments are too long"), "{call}: {text}");
+    }
+}
+
+#[test]
+fn collector_always_pauses() {
+    for arguments in ["'setpause'", "'setpause', 2^32", "'setpause\\0', 0"] {
+        let source = format!("collectgarbage({arguments}) return collectgarbage('setpause', 200)");
+        assert_eq!(eval(&mut Vm::new(Limits::default()), &mut Stub::default(), &source), Reply::Int(120));
+    }
+}
+
+#[test]
+fn host_can_read_its_clock_before_each_command_if_values_are_large() {
+    let count_interrupts = |commands: usize| {
+        let source = format!("local big = ('x'):rep(1e7) {}", "redis.pcall('ping') ".repeat(commands));
+        let mut stub = Stub::default();
+        eval(&mut Vm::new(Limits::default()), &mut stub, &source);
+        stub.interrupts
+    };
+    assert!(count_interrupts(11) >= count_interrupts(1) + 10);
+}
