@@ -275,3 +275,16 @@ fn time_for_extending_leases_counts_for_no_lease() {
         host.restart(false, |_| {});
     }
 }
+
+#[test]
+fn start_leaves_most_expired_keys_to_the_timer() {
+    let mut host = Host::new();
+    host.request("EVAL \"for key = 1, 12000 do redis.call('SET', key, 1, 'PX', 1) end\" 0");
+    host.stage = Stage::new();
+    host.stage = Host::replay(&host.dir, &host.machine, true);
+    host.machine.advance_us(1_000_000);
+    host.stage.engine.finish_startup(0).expect("sound data");
+    assert_eq!(host.stage.engine.replica.state.key_count(), 2000);
+    host.run(1);
+    assert_eq!(host.request("DBSIZE"), 0);
+}
