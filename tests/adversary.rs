@@ -415,6 +415,10 @@ fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
         assert_eq!(client.ask(&format!("SETRANGE {key} 200000000 x")), "+QUEUED");
     }
     assert_eq!(client.ask("EXEC").matches("-OOM").count(), 2);
+    for request in ["WATCH key", "SUBSCRIBE channel", &format!("BLPOP {} 1", "x".repeat(70_000))] {
+        assert!(client.ask(request).starts_with("-OOM"));
+    }
+    assert_eq!(client.ask("DEL 1"), ":1");
 }
 
 #[test]

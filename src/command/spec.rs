@@ -318,6 +318,8 @@ pub struct Spec {
     /// Clients count with it how often an owner holds a lock (the key is a hash, and the next argument its field), or
     /// how many permits a semaphore has (the key is a string).
     pub counts_holds: bool,
+    /// The connection keeps the arguments in memory after the reply.
+    pub keeps_arguments: bool,
     /// Key positions.
     pub keys: &'static [KeySpec],
     /// Documentation group.
@@ -351,6 +353,7 @@ impl Spec {
             flags,
             replaces_with: &[],
             counts_holds: false,
+            keeps_arguments: false,
             keys: &[],
             group,
             categories: Categories::empty(),

@@ -4,6 +4,7 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
+use super::memory::OUT_OF_MEMORY;
 use super::rights;
 use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
@@ -15,8 +16,6 @@ use crate::session::{Client, SessionFlags};
 use crate::value::Value;
 
 const NO_KEYSPACE: CommandError = CommandError::Text("ERR Replica can't interact with the keyspace");
-pub(super) const OUT_OF_MEMORY: CommandError =
-    CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
 
 /// The reason why a request does not run.
 enum Refusal {
@@ -110,6 +109,7 @@ impl Engine {
             // Finding the flags that a script declares is slow, so it is done only if they matter.
             let declared = self.declared_flags(client, row, argv);
             check_memory(self, declared)?;
+            self.check_kept_arguments(row, argv)?;
             if declared.contains(Flags::WRITE) {
                 self.check_replicas()?;
             }
@@ -192,12 +192,6 @@ impl Engine {
             return Err(OUT_OF_MEMORY);
         }
         Ok(())
-    }
-
-    /// Refuses a command of a script or transaction that may allocate memory above its [`Engine::hard_memory_limit`].
-    pub(super) fn check_hard_memory_limit(&mut self, row: &Row, limit: Option<u64>) -> Result<(), CommandError> {
-        let is_exceeded = row.is(Flags::DENYOOM) && limit.is_some_and(|limit| self.used_memory() > limit);
-        if is_exceeded { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
     /// Whether the request renews a lock, or changes how often an owner holds it or how many permits a semaphore has.

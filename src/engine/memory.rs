@@ -4,6 +4,9 @@
 //! INFO also reports the resident set, which includes the program's code and the allocator's free memory.
 
 use super::Engine;
+use super::commands::Row;
+use crate::command::{CommandError, Flags};
+use crate::request::Argv;
 use cap::Cap;
 #[cfg(not(tsan))]
 use mimalloc::MiMalloc as Allocator;
@@ -15,7 +18,10 @@ use std::alloc::System as Allocator;
 #[global_allocator]
 static ALLOCATOR: Cap<Allocator> = Cap::new(Allocator, usize::MAX);
 
-/// How far a script or transaction may exceed `maxmemory`, and the memory that was used at its start.
+pub(super) const OUT_OF_MEMORY: CommandError =
+    CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
+
+/// How far requests may exceed `maxmemory` that Redis 7.0 allows without any limit.
 const EXCESS_BYTES_MAX: u64 = 512 << 20;
 
 /// The results of earlier measurements.
@@ -46,6 +52,22 @@ impl Engine {
     pub(crate) fn hard_memory_limit(&mut self) -> Option<u64> {
         let limit = self.local.config.maxmemory_bytes;
         (limit > 0).then(|| limit.max(self.used_memory()).saturating_add(EXCESS_BYTES_MAX))
+    }
+
+    /// Refuses a command of a script or transaction that may allocate memory above its [`Engine::hard_memory_limit`].
+    pub(super) fn check_hard_memory_limit(&mut self, row: &Row, limit: Option<u64>) -> Result<(), CommandError> {
+        let is_exceeded = row.is(Flags::DENYOOM) && limit.is_some_and(|limit| self.used_memory() > limit);
+        if is_exceeded { Err(OUT_OF_MEMORY) } else { Ok(()) }
+    }
+
+    /// Far above `maxmemory`, refuses requests whose arguments stay in memory although they add no data.
+    pub(super) fn check_kept_arguments(&mut self, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
+        const LONG_BYTES: usize = 64 << 10;
+        let is_long = || argv.iter().map(|word| size_of_val(word) + word.len()).sum::<usize>() > LONG_BYTES;
+        let keeps = row.spec.keeps_arguments || row.is(Flags::BLOCKING) && is_long();
+        let limit = self.local.config.maxmemory_bytes;
+        let is_exceeded = keeps && limit > 0 && self.used_memory().saturating_sub(limit) > EXCESS_BYTES_MAX;
+        if is_exceeded { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
     /// Allocated bytes. Also updates the peak.

@@ -3,12 +3,12 @@
 //! A script or function runs as one command: the journal gets all its effects as one entry, and the engine sends
 //! messages and serves blocked clients after it has ended. If it fails, the changes that it has made stay.
 
-use super::admission::OUT_OF_MEMORY;
 use super::call::JOURNAL_LOST;
 use super::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::error_recorder::ErrorRecorder;
 use super::function_stats::RunningFunction;
 use super::functions::LoadingHost;
+use super::memory::OUT_OF_MEMORY;
 use super::{Engine, rights};
 use crate::acl::Origin;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec, keys_with_access};

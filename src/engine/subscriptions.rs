@@ -27,6 +27,7 @@ const SUBSCRIBE: ServerCommand = ServerCommand::engine(
         summary: "Subscribes to channels.",
         complexity: "O(N) where N is the number of channels to subscribe to.",
         syntax: "channel [channel ...]",
+        keeps_arguments: true,
         ..Spec::new("subscribe", -2, Group::PubSub, LISTENING)
     },
     |cx, out| cx.subscribe(Kind::Channel, out),
@@ -49,6 +50,7 @@ const PSUBSCRIBE: ServerCommand = ServerCommand::engine(
         summary: "Subscribes to all channels whose names match patterns.",
         complexity: "O(N) where N is the number of patterns the client is already subscribed to.",
         syntax: "pattern=<pattern> [pattern=<pattern> ...]",
+        keeps_arguments: true,
         ..Spec::new("psubscribe", -2, Group::PubSub, LISTENING)
     },
     |cx, out| cx.subscribe(Kind::Pattern, out),
@@ -73,6 +75,7 @@ const SSUBSCRIBE: ServerCommand = ServerCommand::engine(
         complexity: "O(N) where N is the number of shard channels to subscribe to.",
         syntax: "shardchannel [shardchannel ...]",
         keys: SHARD_CHANNELS,
+        keeps_arguments: true,
         ..Spec::new("ssubscribe", -2, Group::PubSub, LISTENING)
     },
     |cx, out| cx.subscribe(Kind::Shard, out),

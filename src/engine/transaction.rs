@@ -130,6 +130,7 @@ const WATCH: ServerCommand = ServerCommand::connection(
         complexity: "O(1) for every key.",
         syntax: "key [key ...]",
         categories: Categories::empty(),
+        keeps_arguments: true,
         ..Spec::new("watch", -2, Group::Transactions, FLAGS.union(Flags::FAST).union(Flags::NOT_QUEUED))
     },
     watch,

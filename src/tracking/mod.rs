@@ -213,7 +213,12 @@ impl Tracking {
         clients
     }
 
-    /// If more than `most` keys are remembered, forgets a random one. Returns it and the clients that cached it.
+    /// Whether more than `most` keys are remembered, or their names take more than 256 MB.
+    pub fn is_full(&self, most: usize) -> bool {
+        self.table.is_full(most)
+    }
+
+    /// If [`Tracking::is_full`], forgets a random key. Returns it and the clients that cached it.
     pub fn evict(&mut self, most: usize, random: &mut impl Rng) -> Option<(Box<[u8]>, Vec<ClientId>)> {
         let (key, mut clients) = self.table.evict(most, random)?;
         clients.retain(|client| self.trackers.get(client).is_some_and(|tracker| tracker.mode != Mode::Broadcast));

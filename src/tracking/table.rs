@@ -8,11 +8,15 @@ use smallvec::SmallVec;
 /// Clients by ascending id. Most keys have few readers; with thousands of readers a binary search is still fast.
 type Readers = SmallVec<[ClientId; 2]>;
 
+/// The total length of the keys above which the table is full.
+const KEY_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
+
 #[derive(Debug, Default)]
 pub(super) struct Table {
     keys: IndexMap<Box<[u8]>, Readers, ahash::RandomState>,
     /// **Invariant:** the sum of the lengths of all `Readers`. [`Table::clear`] checks it.
     items: usize,
+    key_bytes: usize,
 }
 
 impl Table {
@@ -34,7 +38,10 @@ impl Table {
     pub(super) fn add(&mut self, key: &[u8], client: ClientId, is_tracking: impl Fn(ClientId) -> bool) {
         let readers = match self.keys.get_mut(key) {
             Some(readers) => readers,
-            None => self.keys.entry(key.into()).or_default(),
+            None => {
+                self.key_bytes += key.len();
+                self.keys.entry(key.into()).or_default()
+            }
         };
         if readers.binary_search(&client).is_ok() {
             return;
@@ -53,17 +60,23 @@ impl Table {
     pub(super) fn remove(&mut self, key: &[u8]) -> Vec<ClientId> {
         self.keys.swap_remove(key).map_or_else(Vec::new, |readers| {
             self.items -= readers.len();
+            self.key_bytes -= key.len();
             readers.into_vec()
         })
     }
 
-    /// If there are more than `most` keys, removes a random one.
+    pub(super) fn is_full(&self, most: usize) -> bool {
+        self.keys.len() > most || self.key_bytes > KEY_BYTES_MAX
+    }
+
+    /// If the table is full, removes a random key.
     pub(super) fn evict(&mut self, most: usize, random: &mut impl Rng) -> Option<(Box<[u8]>, Vec<ClientId>)> {
-        if self.keys.len() <= most {
+        if !self.is_full(most) {
             return None;
         }
         let (key, readers) = self.keys.swap_remove_index(random.random_range(0..self.keys.len()))?;
         self.items -= readers.len();
+        self.key_bytes -= key.len();
         Some((key, readers.into_vec()))
     }
 }

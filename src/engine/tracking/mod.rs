@@ -208,7 +208,7 @@ impl Engine {
     /// them. Called before each command and once a second.
     pub(crate) fn limit_tracking_table(&mut self) {
         let max_keys = self.local.config.tracking_table_max_keys;
-        if max_keys == 0 || self.local.tracking.keys() <= max_keys {
+        if max_keys == 0 || !self.local.tracking.is_full(max_keys) {
             self.local.evictions_in_a_row = 0;
             return;
         }

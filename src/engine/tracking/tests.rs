@@ -577,3 +577,11 @@ fn client_reply_off_does_not_suppress_invalidations() {
         "#,
     );
 }
+
+#[test]
+fn long_keys_fill_the_table_sooner() {
+    let mut stage = crate::transcript::Stage::new();
+    stage.play("A: CLIENT TRACKING ON\nA= +OK");
+    (0..9).for_each(|nth| stage.play(&format!("A: GET {nth}{}\nA= nil", "x".repeat(300_000))));
+    assert_eq!(stage.engine.local.tracking.keys(), 4);
+}

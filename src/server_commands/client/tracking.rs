@@ -15,6 +15,7 @@ pub(super) const TRACKING: ServerCommand = ServerCommand::engine(
         complexity: "O(1). Some options may introduce additional complexity.",
         syntax: "status=<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] \
                  [OPTOUT] [NOLOOP]",
+        keeps_arguments: true,
         ..Spec::new("tracking", -3, Group::Connection, OWN)
     },
     tracking,
