@@ -242,7 +242,9 @@ impl Engine {
                 // If this is not logged, the next start extends the lease again.
                 args::log_words(&[b"PEXPIREAT", &key], deadline, |words| self.replica.recorder.log(db, words));
             }
-            self.finish_command();
+            self.notify_of_changes(None);
+            // Not `finish_command`: serving blocked clients would advance the time.
+            self.finish_changes();
         }
         if count > 0 {
             tracing::info!("Extended {count} leases by up to {grace_ms} ms");

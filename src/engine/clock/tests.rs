@@ -268,6 +268,8 @@ fn time_for_extending_leases_counts_for_no_lease() {
     }
     host.request("SET long owner PX 2000");
     host.request(&format!("SET date owner PXAT {}", host.wall_ms() + 10_000));
+    host.stage.play("W: BLPOP queue 1");
+    host.stage.engine.local.blocked_clients.signal(0, b"queue");
     host.stage.engine.local.observers.add(SlowExtensions);
     host.stage.engine.extend_leases(500);
     for _ in 0..2 {
