@@ -93,6 +93,9 @@
 //! check this, and a timer deletes the key on time. The server that holds the key decides the deletion once and logs
 //! it.
 //!
+//! A single server sets its time back in one case: after it has extended all leases, by the time that this took. No
+//! command runs meanwhile, so no client and no entry sees the later time.
+//!
 //! # Journal and tickets
 //!
 //! The journal stores effects, not requests: what Redis would propagate, one entry for each command, script or

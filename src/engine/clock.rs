@@ -48,11 +48,19 @@ impl Engine {
     /// have run since `start`. Does nothing if at most [`STEP_MS`] have passed.
     pub(super) fn rewind_clock(&mut self, start: Millis) {
         debug_assert!(self.replica.now <= start, "no entry is newer than the clock");
-        if self.replica.clock.now().since(start) > STEP_MS {
-            self.replica.clock.continue_from(Millis(start.0 + 1));
-            self.journal.keep_anchor(self.replica.clock.anchor());
-            self.apply_wall_clock_step();
+        let end = self.replica.clock.now();
+        if end.since(start) <= STEP_MS {
+            return;
         }
+        // Both times are rounded down. If the log keeps the old anchor, the clock must return to it: otherwise a
+        // restart would shorten leases.
+        for time in [start, end] {
+            self.replica.clock.continue_from(Millis(time.0 + 1));
+            if self.journal.keep_anchor(self.replica.clock.anchor()) {
+                break;
+            }
+        }
+        self.apply_wall_clock_step();
     }
 
     fn log_clock(&mut self) {

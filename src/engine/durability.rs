@@ -194,8 +194,10 @@ impl Engine {
             self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
         } else if self.journal.last().index > 0 || self.replica.state.all().next().is_some() {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
-            let manifest = self.local.config.log_dir().join(self.setting(b"appendfilename") + ".manifest");
-            warn_if_exists(&manifest, "holdfast has its own log there. Later changes by redis-server are missing");
+            let (config, name) = (&self.local.config, self.setting(b"appendfilename"));
+            for file in [config.dir.join(&name), config.log_dir().join(name + ".manifest")] {
+                warn_if_exists(&file, "holdfast has its own log. Any later changes by redis-server are missing");
+            }
         } else if self.import_aof()?.is_none() {
             warn_if_exists(&self.local.config.dir.join(&self.local.config.dbfilename), "appendonly is yes");
         }
@@ -219,7 +221,7 @@ impl Engine {
     }
 
     /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now. Never
-    /// shortens a lease. Server time stands still meanwhile, because a million leases take seconds.
+    /// shortens a lease. Then sets the clock back by the duration of this call: a million leases take seconds.
     pub(super) fn extend_leases(&mut self, grace_ms: i64) {
         let (now, start) = (self.replica.now, self.replica.clock.now());
         let extended = |deadline: Deadline| {

@@ -194,8 +194,10 @@ pub trait Journal: Send {
     /// Starts to sync all appended entries, whatever the [`FsyncPolicy`] is.
     fn sync_soon(&mut self) {}
     /// Stores how server time runs, so that a restart can [continue](crate::time::Clock::resume) it. Does nothing
-    /// without a disk.
-    fn keep_anchor(&mut self, _anchor: ClockAnchor) {}
+    /// without a disk. Logs an error, and returns false then.
+    fn keep_anchor(&mut self, _anchor: ClockAnchor) -> bool {
+        true
+    }
     /// Sets when entries are synced. Does nothing without a disk.
     fn set_fsync(&mut self, _policy: FsyncPolicy) {}
     /// Statistics of the log; `None` without a disk.

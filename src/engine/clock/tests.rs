@@ -283,6 +283,7 @@ fn start_leaves_most_expired_keys_to_the_timer() {
     let mut host = Host::new();
     host.request("EVAL \"for key = 1, 12000 do redis.call('SET', key, 1, 'PX', 1) end\" 0");
     host.stage = Stage::new();
+    host.machine.advance_us(1_000_000);
     host.stage = Host::replay(&host.dir, &host.machine, true);
     host.machine.advance_us(1_000_000);
     host.stage.engine.finish_startup(0).expect("sound data");

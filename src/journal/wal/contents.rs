@@ -125,7 +125,7 @@ impl Contents {
             None => self.files.snapshots.first().copied().unwrap_or(0),
         };
         if end.reached >= expected {
-            let (first, length) = self.parts.unwrap_or_default().segment_length;
+            let Parts { newest: first, newest_bytes: length, .. } = self.parts.unwrap_or_default();
             return match end.tail.as_ref().filter(|tail| tail.first == first && tail.len < length) {
                 Some(tail) => missing(first, format!("is too short: it had {length} bytes, and {} are left", tail.len)),
                 None => Ok(()),

@@ -2,7 +2,7 @@
 //! fails.
 
 use nix::errno::Errno;
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise, posix_fallocate};
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -25,7 +25,7 @@ pub(super) trait Disk: Send + Sync {
     fn drop_cache(&self, name: &str) -> io::Result<()>;
     /// Reads up to `length` bytes at `offset`; fewer at the end of the file.
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;
-    /// Truncates or extends a file to `len` bytes, and syncs it.
+    /// Truncates a file to `len` bytes, and syncs it.
     fn truncate(&self, name: &str, len: u64) -> io::Result<()>;
     /// Renames a file. Replaces an existing one with the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
@@ -41,6 +41,8 @@ pub(super) trait Disk: Send + Sync {
 pub(super) trait DiskFile: Send {
     /// Writes all of `bytes` at `offset`. After an error some of them may be written.
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()>;
+    /// Replaces `len` bytes at `offset` by zeros that take no space. The length of the file does not change.
+    fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()>;
     /// Syncs the written data.
     fn sync(&mut self) -> io::Result<()>;
     /// Another handle of the file. If both sync at the same time, only one may get the error.
@@ -176,6 +178,11 @@ impl DiskFile for File {
         self.write_all_at(bytes, offset)
     }
 
+    fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()> {
+        let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+        Ok(fallocate(self, flags, offset.cast_signed(), len.cast_signed())?)
+    }
+
     fn sync(&mut self) -> io::Result<()> {
         self.sync_data()
     }
@@ -192,6 +199,15 @@ impl DiskFile for File {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hole_keeps_the_length_of_a_file() {
+        let dir = crate::transcript::Scratch::new();
+        let disk = Directory::open(dir.path()).expect("a directory");
+        let mut file = disk.create("file", 0).expect("a file");
+        file.write_at(b"abcde", 0).and_then(|()| file.punch_hole(2, 3)).expect("a sound disk");
+        assert_eq!(disk.read_at("file", 0, 9).expect("a file"), b"ab\0\0\0");
+    }
 
     /// Otherwise clients that occupy all file descriptors end the server when the log begins a new segment.
     #[test]

@@ -59,7 +59,7 @@ pub(super) fn found_cluster(
     let ballot = Ballot { node, term: FIRST.term, vote: 0, committed: FIRST.number };
     snapshot.complete_file().map_err(io)?;
     snapshot.publish_in_cluster(FIRST, None, |parts| (parts.ballot, parts.last) = (ballot, reached)).map_err(io)?;
-    manifest.set_ballot(ballot).map_err(io)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -295,13 +295,13 @@ impl Log {
     }
 
     /// Continues with record `next` in a new segment. A snapshot replaces all earlier records; the caller notes that in
-    /// the manifest.
-    pub(super) fn continue_after_snapshot(&mut self, next: u64) -> io::Result<()> {
+    /// the manifest. Returns the length of the segment.
+    pub(super) fn continue_after_snapshot(&mut self, next: u64) -> io::Result<u64> {
         let (prepared, least) = (self.prepared.take(), LEAST_BYTES.min(self.segment_bytes));
         let format = self.segment.format.max(Format::Cluster);
         self.segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, least, next, format)?;
         (self.next, self.durable, self.dirty) = (next, next - 1, false);
-        Ok(())
+        Ok(self.segment.reserved)
     }
 
     /// The name of a file that a restart needs, and that someone has deleted, replaced or overwritten.
@@ -395,9 +395,7 @@ impl Segment {
         match erase(&mut *file, tail.at, tail.torn_until) {
             // A file system that copies on write needs space even for that.
             Err(error) if is_full(&error) => {
-                disk.truncate(&name, tail.at)?;
-                // The manifest expects this length. The added zeros take no space.
-                disk.truncate(&name, tail.len)?;
+                file.punch_hole(tail.at, tail.len - tail.at)?;
                 reserved = tail.at;
             }
             erased => erased?,

@@ -8,7 +8,7 @@
 //! once, and must outlive every segment.
 //!
 //! ```text
-//! file  two slots of 4096 bytes, written in turn, so that an interrupted write leaves the other one;
+//! file  two slots of 4096 bytes, written one after the other, so that an interrupted write leaves one of them;
 //!       the slot with the higher number counts
 //! slot  magic 8, CRC32C of what follows in the first 512 bytes 4, zero 4, number of the write 8, then the fields of
 //!       `Parts`, 8 each, then zeros, where later versions can have more fields
@@ -43,8 +43,8 @@ const NONE: u64 = u64::MAX;
 pub(super) struct Parts {
     /// First index of the newest segment.
     pub(super) newest: u64,
-    /// The first index of a segment, and the length with which it was created. A crash does not shorten it.
-    pub(super) segment_length: (u64, u64),
+    /// The least length of that segment; 0 if it is unknown. A crash does not shorten a segment.
+    pub(super) newest_bytes: u64,
     /// Index of a record that the log reaches at least: the last one when the manifest was written.
     pub(super) last: u64,
     /// Last index of the newest snapshot.
@@ -77,7 +77,7 @@ impl Parts {
     pub(super) fn of(files: &Files) -> Self {
         Self {
             newest: files.segments.last().copied().unwrap_or(0),
-            segment_length: (0, 0),
+            newest_bytes: 0,
             last: 0,
             snapshot: files.snapshots.first().copied(),
             // Only data from elsewhere make a snapshot before the first record.
@@ -97,7 +97,7 @@ impl Parts {
         files.parts.extend(segments);
         files.parts.extend(files.snapshots.extract_if(.., |index| *index > last).map(snapshot_name));
         self.newest = files.segments.last().copied().unwrap_or(0);
-        self.segment_length = (0, 0);
+        self.newest_bytes = 0;
         self.last = self.last.min(last);
     }
 
@@ -134,8 +134,7 @@ impl Parts {
         // Zero in a manifest that is older than this field.
         let ends = number(80).checked_sub(1);
         let ballot = Ballot { node: number(88), term: number(96), vote: number(104), committed: number(112) };
-        let segment_length = (number(120), number(128));
-        Some((Self { newest, segment_length, last, snapshot, base, ends, anchor, ballot }, number(16)))
+        Some((Self { newest, newest_bytes: number(120), last, snapshot, base, ends, anchor, ballot }, number(16)))
     }
 
     fn slot(&self, number: u64) -> [u8; USED] {
@@ -157,8 +156,7 @@ impl Parts {
             self.ballot.term,
             self.ballot.vote,
             self.ballot.committed,
-            self.segment_length.0,
-            self.segment_length.1,
+            self.newest_bytes,
         ];
         for (field, number) in slot[16..].chunks_mut(8).zip(numbers) {
             field.copy_from_slice(&number.to_le_bytes());
@@ -219,7 +217,7 @@ impl Manifest {
 
     /// Names the newest segment. It must be durable, and so must all records up to `last`.
     pub(super) fn name_segment(&self, first: u64, bytes: u64, last: u64) -> io::Result<()> {
-        self.update(|parts| (parts.newest, parts.segment_length, parts.last) = (first, (first, bytes), last))
+        self.update(|parts| (parts.newest, parts.newest_bytes, parts.last) = (first, bytes, last))
     }
 
     /// What the log consists of.
@@ -277,16 +275,10 @@ impl Manifest {
     /// Changes the parts, and makes that durable. After an error the old or the new parts count.
     pub(super) fn update(&self, change: impl FnOnce(&mut Parts)) -> io::Result<()> {
         let mut state = self.state.lock();
-        let (before, mut parts) = (state.parts, state.parts);
+        let mut parts = state.parts;
         change(&mut parts);
+        // If a slot is damaged, the other one counts. With old parts the server could discard data or vote twice.
         self.write_slot(&mut state, parts)?;
-        // If a slot is damaged, the other one counts. It may name older files, because a start finds the newer ones. Any
-        // other old field could make the server discard data, end leases or vote twice.
-        let Parts { newest, segment_length, last, snapshot, .. } = parts;
-        let has_grown = newest >= before.newest && last >= before.last && snapshot >= before.snapshot;
-        if has_grown && parts == (Parts { newest, segment_length, last, snapshot, ..before }) {
-            return Ok(());
-        }
         self.write_slot(&mut state, parts)
     }
 

@@ -493,7 +493,7 @@ impl Journal for Wal {
         }
     }
 
-    fn keep_anchor(&mut self, anchor: ClockAnchor) {
+    fn keep_anchor(&mut self, anchor: ClockAnchor) -> bool {
         let changed = self.anchor.replace(anchor) != Some(anchor);
         // Else it is written with the first snapshot.
         if changed
@@ -501,7 +501,9 @@ impl Journal for Wal {
             && let Err(error) = self.manifest.update(|parts| parts.anchor = Some(anchor))
         {
             log_warning(&format!("Cannot write {MANIFEST}: {error}. Leases may last longer after the next start"));
+            return false;
         }
+        true
     }
 
     fn failure(&self) -> Option<String> {

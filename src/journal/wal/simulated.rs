@@ -243,7 +243,7 @@ impl Disk for Simulated {
         inner.operate()?;
         let content = inner.content(name)?;
         let content = &mut inner.contents[content];
-        content.now.resize(len as usize, 0);
+        content.now.truncate(len as usize);
         content.safe.clone_from(&content.now);
         content.writes.clear();
         Ok(())
@@ -304,6 +304,10 @@ impl DiskFile for Opened {
         content.now[at..at + written].copy_from_slice(&bytes[..written]);
         content.writes.push((at, bytes[..written].to_vec()));
         dark.map_or(Ok(()), Err)
+    }
+
+    fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()> {
+        self.write_at(&vec![0; len as usize], offset)
     }
 
     fn sync(&mut self) -> io::Result<()> {

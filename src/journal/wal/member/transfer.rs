@@ -181,9 +181,9 @@ impl Member {
     fn replace_log(&self, log: &mut Log, index: u64) -> io::Result<()> {
         log.disk().rename(RECEIVED, &snapshot_name(index))?;
         log.disk().sync_directory()?;
-        log.continue_after_snapshot(index + 1)?;
+        let bytes = log.continue_after_snapshot(index + 1)?;
         self.manifest.update(|parts| {
-            (parts.newest, parts.last, parts.ballot) = (index + 1, index, self.ballot);
+            (parts.newest, parts.newest_bytes, parts.last, parts.ballot) = (index + 1, bytes, index, self.ballot);
             (parts.snapshot, parts.base) = (Some(index), Some(index));
         })
     }

@@ -63,6 +63,20 @@ fn open_log_notices_that_a_backup_has_overwritten_its_segment() {
 }
 
 #[test]
+fn open_log_notices_that_a_recent_backup_lacks_the_last_batch() {
+    let (disk, name) = (Simulated::default(), segment_name(1));
+    let mut wal = open(&disk).expect("an empty directory");
+    write(&mut wal, 1, 1);
+    let backup = disk.read_at(&name, 0, SEGMENT as usize).expect("a segment");
+    // So that no mark follows the last batch.
+    wal.set_fsync(FsyncPolicy::Never);
+    write(&mut wal, 2, 2);
+    disk.open(&name).and_then(|mut file| file.write_at(&backup, 0)).expect("a segment");
+    wal.check_files();
+    assert_eq!(wal.deleted_file(), Some(name));
+}
+
+#[test]
 fn log_that_opens_without_its_newest_snapshot_misses_only_older_files() {
     let disk = Simulated::default();
     let mut wal = open(&disk).expect("an empty directory");
