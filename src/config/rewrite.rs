@@ -63,11 +63,13 @@ impl Config {
         let mut new = Vec::with_capacity(old.len());
         let mut written = vec![false; self.values.len()];
         let mut has_signature = false;
+        // Then users go to the end, where they replace those of the included files.
+        let has_includes = old.split(|&b| b == b'\n').any(|line| is_directive(line, b"include"));
         let mut users = users.iter().filter(|_| self.aclfile.is_none()).map(|user| quote_user(user)).peekable();
         for line in old.strip_suffix(b"\n").unwrap_or(old).split(|&b| b == b'\n').filter(|_| !old.is_empty()) {
             has_signature |= trim(line) == SIGNATURE;
-            if is_user(line) {
-                users.next().into_iter().for_each(|user| push_line(&mut new, &user));
+            if is_directive(line, b"user") {
+                users.next_if(|_| !has_includes).into_iter().for_each(|user| push_line(&mut new, &user));
                 continue;
             }
             let Some((index, row, words)) = setting_of(line) else {
@@ -144,11 +146,11 @@ impl Config {
     }
 }
 
-/// Whether it is a line `user`.
-fn is_user(line: &[u8]) -> bool {
+/// Whether the first word of the line is `directive`.
+fn is_directive(line: &[u8], directive: &[u8]) -> bool {
     let line = trim(line);
     !line.starts_with(b"#")
-        && split_words(line).is_some_and(|words| words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"user")))
+        && split_words(line).is_some_and(|words| words.first().is_some_and(|name| name.eq_ignore_ascii_case(directive)))
 }
 
 /// The setting of a line, and the words after its name. `None` for comments and other directives.

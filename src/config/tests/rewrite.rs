@@ -105,7 +105,7 @@ fn user_lines_are_replaced_in_place() {
 fn rewritten_user_replaces_that_of_an_included_file() {
     let dir = crate::transcript::Scratch::new();
     std::fs::write(dir.path().join("users.conf"), "user app on").expect("a file");
-    let old = format!("include {}/users.conf\n", dir.text());
+    let old = format!("user other on\ninclude {}/users.conf\n", dir.text());
     let new = from_text(&old).expect("valid").rewritten(old.as_bytes(), false, &[b"user app off".to_vec()]);
     let config = from_text(&String::from_utf8_lossy(&new)).expect("valid");
     assert_eq!(config.users.iter().map(|user| user.rules.concat()).collect::<Vec<_>>(), [b"off"]);
