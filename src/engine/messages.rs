@@ -2,9 +2,11 @@
 
 use crate::config::OutputLimits;
 use crate::reply::Sink;
+use crate::request::ClientId;
 use crate::resp::Encoder;
 use crate::session::{Session, SessionFlags};
 use ahash::AHashMap;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,6 +14,8 @@ use std::sync::Arc;
 const SMALL_BYTES: usize = 32 << 20;
 /// The memory that the messages of one command may take in all outboxes together.
 const OUTPUT_BYTES_MAX: usize = 512 << 20;
+/// What each receiver may still get after that. So a client does not lose its connection for the messages of others.
+const EXCESS_BYTES_MAX: usize = 16 << 10;
 
 /// Messages of the running command that are not in an outbox yet. Several receivers can share one text.
 #[derive(Default)]
@@ -22,7 +26,9 @@ pub(crate) struct PendingMessages {
     pub(crate) kept_bytes: usize,
     /// The memory that the messages need when each receiver has its own copy.
     pub(crate) output_bytes: usize,
-    /// Receivers of messages beyond [`OUTPUT_BYTES_MAX`]. The engine must close their connections.
+    /// The bytes for each receiver after [`OUTPUT_BYTES_MAX`] was reached.
+    pub(crate) excess_bytes: BTreeMap<ClientId, usize>,
+    /// Receivers that have exceeded [`EXCESS_BYTES_MAX`]. The engine must close their connections.
     pub(crate) overrun: Vec<Arc<Session>>,
 }
 
@@ -67,8 +73,14 @@ impl PendingMessages {
     }
 
     fn add_receiver(&mut self, to: &Arc<Session>, text: Range<usize>, after_reply: bool) {
-        if self.output_bytes < OUTPUT_BYTES_MAX {
-            self.output_bytes += size_of::<PendingMessage>() + text.len();
+        let bytes = size_of::<PendingMessage>() + text.len();
+        let mut has_little = || {
+            let total = self.excess_bytes.entry(to.id).or_default();
+            *total += bytes;
+            *total <= EXCESS_BYTES_MAX
+        };
+        if self.output_bytes < OUTPUT_BYTES_MAX || has_little() {
+            self.output_bytes += bytes;
             self.to.push(PendingMessage { to: Arc::clone(to), text, after_reply });
         } else if !to.has(SessionFlags::KILLED) {
             to.set_flags(SessionFlags::KILLED);
@@ -151,12 +163,14 @@ mod tests {
     fn copies_for_many_receivers_are_limited() {
         let mut stage = Stage::new();
         (0..200).for_each(|nth| stage.play(&format!("S{nth}: SUBSCRIBE c")));
+        stage.play("O: SUBSCRIBE other");
         for _ in 0..4 {
             stage.engine.local.publish(b"c", &vec![b'x'; 1 << 20]);
         }
         assert_eq!(stage.engine.local.pending_messages.to.len(), 512);
+        stage.engine.local.publish(b"other", b"short");
         stage.engine.finish_command();
-        assert_eq!((stage.engine.local.stats.output_buffer_kills, stage.engine.take_ready().len()), (200, 200));
+        assert_eq!((stage.engine.local.stats.output_buffer_kills, stage.engine.take_ready().len()), (200, 201));
     }
 
     /// Both have no limit by default in Redis. `MONITOR` in a terminal that was stopped has filled many a memory.
