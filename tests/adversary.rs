@@ -403,22 +403,28 @@ fn small_maxmemory_counts_keys_and_clients_only() {
 
 #[test]
 fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
-    let server = Server::start(&["--maxmemory", "8mb"]);
-    let mut client = server.connect();
-    let reply = client.ask("EVAL \"for key = 1, 5 do redis.call('SETRANGE', key, 2e8, 'x') end\" 0");
-    assert!(reply.starts_with("-OOM"), "{reply}");
-    assert_eq!(client.ask("DBSIZE"), ":3");
-    let server = Server::start(&["--maxmemory", "8mb"]);
-    let mut client = server.connect();
+    const TIMEOUT: Duration = Duration::from_secs(120);
+    let start = || {
+        let server = Server::start(&["--maxmemory", "16mb"]);
+        assert_eq!(server.connect().ask("SETRANGE value 3999999 x"), ":4000000");
+        (server.connect(), server)
+    };
+    let reply = start().0.ask_within("EVAL \"for key = 1, 200 do redis.call('COPY', 'value', key) end\" 0", TIMEOUT);
+    assert!(reply.is_some_and(|reply| reply.starts_with("-OOM")));
+    let (mut client, _server) = start();
     assert_eq!(client.ask("MULTI"), "+OK");
-    for key in 1..=5 {
-        assert_eq!(client.ask(&format!("SETRANGE {key} 200000000 x")), "+QUEUED");
+    for key in 1..=200 {
+        assert_eq!(client.ask(&format!("COPY value {key}")), "+QUEUED");
     }
-    assert_eq!(client.ask("EXEC").matches("-OOM").count(), 2);
+    let refused = client.ask_within("EXEC", TIMEOUT).expect("a reply").matches("-OOM").count();
+    assert!((60..70).contains(&refused), "{refused}");
+    assert_eq!(client.ask("CONFIG SET maxmemory 1mb"), "+OK");
     for request in ["WATCH key", "SUBSCRIBE channel", &format!("BLPOP {} 1", "x".repeat(70_000))] {
         assert!(client.ask(request).starts_with("-OOM"));
     }
-    assert_eq!(client.ask("DEL 1"), ":1");
+    for (call, reply) in [("'COPY', 'value', 'new'", "-OOM"), ("'SET', 'result', 1", "+OK")] {
+        assert!(client.ask(&format!("EVAL \"redis.call('DEL', 'x') return redis.call({call})\" 0")).starts_with(reply));
+    }
 }
 
 #[test]

@@ -159,6 +159,7 @@ impl Engine {
         }
         // The recorder reuses the buffer for the next command.
         self.replica.recorder.changes = changes;
+        self.replica.recorder.miss_bytes = 0;
     }
 
     /// Makes the next EXEC of all clients fail that watch the changed key. Removes their watches of this key, so that

@@ -21,7 +21,7 @@ static ALLOCATOR: Cap<Allocator> = Cap::new(Allocator, usize::MAX);
 pub(super) const OUT_OF_MEMORY: CommandError =
     CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
 
-/// How far requests may exceed `maxmemory` that Redis 7.0 allows without any limit.
+/// Redis 7.0 lets some requests exceed `maxmemory` without a limit. holdfast allows this many bytes.
 const EXCESS_BYTES_MAX: u64 = 512 << 20;
 
 /// The results of earlier measurements.
@@ -47,27 +47,31 @@ impl Engine {
         limit > 0 && self.used_memory() > limit
     }
 
-    /// The memory above which a script or transaction that starts now may add no data. `maxmemory` itself applies only
-    /// to its first write, but a loop must not fill the memory of the machine.
-    pub(crate) fn hard_memory_limit(&mut self) -> Option<u64> {
+    fn is_far_above_maxmemory(&mut self) -> bool {
         let limit = self.local.config.maxmemory_bytes;
-        (limit > 0).then(|| limit.max(self.used_memory()).saturating_add(EXCESS_BYTES_MAX))
+        limit > 0 && self.used_memory().saturating_sub(limit) > EXCESS_BYTES_MAX
     }
 
-    /// Refuses a command of a script or transaction that may allocate memory above its [`Engine::hard_memory_limit`].
-    pub(super) fn check_hard_memory_limit(&mut self, row: &Row, limit: Option<u64>) -> Result<(), CommandError> {
-        let is_exceeded = row.is(Flags::DENYOOM) && limit.is_some_and(|limit| self.used_memory() > limit);
-        if is_exceeded { Err(OUT_OF_MEMORY) } else { Ok(()) }
+    /// Far above `maxmemory`, refuses a command of a script or transaction that adds data. `maxmemory` itself applies
+    /// only to the first write, but a loop must not fill the memory of the machine.
+    #[inline]
+    pub(super) fn check_hard_memory_limit(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
+        const FEW_CHANGES: u64 = 16;
+        const SHORT_BYTES: usize = 1024;
+        if !row.is(Flags::DENYOOM) || !self.is_far_above_maxmemory() {
+            return Ok(());
+        }
+        // Redisson's script for a release also stores its result with SET.
+        let is_short_set = !row.spec.replaces_with.is_empty() && request_bytes(argv) <= SHORT_BYTES;
+        let has_changed_little = self.replica.recorder.dirty < self.dirty_before + FEW_CHANGES;
+        if is_short_set && has_changed_little || self.changes_lock(db, row, argv) { Ok(()) } else { Err(OUT_OF_MEMORY) }
     }
 
     /// Far above `maxmemory`, refuses requests whose arguments stay in memory although they add no data.
     pub(super) fn check_kept_arguments(&mut self, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         const LONG_BYTES: usize = 64 << 10;
-        let is_long = || argv.iter().map(|word| size_of_val(word) + word.len()).sum::<usize>() > LONG_BYTES;
-        let keeps = row.spec.keeps_arguments || row.is(Flags::BLOCKING) && is_long();
-        let limit = self.local.config.maxmemory_bytes;
-        let is_exceeded = keeps && limit > 0 && self.used_memory().saturating_sub(limit) > EXCESS_BYTES_MAX;
-        if is_exceeded { Err(OUT_OF_MEMORY) } else { Ok(()) }
+        let keeps = row.spec.keeps_arguments || row.is(Flags::BLOCKING) && request_bytes(argv) > LONG_BYTES;
+        if keeps && self.is_far_above_maxmemory() { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
     /// Allocated bytes. Also updates the peak.
@@ -77,4 +81,9 @@ impl Engine {
         memory.peak_bytes = memory.peak_bytes.max(bytes);
         bytes
     }
+}
+
+/// The memory for a copy of the request.
+fn request_bytes(argv: Argv<'_>) -> usize {
+    argv.iter().map(|word| size_of::<Vec<u8>>() + word.len()).sum()
 }

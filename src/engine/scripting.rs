@@ -292,7 +292,6 @@ impl ServerContext<'_> {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,
             out_of_memory_at_start: out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM),
-            hard_memory_limit: self.engine.hard_memory_limit(),
             wrote: false,
             slow: false,
             function: function.map(|name| (name, self.args)),
@@ -397,7 +396,6 @@ struct ScriptHost<'a> {
     read_only: bool,
     /// At the start of the script, `maxmemory` was exceeded.
     out_of_memory_at_start: bool,
-    hard_memory_limit: Option<u64>,
     /// The script has called a write command, so it cannot be killed any more.
     wrote: bool,
     /// The script has run longer than `busy-reply-threshold`: the busy handler replies to other clients.
@@ -444,7 +442,7 @@ impl ScriptHost<'_> {
             let db = self.client.db;
             self.engine.check_write(|engine| engine.script_write_class(db, row, argv))?;
             self.engine.check_script_size(db, row, argv)?;
-            self.engine.check_hard_memory_limit(row, self.hard_memory_limit)?;
+            self.engine.check_hard_memory_limit(db, row, argv)?;
         }
         if row.is(Flags::WRITE) && !self.wrote {
             self.engine.check_replicas()?;

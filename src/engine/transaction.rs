@@ -71,14 +71,13 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     out.array(transaction.queue.len());
     send_unless_muted(cx.client, out);
     let mut flow = Flow::Next;
-    let memory_limit = cx.engine.hard_memory_limit();
     for request in &transaction.queue {
         let argv = request.argv();
         let checked = cx.engine.lookup(&argv).and_then(|row| {
             // Checked again, because the rights may have changed since the request was queued.
             let allowed = cx.engine.check_rights(cx.client, row, &argv, Origin::Multi);
             allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)))?;
-            cx.engine.check_hard_memory_limit(row, memory_limit).map(|()| row)
+            cx.engine.check_hard_memory_limit(cx.client.db, row, &argv).map(|()| row)
         });
         match checked.map(|row| cx.engine.call(cx.client, row, &argv, Context::Exec, out)) {
             Ok(Flow::Close) => flow = Flow::Close,

@@ -119,8 +119,8 @@ pub struct Recorder {
     pub keeps_expired: bool,
     /// Changes in order.
     pub changes: Vec<Change>,
-    /// The memory that the `keymiss` events of the running command need.
-    miss_bytes: usize,
+    /// The memory that the `keymiss` events among them need.
+    pub miss_bytes: usize,
     /// Effects in order, for the next journal entry.
     pub effects: Effects,
     /// The number of these effects that delete expired keys.
@@ -331,9 +331,8 @@ impl Recorder {
     /// Counts a read of a missing key. Records no event after [`MISS_BYTES_MAX`].
     pub(super) fn record_miss(&mut self, db: usize, key: &[u8]) {
         self.stats.misses += 1;
-        let earlier_bytes = if self.changes.is_empty() { 0 } else { self.miss_bytes };
-        if earlier_bytes < MISS_BYTES_MAX {
-            self.miss_bytes = earlier_bytes + size_of::<Change>() + key.len();
+        if self.events.contains(MISSED.class) && self.miss_bytes < MISS_BYTES_MAX {
+            self.miss_bytes += size_of::<Change>() + key.len();
             self.record(db, key, Some(MISSED), ChangeKind::EventOnly);
         }
     }

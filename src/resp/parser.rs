@@ -277,8 +277,8 @@ impl Parser {
     }
 }
 
-/// Parses a complete line that consists of `kind`, one to eight digits, CR and one more byte. Returns the number and the
-/// bytes after the line; `None` for any other input.
+/// Parses a complete line that consists of `kind`, one to eight digits, CR and one more byte. Returns the number and
+/// the bytes after the line; `None` for any other input.
 #[inline(always)]
 fn split_length_line(kind: u8, buf: &[u8]) -> Option<(usize, &[u8])> {
     let digit = |byte: &u8| usize::from(byte - b'0');

@@ -421,7 +421,7 @@ impl Connection {
                 Ok(Parsed::Empty { consumed }) => consumed,
                 Ok(Parsed::Request { consumed }) => {
                     let source = self.parser.source(&bytes[used..]);
-                    // `collect` would copy all 16 places.
+                    // `collect` would copy all 16 elements.
                     let mut argv = SmallVec::<[&[u8]; 16]>::new();
                     argv.extend(self.parser.args().iter().map(|at| &source[at.clone()]));
                     let flow = engine.execute(&mut self.client, &argv);

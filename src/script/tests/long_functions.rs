@@ -67,6 +67,7 @@ fn library_functions_ask_often_whether_the_script_was_killed() {
         "table.sort(numbers, math.randomseed)",
         "table.sort(objects)",
         "table.remove(numbers, 1)",
+        &"string.format('', big) ".repeat(30),
         "cmsgpack.unpack(('1'):rep(1000))",
         "loadstring(text)",
         "load(function() local piece = text text = nil return piece end)",
