@@ -8,9 +8,9 @@
 //! The monotonic clock stops while the machine is suspended. Leases then stop too, like a client on the same machine
 //! that renews them.
 
+use nix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A point in server time, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -113,14 +113,14 @@ impl Machine {
 
     fn monotonic_us(&self) -> i64 {
         match self {
-            Self::Real => monotonic_us(),
+            Self::Real => read_us(ClockId::CLOCK_MONOTONIC),
             Self::Manual(clocks) => clocks.monotonic_us.load(Ordering::Relaxed),
         }
     }
 
     fn wall_us(&self) -> i64 {
         match self {
-            Self::Real => wall_clock_us(),
+            Self::Real => read_us(ClockId::CLOCK_REALTIME),
             Self::Manual(clocks) => clocks.wall_us.load(Ordering::Relaxed),
         }
     }
@@ -234,9 +234,9 @@ pub fn log_stamp() -> String {
     jiff::Timestamp::now().to_zoned_datetime(zone.clone()).strftime("%d %b %Y %H:%M:%S%.3f").to_string()
 }
 
-/// Not by `Instant`: it reads the same clock, but computing the difference between two instants takes longer than that.
-fn monotonic_us() -> i64 {
-    let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC).expect("every system has this clock");
+/// Not by `Instant` or `SystemTime`: they read the same clocks, but computing a difference takes longer than that.
+fn read_us(clock: ClockId) -> i64 {
+    let now = clock_gettime(clock).expect("every system has this clock");
     now.tv_sec() * 1_000_000 + now.tv_nsec() / 1000
 }
 
@@ -254,10 +254,6 @@ fn boot_id() -> Option<u128> {
 fn monotonic_offset(offsets: &str) -> u128 {
     let parts = offsets.split_whitespace().skip(1).take(2).filter_map(|part| part.parse::<i64>().ok());
     parts.fold(0, |offset, part| offset << 64 | u128::from(part.cast_unsigned()))
-}
-
-fn wall_clock_us() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_micros() as i64)
 }
 
 #[cfg(test)]

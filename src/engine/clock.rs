@@ -23,12 +23,15 @@ pub(super) struct NewestEntry {
 impl Engine {
     /// Wall time minus server time, if it differs from the offset in State by more than 100 ms.
     pub(super) fn stepped_wall_offset_ms(&self) -> Option<i64> {
-        let measure = || {
-            let offset_ms = (self.replica.clock.wall_us() - self.replica.clock.now_us()).div_euclid(1000);
-            ((offset_ms - self.replica.state.wall_offset_ms()).abs() > STEP_MS).then_some(offset_ms)
-        };
+        let measure = || self.measure_wall_step(self.replica.clock.now_us());
         // Twice, because a pause of this thread between the two clocks looks like a step.
         measure().and_then(|_| measure())
+    }
+
+    /// One measurement for [`Engine::stepped_wall_offset_ms`], with a server time that the caller has just read.
+    pub(super) fn measure_wall_step(&self, now_us: i64) -> Option<i64> {
+        let offset_ms = (self.replica.clock.wall_us() - now_us).div_euclid(1000);
+        ((offset_ms - self.replica.state.wall_offset_ms()).abs() > STEP_MS).then_some(offset_ms)
     }
 
     /// If the wall clock was stepped, adjusts the deadlines that were given as Unix time.

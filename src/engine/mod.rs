@@ -217,7 +217,7 @@ impl Engine {
         if self.local.blocked_clients.lock_calls > 0 || self.local.session_locks.any_held() {
             self.serve_expired_locks();
         }
-        if begins_turn && self.leads() {
+        if begins_turn && self.measure_wall_step(self.read_us).is_some() && self.leads() {
             // The request may contain a Unix time.
             self.apply_wall_clock_step();
         }
