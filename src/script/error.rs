@@ -61,7 +61,7 @@ pub(super) unsafe fn over_limit(l: *mut lua_State, state: &State) -> bool {
 }
 
 /// Lua calls the hook after at most so many instructions, because the next one may use much memory and take long.
-const HOOK_PERIOD: usize = 100;
+pub(super) const HOOK_PERIOD: usize = 100;
 
 /// Makes Lua call the hook after some instructions.
 pub(super) unsafe fn set_hook(l: *mut lua_State) {

@@ -43,6 +43,8 @@ pub(super) enum Original {
     Collect,
     Unpack,
     Setfenv,
+    Create,
+    Wrap,
 }
 
 /// The code that uses the globals. Each kind has another table `redis`.
@@ -142,6 +144,10 @@ unsafe fn replace_in_libraries(l: *mut lua_State) {
         ffi::lua_pop(l, 1);
         push_field(l, -1, b"string");
         string_library::replace_functions(l);
+        ffi::lua_pop(l, 1);
+        push_field(l, -1, b"coroutine");
+        replace_function(l, b"create", Original::Create, new_coroutine::<false>);
+        replace_function(l, b"wrap", Original::Wrap, new_coroutine::<true>);
         ffi::lua_pop(l, 1);
         push_field(l, -1, b"math");
         add_function(l, b"random", random::random);
@@ -377,6 +383,16 @@ unsafe extern "C-unwind" fn remove(l: *mut lua_State) -> c_int {
         ffi::lua_rawseti_(l, 1, last);
     }
     1
+}
+
+/// Lua counts the instructions of each coroutine separately, so a short one ends without a call of the hook.
+unsafe extern "C-unwind" fn new_coroutine<const WRAPS: bool>(l: *mut lua_State) -> c_int {
+    // SAFETY: as above.
+    unsafe {
+        state(l).adapt_steps_limit();
+        error::count_steps(l, error::HOOK_PERIOD);
+        original(l, if WRAPS { Original::Wrap } else { Original::Create })
+    }
 }
 
 /// Lua's quicksort takes quadratic time for some orders.

@@ -20,6 +20,8 @@ fn killed_script_leaves_long_library_functions() {
         "table.insert({}, -2^31, 1)",
         "local t = {} for i = 1, 5e4 do t[i] = i * 2 t[1e5 + 1 - i] = i * 2 - 1 end while true do table.sort(t) end",
         "while true do collectgarbage() end",
+        "local function f(n) for i = 1, n > 0 and 2 or 0 do coroutine.wrap(f)(n - 1) end end f(16)",
+        "local function f(n) for i = 1, n > 0 and 2 or 0 do coroutine.resume(coroutine.create(f), n - 1) end end f(16)",
         "local t = {} for i = 1, 40 do t = {t, t} end return cjson.encode(t)",
         "local t = {} for i = 1, 9 do t = {t, t, t, t, t, t, t, t, t, t} end return cmsgpack.pack(t)",
     ];
