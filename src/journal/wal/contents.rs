@@ -61,10 +61,10 @@ impl Contents {
         }
     }
 
-    /// If older files replace a missing snapshot, removes the snapshot from the manifest. Otherwise the log would
-    /// take the snapshot for a file that was just deleted.
+    /// If older files replace a missing or damaged snapshot, removes the snapshot from the manifest. The open log then
+    /// checks that these older files exist.
     pub(super) fn forget_missing_snapshot(&self, manifest: &Manifest) -> std::io::Result<()> {
-        if manifest.parts().snapshot <= self.files.snapshots.first().copied() {
+        if manifest.parts().snapshot <= self.snapshot.as_ref().map(|used| used.index) {
             return Ok(());
         }
         manifest.update(|parts| parts.snapshot = self.snapshot.as_ref().map(|used| used.index))

@@ -78,16 +78,18 @@ fn open_log_notices_that_a_recent_backup_lacks_the_last_batch() {
 
 #[test]
 fn log_that_opens_without_its_newest_snapshot_misses_only_older_files() {
-    let disk = Simulated::default();
-    let mut wal = open(&disk).expect("an empty directory");
-    write(&mut wal, 1, 100);
-    take_snapshot(&mut wal);
-    drop(wal);
-    disk.remove(&snapshot_name(100)).expect("a snapshot");
-    let wal = open(&disk).expect("the segments have all records");
-    assert_eq!(wal.manifest.deleted_file(), None);
-    disk.remove(&segment_name(1)).expect("a segment");
-    assert_eq!(wal.manifest.deleted_file(), Some(segment_name(1)));
+    for is_removed in [true, false] {
+        let (disk, name) = (Simulated::default(), snapshot_name(100));
+        let mut wal = open(&disk).expect("an empty directory");
+        write(&mut wal, 1, 100);
+        take_snapshot(&mut wal);
+        drop(wal);
+        if is_removed { disk.remove(&name) } else { disk.truncate(&name, 60) }.expect("a snapshot");
+        let wal = open(&disk).expect("the segments have all records");
+        assert_eq!(wal.manifest.deleted_file(), None);
+        disk.remove(&segment_name(1)).expect("a segment");
+        assert_eq!(wal.manifest.deleted_file(), Some(segment_name(1)));
+    }
 }
 
 #[test]
