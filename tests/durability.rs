@@ -457,7 +457,8 @@ fn server_starts_with_a_missing_segment_only_with_repair() {
 #[test]
 fn single_append_only_file_of_redis_6_is_imported() {
     let dir = Scratch::new("single-aof");
-    std::fs::write(dir.path().join("appendonly.aof"), "*3\r\n$3\r\nSET\r\n$4\r\nlock\r\n$1\r\nA\r\n").expect("a file");
+    let commands = redis::pipe().cmd("SCRIPT").arg("FLUSH").set("lock", "A").get_packed_pipeline();
+    std::fs::write(dir.path().join("appendonly.aof"), commands).expect("a file");
     for deleted in [":1", ":0"] {
         let server = start(&dir, &[]);
         assert_eq!(server.connect().ask("DEL lock"), deleted);

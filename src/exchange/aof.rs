@@ -146,6 +146,8 @@ impl Import<'_> {
                 }
                 b"MULTI" => queued = true,
                 b"EXEC" => queued = false,
+                // Redis 6 logs them, but they change no data.
+                b"SCRIPT" | b"PUBLISH" => {}
                 b"FUNCTION" => push_function(&mut effects, &argv).map_err(content)?,
                 _ => {
                     let argv = as_effect(argv, self.state.wall_offset_ms());
