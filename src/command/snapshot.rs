@@ -2,6 +2,7 @@
 //! second format.
 
 use super::args::log_words;
+use super::string::LONGEST;
 use crate::journal::{Effects, Entry};
 use crate::keyspace::{LibraryChange, ScriptChange, State, StoredScript, Token};
 use crate::number::format_double;
@@ -10,8 +11,6 @@ use crate::value::{IntBuffer, Scalar, Value};
 
 /// The approximate number of bytes in one entry.
 const ENTRY_BYTES: usize = 1 << 20;
-/// The approximate memory for the elements of one effect. Each effect repeats the key, so one with a long key has more.
-const EFFECT_BYTES: usize = 32 << 10;
 
 /// Calls `take` with entries that rebuild `state` from an empty State, in order. They include expired keys. O(size of
 /// the data set); it copies the data of one entry at a time.
@@ -44,7 +43,7 @@ impl Packer {
         Self { at, effects, scripts: state.scripts.all() }
     }
 
-    /// Adds a key, in any order. Calls `take` with each entry that is full; a large collection fills several.
+    /// Adds a key, in any order. Calls `take` with each entry that is full; a large value fills several.
     pub fn add(
         &mut self,
         db: usize,
@@ -94,6 +93,13 @@ impl Packer {
 /// Calls `push` with the effects that create the value.
 fn push_value(key: &[u8], value: &Value, mut push: impl FnMut(&[&[u8]])) {
     match value {
+        Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) => {
+            let piece_bytes = effect_bytes(key);
+            // The last piece first, so that the string is allocated once.
+            for (nth, piece) in string.scalar().bytes(&mut IntBuffer::new()).chunks(piece_bytes).enumerate().rev() {
+                push(&[b"SETRANGE", key, (nth * piece_bytes).to_string().as_bytes(), piece]);
+            }
+        }
         Value::String(string) => push(&[b"SET", key, string.scalar().bytes(&mut IntBuffer::new())]),
         Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [element.to_vec()]), push),
         Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
@@ -108,6 +114,11 @@ fn push_value(key: &[u8], value: &Value, mut push: impl FnMut(&[&[u8]])) {
     }
 }
 
+/// The approximate memory for the data of one effect. Each effect repeats the key, so one with a long key has more.
+fn effect_bytes(key: &[u8]) -> usize {
+    key.len().max(1024) * 32
+}
+
 fn push_elements<const N: usize>(
     command: &[u8],
     key: &[u8],
@@ -120,7 +131,7 @@ fn push_elements<const N: usize>(
     while let Some(element) = elements.next() {
         bytes += element.iter().map(|word| WORD_BYTES + word.len()).sum::<usize>();
         words.extend(element);
-        if bytes >= EFFECT_BYTES.max(key.len() * WORD_BYTES) || elements.peek().is_none() {
+        if bytes >= effect_bytes(key) || elements.peek().is_none() {
             push(&[command, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect::<Vec<_>>());
             words.clear();
             bytes = 0;
@@ -133,14 +144,15 @@ mod tests {
     use super::*;
     use crate::transcript::Stage;
 
-    /// Otherwise a compaction and a start would need several copies of the collection.
+    /// Otherwise a compaction and a start would need several copies of the value.
     #[test]
-    fn large_collection_is_split_into_entries() {
+    fn large_value_is_split_into_entries() {
         let mut stage = Stage::new();
         for words in ["'RPUSH', 'list'", "'SADD', 'set'", "'HSET', 'hash', i", "'ZADD', 'sorted', i"] {
             let script = format!("for i = 1, 30 do redis.call({words}, i .. ('x'):rep(100000)) end");
             stage.play(&format!("A: EVAL \"{script}\" 0\nA= nil"));
         }
+        stage.play("A: EVAL \"redis.call('SET', 'string', ('abc'):rep(1e6))\" 0\nA= nil");
         stage.play("A: PEXPIRE hash 1000\nA= :1");
         let replica = &stage.engine.replica;
         snapshot(&replica.state, replica.now, |entry| assert!(entry.effects.as_bytes().len() < 2 * ENTRY_BYTES));
