@@ -11,7 +11,7 @@ pub struct Broadcast {
     /// The client that has tracking on.
     pub client: ClientId,
     /// The changed keys, sorted. Clients with the same keys share the list.
-    pub keys: Arc<[Box<[u8]>]>,
+    pub keys: Arc<[Arc<[u8]>]>,
 }
 
 /// All prefixes that have a client.
@@ -26,7 +26,7 @@ pub(super) struct Prefixes {
 struct Prefix {
     clients: BTreeSet<ClientId>,
     /// Changed keys, each with the client that changed it last.
-    stale: BTreeMap<Box<[u8]>, Option<ClientId>>,
+    stale: BTreeMap<Arc<[u8]>, Option<ClientId>>,
 }
 
 impl Prefixes {
@@ -51,6 +51,7 @@ impl Prefixes {
     /// client can have a million.
     pub(super) fn change(&mut self, key: &[u8], author: Option<ClientId>) {
         let mut end = Bound::Included(key);
+        let mut shared_key = None;
         while let Some((name, prefix)) = self.by_prefix.range_mut::<[u8], _>((Bound::Unbounded, end)).next_back() {
             let common = name.iter().zip(key).take_while(|(one, other)| one == other).count();
             // No other prefix of the key that is longer than `common` sorts before `name`.
@@ -59,7 +60,7 @@ impl Prefixes {
                 if prefix.stale.is_empty() {
                     self.stale.insert(name.clone());
                 }
-                prefix.stale.insert(key.into(), author);
+                prefix.stale.insert(Arc::clone(shared_key.get_or_insert_with(|| key.into())), author);
                 end = Bound::Excluded(&key[..common]);
             }
         }
@@ -76,9 +77,10 @@ impl Prefixes {
         for name in std::mem::take(&mut self.stale) {
             let Some(prefix) = self.by_prefix.get_mut(&name) else { continue };
             let stale = std::mem::take(&mut prefix.stale);
-            let all: Arc<[Box<[u8]>]> = stale.keys().cloned().collect();
+            let all: Arc<[Arc<[u8]>]> = stale.keys().cloned().collect();
+            let authors: BTreeSet<_> = stale.values().flatten().collect();
             for &client in &prefix.clients {
-                let keys = if noloop(client) {
+                let keys = if authors.contains(&client) && noloop(client) {
                     let others = stale.iter().filter(|(_, author)| **author != Some(client));
                     others.map(|(key, _)| key.clone()).collect()
                 } else {
@@ -90,5 +92,19 @@ impl Prefixes {
             }
         }
         broadcasts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefixes_and_clients_share_one_copy_of_a_key() {
+        let mut prefixes = Prefixes::default();
+        (1..).zip(["k", "k", "ke"]).for_each(|(client, prefix)| prefixes.listen(prefix.as_bytes(), client));
+        prefixes.change(b"key", None);
+        let all = prefixes.take(|_| true);
+        assert!(Arc::ptr_eq(&all[0].keys, &all[1].keys) && Arc::ptr_eq(&all[0].keys[0], &all[2].keys[0]));
     }
 }

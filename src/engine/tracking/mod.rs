@@ -29,7 +29,7 @@ const EVICTIONS_PER_CALL: usize = 100;
 #[derive(Clone, Copy)]
 enum InvalidKeys<'a> {
     Key(&'a [u8]),
-    Keys(&'a [Box<[u8]>]),
+    Keys(&'a [Arc<[u8]>]),
     All,
 }
 
@@ -231,10 +231,11 @@ impl Engine {
         }
         // Clients with the same list of keys share the encoded message.
         let mut encoded = EncodedInvalidation::default();
-        let mut last: Option<Arc<[Box<[u8]>]>> = None;
+        let mut last: Option<Arc<[Arc<[u8]>]>> = None;
         for Broadcast { client, keys } in self.local.tracking.take_broadcasts() {
             if last.as_ref().is_none_or(|last| !Arc::ptr_eq(last, &keys)) {
                 encoded = EncodedInvalidation::default();
+                self.local.pending_messages.drop_excess(&self.local.config.client_output_buffer_limit);
             }
             self.send_invalidation(client, InvalidKeys::Keys(&keys), &mut encoded, false);
             last = Some(keys);
