@@ -150,3 +150,22 @@ fn clients_do_not_wait_for_a_reader_of_the_log() {
     let missing = rest.find(" lines are missing here\n").expect("a notice");
     assert!(rest[missing..].contains("# after\n"), "{rest}");
 }
+
+#[test]
+fn long_message_of_a_script_is_shortened() {
+    let dir = Scratch::new("long-message");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
+    server.connect().ask("EVAL \"redis.log(3, ('x'):rep(1e5)) redis.log(3, 'last message')\" 0");
+    assert!((16_000..20_000).contains(&log_with(&dir, "last message").len()));
+}
+
+#[test]
+fn file_that_is_not_loaded_is_logged() {
+    let dir = Scratch::new("not-loaded");
+    for name in ["dump.rdb", "appendonly.aof"] {
+        std::fs::write(dir.path().join(name), "").expect("a file");
+        let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--appendonly", "yes"]);
+        assert_eq!(server.connect().ask("SET key value"), "+OK");
+        log_with(&dir, &format!("{name} is not loaded"));
+    }
+}

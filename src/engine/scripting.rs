@@ -374,7 +374,8 @@ pub(crate) struct ScriptCall<'a> {
 
 /// Logs a message of `redis.log`.
 pub(crate) fn log_script_message(level: LogLevel, message: &[u8]) {
-    let message = String::from_utf8_lossy(message);
+    const BYTES_MAX: usize = 16 * 1024;
+    let message = String::from_utf8_lossy(&message[..message.len().min(BYTES_MAX)]);
     match level {
         LogLevel::Debug => tracing::trace!("{message}"),
         LogLevel::Verbose => tracing::debug!("{message}"),

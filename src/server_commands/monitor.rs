@@ -43,6 +43,9 @@ fn monitor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     Ok(Flow::Next)
 }
 
+/// A line omits further bytes of the arguments. Quoted, each byte can take four.
+const ARGUMENT_BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 32 << 20 };
+
 /// The connections that have sent MONITOR.
 #[derive(Default)]
 pub(super) struct Monitors {
@@ -105,7 +108,10 @@ fn line(engine: &Engine, call: Call<'_>) -> String {
         }
     };
     let mut line = format!("{}.{:06} [{} {source}]", wall_us / 1_000_000, wall_us % 1_000_000, client.db);
+    let mut bytes_left = ARGUMENT_BYTES_MAX;
     for arg in redacted(row, argv) {
+        let arg = &arg[..arg.len().min(bytes_left)];
+        bytes_left -= arg.len();
         line.push(' ');
         quote(arg, &mut line);
     }
@@ -187,5 +193,12 @@ mod tests {
             M! nothing
             "#,
         );
+    }
+
+    #[test]
+    fn line_omits_the_end_of_huge_arguments() {
+        let mut stage = crate::transcript::Stage::new();
+        stage.play(&format!("M: MONITOR\nM= +OK\nA: EXISTS {0} {0}\nA= :0", "x".repeat(90_000)));
+        assert!((100_000..100_100).contains(&stage.take_bytes("M").len()));
     }
 }
