@@ -132,6 +132,9 @@ pub(crate) const UNAUTHENTICATED_OUTPUT_MAX: usize = 16 * 1024;
 /// script that returns a table many times.
 pub(crate) const REPLY_BYTES_MAX: usize = 256 << 20;
 
+/// Between its turns, a client keeps a buffer for replies up to this size.
+const IDLE_REPLY_BYTES_MAX: usize = 16 * 1024;
+
 /// The data set and the state of the server. The server keeps it in a mutex.
 pub struct Engine {
     /// The data set and the clock.
@@ -297,6 +300,9 @@ impl Engine {
                 self.local.stats.output_buffer_kills += 1;
                 client.session.set_flags(SessionFlags::KILLED);
             }
+        }
+        if client.reply.capacity() > IDLE_REPLY_BYTES_MAX {
+            client.reply = Vec::new();
         }
         if self.local.atomics.limits_clients() {
             client.session.account(&self.local.atomics.client_bytes);

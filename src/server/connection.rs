@@ -357,6 +357,7 @@ impl Connection {
             self.consumed = 0;
         } else if self.consumed > self.input.len() / 2 {
             self.input.drain(..self.consumed);
+            self.input.shrink_to(self.input.len() + 2 * READ_BUFFER_BYTES);
             self.consumed = 0;
         }
         self.publish_query_buffer_size();

@@ -129,6 +129,9 @@ impl Outbox {
             } else {
                 self.bytes.clear();
             }
+        } else if self.sent > PIECE_BYTES && self.sent > self.bytes.len() / 4 * 3 {
+            // Limits count only the unsent bytes, and the client may never read them.
+            self.bytes = self.bytes[std::mem::take(&mut self.sent)..].to_vec();
         }
     }
 
@@ -169,6 +172,14 @@ impl Outbox {
 mod tests {
     use super::*;
     use crate::journal::Position;
+
+    #[test]
+    fn sent_part_of_a_long_reply_is_freed() {
+        let mut outbox = Outbox::default();
+        outbox.push(&[&vec![0; 1 << 20][..], b"end"].concat(), None);
+        outbox.advance(1 << 20);
+        assert_eq!((outbox.memory_usage(), outbox.ready(Ticket::MAX)), (3, &b"end"[..]));
+    }
 
     fn at(index: u64) -> Ticket {
         Ticket { position: Position { term: 0, index }, question: 0 }
