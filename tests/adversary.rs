@@ -385,49 +385,6 @@ fn client_with_many_prefixes_does_not_block_others() {
 }
 
 #[test]
-fn small_maxmemory_counts_keys_and_clients_only() {
-    let dir = Scratch::new("maxmemory");
-    let server = Server::start(&["--maxmemory", "8mb", "--appendonly", "yes", "--dir", dir.text()]);
-    let mut client = server.connect();
-    assert_eq!(client.ask("SET lock A NX PX 30000"), "+OK");
-    for _ in 0..3 {
-        let value = "x".repeat(100_000);
-        let kept = (0..100).take_while(|key| client.ask(&format!("SET k{key} {value}")) == "+OK").count();
-        assert!((40..80).contains(&kept), "{kept} values of 100 kB in 8 MB");
-        // Freed memory is available at once.
-        let keys: String = (0..kept).map(|key| format!(" k{key}")).collect();
-        assert_eq!(client.ask(&format!("DEL{keys}")), format!(":{kept}"));
-        assert_eq!(client.ask("SET other A PX 30000"), "+OK");
-    }
-}
-
-#[test]
-fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
-    const TIMEOUT: Duration = Duration::from_secs(120);
-    let start = || {
-        let server = Server::start(&["--maxmemory", "16mb"]);
-        assert_eq!(server.connect().ask("SETRANGE value 3999999 x"), ":4000000");
-        (server.connect(), server)
-    };
-    let reply = start().0.ask_within("EVAL \"for key = 1, 200 do redis.call('COPY', 'value', key) end\" 0", TIMEOUT);
-    assert!(reply.is_some_and(|reply| reply.starts_with("-OOM")));
-    let (mut client, _server) = start();
-    assert_eq!(client.ask("MULTI"), "+OK");
-    for key in 1..=200 {
-        assert_eq!(client.ask(&format!("COPY value {key}")), "+QUEUED");
-    }
-    let refused = client.ask_within("EXEC", TIMEOUT).expect("a reply").matches("-OOM").count();
-    assert!((60..70).contains(&refused), "{refused}");
-    assert_eq!(client.ask("CONFIG SET maxmemory 1mb"), "+OK");
-    for request in ["WATCH key", "SUBSCRIBE channel", &format!("BLPOP {} 1", "x".repeat(70_000))] {
-        assert!(client.ask(request).starts_with("-OOM"));
-    }
-    for (call, reply) in [("'COPY', 'value', 'new'", "-OOM"), ("'SET', 'result', 1", "+OK")] {
-        assert!(client.ask(&format!("EVAL \"redis.call('DEL', 'x') return redis.call({call})\" 0")).starts_with(reply));
-    }
-}
-
-#[test]
 fn crafted_strings_do_not_slow_scripts_down() {
     const STRINGS: u32 = 1 << 15;
     // Long strings that differ at these four places only.

@@ -16,6 +16,7 @@ mod http;
 mod locks;
 mod log;
 mod members;
+mod memory;
 mod migration;
 mod process;
 mod recipes;

@@ -318,7 +318,7 @@ pub struct Spec {
     /// Clients count with it how often an owner holds a lock (the key is a hash, and the next argument its field), or
     /// how many permits a semaphore has (the key is a string).
     pub counts_holds: bool,
-    /// The connection keeps the arguments in memory after the reply.
+    /// The arguments stay in memory after the reply, although the command does not have [`Flags::DENYOOM`].
     pub keeps_arguments: bool,
     /// Key positions.
     pub keys: &'static [KeySpec],

@@ -4,12 +4,13 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
-use super::memory::OUT_OF_MEMORY;
+use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
 use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::journal::WriteClass;
+use crate::keyspace::HeldLock;
 use crate::reply::{Sink, quoting};
 use crate::request::{Argv, Owned};
 use crate::session::{Client, SessionFlags};
@@ -94,7 +95,13 @@ impl Engine {
         let all = flags | self.queued_flags(client, row);
         // Queueing any request takes memory.
         let queued = client.transaction.is_some() && !row.is(Flags::ENDS_TRANSACTION);
-        let all = if queued { all | Flags::DENYOOM } else { all };
+        // But some clients renew and release a lock with WATCH and a short transaction.
+        let may_change_lock = || {
+            const SHORT_BYTES: usize = 4096;
+            let queued_bytes = client.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
+            row.is(Flags::WRITE) && queued_bytes + request_bytes(argv) <= SHORT_BYTES
+        };
+        let all = if queued && !may_change_lock() { all | Flags::DENYOOM } else { all };
         let check_memory = |engine: &mut Self, flags| match engine.check_memory(flags) {
             Err(_) if client.transaction.is_none() && engine.changes_lock(client.db, row, argv) => Ok(()),
             checked => checked,
@@ -207,8 +214,12 @@ impl Engine {
                 _ => false,
             };
         }
-        // SET with IFEQ or XX.
-        !row.spec.replaces_with.is_empty() && !row.spec.may_grow(argv) && argv[2].len() <= TOKEN_BYTES_MAX
+        if row.spec.replaces_with.is_empty() || argv[2].len() > TOKEN_BYTES_MAX {
+            return false;
+        }
+        // SET with IFEQ or XX, or with the token that the lock has.
+        let has_token = |lock: HeldLock<'_>| matches!(lock.value, Value::String(token) if token.scalar() == *argv[2]);
+        !row.spec.may_grow(argv) || self.replica.state.lock(db, argv[1]).is_some_and(has_token)
     }
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
@@ -465,6 +476,14 @@ mod tests {
             A: SET lock token IFEQ token PX 60000
             A= +OK
             A: SET lock token PX 60000
+            A= +OK
+            A: MULTI
+            A= +OK
+            A: PEXPIRE lock 60000
+            A= +QUEUED
+            A: EXEC
+            A= [:1]
+            A: SET lock other PX 60000
             A= -OOM command not allowed when used memory > 'maxmemory'.
             A: EVAL "return redis.call('HINCRBY', KEYS[1], ARGV[1], -1)" 1 reentrant owner
             A= :1

@@ -5,12 +5,18 @@ use super::busy_handler::{BusyHandler, RunningScript};
 use super::commands::{Context, Flow, Function, Row, ServerFunction};
 use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
 use super::deferred::Deferred;
+use super::memory::request_bytes;
 use super::rights::{self, Denial};
 use crate::command::CommandError;
 use crate::reply::Sink;
 use crate::request::Argv;
 use crate::resp::Encoder;
 use crate::session::Client;
+
+/// `maxmemory` does not apply to the busy handler. So it refuses WATCH after so many deferred changes, and if the
+/// request is longer than this.
+const WATCHES_MAX: usize = 10_000;
+const WATCH_BYTES_MAX: usize = 4096;
 
 impl RunningScript {
     /// Defers the record in ACL LOG. Drops it if too many changes are deferred already, because clients without a
@@ -33,6 +39,7 @@ impl BusyHandler {
         if let Some(closed) = refuse_http(client, argv) {
             return Some(closed);
         }
+        let may_keep_arguments = running.deferred.len() < WATCHES_MAX && request_bytes(argv) <= WATCH_BYTES_MAX;
         let mut out = Encoder::new(reply, client.resp3);
         let mut cx = ConnectionContext {
             client,
@@ -40,7 +47,7 @@ impl BusyHandler {
             context: Context::Direct,
             runner: Runner::BusyHandler(self, running),
         };
-        let flow = match self.check(&mut cx) {
+        let flow = match self.check(&mut cx, may_keep_arguments) {
             Ok((row, _)) if queue(cx.client, row, argv, &mut out) => Flow::Next,
             Ok((_, run)) => run(&mut cx, &mut out).unwrap_or_else(|error| {
                 out.error(&error.wire_text());
@@ -59,7 +66,11 @@ impl BusyHandler {
     }
 
     /// Returns the function of the command if it may run now. The order of the checks is that of Redis 7.0.15.
-    fn check(&self, cx: &mut ConnectionContext<'_>) -> Result<(&'static Row, ConnectionFunction), CommandError> {
+    fn check(
+        &self,
+        cx: &mut ConnectionContext<'_>,
+        may_keep_arguments: bool,
+    ) -> Result<(&'static Row, ConnectionFunction), CommandError> {
         let row = self.commands.lookup(cx.args)?;
         let users = cx.users();
         check_connection(cx.client, row, &users)?;
@@ -69,7 +80,9 @@ impl BusyHandler {
         }
         check_subscribed(cx.client, row)?;
         match row.function {
-            Function::Server(ServerFunction::Connection(run)) => Ok((row, run)),
+            Function::Server(ServerFunction::Connection(run)) if may_keep_arguments || !row.spec.keeps_arguments => {
+                Ok((row, run))
+            }
             _ => Err(cx.busy()),
         }
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Replies up to this size do not count for the client whose turn ends, because they are sent next.
-const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
+pub(super) const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 
 impl Engine {
     /// Closes the largest connections until all together are below `maxmemory-clients`. Those that hold session locks
@@ -46,6 +46,7 @@ impl Engine {
             tracing::info!(limited = true, "Evicting client {}, which takes {bytes} bytes", session.id);
             self.local.stats.evicted_clients += 1;
             self.kill(&session);
+            session.outbox.lock().drop_all();
             session.account(&self.local.atomics.client_bytes);
         }
     }
@@ -116,6 +117,14 @@ mod tests {
             stage.engine.evict_clients(None);
             assert_eq!(open_ids(&stage), open);
         }
+    }
+
+    #[test]
+    fn replies_to_blocked_clients_count_at_once() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "300000"]);
+        (0..9).for_each(|nth| stage.play(&format!("W{nth}: BLMOVE list list LEFT LEFT 0")));
+        stage.play(&format!("A: RPUSH list {}\nA= :1", "x".repeat(100_000)));
+        assert_eq!(stage.engine.local.stats.evicted_clients, 7);
     }
 
     #[test]

@@ -47,9 +47,10 @@ impl Engine {
         limit > 0 && self.used_memory() > limit
     }
 
-    fn is_far_above_maxmemory(&mut self) -> bool {
+    /// Whether the used memory and `added_bytes` exceed `maxmemory` by more than [`EXCESS_BYTES_MAX`].
+    pub(super) fn is_far_above_maxmemory(&mut self, added_bytes: usize) -> bool {
         let limit = self.local.config.maxmemory_bytes;
-        limit > 0 && self.used_memory().saturating_sub(limit) > EXCESS_BYTES_MAX
+        limit > 0 && (self.used_memory() + added_bytes as u64).saturating_sub(limit) > EXCESS_BYTES_MAX
     }
 
     /// Far above `maxmemory`, refuses a command of a script or transaction that adds data. `maxmemory` itself applies
@@ -58,7 +59,7 @@ impl Engine {
     pub(super) fn check_hard_memory_limit(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         const FEW_CHANGES: u64 = 16;
         const SHORT_BYTES: usize = 1024;
-        if !row.is(Flags::DENYOOM) || !self.is_far_above_maxmemory() {
+        if !(row.is(Flags::DENYOOM) || row.spec.keeps_arguments) || !self.is_far_above_maxmemory(0) {
             return Ok(());
         }
         // Redisson's script for a release also stores its result with SET.
@@ -69,9 +70,12 @@ impl Engine {
 
     /// Far above `maxmemory`, refuses requests whose arguments stay in memory although they add no data.
     pub(super) fn check_kept_arguments(&mut self, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
-        const LONG_BYTES: usize = 64 << 10;
-        let keeps = row.spec.keeps_arguments || row.is(Flags::BLOCKING) && request_bytes(argv) > LONG_BYTES;
-        if keeps && self.is_far_above_maxmemory() { Err(OUT_OF_MEMORY) } else { Ok(()) }
+        /// An estimate of the memory for one watch, subscription or place in a queue.
+        const ARGUMENT_BYTES: usize = 512;
+        const LONG_BYTES: usize = 16 << 10;
+        let kept_bytes = || 2 * request_bytes(argv) + argv.len() * ARGUMENT_BYTES;
+        let keeps = row.spec.keeps_arguments || row.is(Flags::BLOCKING) && kept_bytes() > LONG_BYTES;
+        if keeps && self.is_far_above_maxmemory(kept_bytes()) { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
     /// Allocated bytes. Also updates the peak.
@@ -84,6 +88,6 @@ impl Engine {
 }
 
 /// The memory for a copy of the request.
-fn request_bytes(argv: Argv<'_>) -> usize {
+pub(super) fn request_bytes(argv: Argv<'_>) -> usize {
     argv.iter().map(|word| size_of::<Vec<u8>>() + word.len()).sum()
 }

@@ -179,10 +179,12 @@ impl Shared {
     /// the largest ones.
     pub(super) fn limit_clients(&self, session: &Session) {
         if self.atomics.limits_clients() {
-            session.account(&self.atomics.client_bytes);
-            if self.atomics.clients_overrun() {
-                // If a slow script holds the engine, the tick of each second does this later.
-                let _ = self.with_engine(|engine| engine.evict_clients(None));
+            const LARGE_BYTES: usize = 128 * 1024;
+            let bytes = session.account(&self.atomics.client_bytes);
+            let is_busy = self.atomics.clients_overrun() && !self.with_engine(|engine| engine.evict_clients(None));
+            // While a slow script holds the engine, this thread closes a large connection that still grows.
+            if is_busy && bytes > LARGE_BYTES && !session.has(SessionFlags::NO_EVICT) {
+                session.set_flags(SessionFlags::KILLED);
             }
         }
     }

@@ -22,6 +22,7 @@ pub(super) const RENAME: DataCommand = Command::new(
         keys: &[SOURCE, KeySpec::one(2, Access::OW.union(Access::UPDATE))],
         summary: "Renames a key and replaces an existing key with the new name.",
         syntax: "key newkey",
+        keeps_arguments: true,
         ..Spec::new("rename", 3, Group::Generic, Flags::WRITE)
     },
     |cx, out| {
@@ -37,6 +38,7 @@ pub(super) const RENAMENX: DataCommand = Command::new(
         summary: "Renames a key if no key has the new name, and returns whether it did.",
         syntax: "key newkey",
         history: &[("3.2.0", "Accepts equal names.")],
+        keeps_arguments: true,
         ..Spec::new("renamenx", 3, Group::Generic, WRITE_FAST)
     },
     |cx, out| {

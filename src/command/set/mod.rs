@@ -204,6 +204,7 @@ const SMOVE: DataCommand = Command::new(
         ],
         summary: "Moves a member from one set to another, and returns whether the first set contained it.",
         syntax: "source destination member",
+        keeps_arguments: true,
         ..Spec::new("smove", 4, Group::Set, FAST_WRITE)
     },
     smove,

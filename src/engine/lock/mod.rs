@@ -196,7 +196,7 @@ impl Engine {
             {
                 return Ok(None);
             }
-            if !self.has_changed_data() {
+            if !self.has_changed_data() || self.is_far_above_maxmemory(0) {
                 self.check_memory(Flags::DENYOOM)?;
             }
             self.check_write(|_| WriteClass::Growth)?;

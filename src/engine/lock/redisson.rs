@@ -48,8 +48,12 @@ impl Local {
     /// Must be called when a client publishes to `channel`. Redisson publishes a message itself when it releases a
     /// lock; then the server does not publish a second one.
     pub(in crate::engine) fn client_publishes(&mut self, channel: &[u8]) {
+        // After so many, the server may publish a second message, which only makes waiters try again.
+        const CHANNELS_MAX: usize = 10_000;
+        let is_needed =
+            !self.blocked_clients.freed_locks.is_empty() && self.blocked_clients.published.len() < CHANNELS_MAX;
         // Redisson's prefixes are shorter than a name.
-        if !self.blocked_clients.freed_locks.is_empty() && channel.len() <= 2 * NAME_BYTES_MAX {
+        if is_needed && channel.len() <= 2 * NAME_BYTES_MAX {
             self.blocked_clients.published.insert(channel.into());
         }
     }

@@ -1,0 +1,83 @@
+//! `maxmemory` and `maxmemory-clients`, with the allocator of a real server.
+
+use crate::adversary::wait_until_busy;
+use crate::harness::{Scratch, Server};
+use std::time::Duration;
+
+#[test]
+fn small_maxmemory_counts_keys_and_clients_only() {
+    let dir = Scratch::new("maxmemory");
+    let server = Server::start(&["--maxmemory", "8mb", "--appendonly", "yes", "--dir", dir.text()]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("SET lock A NX PX 30000"), "+OK");
+    for _ in 0..3 {
+        let value = "x".repeat(100_000);
+        let kept = (0..100).take_while(|key| client.ask(&format!("SET k{key} {value}")) == "+OK").count();
+        assert!((40..80).contains(&kept), "{kept} values of 100 kB in 8 MB");
+        // Freed memory is available at once.
+        let keys: String = (0..kept).map(|key| format!(" k{key}")).collect();
+        assert_eq!(client.ask(&format!("DEL{keys}")), format!(":{kept}"));
+        assert_eq!(client.ask("SET other A PX 30000"), "+OK");
+    }
+}
+
+#[test]
+fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
+    const TIMEOUT: Duration = Duration::from_secs(120);
+    let start = || {
+        let server = Server::start(&["--maxmemory", "16mb"]);
+        assert_eq!(server.connect().ask("SETRANGE value 3999999 x"), ":4000000");
+        (server.connect(), server)
+    };
+    let reply = start().0.ask_within("EVAL \"for key = 1, 200 do redis.call('COPY', 'value', key) end\" 0", TIMEOUT);
+    assert!(reply.is_some_and(|reply| reply.starts_with("-OOM")));
+    let (mut client, _server) = start();
+    assert_eq!(client.ask("MULTI"), "+OK");
+    for key in 1..=200 {
+        assert_eq!(client.ask(&format!("COPY value {key}")), "+QUEUED");
+    }
+    let refused = client.ask_within("EXEC", TIMEOUT).expect("a reply").matches("-OOM").count();
+    assert!((60..70).contains(&refused), "{refused}");
+    assert_eq!(client.ask("CONFIG SET maxmemory 1mb"), "+OK");
+    for request in ["WATCH key", "RENAME 1 new", "SUBSCRIBE channel", &format!("BLPOP {} 1", "x".repeat(70_000))] {
+        assert!(client.ask(request).starts_with("-OOM"));
+    }
+    for (call, reply) in
+        [("'COPY', 'value', 'new'", "-OOM"), ("'LOCK', 'new', 'a', 'EX', 9", "-OOM"), ("'SET', 'result', 1", "+OK")]
+    {
+        assert!(
+            client
+                .ask(&format!("EVAL \"redis.call('EXPIRE', 1, 999) return redis.call({call})\" 0"))
+                .starts_with(reply)
+        );
+    }
+}
+
+#[test]
+fn idle_connections_keep_no_large_buffers() {
+    let server = Server::start(&["--maxmemory", "12mb"]);
+    let request = redis::cmd("ECHO").arg("x".repeat(2_000_000)).get_packed_command();
+    let mut clients = [(); 8].map(|()| server.connect());
+    for client in &mut clients {
+        client.send_raw(&[&b"CLIENT REPLY SKIP\r\n"[..], &request, b"*"].concat());
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let mut other = server.connect();
+    let is_accepted = |_| {
+        std::thread::sleep(Duration::from_millis(100));
+        other.ask("SET key value") == "+OK"
+    };
+    assert!((0..100).any(is_accepted));
+}
+
+#[test]
+fn memory_of_clients_is_limited_during_a_slow_script() {
+    let server = Server::start(&["--maxmemory-clients", "1mb", "--busy-reply-threshold", "10"]);
+    let [mut client, mut other] = [(); 2].map(|()| server.connect());
+    client.send("EVAL 'while true do end' 0");
+    wait_until_busy(&mut other);
+    assert_eq!(other.ask("WATCH key"), "+OK");
+    assert!(other.ask(&format!("WATCH {}", "x".repeat(5000))).starts_with("-BUSY"));
+    other.try_send_raw(&[&b"*1\r\n$9000000\r\n"[..], &vec![b'x'; 2_000_000]].concat());
+    assert!(other.is_closed_within(Duration::from_secs(10)));
+}
