@@ -7,6 +7,7 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 /// A `Box` with alignment 1, so that an enum of such boxes takes 9 bytes instead of 16.
 #[repr(Rust, packed)]
@@ -43,6 +44,36 @@ impl<T: Clone> Clone for UnalignedBox<T> {
 impl<T: fmt::Debug> fmt::Debug for UnalignedBox<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         T::fmt(self, f)
+    }
+}
+
+/// A copy-on-write box with alignment 1, for collections that can be large. A snapshot clones it in O(1). Only a
+/// command that changes the collection before the snapshot has written it makes a copy.
+#[derive(Clone, Debug)]
+pub(super) struct CowBox<T>(UnalignedBox<Arc<T>>);
+
+impl<T: Clone> CowBox<T> {
+    pub(super) fn new(inner: T) -> Self {
+        CowBox(UnalignedBox::new(Arc::new(inner)))
+    }
+
+    /// Copies the contents if a clone shares them.
+    pub(super) fn unshare(&mut self) {
+        Arc::make_mut(&mut self.0);
+    }
+}
+
+impl<T> Deref for CowBox<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T: Clone> DerefMut for CowBox<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        Arc::make_mut(&mut self.0)
     }
 }
 

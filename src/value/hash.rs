@@ -5,7 +5,7 @@ use std::fmt;
 use indexmap::map;
 use rand::Rng;
 
-use super::byte_string::{ByteString, UnalignedBox};
+use super::byte_string::{ByteString, CowBox};
 use super::scalar::Scalar;
 use super::small_hash::{SmallHash, SmallHashIter};
 use super::string::StringValue;
@@ -22,7 +22,7 @@ pub struct Hash(Encoding);
 #[derive(Clone)]
 enum Encoding {
     SmallHash(SmallHash),
-    HashTable(UnalignedBox<HashTable>),
+    HashTable(CowBox<HashTable>),
 }
 
 #[derive(Clone)]
@@ -196,11 +196,17 @@ impl Hash {
         if let Encoding::SmallHash(small) = &self.0 {
             let table =
                 small.iter().map(|(field, value)| (ByteString::from(field), StringValue::from(value))).collect();
-            self.0 = Encoding::HashTable(UnalignedBox::new(HashTable { table, is_hashtable: false }));
+            self.0 = Encoding::HashTable(CowBox::new(HashTable { table, is_hashtable: false }));
         }
         match &mut self.0 {
             Encoding::HashTable(large) => large,
             Encoding::SmallHash(_) => unreachable!("converted above"),
+        }
+    }
+
+    pub(super) fn unshare(&mut self) {
+        if let Encoding::HashTable(table) = &mut self.0 {
+            table.unshare();
         }
     }
 }

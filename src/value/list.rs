@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::byte_string::UnalignedBox;
+use super::byte_string::CowBox;
 use super::owned_bytes;
 use super::scalar::Scalar;
 use super::string::StringValue;
@@ -11,7 +11,7 @@ use super::string::StringValue;
 /// A sequence of strings. Access to both ends and by index is O(1); changes in the middle move 9 bytes for each
 /// element.
 #[derive(Clone, Debug)]
-pub struct List(UnalignedBox<VecDeque<StringValue>>);
+pub struct List(CowBox<VecDeque<StringValue>>);
 
 impl List {
     /// The memory that an element can take besides its text: its allocation, and its place in a half empty list.
@@ -19,7 +19,7 @@ impl List {
 
     /// An empty list.
     pub fn new() -> List {
-        List(UnalignedBox::new(VecDeque::new()))
+        List(CowBox::new(VecDeque::new()))
     }
 
     /// The number of elements.
@@ -168,6 +168,10 @@ impl List {
         if capacity > 64 && len < capacity / 4 {
             self.0.shrink_to(len * 2);
         }
+    }
+
+    pub(super) fn unshare(&mut self) {
+        self.0.unshare();
     }
 }
 

@@ -55,6 +55,20 @@ impl Value {
         }
     }
 
+    /// A copy that takes its memory at once. A clone of a large collection does so at the first change, which may be a
+    /// command that `maxmemory` does not refuse.
+    pub fn deep_copy(&self) -> Value {
+        let mut copy = self.clone();
+        match &mut copy {
+            Value::String(_) => {}
+            Value::List(list) => list.unshare(),
+            Value::Hash(hash) => hash.unshare(),
+            Value::Set(set) => set.unshare(),
+            Value::SortedSet(set) => set.unshare(),
+        }
+        copy
+    }
+
     /// The reply of OBJECT ENCODING in Redis 7.0.
     pub fn encoding(&self) -> &'static str {
         match self {
@@ -163,6 +177,22 @@ mod tests {
         assert!(index_range(3, 5, 3).is_empty());
         assert!(index_range(0, -1, 0).is_empty());
         assert_eq!(index_range(i64::MIN, i64::MAX, 3), 0..3);
+    }
+
+    #[test]
+    fn clone_shares_a_large_collection_until_it_changes() {
+        let limits = EncodingLimits::default();
+        let mut hash = Hash::new();
+        hash.insert(b"field", &[b'x'; 1000], &limits);
+        let value = Value::Hash(hash.clone());
+        let address = |value: &Value| {
+            let Value::Hash(hash) = value else { panic!("a hash") };
+            hash.get(b"field").map(|text| text.bytes(&mut IntBuffer::new()).as_ptr())
+        };
+        assert_eq!(address(&value), address(&value.clone()));
+        assert_ne!(address(&value), address(&value.deep_copy()));
+        hash.insert(b"other", b"1", &limits);
+        assert_eq!((value.len(), hash.len()), (1, 2));
     }
 
     #[test]

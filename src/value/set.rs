@@ -4,7 +4,7 @@ use std::fmt;
 
 use rand::Rng;
 
-use super::byte_string::{ByteString, UnalignedBox};
+use super::byte_string::{ByteString, CowBox, UnalignedBox};
 use super::scalar::Scalar;
 use super::string::StringValue;
 use super::table::{self, Table};
@@ -21,7 +21,7 @@ pub struct Set(Encoding);
 enum Encoding {
     /// Ascending.
     Ints(UnalignedBox<Vec<i64>>),
-    Table(UnalignedBox<Table<()>>),
+    Table(CowBox<Table<()>>),
 }
 
 impl Set {
@@ -172,11 +172,17 @@ impl Set {
         if let Encoding::Ints(ints) = &self.0 {
             let mut buffer = itoa::Buffer::new();
             let table = ints.iter().map(|&int| (ByteString::from(buffer.format(int).as_bytes()), ())).collect();
-            self.0 = Encoding::Table(UnalignedBox::new(table));
+            self.0 = Encoding::Table(CowBox::new(table));
         }
         match &mut self.0 {
             Encoding::Table(table) => table,
             Encoding::Ints(_) => unreachable!("converted above"),
+        }
+    }
+
+    pub(super) fn unshare(&mut self) {
+        if let Encoding::Table(table) = &mut self.0 {
+            table.unshare();
         }
     }
 }

@@ -12,7 +12,7 @@ use std::slice;
 use rand::Rng;
 
 use super::EncodingLimits;
-use super::byte_string::{ByteString, UnalignedBox};
+use super::byte_string::{ByteString, CowBox, UnalignedBox};
 use super::rank_tree::{RankTree, RankTreeIter, compare};
 use super::string::StringValue;
 use super::table;
@@ -27,7 +27,7 @@ pub struct SortedSet(Encoding);
 enum Encoding {
     /// Ascending.
     Small(UnalignedBox<Vec<(f64, ByteString)>>),
-    Tree(UnalignedBox<RankTree>),
+    Tree(CowBox<RankTree>),
 }
 
 /// The result of [`SortedSet::insert`].
@@ -339,11 +339,17 @@ impl SortedSet {
             for (score, member) in entries.drain(..) {
                 tree.add(member, score);
             }
-            self.0 = Encoding::Tree(UnalignedBox::new(tree));
+            self.0 = Encoding::Tree(CowBox::new(tree));
         }
         match &mut self.0 {
             Encoding::Tree(tree) => tree,
             Encoding::Small(_) => unreachable!("converted above"),
+        }
+    }
+
+    pub(super) fn unshare(&mut self) {
+        if let Encoding::Tree(tree) = &mut self.0 {
+            tree.unshare();
         }
     }
 }

@@ -107,7 +107,7 @@ fn copy(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let free = source && (!cx.keys.exists(to) || replace);
     cx.keys.db = here;
     if free {
-        let value = cx.keys.peek(from).expect("it was just read").clone();
+        let value = cx.keys.peek(from).expect("it was just read").deep_copy();
         cx.keys.db = there;
         store_as_new(cx, to, value, deadline);
         cx.keys.changed(to, event("copy_to"));
