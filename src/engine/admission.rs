@@ -253,10 +253,14 @@ impl Engine {
     pub(super) fn check_script_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         /// So a script that has changed a lock can still delete it or renew it.
         const MARGIN_BYTES: usize = 64 << 10;
+        const HUGE_BYTES: usize = 64 << 20;
         let margin = if self.has_changed_data() && !row.is(Flags::DENYOOM) { MARGIN_BYTES } else { 0 };
         let bytes = self.entry_bytes_with(argv).saturating_sub(margin);
         let checked = if bytes as u64 > self.local.config.client_query_buffer_limit_bytes {
             Err(CommandError::Text("ERR The changes of this script exceed client-query-buffer-limit"))
+        } else if bytes > HUGE_BYTES && self.is_far_above_maxmemory(bytes) {
+            // The journal copies the entry.
+            Err(OUT_OF_MEMORY)
         } else {
             self.check_size(bytes)
         };
