@@ -1,6 +1,6 @@
 //! Reads a log: the newest snapshot, and the segments after it. Notices if any part is missing.
 
-use super::disk::Disk;
+use super::disk::{Disk, unless_full};
 use super::files::{End, Files, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::Batch;
 use super::manifest::{MANIFEST, Manifest, Parts};
@@ -61,13 +61,14 @@ impl Contents {
         }
     }
 
-    /// If older files replace a missing or damaged snapshot, removes the snapshot from the manifest. The open log then
-    /// checks that these older files exist.
-    pub(super) fn forget_missing_snapshot(&self, manifest: &Manifest) -> std::io::Result<()> {
-        if manifest.parts().snapshot <= self.snapshot.as_ref().map(|used| used.index) {
+    /// Makes the manifest name the snapshot in use, because the open log checks that the named files exist. It is an
+    /// older one if the newest is missing or damaged, and a newer one after a crash at the end of a compaction.
+    pub(super) fn name_snapshot(&self, manifest: &Manifest) -> std::io::Result<()> {
+        let used = self.snapshot.as_ref().map(|used| used.index);
+        if manifest.parts().snapshot == used {
             return Ok(());
         }
-        manifest.update(|parts| parts.snapshot = self.snapshot.as_ref().map(|used| used.index))
+        manifest.update(|parts| parts.snapshot = used).or_else(unless_full)
     }
 
     /// The server time in a log that ends at `end`.

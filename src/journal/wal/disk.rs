@@ -173,6 +173,11 @@ pub(super) fn is_full(error: &io::Error) -> bool {
     full.contains(&error.kind()) || no_file.contains(&error.raw_os_error())
 }
 
+/// Ignores the error if it only means that the disk is full.
+pub(super) fn unless_full(error: io::Error) -> io::Result<()> {
+    if is_full(&error) { Ok(()) } else { Err(error) }
+}
+
 impl DiskFile for File {
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.write_all_at(bytes, offset)

@@ -255,6 +255,12 @@ impl Manifest {
         {
             return Some(snapshot_name(index));
         }
+        let newest = segment_name(state.parts.newest);
+        if let Some(last_byte) = state.parts.newest_bytes.checked_sub(1)
+            && self.disk.read_at(&newest, last_byte, 1).ok()?.is_empty()
+        {
+            return Some(newest);
+        }
         let lacks_head = |first: &u64| {
             let head = self.disk.read_at(&segment_name(*first), 0, SEGMENT_HEAD);
             head.is_ok_and(|head| Batches::new(&head, *first).is_none())

@@ -279,7 +279,7 @@ impl Wal {
             // Its snapshot must not take the name of one that the log has.
             (last, tail) = (last + 1, None);
         }
-        contents.forget_missing_snapshot(&manifest).map_err(io(MANIFEST))?;
+        contents.name_snapshot(&manifest).map_err(io(MANIFEST))?;
         let snapshot = contents.snapshot;
         manifest.expect_snapshot(snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes)));
         let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes);

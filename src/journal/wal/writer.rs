@@ -3,7 +3,7 @@
 //! A [`Writer`] decides what comes next and does it ([`Writer::perform`]); its clock is passed in. A thread of its own
 //! repeats the two ([`Writer::run`]). A simulator calls them itself, and lets virtual time pass between them.
 
-use super::disk::{is_full, is_gone};
+use super::disk::{is_full, is_gone, unless_full};
 use super::frame::{BATCH_HEAD, Place};
 use super::log::Log;
 use super::member::{Input, Member};
@@ -369,8 +369,4 @@ impl Writer {
 
 fn wait_us(us: i64) -> Next {
     Next::Wait(Some(Duration::from_micros(us.unsigned_abs())))
-}
-
-fn unless_full(error: io::Error) -> io::Result<()> {
-    if is_full(&error) { Ok(()) } else { Err(error) }
 }

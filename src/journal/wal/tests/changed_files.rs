@@ -11,7 +11,7 @@ fn open_log_notices_a_replaced_truncated_or_deleted_segment() {
             let bytes = disk.read_at(name, 0, SEGMENT as usize)?;
             disk.create(name, 0)?.write_at(&bytes, 0)
         },
-        |disk, name| disk.truncate(name, 0),
+        |disk, name| disk.truncate(name, SEGMENT - 1),
         |disk, name| disk.remove(name),
     ];
     for (change, age) in changes.into_iter().zip([0, 0, 1]) {
@@ -117,4 +117,17 @@ fn segment_that_is_truncated_after_a_crash_is_damage() {
     copy.truncate(&segment_name(1), 24).expect("a segment");
     assert!(open(&copy).is_err_and(|error| error.to_string().contains("is too short")));
     assert!(Wal::on_disk(Arc::new(copy), &WalOptions { repair: true, ..options() }, 0, None).is_ok());
+}
+
+#[test]
+fn start_names_a_snapshot_that_a_crash_left_unnamed() {
+    let disk = Simulated::default();
+    let mut wal = open(&disk).expect("an empty directory");
+    write(&mut wal, 1, 100);
+    take_snapshot(&mut wal);
+    wal.manifest.update(|parts| parts.snapshot = None).expect("a sound disk");
+    drop(wal);
+    let wal = open(&disk).expect("a sound log");
+    crate::journal::wal::files::keep_snapshots(&disk, 1).expect("a sound disk");
+    assert_eq!(wal.manifest.deleted_file(), None);
 }
