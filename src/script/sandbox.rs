@@ -43,8 +43,10 @@ pub(super) enum Original {
     Collect,
     Unpack,
     Setfenv,
-    Create,
+    Resume,
     Wrap,
+    /// The function that `coroutine.wrap` returns.
+    ResumeWrapped,
 }
 
 /// The code that uses the globals. Each kind has another table `redis`.
@@ -146,8 +148,8 @@ unsafe fn replace_in_libraries(l: *mut lua_State) {
         string_library::replace_functions(l);
         ffi::lua_pop(l, 1);
         push_field(l, -1, b"coroutine");
-        replace_function(l, b"create", Original::Create, new_coroutine::<false>);
-        replace_function(l, b"wrap", Original::Wrap, new_coroutine::<true>);
+        replace_function(l, b"resume", Original::Resume, resume::<false>);
+        replace_function(l, b"wrap", Original::Wrap, wrap);
         ffi::lua_pop(l, 1);
         push_field(l, -1, b"math");
         add_function(l, b"random", random::random);
@@ -386,13 +388,24 @@ unsafe extern "C-unwind" fn remove(l: *mut lua_State) -> c_int {
 }
 
 /// Lua counts the instructions of each coroutine separately, so a short one ends without a call of the hook.
-unsafe extern "C-unwind" fn new_coroutine<const WRAPS: bool>(l: *mut lua_State) -> c_int {
+unsafe extern "C-unwind" fn resume<const IS_WRAPPED: bool>(l: *mut lua_State) -> c_int {
     // SAFETY: as above.
     unsafe {
         state(l).adapt_steps_limit();
         error::count_steps(l, error::HOOK_PERIOD);
-        original(l, if WRAPS { Original::Wrap } else { Original::Create })
+        original(l, if IS_WRAPPED { Original::ResumeWrapped } else { Original::Resume })
     }
+}
+
+unsafe extern "C-unwind" fn wrap(l: *mut lua_State) -> c_int {
+    // SAFETY: as above. Lua's function returns a C closure whose only upvalue is the coroutine; so does this one.
+    unsafe {
+        original(l, Original::Wrap);
+        state(l).originals[Original::ResumeWrapped as usize].set(ffi::lua_tocfunction(l, -1));
+        ffi::lua_getupvalue(l, -1, 1);
+        ffi::lua_pushcclosure(l, resume::<true>, 1);
+    }
+    1
 }
 
 /// Lua's quicksort takes quadratic time for some orders.

@@ -50,7 +50,7 @@ pub(super) struct State {
     /// registered.
     pub(super) library_globals_ref: Cell<i32>,
     pub(super) registrations_ref: Cell<i32>,
-    pub(super) originals: [Cell<Option<lua_CFunction>>; 10],
+    pub(super) originals: [Cell<Option<lua_CFunction>>; 11],
 }
 
 /// Buffers of `redis.call`. They are here because its stack frame may not own memory.
