@@ -76,8 +76,8 @@ fn memory_of_clients_is_limited_during_a_slow_script() {
     let [mut client, mut other] = [(); 2].map(|()| server.connect());
     client.send("EVAL 'while true do end' 0");
     wait_until_busy(&mut other);
-    assert_eq!(other.ask("WATCH key"), "+OK");
-    assert!(other.ask(&format!("WATCH {}", "x".repeat(5000))).starts_with("-BUSY"));
+    let accepted = (0..200).take_while(|_| other.ask(&format!("WATCH {}", "x".repeat(4000))) == "+OK").count();
+    assert!((100..150).contains(&accepted), "{accepted}");
     other.try_send_raw(&[&b"*1\r\n$9000000\r\n"[..], &vec![b'x'; 2_000_000]].concat());
     assert!(other.is_closed_within(Duration::from_secs(10)));
 }

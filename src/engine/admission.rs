@@ -10,7 +10,6 @@ use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
 use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::journal::WriteClass;
-use crate::keyspace::HeldLock;
 use crate::reply::{Sink, quoting};
 use crate::request::{Argv, Owned};
 use crate::session::{Client, SessionFlags};
@@ -218,8 +217,9 @@ impl Engine {
             return false;
         }
         // SET with IFEQ or XX, or with the token that the lock has.
-        let has_token = |lock: HeldLock<'_>| matches!(lock.value, Value::String(token) if token.scalar() == *argv[2]);
-        !row.spec.may_grow(argv) || self.replica.state.lock(db, argv[1]).is_some_and(has_token)
+        let database = self.replica.db_handle(db);
+        let has_token = matches!(database.peek(argv[1]), Some(Value::String(token)) if token.scalar() == *argv[2]);
+        !row.spec.may_grow(argv) || has_token && self.replica.db_handle(db).deadline(argv[1]) != Some(None)
     }
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
@@ -475,11 +475,13 @@ mod tests {
             A= :1
             A: SET permits 0
             A= +OK
+            A: SET orders:42 token PX 1000
+            A= +OK
             A: CONFIG SET maxmemory 1
             A= +OK
             A: SET lock token IFEQ token PX 60000
             A= +OK
-            A: SET lock token PX 60000
+            A: SET orders:42 token PX 60000
             A= +OK
             A: MULTI
             A= +OK

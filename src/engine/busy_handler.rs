@@ -24,6 +24,8 @@ pub(crate) struct RunningScript {
     pub(crate) function: Option<RunningFunction>,
     /// Changes that the engine must still apply, in this order.
     pub(crate) deferred: Vec<Deferred>,
+    /// The total size of the requests during this script whose arguments stay in memory.
+    pub(crate) kept_bytes: usize,
 }
 
 /// The running script has not changed data yet: it may write, or be killed.
@@ -104,7 +106,7 @@ impl BusyHandler {
 
     /// The running script has become slow. From now on the busy handler replies to requests.
     pub(crate) fn set_busy(&self, function: Option<RunningFunction>) {
-        let before = self.running.lock().replace(RunningScript { function, deferred: Vec::new() });
+        let before = self.running.lock().replace(RunningScript { function, deferred: Vec::new(), kept_bytes: 0 });
         debug_assert!(before.is_none(), "the engine runs one script at a time");
         self.busy.store(true, Ordering::Release);
     }

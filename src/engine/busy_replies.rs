@@ -13,10 +13,8 @@ use crate::request::Argv;
 use crate::resp::Encoder;
 use crate::session::Client;
 
-/// `maxmemory` does not apply to the busy handler. So it refuses WATCH after so many deferred changes, and if the
-/// request is longer than this.
-const WATCHES_MAX: usize = 10_000;
-const WATCH_BYTES_MAX: usize = 4096;
+/// `maxmemory` does not apply to the busy handler. So it accepts only so many bytes of WATCH during one script.
+const KEPT_BYTES_MAX: usize = 512 << 10;
 
 impl RunningScript {
     /// Defers the record in ACL LOG. Drops it if too many changes are deferred already, because clients without a
@@ -39,7 +37,10 @@ impl BusyHandler {
         if let Some(closed) = refuse_http(client, argv) {
             return Some(closed);
         }
-        let may_keep_arguments = running.deferred.len() < WATCHES_MAX && request_bytes(argv) <= WATCH_BYTES_MAX;
+        if self.commands.resolve(argv).is_some_and(|row| row.spec.keeps_arguments) {
+            running.kept_bytes += request_bytes(argv);
+        }
+        let may_keep_arguments = running.kept_bytes <= KEPT_BYTES_MAX;
         let mut out = Encoder::new(reply, client.resp3);
         let mut cx = ConnectionContext {
             client,

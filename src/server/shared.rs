@@ -183,7 +183,10 @@ impl Shared {
             let bytes = session.account(&self.atomics.client_bytes);
             let is_busy = self.atomics.clients_overrun() && !self.with_engine(|engine| engine.evict_clients(None));
             // While a slow script holds the engine, this thread closes a large connection that still grows.
-            if is_busy && bytes > LARGE_BYTES && !session.has(SessionFlags::NO_EVICT) {
+            // One with session locks must exceed the limit alone.
+            let limit_bytes = self.atomics.client_limit_bytes.load(Ordering::Relaxed) as usize;
+            let bytes_max = if session.has(SessionFlags::SESSION_LOCK) { limit_bytes } else { LARGE_BYTES };
+            if is_busy && bytes > bytes_max && !session.has(SessionFlags::NO_EVICT) {
                 session.set_flags(SessionFlags::KILLED);
             }
         }
