@@ -106,12 +106,13 @@ mod tests {
 
     #[test]
     fn client_that_cannot_be_closed_ends_no_session_lock() {
-        for (flag, open) in [(SessionFlags::SYNC_STREAM, &[1, 2, 3][..]), (SessionFlags::NO_EVICT, &[1, 2])] {
+        let cases = [(SessionFlags::SYNC_STREAM, &[1, 2, 3][..]), (SessionFlags::NO_EVICT, &[1, 2])];
+        for ((flag, open), bytes) in cases.into_iter().flat_map(|case| [(case, 299_900), (case, 400_000)]) {
             let mut stage = Stage::with_options(&["--maxmemory-clients", "300000"]);
             stage.play("A: PING\nA= +PONG\nB: LOCK k b SESSION\nB~ :\nC: PING\nC= +PONG");
             let large = stage.engine.sessions().get(&1).expect("it is open").clone();
             large.set_flags(flag);
-            let output = vec![0; 299_900 - large.memory_usage(0, &large.activity.activity())];
+            let output = vec![0; bytes - large.memory_usage(0, &large.activity.activity())];
             large.outbox.lock().push(&output, None);
             stage.engine.account_clients();
             stage.engine.evict_clients(None);

@@ -6,15 +6,16 @@ use crate::journal::wal::manifest::MANIFEST;
 
 #[test]
 fn open_log_notices_a_replaced_truncated_or_deleted_segment() {
-    let changes: [fn(&Simulated, &str) -> io::Result<()>; 3] = [
+    let changes: [fn(&Simulated, &str) -> io::Result<()>; 4] = [
         |disk, name| {
             let bytes = disk.read_at(name, 0, SEGMENT as usize)?;
             disk.create(name, 0)?.write_at(&bytes, 0)
         },
+        |disk, name| disk.truncate(name, 0),
         |disk, name| disk.truncate(name, SEGMENT - 1),
         |disk, name| disk.remove(name),
     ];
-    for (change, age) in changes.into_iter().zip([0, 0, 1]) {
+    for (change, age) in changes.into_iter().zip([0, 0, 0, 1]) {
         let disk = Simulated::default();
         write(&mut open(&disk).expect("an empty directory"), 1, 100);
         let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)), None);
