@@ -88,6 +88,6 @@ impl Engine {
 }
 
 /// The memory for a copy of the request.
-pub(super) fn request_bytes(argv: Argv<'_>) -> usize {
+pub(crate) fn request_bytes(argv: Argv<'_>) -> usize {
     argv.iter().map(|word| size_of::<Vec<u8>>() + word.len()).sum()
 }

@@ -101,6 +101,7 @@ pub(crate) use commands::Commands;
 pub(crate) use commands::Row;
 pub(crate) use handshake::{Handshake, check_name};
 pub(crate) use local::{ScriptMemory, random_hex_id};
+pub(crate) use memory::request_bytes;
 pub use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;

@@ -8,7 +8,9 @@
 
 use crate::command::{CommandError, Flags, Group, Spec};
 use crate::engine::saving::SnapshotStream;
-use crate::engine::{Context, Engine, Flow, Observer, Purpose, ServerCommand, ServerContext, ServerResult};
+use crate::engine::{
+    Context, Engine, Flow, Observer, Purpose, ServerCommand, ServerContext, ServerResult, request_bytes,
+};
 use crate::journal::{Effect, Entry};
 use crate::keyspace::LibraryChange;
 use crate::number;
@@ -216,7 +218,7 @@ impl Observer for SyncStreams {
     /// Messages are not in the journal, but replicas get them too, in order with the effects.
     fn message_published(&mut self, effects_before: usize, db: usize, argv: Argv<'_>) {
         if self.wants_entries() && self.message_bytes <= MESSAGE_BYTES_MAX {
-            self.message_bytes += argv.iter().map(|arg| size_of::<Vec<u8>>() + arg.len()).sum::<usize>();
+            self.message_bytes += request_bytes(argv);
             let argv = argv.iter().map(|arg| arg.to_vec()).collect();
             self.messages.push((effects_before, Effect { db, argv }));
         }
