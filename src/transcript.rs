@@ -51,9 +51,22 @@ pub(crate) fn check_with(options: &[&str], text: &str) {
 /// Runs `text` on a server whose journal keeps its entries, then applies them to an empty State: both states must be
 /// equal.
 pub(crate) fn replay(text: &str) {
-    let mut stage = Stage::with_journal(Config::default(), Box::new(Memory::keeping()));
+    replay_with(&[], text);
+}
+
+/// Like [`replay`], on a server with these options.
+pub(crate) fn replay_with(options: &[&str], text: &str) {
+    let mut stage = Stage::with_journal(config_of(options), Box::new(Memory::keeping()));
     stage.play(text);
     stage.assert_replays();
+}
+
+fn config_of(options: &[&str]) -> Config {
+    let options: Vec<std::ffi::OsString> = options.iter().map(Into::into).collect();
+    match Invocation::parse(&options, &mut std::io::empty()) {
+        Ok(Invocation::Serve(config)) => *config,
+        other => panic!("{options:?}: {other:?}"),
+    }
 }
 
 /// The State that `entries` create from an empty one with the default number of databases.
@@ -79,11 +92,7 @@ impl Stage {
     }
 
     pub(crate) fn with_options(options: &[&str]) -> Self {
-        let options: Vec<std::ffi::OsString> = options.iter().map(Into::into).collect();
-        match Invocation::parse(&options, &mut std::io::empty()) {
-            Ok(Invocation::Serve(config)) => Self::with_journal(*config, Box::new(Memory::new())),
-            other => panic!("{options:?}: {other:?}"),
-        }
+        Self::with_journal(config_of(options), Box::new(Memory::new()))
     }
 
     pub(crate) fn with_journal(config: Config, journal: Box<dyn Journal>) -> Self {

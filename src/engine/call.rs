@@ -55,7 +55,8 @@ impl Engine {
                 if row.is(Flags::WRITE) && row.spec.keys.is_empty() {
                     self.replica.recorder.listened_keys = self.local.listened_keys();
                 }
-                self.run_data(client.db, run, argv, reads_all, context == Context::Script, out).map(|()| Flow::Next)
+                self.run_data(client.db, (row, run), argv, reads_all, context == Context::Script, out)
+                    .map(|()| Flow::Next)
             }
             Function::Server(ServerFunction::Engine(run)) => {
                 run(&mut ServerContext { engine: self, client, args: argv, context }, out)
@@ -105,12 +106,15 @@ impl Engine {
     fn run_data(
         &mut self,
         db: usize,
-        run: crate::command::Run,
+        (row, run): (&Row, crate::command::Run),
         argv: Argv<'_>,
         reads_all: bool,
         scripted: bool,
         out: &mut dyn Sink,
     ) -> Result<(), CommandError> {
+        // A restart and other nodes know a command only by its declared name.
+        let declared = self.local.commands.has_renames.then(|| [&[row.spec.name.as_bytes()], &argv[1..]].concat());
+        let argv = declared.as_deref().unwrap_or(argv);
         let dirty = self.replica.recorder.begin_command();
         let result = run(&mut self.data_context(db, argv, reads_all, scripted), out);
         self.replica.recorder.end_command(dirty, db, argv);
@@ -174,5 +178,27 @@ impl Engine {
             session.set_flags(SessionFlags::WATCH_BROKEN);
         }
         change.key = watched.1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn renamed_commands_are_logged_with_their_declared_names() {
+        crate::transcript::replay_with(
+            &["--rename-command FLUSHDB secret", "--rename-command DEL remove", "--rename-command HSET del"],
+            r#"
+            A: SET lock token
+            A= +OK
+            A: secret
+            A= +OK
+            A: del lock owner 1
+            A= :1
+            A: SET other token
+            A= +OK
+            A: EVAL "return redis.call('remove', 'other')" 0
+            A= :1
+            "#,
+        );
     }
 }

@@ -121,6 +121,8 @@ pub(crate) struct Commands {
     buckets: Box<[Bucket]>,
     /// The full names of all commands and subcommands, by id.
     names: Vec<&'static str>,
+    /// Whether the name in a request can differ from the declared one.
+    pub(crate) has_renames: bool,
 }
 
 /// One bucket of the hash table; empty if `row` is `None`.
@@ -181,7 +183,7 @@ impl Commands {
         if renames.is_empty() {
             return Ok(Self::standard(server));
         }
-        let mut commands = Self::new(server);
+        let mut commands = Self { has_renames: true, ..Self::new(server) };
         for rename in renames {
             commands.rename(&rename.from, &rename.to).map_err(|why| rename.line.refused(why).to_string())?;
         }
@@ -190,8 +192,13 @@ impl Commands {
     }
 
     fn new(server: impl Iterator<Item = &'static ServerCommand>) -> Self {
-        let mut commands =
-            Self { rows: Vec::new(), index: AHashMap::new(), buckets: Box::default(), names: Vec::new() };
+        let mut commands = Self {
+            rows: Vec::new(),
+            index: AHashMap::new(),
+            buckets: Box::default(),
+            names: Vec::new(),
+            has_renames: false,
+        };
         for command in command::FAMILIES.iter().copied().flatten() {
             commands.add(command, Function::Data);
         }
