@@ -5,7 +5,7 @@ use crate::request::Argv;
 use std::cell::OnceCell;
 use std::ops::Range;
 
-/// A request to check. Its arity has been checked.
+/// A request to check. It can have too few arguments, because `redis.acl_check_cmd` accepts any number.
 pub struct AclRequest<'a> {
     /// The number of the command in the catalog.
     pub(super) command: usize,
@@ -37,7 +37,7 @@ impl<'a> AclRequest<'a> {
             return 0..0;
         }
         match self.spec.name {
-            "publish" | "spublish" => 1..2,
+            "publish" | "spublish" => 1..self.argv.len().min(2),
             "subscribe" | "psubscribe" | "ssubscribe" => 1..self.argv.len(),
             _ => 0..0,
         }

@@ -456,7 +456,7 @@ pub fn keys_with_access(spec: &Spec, argv: &[&[u8]]) -> Vec<(usize, Access)> {
 /// The keys of MIGRATE follow the option KEYS; without it there is one key. A password may also be the word KEYS.
 fn migrate_keys(argv: &[&[u8]]) -> std::ops::Range<usize> {
     match migrate_options(argv).1 {
-        None => 3..4,
+        None => 3..argv.len().min(4),
         Some(at) if argv[3].is_empty() => at + 1..argv.len(),
         // MIGRATE fails if there is also a key in the usual position.
         Some(_) => 0..0,

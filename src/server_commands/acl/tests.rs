@@ -1,6 +1,6 @@
 //! Transcripts of ACL commands, and of commands that users lack the right for.
 
-use crate::transcript::{check, check_with};
+use crate::transcript::{Stage, check, check_with};
 
 #[test]
 fn rights_are_checked_for_commands_keys_and_channels() {
@@ -364,4 +364,17 @@ fn commands_that_compare_the_value_need_the_right_to_read() {
         W= :1
         "#,
     );
+}
+
+#[test]
+fn script_can_check_a_request_with_too_few_arguments() {
+    let mut stage = Stage::new();
+    stage.play("A: ACL SETUSER u on nopass +@all ~key resetchannels &channel\nA= +OK\nB: AUTH u x\nB= +OK");
+    let commands = stage.engine.local.commands;
+    for name in (0..commands.count()).map(|id| commands.name(id).replace('|', " ")) {
+        for arguments in 0..7 {
+            let request = name.clone() + &" 2".repeat(arguments);
+            stage.play(&format!("B: EVAL \"pcall(redis.acl_check_cmd, unpack(ARGV))\" 0 {request}\nB= nil"));
+        }
+    }
 }
