@@ -86,39 +86,25 @@ impl Engine {
 
     /// Checks whether the request may run now.
     fn check(&mut self, client: &Client, row: &'static Row, argv: Argv<'_>) -> Result<(), Refusal> {
-        let flags = row.spec.flags;
         self.local.busy_handler.check_protected(client, row)?;
         check_connection(client, row, &self.local.rights.users)?;
         let origin = if client.transaction.is_some() { Origin::Multi } else { Origin::TopLevel };
         self.check_rights(client, row, argv, origin).map_err(|denied| rights::client_refusal(denied, row))?;
-        let all = flags | self.queued_flags(client, row);
-        // Queueing any request takes memory.
-        let queued = client.transaction.is_some() && !row.is(Flags::ENDS_TRANSACTION);
-        // But some clients renew and release a lock with WATCH and a short transaction.
-        let may_change_lock = || {
-            const SHORT_BYTES: usize = 4096;
-            let queued_bytes = client.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
-            row.is(Flags::WRITE) && queued_bytes + request_bytes(argv) <= SHORT_BYTES
-        };
-        let all = if queued && !may_change_lock() { all | Flags::DENYOOM } else { all };
-        let check_memory = |engine: &mut Self, flags| match engine.check_memory(flags) {
-            Err(_) if client.transaction.is_none() && engine.changes_lock(client.db, row, argv) => Ok(()),
-            checked => checked,
-        };
-        check_memory(self, all)?;
+        let all = row.spec.flags | self.queued_flags(client, row);
+        if self.out_of_memory() && self.needs_memory(client, row, argv) {
+            return Err(OUT_OF_MEMORY.into());
+        }
         if all.contains(Flags::WRITE) {
             self.check_write(|engine| engine.write_class(client, row, argv))?;
             let queued: usize = queued_requests(client, row).map(Owned::memory_usage).sum();
             self.check_size(queued + self.entry_bytes_with(argv))?;
         }
-        if self.local.config.maxmemory_bytes > 0 || self.local.config.requires_replicas() {
-            // Finding the flags that a script declares is slow, so it is done only if they matter.
-            let declared = self.declared_flags(client, row, argv);
-            check_memory(self, declared)?;
-            self.check_kept_arguments(row, argv)?;
-            if declared.contains(Flags::WRITE) {
-                self.check_replicas()?;
-            }
+        if self.local.config.maxmemory_bytes > 0 {
+            self.check_kept_arguments(client, row, argv)?;
+        }
+        // Finding the flags that a script declares is slow, so it is done only if they matter.
+        if self.local.config.requires_replicas() && self.declared_flags(client, row, argv).contains(Flags::WRITE) {
+            self.check_replicas()?;
         }
         if row.is(Flags::CHECKS_JOURNAL) {
             // As in Redis 7.0, PING fails while the server refuses writes. But Redisson closes a connection whose PING
@@ -192,12 +178,23 @@ impl Engine {
         flags
     }
 
-    /// Refuses commands that may allocate memory while `maxmemory` is exceeded.
-    pub(super) fn check_memory(&mut self, flags: Flags) -> Result<(), CommandError> {
-        if flags.contains(Flags::DENYOOM) && self.out_of_memory() {
-            return Err(OUT_OF_MEMORY);
+    /// Whether the engine refuses the request while `maxmemory` is exceeded.
+    #[cold]
+    fn needs_memory(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
+        const SHORT_BYTES: usize = 4096;
+        if let Some(transaction) = client.transaction.as_ref().filter(|_| !row.is(Flags::ENDS_TRANSACTION)) {
+            // Queueing any request takes memory. But some clients renew and release a lock with a short transaction.
+            let may_write = row.is(Flags::WRITE | Flags::MAY_REPLICATE);
+            if !may_write || transaction.bytes + request_bytes(argv) > SHORT_BYTES {
+                return true;
+            }
         }
-        Ok(())
+        let commands = self.local.commands;
+        let mut adds_data = |row: &Row, argv: Argv<'_>| {
+            self.request_flags(row, argv).contains(Flags::DENYOOM) && !self.changes_lock(client.db, row, argv)
+        };
+        let mut queued = queued_requests(client, row).map(Owned::argv);
+        adds_data(row, argv) || queued.any(|argv| commands.lookup(&argv).is_ok_and(|row| adds_data(row, &argv)))
     }
 
     /// Whether the request renews a lock, or changes how often an owner holds it or how many permits a semaphore has.
@@ -418,176 +415,4 @@ fn unknown_command(argv: Argv<'_>) -> CommandError {
 }
 
 #[cfg(test)]
-mod tests {
-    #[test]
-    fn refused_exec_discards_the_transaction() {
-        crate::transcript::check(
-            r#"
-            A: MULTI
-            A= +OK
-            A: EXEC x
-            A= -EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command
-            A: EXEC
-            A= -ERR EXEC without MULTI
-            A: MULTI
-            A= +OK
-            A: SET a 1
-            A= +QUEUED
-            B: MULTI
-            B= +OK
-            B: GET a
-            B= +QUEUED
-            C: MULTI
-            C= +OK
-            D: CONFIG SET maxmemory 1
-            D= +OK
-            A: EXEC
-            A= -EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.
-            A: PING
-            A= +PONG
-            B: EXEC
-            B= [nil]
-            C: PING
-            C= -OOM command not allowed when used memory > 'maxmemory'.
-            C: MULTI
-            C= -OOM command not allowed when used memory > 'maxmemory'.
-            C: EXEC
-            C= -EXECABORT Transaction discarded because of previous errors.
-            C: MULTI
-            C= +OK
-            C: GET a
-            C= -OOM command not allowed when used memory > 'maxmemory'.
-            C: DISCARD
-            C= +OK
-            "#,
-        );
-    }
-
-    #[test]
-    fn locks_can_be_renewed_and_released_above_maxmemory() {
-        crate::transcript::check(
-            r#"
-            A: SET lock token NX PX 1000
-            A= +OK
-            A: HSET reentrant owner 2
-            A= :1
-            A: PEXPIRE reentrant 1000
-            A= :1
-            A: SET permits 0
-            A= +OK
-            A: SET orders:42 token PX 1000
-            A= +OK
-            A: CONFIG SET maxmemory 1
-            A= +OK
-            A: SET lock token IFEQ token PX 60000
-            A= +OK
-            A: SET orders:42 token PX 60000
-            A= +OK
-            A: MULTI
-            A= +OK
-            A: PEXPIRE lock 60000
-            A= +QUEUED
-            A: EXEC
-            A= [:1]
-            A: SET lock other PX 60000
-            A= -OOM command not allowed when used memory > 'maxmemory'.
-            A: EVAL "return redis.call('HINCRBY', KEYS[1], ARGV[1], -1)" 1 reentrant owner
-            A= :1
-            A: EVAL "return redis.call('HINCRBY', KEYS[1], ARGV[1], 1)" 1 reentrant other
-            A~ -OOM .*
-            A: EVAL "return redis.call('INCRBY', KEYS[1], 1)" 1 permits
-            A= :1
-            A: INCR other
-            A~ -OOM .*
-            advance 1001
-            A: GET lock
-            A= "token"
-            "#,
-        );
-    }
-
-    /// As in Redis 7.0.15, the server also drops replies to earlier commands, and runs no command with that name.
-    #[test]
-    fn http_request_closes_the_connection() {
-        let options = ["--rename-command GET post"];
-        for request in ["POST / HTTP/1.1", "post", "hOsT: 127.0.0.1:6379"] {
-            crate::transcript::check_with(
-                &options,
-                &format!(
-                    r#"
-                    A: SET lock token
-                    A= +OK
-                    B: {request}
-                    B: FLUSHALL
-                    B! nothing
-                    C: MULTI
-                    C= +OK
-                    C: {request}
-                    C: FLUSHALL
-                    C: EXEC
-                    C! nothing
-                    A: EXISTS lock
-                    A= :1
-                    A: Host 127.0.0.1:6379
-                    A~ -ERR unknown command
-                    "#
-                ),
-            );
-        }
-    }
-
-    #[test]
-    fn refused_requests_count_for_their_command() {
-        crate::transcript::check(
-            r##"
-            A: CONFIG RESETSTAT
-            A= +OK
-            A: ECHO
-            A= -ERR wrong number of arguments for 'echo' command
-            A: CONFIG GET
-            A= -ERR wrong number of arguments for 'config|get' command
-            A: CONFIG FOO
-            A= -ERR unknown subcommand 'FOO'. Try CONFIG HELP.
-            A: NOSUCH
-            A~ -ERR unknown command.*
-            A: SELECT 99
-            A= -ERR DB index is out of range
-            A: INFO commandstats
-            A~ "# Commandstats\r\ncmdstat_echo:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0\r\n.*
-            A: INFO commandstats
-            A~ .*cmdstat_select:calls=1,usec=0,usec_per_call=0.00,rejected_calls=0,failed_calls=1\r\n.*
-            A: INFO commandstats
-            A~ .*cmdstat_config|get:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0\r\n.*
-            A: INFO errorstats
-            A= "# Errorstats\r\nerrorstat_ERR:count=5\r\n"
-            "##,
-        );
-    }
-
-    /// Bytes that are not UTF-8 are repeated, a line end becomes a space, and the text ends at a NUL byte.
-    #[test]
-    fn errors_repeat_the_request_byte_for_byte() {
-        crate::transcript::check(
-            r##"
-            A: "a\xff\x80\x00b" "c\xfe\nd" "\x00"
-            A~ -ERR unknown command \'a\xff\x80\', with args beginning with: \'c\xfe d\' \'\'
-            A: CONFIG "\xff\x00b"
-            A= -ERR unknown subcommand \'\xff\'. Try CONFIG HELP.
-            A: CONFIG SET "\xff\x00b" 1
-            A= -ERR Unknown option or number of arguments for CONFIG SET - \'\xff\'
-            A: ACL SETUSER u "+\xff"
-            A= -ERR Error in ACL SETUSER modifier \'+\xff\': Unknown command or category name in ACL
-            A: CLIENT TRACKING ON BCAST PREFIX "\xff" PREFIX "\xffb"
-            A= -ERR Prefix \'\xff\' overlaps with another provided prefix \'\xffb\'. Prefixes for a single client must not overlap.
-            A: MULTI
-            A= +OK
-            A: EXPIRE k 1 "\xff"
-            A= +QUEUED
-            A: EXEC
-            A= [-ERR Unsupported option \xff]
-            A: EXEC "\xff"
-            A= -EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command
-            "##,
-        );
-    }
-}
+mod tests;

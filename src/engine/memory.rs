@@ -5,8 +5,9 @@
 
 use super::Engine;
 use super::commands::Row;
-use crate::command::{CommandError, Flags};
+use crate::command::{CommandError, Flags, Group};
 use crate::request::Argv;
+use crate::session::Client;
 use cap::Cap;
 #[cfg(not(tsan))]
 use mimalloc::MiMalloc as Allocator;
@@ -69,12 +70,19 @@ impl Engine {
     }
 
     /// Far above `maxmemory`, refuses requests whose arguments stay in memory although they add no data.
-    pub(super) fn check_kept_arguments(&mut self, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
+    pub(super) fn check_kept_arguments(
+        &mut self,
+        client: &Client,
+        row: &Row,
+        argv: Argv<'_>,
+    ) -> Result<(), CommandError> {
         /// An estimate of the memory for one watch, subscription or place in a queue.
         const ARGUMENT_BYTES: usize = 512;
         const LONG_BYTES: usize = 16 << 10;
         let kept_bytes = || 2 * request_bytes(argv) + argv.len() * ARGUMENT_BYTES;
-        let keeps = row.spec.keeps_arguments || row.is(Flags::BLOCKING) && kept_bytes() > LONG_BYTES;
+        // A client has one blocked request at most. And some clients need WATCH to renew and release a lock.
+        let is_single = row.is(Flags::BLOCKING) || row.spec.group == Group::Transactions && client.watched.is_empty();
+        let keeps = (row.spec.keeps_arguments || row.is(Flags::BLOCKING)) && (!is_single || kept_bytes() > LONG_BYTES);
         if keeps && self.is_far_above_maxmemory(kept_bytes()) { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 

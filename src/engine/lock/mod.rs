@@ -18,6 +18,7 @@ use super::Engine;
 use super::blocked_clients::{MISSING, Wait};
 use super::blocking::timeout_ms;
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
+use super::memory::OUT_OF_MEMORY;
 use crate::command::args::{self, is};
 use crate::command::lock::{self, Holder};
 use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};
@@ -196,8 +197,8 @@ impl Engine {
             {
                 return Ok(None);
             }
-            if !self.has_changed_data() || self.is_far_above_maxmemory(0) {
-                self.check_memory(Flags::DENYOOM)?;
+            if self.out_of_memory() && (!self.has_changed_data() || self.is_far_above_maxmemory(0)) {
+                return Err(OUT_OF_MEMORY);
             }
             self.check_write(|_| WriteClass::Growth)?;
             // If the owner waits for this lock again, its place is the last one.
