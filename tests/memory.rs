@@ -39,6 +39,7 @@ fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
     let refused = client.ask_within("EXEC", TIMEOUT).expect("a reply").matches("-OOM").count();
     assert!((60..70).contains(&refused), "{refused}");
     assert_eq!(client.ask("CONFIG SET maxmemory 1mb"), "+OK");
+    assert_eq!(client.ask("WATCH lock"), "+OK");
     for request in ["WATCH key", "RENAME 1 new", "SUBSCRIBE channel", &format!("BLPOP {} 1", "x".repeat(70_000))] {
         assert!(client.ask(request).starts_with("-OOM"));
     }
@@ -80,4 +81,19 @@ fn memory_of_clients_is_limited_during_a_slow_script() {
     assert!((100..150).contains(&accepted), "{accepted}");
     other.try_send_raw(&[&b"*1\r\n$9000000\r\n"[..], &vec![b'x'; 2_000_000]].concat());
     assert!(other.is_closed_within(Duration::from_secs(10)));
+}
+
+/// Each reply contains the arguments of the running function.
+#[test]
+fn replies_during_a_slow_script_wait_until_the_client_reads() {
+    let server = Server::start(&["--busy-reply-threshold", "10"]);
+    let [mut client, mut other, mut greedy] = [(); 3].map(|()| server.connect());
+    let library = "#!lua name=l\nredis.register_function('f', function() while true do end end)";
+    client.send_raw(&redis::cmd("FUNCTION").arg("LOAD").arg(library).get_packed_command());
+    client.reply();
+    client.send_raw(&redis::cmd("FCALL").arg("f").arg(0).arg("x".repeat(1 << 20)).get_packed_command());
+    wait_until_busy(&mut other);
+    greedy.send_raw("FUNCTION STATS\r\n".repeat(600).as_bytes());
+    greedy.reply();
+    assert!(server.resident_bytes() < 400 << 20);
 }

@@ -37,10 +37,6 @@ impl BusyHandler {
         if let Some(closed) = refuse_http(client, argv) {
             return Some(closed);
         }
-        if self.commands.resolve(argv).is_some_and(|row| row.spec.keeps_arguments) {
-            running.kept_bytes += request_bytes(argv);
-        }
-        let may_keep_arguments = running.kept_bytes <= KEPT_BYTES_MAX;
         let mut out = Encoder::new(reply, client.resp3);
         let mut cx = ConnectionContext {
             client,
@@ -48,7 +44,7 @@ impl BusyHandler {
             context: Context::Direct,
             runner: Runner::BusyHandler(self, running),
         };
-        let flow = match self.check(&mut cx, may_keep_arguments) {
+        let flow = match self.check(&mut cx) {
             Ok((row, _)) if queue(cx.client, row, argv, &mut out) => Flow::Next,
             Ok((_, run)) => run(&mut cx, &mut out).unwrap_or_else(|error| {
                 out.error(&error.wire_text());
@@ -67,11 +63,7 @@ impl BusyHandler {
     }
 
     /// Returns the function of the command if it may run now. The order of the checks is that of Redis 7.0.15.
-    fn check(
-        &self,
-        cx: &mut ConnectionContext<'_>,
-        may_keep_arguments: bool,
-    ) -> Result<(&'static Row, ConnectionFunction), CommandError> {
+    fn check(&self, cx: &mut ConnectionContext<'_>) -> Result<(&'static Row, ConnectionFunction), CommandError> {
         let row = self.commands.lookup(cx.args)?;
         let users = cx.users();
         check_connection(cx.client, row, &users)?;
@@ -80,11 +72,16 @@ impl BusyHandler {
             return Err(rights::client_refusal(denied, row));
         }
         check_subscribed(cx.client, row)?;
-        match row.function {
-            Function::Server(ServerFunction::Connection(run)) if may_keep_arguments || !row.spec.keeps_arguments => {
-                Ok((row, run))
+        let Function::Server(ServerFunction::Connection(run)) = row.function else { return Err(cx.busy()) };
+        if row.spec.keeps_arguments
+            && let Runner::BusyHandler(_, running) = &mut cx.runner
+        {
+            let kept_bytes = running.kept_bytes + request_bytes(cx.args);
+            if kept_bytes > KEPT_BYTES_MAX {
+                return Err(running.busy());
             }
-            _ => Err(cx.busy()),
+            running.kept_bytes = kept_bytes;
         }
+        Ok((row, run))
     }
 }

@@ -487,6 +487,9 @@ impl Connection {
                         self.closing = true;
                         break Stopped::Suspended;
                     }
+                    if used + reply.len() > TURN_BYTES {
+                        break Stopped::TurnLimit;
+                    }
                 }
                 Err(error) => {
                     Encoder::new(&mut reply, self.client.resp3).error(&error.wire_text());
@@ -503,6 +506,7 @@ impl Connection {
         if self.must_log_in() && unsent > crate::engine::UNAUTHENTICATED_OUTPUT_MAX {
             self.session().set_flags(SessionFlags::KILLED);
         }
+        self.shared.limit_clients(self.session());
         self.queue_replies(unsent);
         (stopped, used)
     }

@@ -175,7 +175,7 @@ impl Shared {
         self.flush_ready(work.ready);
     }
 
-    /// Counts the memory of a connection that has read something. If all connections exceed `maxmemory-clients`, closes
+    /// Counts the memory of a connection that has grown. If all connections exceed `maxmemory-clients`, closes
     /// the largest ones.
     pub(super) fn limit_clients(&self, session: &Session) {
         if self.atomics.limits_clients() {

@@ -313,3 +313,20 @@ fn connection_closed_during_a_slow_script_is_removed_after_it() {
     );
     assert!(stage.engine.local.watchers.is_empty());
 }
+
+#[test]
+fn refused_requests_do_not_count_against_the_limit_of_watch() {
+    let long = "x".repeat(600_000);
+    check(&format!(
+        r#"
+        A: EVAL "redis.call('debug', 'sleep', 9) for i = 1, 10100 do end" 0
+        | B: SUBSCRIBE {long}
+        | B~ -BUSY .*
+        | B: WATCH {long}
+        | B~ -BUSY .*
+        | B: WATCH lock
+        | B= +OK
+        A= nil
+        "#
+    ));
+}
