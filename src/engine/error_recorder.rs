@@ -1,11 +1,15 @@
 //! A sink that forwards a script's reply and records the errors in it, for the statistics.
 
+use super::stats::ERROR_CODE_MAX;
 use crate::reply::Sink;
+
+/// The statistics count at most so many errors of one reply. A short script can return millions.
+const ERRORS_MAX: usize = 1000;
 
 /// Forwards a reply to another sink, and records its errors.
 pub(crate) struct ErrorRecorder<'a> {
     sink: &'a mut dyn Sink,
-    /// The texts of all errors.
+    /// The beginnings of the errors, which contain their codes.
     pub(crate) errors: Vec<Vec<u8>>,
 }
 
@@ -17,7 +21,9 @@ impl<'a> ErrorRecorder<'a> {
 
 impl Sink for ErrorRecorder<'_> {
     fn error(&mut self, text: &[u8]) {
-        self.errors.push(text.to_vec());
+        if self.errors.len() < ERRORS_MAX {
+            self.errors.push(text[..text.len().min(ERROR_CODE_MAX)].to_vec());
+        }
         self.sink.error(text);
     }
 
@@ -68,5 +74,21 @@ impl Sink for ErrorRecorder<'_> {
     }
     fn resp3(&self) -> bool {
         self.sink.resp3()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resp::Encoder;
+
+    #[test]
+    fn many_long_errors_take_little_memory() {
+        let mut reply = Vec::new();
+        let mut encoder = Encoder::new(&mut reply, false);
+        let mut recorder = ErrorRecorder::new(&mut encoder);
+        (0..5000).for_each(|_| recorder.error(&[b'x'; 1000]));
+        assert!(recorder.errors.concat().len() < 100_000);
+        assert_eq!(reply.len(), 5000 * 1003);
     }
 }

@@ -61,7 +61,7 @@ pub(crate) struct Stats {
 /// same limit.
 const ERROR_CODES_MAX: usize = 128;
 /// A first word of this length or more is not a code (Redis 7.0).
-const ERROR_CODE_MAX: usize = 31;
+pub(super) const ERROR_CODE_MAX: usize = 31;
 
 impl Stats {
     pub(crate) fn new(commands: usize) -> Self {

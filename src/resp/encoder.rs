@@ -73,6 +73,9 @@ impl<'a> Encoder<'a> {
     }
 
     fn line(&mut self, letter: u8, text: &[u8]) {
+        if self.overflows() {
+            return;
+        }
         self.out.reserve(text.len() + 3);
         self.out.push(letter);
         let start = self.out.len();
@@ -149,6 +152,9 @@ impl Sink for Encoder<'_> {
     fn verbatim(&mut self, format: &[u8], bytes: &[u8]) {
         if !self.resp3 {
             return self.bulk(bytes);
+        }
+        if self.overflows() {
+            return;
         }
         self.header(b'=', format.len() + 1 + bytes.len());
         self.out.extend_from_slice(format);

@@ -153,3 +153,17 @@ proptest! {
         prop_assert_eq!(frame, expected_resp3(&reply));
     }
 }
+
+#[test]
+fn limit_applies_to_each_kind_of_text() {
+    let text = [b'1'; 100];
+    let mut out = vec![0; 10];
+    let mut encoder = Encoder::new(&mut out, true).up_to(10);
+    encoder.status_bytes(&text);
+    encoder.error(&text);
+    encoder.big_number(&text);
+    encoder.verbatim(b"txt", &text);
+    assert!(encoder.has_overflown());
+    encoder.bulk(&text);
+    assert_eq!(out.len(), 10);
+}
