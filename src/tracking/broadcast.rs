@@ -5,13 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+/// The memory for the changed keys under all prefixes, and their messages. After more changes in one turn, all keys of
+/// all broadcast clients count as changed. One key can have hundreds of prefixes.
+const STALE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
+/// An estimate for one key under one prefix, without its name.
+const STALE_KEY_BYTES: usize = 64;
+
 /// An invalidation message for one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broadcast {
     /// The client that has tracking on.
     pub client: ClientId,
-    /// The changed keys, sorted. Clients with the same keys share the list.
-    pub keys: Arc<[Arc<[u8]>]>,
+    /// The changed keys, sorted; `None` if all keys count as changed. Clients with the same keys share the list.
+    pub keys: Option<Arc<[Arc<[u8]>]>>,
 }
 
 /// All prefixes that have a client.
@@ -20,6 +26,8 @@ pub(super) struct Prefixes {
     by_prefix: BTreeMap<Box<[u8]>, Prefix>,
     /// The prefixes with changed keys. Some may have no client any more.
     stale: BTreeSet<Box<[u8]>>,
+    /// See [`STALE_BYTES_MAX`].
+    stale_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +60,9 @@ impl Prefixes {
     pub(super) fn change(&mut self, key: &[u8], author: Option<ClientId>) {
         let mut end = Bound::Included(key);
         let mut shared_key = None;
-        while let Some((name, prefix)) = self.by_prefix.range_mut::<[u8], _>((Bound::Unbounded, end)).next_back() {
+        while self.stale_bytes <= STALE_BYTES_MAX
+            && let Some((name, prefix)) = self.by_prefix.range_mut::<[u8], _>((Bound::Unbounded, end)).next_back()
+        {
             let common = name.iter().zip(key).take_while(|(one, other)| one == other).count();
             // No other prefix of the key that is longer than `common` sorts before `name`.
             end = Bound::Included(&key[..common]);
@@ -61,6 +71,7 @@ impl Prefixes {
                     self.stale.insert(name.clone());
                 }
                 prefix.stale.insert(Arc::clone(shared_key.get_or_insert_with(|| key.into())), author);
+                self.stale_bytes += STALE_KEY_BYTES + key.len();
                 end = Bound::Excluded(&key[..common]);
             }
         }
@@ -73,6 +84,12 @@ impl Prefixes {
     /// The messages about all changes since the last call, ordered by prefix, then by client id. A client for which
     /// `noloop` is true gets no keys that it changed last itself.
     pub(super) fn take(&mut self, noloop: impl Fn(ClientId) -> bool) -> Vec<Broadcast> {
+        if std::mem::take(&mut self.stale_bytes) > STALE_BYTES_MAX {
+            self.stale.clear();
+            self.by_prefix.values_mut().for_each(|prefix| prefix.stale.clear());
+            let clients: BTreeSet<_> = self.by_prefix.values().flat_map(|prefix| &prefix.clients).collect();
+            return clients.into_iter().map(|&client| Broadcast { client, keys: None }).collect();
+        }
         let mut broadcasts = Vec::new();
         for name in std::mem::take(&mut self.stale) {
             let Some(prefix) = self.by_prefix.get_mut(&name) else { continue };
@@ -87,7 +104,7 @@ impl Prefixes {
                     Arc::clone(&all)
                 };
                 if !keys.is_empty() {
-                    broadcasts.push(Broadcast { client, keys });
+                    broadcasts.push(Broadcast { client, keys: Some(keys) });
                 }
             }
         }
@@ -104,7 +121,23 @@ mod tests {
         let mut prefixes = Prefixes::default();
         (1..).zip(["k", "k", "ke"]).for_each(|(client, prefix)| prefixes.listen(prefix.as_bytes(), client));
         prefixes.change(b"key", None);
-        let all = prefixes.take(|_| true);
-        assert!(Arc::ptr_eq(&all[0].keys, &all[1].keys) && Arc::ptr_eq(&all[0].keys[0], &all[2].keys[0]));
+        let all: Vec<_> = prefixes.take(|_| true).into_iter().filter_map(|broadcast| broadcast.keys).collect();
+        assert!(Arc::ptr_eq(&all[0], &all[1]) && Arc::ptr_eq(&all[0][0], &all[2][0]));
+    }
+
+    #[test]
+    fn too_many_changes_invalidate_all_keys_once() {
+        let mut prefixes = Prefixes::default();
+        [(1, "k"), (1, "l"), (2, "other")]
+            .iter()
+            .for_each(|(client, prefix)| prefixes.listen(prefix.as_bytes(), *client));
+        (0..20_000).for_each(|nth| prefixes.change(format!("k{nth}").as_bytes(), None));
+        prefixes.change(b"other", None);
+        assert_eq!(prefixes.take(|_| false), [1, 2].map(|client| Broadcast { client, keys: None }));
+        prefixes.change(b"k", None);
+        assert_eq!(
+            prefixes.take(|_| false),
+            [Broadcast { client: 1, keys: Some([Arc::from(*b"k") as Arc<[u8]>].into()) }]
+        );
     }
 }

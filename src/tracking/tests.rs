@@ -241,8 +241,9 @@ fn play(steps: Vec<Step>) {
             }
             Step::Broadcast => {
                 let broadcasts = tracking.take_broadcasts().into_iter();
-                let broadcasts: Vec<_> =
-                    broadcasts.map(|it| (it.client, it.keys.iter().map(|key| key.to_vec()).collect())).collect();
+                let broadcasts: Vec<_> = broadcasts
+                    .map(|it| (it.client, it.keys.expect("few keys").iter().map(|key| key.to_vec()).collect()))
+                    .collect();
                 assert_eq!(broadcasts, model.take_broadcasts());
                 assert!(!tracking.has_broadcasts());
             }

@@ -233,6 +233,10 @@ impl Engine {
         let mut encoded = EncodedInvalidation::default();
         let mut last: Option<Arc<[Arc<[u8]>]>> = None;
         for Broadcast { client, keys } in self.local.tracking.take_broadcasts() {
+            let Some(keys) = keys else {
+                self.send_invalidation(client, InvalidKeys::All, &mut EncodedInvalidation::default(), false);
+                continue;
+            };
             if last.as_ref().is_none_or(|last| !Arc::ptr_eq(last, &keys)) {
                 encoded = EncodedInvalidation::default();
                 self.local.pending_messages.drop_excess(&self.local.config.client_output_buffer_limit);
