@@ -7,7 +7,7 @@ use mlua::ffi::{self, lua_State};
 
 use super::error::{self, push_error};
 use super::number;
-use super::sink::{LuaSink, REPEATED_BYTES_MAX};
+use super::sink::LuaSink;
 use super::stack::bytes;
 use super::state::{State, state};
 
@@ -76,7 +76,7 @@ unsafe fn collect_arguments(l: *mut lua_State, state: &State) -> Result<(), &'st
             }
         }
         let bytes: usize = scratch.argv.iter().map(|word| word.len()).sum();
-        if bytes > state.meter.used_bytes.get() + REPEATED_BYTES_MAX {
+        if state.meter.repeats_too_much(bytes) {
             return Err(b"Lua redis lib command arguments are too long");
         }
     }

@@ -26,9 +26,6 @@ const REMOVED: [&[u8]; 5] = [b"dofile", b"loadfile", b"print", b"module", b"requ
 const RESUME_ERRORS: [&[u8]; 3] =
     [b"C stack overflow", b"error in error handling", b"cannot resume non-suspended coroutine"];
 
-/// `table.sort` asks during the sorting of larger tables whether the script was killed.
-const SMALL_TABLE: usize = 1000;
-
 /// A collection begins at the earliest when the memory has grown to this percentage of what the last one left.
 const PAUSE_PERCENT_MIN: c_int = 120;
 
@@ -412,12 +409,9 @@ unsafe extern "C-unwind" fn wrap(l: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn sort(l: *mut lua_State) -> c_int {
     // SAFETY: as above.
     unsafe {
-        let len = ffi::lua_objlen(l, 1);
         count_calls(l, 2);
-        // With much memory in use, a single comparison may take long.
-        if len <= SMALL_TABLE && state(l).adapt_steps_limit() >= CALL_STEPS {
-            error::count_steps(l, len * len);
-        } else if ffi::lua_isnoneornil(l, 2) != 0 {
+        if ffi::lua_isnoneornil(l, 2) != 0 {
+            ffi::luaL_checktype(l, 1, ffi::LUA_TTABLE);
             ffi::lua_settop(l, 1);
             ffi::lua_pushcclosure(l, is_less, 0);
         }
@@ -429,7 +423,8 @@ unsafe extern "C-unwind" fn sort(l: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn is_less(l: *mut lua_State) -> c_int {
     // SAFETY: as above.
     unsafe {
-        error::count_steps(l, 1);
+        // Lua calls `strcoll` once for each NUL byte.
+        error::count_steps(l, 1 + if is(l, 1, ffi::LUA_TSTRING) { bytes(l, 1).len() } else { 0 });
         let is_less = ffi::lua_lessthan(l, 1, 2);
         ffi::lua_pushboolean(l, is_less);
     }

@@ -11,10 +11,6 @@ use super::stack::{add_text, array_capacity, push, set_field};
 use super::state::{State, state};
 use crate::reply::Sink;
 
-/// By how much the strings of a request or a reply may exceed Lua's memory. Lua stores equal strings only once, so its
-/// memory limit does not apply to repetitions.
-pub(super) const REPEATED_BYTES_MAX: usize = if cfg!(test) { 32 << 20 } else { 256 << 20 };
-
 /// Pushes one reply. Use it only while the allocator is infallible: then pushing raises no error.
 pub(super) struct LuaSink {
     l: *mut lua_State,
@@ -183,10 +179,8 @@ impl Sink for LuaSink {
         // SAFETY: as above.
         self.push_value(|l| unsafe { push(l, bytes) });
         self.string_bytes += bytes.len();
-        if let Some(excess_bytes) = self.string_bytes.checked_sub(REPEATED_BYTES_MAX)
-            // SAFETY: a live VM.
-            && excess_bytes > unsafe { state(self.l) }.meter.used_bytes.get()
-        {
+        // SAFETY: a live VM.
+        if unsafe { state(self.l) }.meter.repeats_too_much(self.string_bytes) {
             self.overflow_error = Some(b"ERR not enough memory");
         }
     }

@@ -7,7 +7,6 @@ use std::ffi::c_int;
 use mlua::ffi::{self, lua_State};
 
 use super::error::count_steps;
-use super::sink::REPEATED_BYTES_MAX;
 use super::stack::{is, push_field, raise_with_position, set_field};
 use super::state::state;
 
@@ -46,7 +45,7 @@ unsafe extern "C-unwind" fn checked_call(l: *mut lua_State) -> c_int {
     unsafe {
         let strings = (1..=ffi::lua_gettop(l)).filter(|index| is(l, *index, ffi::LUA_TSTRING));
         let bytes: usize = strings.map(|index| ffi::lua_objlen(l, index)).sum();
-        if bytes > state(l).meter.used_bytes.get() + REPEATED_BYTES_MAX {
+        if state(l).meter.repeats_too_much(bytes) {
             raise_with_position(l, c"arguments are too long");
         }
         count_steps(l, bytes / BYTES_PER_STEP);

@@ -19,6 +19,7 @@ fn killed_script_leaves_long_library_functions() {
         "while true do string.rep('', 2^31 - 1) end",
         "table.insert({}, -2^31, 1)",
         "local t = {} for i = 1, 5e4 do t[i] = i * 2 t[1e5 + 1 - i] = i * 2 - 1 end while true do table.sort(t) end",
+        "local s, t = ('\\0'):rep(1e5), {} for i = 1, 200 do t[i] = s end table.sort(t)",
         "while true do collectgarbage() end",
         "local function f(n) for i = 1, n > 0 and 2 or 0 do coroutine.wrap(f)(n - 1) end end f(16)",
         "local function f(n) for i = 1, n > 0 and 2 or 0 do coroutine.resume(coroutine.create(f), n - 1) end end f(16)",
