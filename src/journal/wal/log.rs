@@ -436,12 +436,29 @@ fn create_largest(disk: &dyn Disk, name: &str, wanted: u64, needed: u64) -> io::
     }
 }
 
-/// Writes zeros from `at` to `end`.
-fn erase(file: &mut dyn DiskFile, mut at: u64, end: u64) -> io::Result<()> {
+/// Writes zeros from `at` to `end`, backwards. So after a crash the head of an unfinished batch still shows which bytes
+/// are its records. They could look like a later batch.
+fn erase(file: &mut dyn DiskFile, at: u64, mut end: u64) -> io::Result<()> {
     while at < end {
         let length = FILLED_BYTES.min(end - at);
-        file.write_at(&ZEROS[..length as usize], at)?;
-        at += length;
+        end -= length;
+        file.write_at(&ZEROS[..length as usize], end)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::wal::simulated::Simulated;
+
+    #[test]
+    fn interrupted_erase_keeps_the_head() {
+        let (disk, len) = (Simulated::default(), 3 * FILLED_BYTES);
+        let mut file = disk.create("segment", len).expect("there is space");
+        file.write_at(&vec![7; len as usize], 0).expect("there is space");
+        disk.fail_after(1);
+        assert!(erase(&mut *file, 0, len).is_err());
+        assert_eq!(disk.copy().read_at("segment", 0, 1).expect("a file"), [7]);
+    }
 }

@@ -248,6 +248,10 @@ impl Wal {
             let file = file.to_owned();
             move |error| WalError::Io { file, error }
         };
+        // Before any file changes. A damaged manifest is reported, or repaired, later.
+        if membership.is_none() && matches!(Parts::read(&*disk), Ok(Some(parts)) if parts.ballot != Ballot::default()) {
+            return Err(WalError::Membership("belongs to a node of a cluster"));
+        }
         repair::remove_unfinished_start(&disk)?;
         drop_cached_tail(&*disk).map_err(io("the newest segment"))?;
         if options.repair {
@@ -270,9 +274,6 @@ impl Wal {
         let End { mut last, mut tail, .. } = end;
         contents.files.parts.iter().try_for_each(|part| disk.remove(part).map_err(io(part)))?;
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), Parts::of(&contents.files))?);
-        if membership.is_none() && manifest.parts().ballot != Ballot::default() {
-            return Err(WalError::Membership("belongs to a node of a cluster"));
-        }
         let is_new = last == 0 && contents.snapshot.is_none();
         if options.other_data {
             manifest.update(|parts| parts.ends = Some(last)).map_err(io(MANIFEST))?;
@@ -280,6 +281,7 @@ impl Wal {
             (last, tail) = (last + 1, None);
         }
         contents.name_snapshot(&manifest).map_err(io(MANIFEST))?;
+        repair::rename_snapshots_after(&*disk, end.last).map_err(io("a damaged snapshot"))?;
         let snapshot = contents.snapshot;
         manifest.expect_snapshot(snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes)));
         let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes);

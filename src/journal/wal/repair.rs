@@ -58,15 +58,27 @@ fn cut_off(disk: &dyn Disk, file: &str, offset: Option<u64>) -> io::Result<()> {
         let itself = (offset == Some(0)).then(|| file.to_owned());
         segments.filter(|name| name.as_str() > file).chain(itself).collect()
     };
-    for name in &lost {
-        log_warning(&format!("{name} is kept as {name}{LOST}"));
-        disk.rename(name, &format!("{name}{LOST}"))?;
-    }
+    lost.iter().try_for_each(|name| keep_as_lost(disk, name))?;
     match offset {
         Some(bytes) if bytes > 0 && !is_snapshot(file) => disk.truncate(file, bytes)?,
         _ => {}
     }
     disk.sync_directory()
+}
+
+/// Renames the damaged snapshots that a repair has left after `last`, the last record. A compaction keeps the snapshots
+/// with the highest indexes, so it would remove its own.
+pub(super) fn rename_snapshots_after(disk: &dyn Disk, last: u64) -> io::Result<()> {
+    for index in Files::list(disk)?.snapshots.into_iter().filter(|index| *index > last) {
+        keep_as_lost(disk, &snapshot_name(index))?;
+        disk.sync_directory()?;
+    }
+    Ok(())
+}
+
+fn keep_as_lost(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    log_warning(&format!("{name} is kept as {name}{LOST}"));
+    disk.rename(name, &format!("{name}{LOST}"))
 }
 
 /// Has the manifest name the files that are left.

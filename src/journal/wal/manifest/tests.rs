@@ -1,7 +1,7 @@
 //! A log with a missing, empty or outdated file is refused, unless it is complete all the same; and no crash leaves one
 //! that is refused.
 
-use super::{MANIFEST, Manifest, Parts};
+use super::{Ballot, MANIFEST, Manifest, Parts};
 use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::{Files, segment_name, snapshot_name};
 use crate::journal::wal::frame::{BATCH_HEAD, Place, push_record};
@@ -141,6 +141,21 @@ fn a_repaired_log_still_knows_how_server_time_runs() {
     let repair = WalOptions { repair: true, ..options() };
     let wal = Wal::on_disk(Arc::new(damaged), &repair, 0, None).expect("it is repaired");
     assert_eq!(wal.logged_time().anchor, Some(anchor));
+}
+
+/// Otherwise the node could vote twice in one term, and would lack records that it has confirmed.
+#[test]
+fn single_server_does_not_repair_the_log_of_a_node() {
+    let disk = Simulated::default();
+    let mut wal = open(&disk).expect("an empty directory");
+    write(&mut wal, 1, 60);
+    wal.manifest.set_ballot(Ballot { node: 1, term: 2, vote: 3, committed: 60 }).expect("there is space");
+    drop(wal);
+    let newest = *Files::list(&disk).expect("a directory").segments.last().expect("some");
+    let damaged = with(&disk, &segment_name(newest), None);
+    let repaired = Wal::on_disk(Arc::new(damaged.clone()), &WalOptions { repair: true, ..options() }, 0, None);
+    assert!(matches!(repaired, Err(WalError::Membership(_))));
+    assert_eq!(bytes(&damaged, MANIFEST), bytes(&disk, MANIFEST));
 }
 
 /// Data that came from elsewhere, before the first record, are in a snapshot only.

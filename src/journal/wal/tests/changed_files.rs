@@ -132,3 +132,22 @@ fn start_names_a_snapshot_that_a_crash_left_unnamed() {
     crate::journal::wal::files::keep_snapshots(&disk, 1).expect("a sound disk");
     assert_eq!(wal.manifest.deleted_file(), None);
 }
+
+#[test]
+fn compaction_after_a_repair_keeps_its_own_snapshot() {
+    let disk = Simulated::default();
+    let mut wal = open(&disk).expect("an empty directory");
+    for (first, last) in [(1, 6), (7, 8)] {
+        write(&mut wal, first, last);
+        take_snapshot(&mut wal);
+    }
+    drop(wal);
+    [snapshot_name(6), snapshot_name(8), segment_name(1)].iter().for_each(|name| disk.flip(name, 70, 0));
+    let repair = WalOptions { repair: true, ..options() };
+    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &repair, 0, None).expect("it is repaired");
+    write(&mut wal, 1, 2);
+    take_snapshot(&mut wal);
+    assert_eq!(wal.deleted_file(), None);
+    drop(wal);
+    assert!(recovered(&mut open(&disk).expect("it is sound")) == entries(1..=2));
+}
