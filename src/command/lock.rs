@@ -90,3 +90,13 @@ pub(crate) fn release(keys: &mut DbHandle<'_>, key: &[u8]) {
     keys.delete(key);
     keys.log(&[b"DEL", key]);
 }
+
+/// Must be called before a command passes the deadline of `key` to another key, or removes its token. The engine
+/// extends session locks without entries, so the log has an older deadline.
+pub(super) fn log_session_lease(keys: &mut DbHandle<'_>, key: &[u8]) {
+    if keys.state.token(keys.db, key).is_some_and(|token| token.session)
+        && let Some(Some(deadline)) = keys.deadline(key)
+    {
+        log_words(&[b"PEXPIREAT", key], deadline, |words| keys.recorder.log_before_command(keys.db, words));
+    }
+}

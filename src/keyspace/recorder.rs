@@ -217,6 +217,11 @@ impl Recorder {
     /// Logs `argv` instead of the running command. Several calls add several effects.
     pub fn log(&mut self, db: usize, argv: &[&[u8]]) {
         self.is_logged = true;
+        self.log_before_command(db, argv);
+    }
+
+    /// Like [`Recorder::log`], but the running command is logged, too.
+    pub fn log_before_command(&mut self, db: usize, argv: &[&[u8]]) {
         if self.is_recording() && self.mode == RecorderMode::Executing {
             self.effects.push(db, argv);
         }

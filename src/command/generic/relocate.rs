@@ -2,6 +2,7 @@
 
 use super::WRITE_FAST;
 use crate::command::args::{self, is};
+use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
@@ -58,6 +59,7 @@ fn rename(cx: &mut DataContext<'_>, replace: bool) -> Result<bool, CommandError>
     if from == to || (!replace && cx.keys.exists(to)) {
         return Ok(false);
     }
+    log_session_lease(&mut cx.keys, from);
     let (value, deadline) = cx.keys.take(from).expect("it exists");
     store_as_new(cx, to, value, deadline);
     cx.keys.changed_by(from, Some(event("rename_from")), 0);
@@ -107,6 +109,7 @@ fn copy(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let free = source && (!cx.keys.exists(to) || replace);
     cx.keys.db = here;
     if free {
+        log_session_lease(&mut cx.keys, from);
         let value = cx.keys.peek(from).expect("it was just read").deep_copy();
         cx.keys.db = there;
         store_as_new(cx, to, value, deadline);
@@ -145,6 +148,7 @@ fn move_key(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let free = source && !cx.keys.exists(key);
     cx.keys.db = here;
     if free {
+        log_session_lease(&mut cx.keys, key);
         let (value, deadline) = cx.keys.take(key).expect("it exists");
         cx.keys.db = there;
         store_as_new(cx, key, value, deadline);

@@ -1,6 +1,7 @@
 //! HSET, HMSET, HSETNX, HDEL, HINCRBY, HINCRBYFLOAT.
 
 use super::{event, key};
+use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
@@ -95,6 +96,7 @@ fn hdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if let Some(hash) = cx.keys.write_as::<Hash>(cx.args[1])? {
         removed = cx.args[2..].iter().filter(|field| hash.remove(field)).count();
         if removed > 0 {
+            log_session_lease(&mut cx.keys, cx.args[1]);
             cx.keys.remove_token(cx.args[1]);
             cx.keys.changed_by(cx.args[1], Some(event("hdel")), removed as u64);
             cx.keys.remove_if_empty(cx.args[1]);
