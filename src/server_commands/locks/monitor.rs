@@ -65,10 +65,11 @@ pub(super) fn scan_slice(engine: &mut Engine, mut step: impl FnMut(&mut Engine, 
     true
 }
 
-/// The second argument of an EVAL or EVALSHA after the keys, which is the owner in Redisson's scripts.
+/// The second argument of an EVAL or EVALSHA after the keys, which is the owner in Redisson's scripts. `None` if it
+/// is too long to be copied for each event.
 fn script_owner(argv: Argv<'_>) -> Option<&[u8]> {
     let keys: usize = str::from_utf8(argv.get(2)?).ok()?.parse().ok()?;
-    argv.get(keys.checked_add(4)?).copied()
+    argv.get(keys.checked_add(4)?).copied().filter(|owner| owner.len() <= lock::NAME_BYTES_MAX)
 }
 
 impl LockMonitor {

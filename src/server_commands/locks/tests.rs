@@ -163,3 +163,12 @@ fn only_the_first_owners_of_a_long_fair_queue_are_read() {
         "#,
     );
 }
+
+#[test]
+fn long_argument_of_a_script_is_not_kept_as_an_owner() {
+    let (take, again) = (redisson_lock("lock", OWNER), redisson_lock("lock", &"x".repeat(5000)));
+    let subscribe = "SUBSCRIBE redisson_lock__channel:{lock}";
+    check(&format!(
+        "A: {take}\nA= nil\nB: {again}\nB~ :\nB: {subscribe}\nB~ .*\nA: LOCKS GET lock\nA~ .*\"waiting\", [[\"owner\", \"\", .*"
+    ));
+}
