@@ -1,6 +1,7 @@
 //! MIGRATE between two servers.
 
 use crate::harness::Server;
+use std::io::Write;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
@@ -63,4 +64,21 @@ fn other_clients_write_between_pipelined_migrations() {
     migrating.send_raw(request.repeat(200).as_bytes());
     let _first = silent.accept().expect("the server connects");
     assert_eq!(other.ask("SET lock a"), "+OK");
+}
+
+/// Otherwise each of these MIGRATEs would keep a thread and a copy of its keys.
+#[test]
+fn connection_to_a_target_that_replies_slowly_is_closed() {
+    let server = Server::start(&[]);
+    let slow = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let mut client = server.connect();
+    assert_eq!(client.ask("SET k v"), "+OK");
+    client.send(&format!("MIGRATE 127.0.0.1 {} k 0 2000", slow.local_addr().expect("an address").port()));
+    let (mut target, _) = slow.accept().expect("the server connects");
+    let is_closed = |_| {
+        std::thread::sleep(Duration::from_millis(100));
+        target.write_all(b"x").is_err()
+    };
+    assert!((0..300).any(is_closed));
+    assert!(client.reply().starts_with("-IOERR"));
 }

@@ -73,6 +73,12 @@ pub struct MigrateBatch {
     pub replies: usize,
 }
 
+impl MigrateBatch {
+    /// The longest time that clients wait for MIGRATE, whatever its timeout is. They cannot renew their locks meanwhile,
+    /// and some leases last only a few seconds.
+    pub const DURATION_MS_MAX: u64 = 2000;
+}
+
 /// The replies to a [`MigrateBatch`].
 #[derive(Debug, Default)]
 pub struct MigrateReply {

@@ -26,9 +26,6 @@ pub(super) const COMMANDS: &[ServerCommand] = &[MIGRATE];
 /// How often the timer checks whether the target server has replied.
 const POLL_INTERVAL_MS: i64 = 1;
 const DEFAULT_TIMEOUT_MS: u64 = 1000;
-/// The longest time that clients wait for MIGRATE, whatever its timeout is. They cannot renew their locks meanwhile,
-/// and some leases last only a few seconds.
-const MAX_DURATION_MS: u64 = 2000;
 
 const MIGRATE: ServerCommand = ServerCommand::engine(
     Spec {
@@ -128,7 +125,11 @@ fn migrate(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         host: String::from_utf8_lossy(cx.args[1]).into_owned(),
         // Connecting to port 0 fails, which is the error that Redis gives for an invalid port.
         port: number::parse_int(cx.args[2]).and_then(|port| u16::try_from(port).ok()).unwrap_or(0),
-        timeout_ms: u64::try_from(timeout).ok().filter(|ms| *ms > 0).unwrap_or(DEFAULT_TIMEOUT_MS).min(MAX_DURATION_MS),
+        timeout_ms: u64::try_from(timeout)
+            .ok()
+            .filter(|ms| *ms > 0)
+            .unwrap_or(DEFAULT_TIMEOUT_MS)
+            .min(MigrateBatch::DURATION_MS_MAX),
         requests: requests.bytes,
         replies: requests.count,
     };
@@ -220,7 +221,7 @@ impl ServerContext<'_> {
             start: Some((start, ticket)),
             reply,
             next_poll: self.engine.replica.now,
-            deadline: Millis(self.engine.replica.now.0 + MAX_DURATION_MS as i64),
+            deadline: Millis(self.engine.replica.now.0 + MigrateBatch::DURATION_MS_MAX as i64),
             session: Arc::clone(&self.client.session),
             resp3: self.client.resp3,
             muted: self.client.is_muted(),
