@@ -108,8 +108,7 @@ impl Sink for Encoder<'_> {
     }
 
     fn bulk(&mut self, bytes: &[u8]) {
-        if self.out.len() >= self.max_len {
-            self.overflown = true;
+        if self.overflows() {
             return;
         }
         self.out.reserve(bytes.len() + 25);
@@ -186,8 +185,13 @@ impl Sink for Encoder<'_> {
         self.resp3
     }
 
+    #[inline]
     fn overflows(&mut self) -> bool {
-        self.overflown |= self.out.len() >= self.max_len;
+        if self.out.len() >= self.max_len {
+            self.overflown = true;
+            // Numbers and headers are written without a check.
+            self.out.truncate(self.max_len);
+        }
         self.overflown
     }
 

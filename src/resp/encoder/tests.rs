@@ -164,6 +164,7 @@ fn limit_applies_to_each_kind_of_text() {
     encoder.big_number(&text);
     encoder.verbatim(b"txt", &text);
     assert!(encoder.has_overflown());
+    encoder.int(1);
     encoder.bulk(&text);
     assert_eq!(out.len(), 10);
 }

@@ -17,6 +17,9 @@ impl ServerContext<'_> {
         };
         out.map(rows.len());
         for row in rows {
+            if out.overflows() {
+                break;
+            }
             out.bulk(row.full_name.as_bytes());
             reply_row(row, out);
         }

@@ -167,6 +167,9 @@ impl ServerContext<'_> {
         }
         out.array(names.len());
         for name in names {
+            if out.overflows() {
+                break;
+            }
             match self.engine.local.commands.by_full_name(name) {
                 Some(row) => reply_row(row, out),
                 None => out.nil(),
