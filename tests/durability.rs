@@ -180,6 +180,22 @@ fn shutdown_commits_no_part_of_a_transaction_with_a_slow_script() {
 }
 
 #[test]
+fn shutdown_that_must_save_waits_for_a_slow_script() {
+    let dir = Scratch::new("busy-save");
+    let options = ["--dir", dir.text(), "--busy-reply-threshold", "10", "--shutdown-on-sigterm", "save"];
+    let mut server = Server::start(&options);
+    let mut client = server.connect();
+    client.send(
+        "EVAL \"redis.call('SET', 'lock', 'a') local at = redis.call('TIME')[1] + 3 \
+                 while at > 0 + redis.call('TIME')[1] do end\" 0",
+    );
+    crate::adversary::wait_until_busy(&mut server.connect());
+    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+    assert!(server.end_within(SOON).is_some());
+    assert_eq!(Server::start(&options).connect().ask("GET lock"), "\"a\"");
+}
+
+#[test]
 fn log_can_be_enabled_and_disabled_while_the_server_runs() {
     let dir = Scratch::new("switch");
     let server = Server::start(&["--dir", dir.text()]);

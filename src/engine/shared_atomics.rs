@@ -27,8 +27,8 @@ pub struct SharedAtomics {
     pub protected_mode: AtomicBool,
     /// A signal has requested a shutdown, and SHUTDOWN ABORT has not cancelled it.
     pub shutting_down: AtomicBool,
-    /// Whether the server saves all data when a signal ends it.
-    pub saves_on_shutdown: AtomicBool,
+    /// Whether the server saves all data after SIGINT and after SIGTERM.
+    pub saves_on_shutdown: [AtomicBool; 2],
     /// Whether a leader ends after SIGINT and after SIGTERM without a transfer of its leadership.
     pub ends_at_once: [AtomicBool; 2],
     /// Whether the default user has a password.
@@ -53,9 +53,9 @@ impl SharedAtomics {
             atomic.store(value, Ordering::Relaxed);
         }
         self.protected_mode.store(config.protected_mode, Ordering::Relaxed);
-        self.saves_on_shutdown.store(!config.save.is_empty(), Ordering::Relaxed);
-        for (ends, options) in self.ends_at_once.iter().zip([config.shutdown_on_sigint, config.shutdown_on_sigterm]) {
-            ends.store(options.contains(ShutdownOptions::NOW), Ordering::Relaxed);
+        for (signal, options) in [config.shutdown_on_sigint, config.shutdown_on_sigterm].into_iter().enumerate() {
+            self.saves_on_shutdown[signal].store(super::shutdown::wants_save(config, options), Ordering::Relaxed);
+            self.ends_at_once[signal].store(options.contains(ShutdownOptions::NOW), Ordering::Relaxed);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Shutdown by the command SHUTDOWN or a signal: saves the data if necessary, then ends the server.
 
 use super::Engine;
-use crate::config::ShutdownOptions;
+use crate::config::{Config, ShutdownOptions};
 use std::sync::atomic::Ordering;
 
 /// The result of [`Engine::run_scheduled_shutdown`].
@@ -15,6 +15,11 @@ pub enum ShutdownResult {
     Aborted,
     /// The data could not be saved, so the server keeps running.
     Failed,
+}
+
+/// Whether a shutdown with these options writes `dump.rdb`.
+pub(super) fn wants_save(config: &Config, options: ShutdownOptions) -> bool {
+    options.contains(ShutdownOptions::SAVE) || !config.save.is_empty() && !options.contains(ShutdownOptions::NOSAVE)
 }
 
 impl Engine {
@@ -82,12 +87,10 @@ impl Engine {
             tracing::warn!("Writing initial AOF. Exit anyway.");
         }
         self.cancel_snapshot();
-        let has_save_points = !self.local.config.save.is_empty();
         let mut is_saved = self.journal.records();
         // A server that waits for its cluster has not loaded its data, and must not replace them.
         let has_data = self.replica.leads() || is_saved;
-        let wants_save = has_save_points && !options.contains(ShutdownOptions::NOSAVE);
-        if has_data && (wants_save || options.contains(ShutdownOptions::SAVE)) {
+        if has_data && wants_save(&self.local.config, options) {
             tracing::info!("Saving the final RDB snapshot before exiting.");
             if self.save_image().is_ok() {
                 is_saved = true;

@@ -115,7 +115,7 @@ async fn shut_down(shared: &Arc<Shared>, signal: &str, exit: &mut UnboundedRecei
 }
 
 /// Asks the engine to shut down until it has done so, has failed, or SHUTDOWN ABORT has cancelled it. `None` if a slow
-/// script cannot be killed and there are no save points.
+/// script cannot be killed and the server need not save its data.
 fn shut_down_engine(shared: &Shared, is_term: bool) -> Option<ShutdownResult> {
     let (mut scheduled, mut kills, mut result) = (false, 0, ShutdownResult::Retry);
     loop {
@@ -129,7 +129,7 @@ fn shut_down_engine(shared: &Shared, is_term: bool) -> Option<ShutdownResult> {
             }
             result = engine.run_scheduled_shutdown();
         });
-        if !called && !shared.atomics.saves_on_shutdown.load(Ordering::Relaxed) {
+        if !called && !shared.atomics.saves_on_shutdown[usize::from(is_term)].load(Ordering::Relaxed) {
             // Only the engine can replace a log that was deleted meanwhile.
             if kills == KILLS_MAX || !shared.busy_handler.kill_for_shutdown() {
                 return None;
