@@ -3,6 +3,7 @@
 
 use super::{WRITE, WRITE_FAST, event, write_string};
 use crate::command::args::{self, TimeUnit, is};
+use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
@@ -167,6 +168,9 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             out.nil();
         }
         return Ok(());
+    }
+    if options.keeps_deadline {
+        log_session_lease(&mut cx.keys, key);
     }
     store(&mut cx.keys, key, value, keep);
     if !options.answers_old {

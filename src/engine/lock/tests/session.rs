@@ -296,7 +296,7 @@ fn other_users_cannot_redirect_messages_to_the_holder_of_a_session_lock() {
 
 #[test]
 fn restart_keeps_the_extended_lease_of_a_key_that_is_no_session_lock_any_more() {
-    for request in ["RENAME lock new", "MOVE lock 1", "COPY lock new", "HDEL lock mode"] {
+    for request in ["RENAME lock new", "MOVE lock 1", "COPY lock new", "HDEL lock mode", "SET lock a KEEPTTL"] {
         replay(&format!("A: LOCK lock a SESSION\nA~ :\nadvance 60000\nA: {request}\nA~ .*"));
     }
 }
