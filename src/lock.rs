@@ -9,13 +9,13 @@
 //! Only a key with a deadline can be a lock. The caller checks that: this module knows neither deadlines nor clients.
 
 use crate::glob;
-use crate::value::{Hash, StringValue, Value};
+use crate::value::{Hash, IntBuffer, StringValue, Value};
 use memchr::memmem;
 
 const MODE: &[u8] = b"mode";
 /// The engine keeps events of locks until a command ends, and a script can cause thousands. It drops those of longer
-/// names: LOCKS shows such a lock, but not the failed attempts to take it, and the server may not notify Redisson's
-/// clients when it becomes free.
+/// names: LOCKS does not show the failed attempts to take such a lock, and the server may not notify Redisson's clients
+/// when it becomes free. LOCKS LIST omits longer keys, and all reports shorten longer owners.
 pub const NAME_BYTES_MAX: usize = 4096;
 /// More owners of one lock are not counted. Any client can store a hash with a million fields that looks like a lock.
 const OWNERS_MAX: usize = 1000;
@@ -147,7 +147,8 @@ pub fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> 
             let owners = || hash.iter().filter(|(field, _)| *field != MODE).take(OWNERS_MAX);
             let (owner, _) = owners().next()?;
             let hold_count = owners().filter_map(|(_, holds)| holds.as_int()).fold(0, i64::saturating_add);
-            Some(Holders { kind, owner: owner.to_vec(), owner_count: owners().count(), hold_count })
+            let owner = owner[..owner.len().min(NAME_BYTES_MAX)].to_vec();
+            Some(Holders { kind, owner, owner_count: owners().count(), hold_count })
         }
         _ => None,
     }
@@ -159,9 +160,9 @@ fn kind_of(hash: &Hash) -> Option<LockKind> {
     if is_redisson_owner(first) && hash.nth(1).is_none() {
         return Some(LockKind::Redisson);
     }
-    let mode = hash.get(MODE)?.to_vec();
+    let mode = hash.get(MODE)?;
     let owner = if first == MODE { hash.nth(1)?.0 } else { first };
-    match &*mode {
+    match mode.bytes(&mut IntBuffer::new()) {
         b"lock" => Some(LockKind::Lock),
         b"read" if is_redisson_owner(owner) => Some(LockKind::Read),
         b"write" if is_redisson_owner(owner) => Some(LockKind::Write),

@@ -6,7 +6,7 @@
 use crate::command::CommandError;
 use serde_json::{Map, Value};
 use std::io;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Take};
 use tokio::net::UnixStream;
 
 /// Why a command has no reply.
@@ -30,8 +30,11 @@ impl From<CommandError> for CallError {
     }
 }
 
-/// An internal connection that uses RESP3.
-pub(super) struct CommandClient(BufReader<UnixStream>);
+/// The replies for one HTTP request. As JSON they can take six times as much, which no other limit counts.
+const REPLY_BYTES_MAX: u64 = 8 << 20;
+
+/// An internal connection that uses RESP3. It counts as closed after [`REPLY_BYTES_MAX`].
+pub(super) struct CommandClient(BufReader<Take<UnixStream>>);
 
 /// One character for each byte.
 fn to_text(bytes: &[u8]) -> String {
@@ -45,7 +48,7 @@ pub(super) fn to_bytes(text: &str) -> Option<Vec<u8>> {
 
 impl CommandClient {
     pub(super) fn new(stream: UnixStream) -> Self {
-        Self(BufReader::new(stream))
+        Self(BufReader::new(stream.take(REPLY_BYTES_MAX)))
     }
 
     /// Runs one command and returns its reply.
@@ -56,7 +59,7 @@ impl CommandClient {
             request.extend_from_slice(arg);
             request.extend_from_slice(b"\r\n");
         }
-        self.0.get_mut().write_all(&request).await?;
+        self.0.get_mut().get_mut().write_all(&request).await?;
         self.read().await
     }
 
@@ -108,11 +111,19 @@ mod tests {
         let replies = b"%2\r\n$1\r\nk\r\n$2\r\n\xff\n\r\n+n\r\n*3\r\n:-7\r\n_\r\n$0\r\n\r\n-NOPERM no\r\n";
         theirs.write_all(replies).await.expect("room");
         drop(theirs.shutdown().await);
-        let mut client = CommandClient(BufReader::new(ours));
+        let mut client = CommandClient::new(ours);
         let reply = client.read().await.expect("a reply");
         assert_eq!(reply, serde_json::json!({"k": "\u{ff}\n", "n": [-7, null, ""]}));
         assert_eq!(to_bytes(reply["k"].as_str().expect("text")), Some(b"\xff\n".to_vec()));
         assert!(matches!(client.read().await, Err(CallError::Refused(text)) if text == "NOPERM no"));
         assert!(matches!(client.read().await, Err(CallError::Closed(_))));
+    }
+
+    #[tokio::test]
+    async fn long_reply_is_not_converted() {
+        let (ours, mut theirs) = UnixStream::pair().expect("a pair");
+        let reply = [b"$9000000\r\n", &vec![0; 9_000_002][..]].concat();
+        tokio::spawn(async move { theirs.write_all(&reply).await });
+        assert!(matches!(CommandClient::new(ours).read().await, Err(CallError::Closed(_))));
     }
 }

@@ -116,7 +116,9 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     // The reply depends on all keys.
     cx.engine.replica.recorder.touch_all();
     let mut request = ListRequest::new(order, pattern, max_count);
-    if with_monitor(cx.engine, |engine, monitor| request.scan(engine, monitor)) {
+    // Only one request at a time collects keys, however many clients wait.
+    let is_first = cx.engine.local.observer::<LockMonitor>().list_requests.is_empty();
+    if is_first && with_monitor(cx.engine, |engine, monitor| request.scan(engine, monitor)) {
         with_monitor(cx.engine, |engine, monitor| request.into_reply(engine, monitor)).replay(out);
         return Ok(Flow::Next);
     }

@@ -172,3 +172,20 @@ fn long_argument_of_a_script_is_not_kept_as_an_owner() {
         "A: {take}\nA= nil\nB: {again}\nB~ :\nB: {subscribe}\nB~ .*\nA: LOCKS GET lock\nA~ .*\"waiting\", [[\"owner\", \"\", .*"
     ));
 }
+
+#[test]
+fn list_omits_long_keys_and_shortens_long_owners() {
+    let (long, shortened) = ("x".repeat(5000), "x".repeat(4096));
+    check(&format!(
+        r#"
+        A: LOCK {long} a PX 1000
+        A~ :
+        A: LOCKS LIST
+        A= []
+        A: LOCK lock {long} PX 1000
+        A~ :
+        A: LOCKS LIST
+        A~ [["key", "lock", .*"owner", "{shortened}", .*
+        "#
+    ));
+}

@@ -1,5 +1,6 @@
 //! Selects the locks with the highest ranks during a scan.
 
+use crate::lock::NAME_BYTES_MAX;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -17,10 +18,10 @@ impl TopLocks {
         Self { count, found: BinaryHeap::new() }
     }
 
-    /// Adds a lock if its rank is high enough. O(log count).
+    /// Adds a lock if its rank is high enough, and its key is not too long. O(log count).
     pub(super) fn offer(&mut self, rank: i64, db: usize, key: &[u8]) {
         let full = self.found.len() >= self.count;
-        if full && self.found.peek().is_none_or(|Reverse((lowest, _))| rank <= *lowest) {
+        if key.len() > NAME_BYTES_MAX || full && self.found.peek().is_none_or(|Reverse((lowest, _))| rank <= *lowest) {
             return;
         }
         if full {
