@@ -72,6 +72,37 @@ fn idle_connections_keep_no_large_buffers() {
 }
 
 #[test]
+fn strangers_with_an_incomplete_request_keep_no_large_buffers() {
+    let server = Server::start(&["--maxmemory", "12mb", "--requirepass", "secret"]);
+    let mut strangers = [(); 300].map(|()| server.connect());
+    for stranger in &mut strangers {
+        stranger.send_raw(&[b'a'; 60_000]);
+        std::thread::sleep(Duration::from_millis(2));
+        stranger.send_raw(b"\n*");
+        stranger.reply();
+    }
+    let mut client = server.connect();
+    assert_eq!(client.ask("AUTH secret"), "+OK");
+    assert_eq!(client.ask("SET lock token NX PX 1000"), "+OK");
+}
+
+#[test]
+fn closing_connection_does_not_keep_the_arguments_of_its_last_request() {
+    let server = Server::start(&[]);
+    let (mut client, mut closing) = (server.connect(), server.connect());
+    assert_eq!(client.ask("SETRANGE value 19999999 x"), ":20000000");
+    let quit = redis::cmd("QUIT").arg(vec![""; 4_000_000]).get_packed_command();
+    closing.send_raw(&[&b"GET value\r\n"[..], &quit].concat());
+    let is_freed = |_| {
+        std::thread::sleep(Duration::from_millis(100));
+        client.ask("CLIENT LIST").contains("cmd=quit")
+            && client.ask("CONFIG SET maxmemory 80mb") == "+OK"
+            && client.ask("SET lock token") == "+OK"
+    };
+    assert!((0..300).any(is_freed));
+}
+
+#[test]
 fn memory_of_clients_is_limited_during_a_slow_script() {
     let server = Server::start(&["--maxmemory-clients", "1mb", "--busy-reply-threshold", "10"]);
     let [mut client, mut other] = [(); 2].map(|()| server.connect());

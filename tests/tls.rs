@@ -406,3 +406,18 @@ fn nodes_use_renewed_certificates() {
         assert!(Instant::now() < deadline, "there is no majority");
     }
 }
+
+#[test]
+fn unfinished_handshakes_count_for_maxmemory_clients() {
+    let (server, port) = start(&Certificates::new(), "yes", &["--maxmemory-clients", "1mb"]);
+    let record = |start: &[u8]| [&[22, 3, 1, 0x30, 0], start, &vec![0; 0x3000 - start.len()]].concat();
+    let start_of_hello = [record(&[1, 0, 0xff, 0xf0]), record(&[]), record(&[]), record(&[])].concat();
+    let mut strangers = [(); 50].map(|()| Connection::to(port));
+    strangers.iter_mut().for_each(|stranger| stranger.send_raw(&start_of_hello));
+    let mut client = server.connect();
+    let has_evicted = |_| {
+        std::thread::sleep(Duration::from_millis(50));
+        !client.ask("INFO stats").contains("evicted_clients:0")
+    };
+    assert!((0..100).any(has_evicted));
+}

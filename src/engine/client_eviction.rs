@@ -129,6 +129,15 @@ mod tests {
     }
 
     #[test]
+    fn clients_that_have_not_logged_in_count_with_their_buffers() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "300000", "--requirepass", "secret"]);
+        stage.play("A: AUTH secret\nA= +OK");
+        (0..100).for_each(|nth| stage.play(&format!("S{nth}: PING")));
+        let open = open_ids(&stage);
+        assert!(open.contains(&1) && open.len() < 12, "{open:?}");
+    }
+
+    #[test]
     fn tiny_limit_leaves_room_for_a_few_clients() {
         let mut stage = Stage::new();
         stage.play("A: CONFIG SET maxmemory-clients 1\nA= +OK\nB: PING\nB= +PONG\nA: PING\nA= +PONG");

@@ -223,7 +223,10 @@ impl Connection {
                 break;
             }
             match self.poll_read(cx) {
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending => {
+                    self.limit_idle_memory();
+                    return Poll::Pending;
+                }
                 Poll::Ready(false) => return Poll::Ready(()),
                 Poll::Ready(true) => {}
             }
@@ -231,6 +234,18 @@ impl Connection {
         // There may be more input. The event loop serves all other connections first.
         cx.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// Must be called before the connection waits for input. Frees or counts its buffers, because thousands of clients
+    /// without a password could fill them.
+    fn limit_idle_memory(&mut self) {
+        if self.input.capacity() > 2 * self.input.len() + MAX_IDLE_BUFFER_BYTES {
+            self.input.shrink_to_fit();
+        }
+        if self.reader.buffered_bytes() > 0 {
+            self.publish_query_buffer_size();
+            self.shared.limit_clients(self.session());
+        }
     }
 
     /// Sends output now instead of at the end of the round. Ready when the connection can read again, or with false
@@ -364,7 +379,7 @@ impl Connection {
     }
 
     fn publish_query_buffer_size(&self) {
-        self.session().set_query_buffer_bytes(self.input.len() - self.consumed);
+        self.session().set_query_buffer_bytes(self.input.len() - self.consumed + self.reader.buffered_bytes());
     }
 
     /// Runs the requests at the start of `bytes`. Also returns how many bytes they took.
@@ -397,6 +412,10 @@ impl Connection {
             }
             None => self.run_while_busy(&bytes[skipped..], parsed),
         };
+        if self.closing {
+            // A client that does not read can keep the connection open. The last request may have had many arguments.
+            self.parser = Parser::new();
+        }
         (stopped, skipped + used)
     }
 

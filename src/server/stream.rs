@@ -82,6 +82,11 @@ pub(super) fn close_after_silence(socket: &impl AsFd, timeout: Duration) -> io::
 }
 
 impl Reader {
+    /// At most so many bytes were received and wait for the rest of their TLS message.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        if let Self::Tls(reader) = self { reader.buffered_bytes } else { 0 }
+    }
+
     /// Reads available bytes; 0 at the end of the stream. Uses tokio's `poll_read` because, unlike `try_read`, it makes
     /// no second system call after a read that did not fill the buffer.
     pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {

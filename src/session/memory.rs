@@ -7,6 +7,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 const WATCH_BYTES: usize = 128;
 const SUBSCRIPTION_BYTES: usize = 160;
 const PREFIX_BYTES: usize = 160;
+/// The buffers for TLS, arguments and replies that a connection may keep. They count only before the login, so that
+/// `maxmemory-clients` closes strangers first.
+const LOGIN_BYTES: usize = 32 << 10;
 
 impl Session {
     /// The number of bytes, including `query_buffer_bytes` of requests.
@@ -19,7 +22,8 @@ impl Session {
         let multi = activity.queued.map_or(0, |_| activity.queued_bytes + size_of::<Transaction>());
         let output = self.outbox.lock().len();
         let own = size_of::<Self>() + size_of::<Client>();
-        own + names + activity.watched * WATCH_BYTES + multi + output + query_buffer_bytes
+        let login = if self.has(SessionFlags::NOT_LOGGED_IN) { LOGIN_BYTES } else { 0 };
+        own + login + names + activity.watched * WATCH_BYTES + multi + output + query_buffer_bytes
     }
 
     /// Updates `total`, the sum over all connections, with the current size of this one. A killed connection counts as

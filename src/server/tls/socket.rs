@@ -19,6 +19,9 @@ use tokio::net::{TcpStream, tcp};
 /// The greatest size of a TLS record: 16 KiB of plaintext, plus encryption and header.
 const MAX_RECORD_BYTES: usize = 16 * 1024 + 2048 + 5;
 
+/// The greatest size of a handshake message that rustls accepts.
+const MAX_MESSAGE_BYTES: usize = 64 * 1024;
+
 /// The greatest size of one read from the socket.
 const MAX_READ_BYTES: usize = 32 * 1024;
 
@@ -35,6 +38,8 @@ pub(in crate::server) struct TlsReader {
     session: Arc<Mutex<ServerConnection>>,
     /// The peer has closed its sending side.
     ended: bool,
+    /// The bytes that were received since the last plaintext. The session may keep them.
+    pub(in crate::server) buffered_bytes: usize,
 }
 
 /// The writing half. Sends `close_notify` when dropped.
@@ -54,7 +59,7 @@ pub(in crate::server) fn split_session(stream: TcpStream, mut session: ServerCon
     session.set_buffer_limit(None);
     let session = Arc::new(Mutex::new(session));
     let (read_half, write_half) = stream.into_split();
-    let reader = TlsReader { half: read_half, session: Arc::clone(&session), ended: false };
+    let reader = TlsReader { half: read_half, session: Arc::clone(&session), ended: false, buffered_bytes: 0 };
     (reader, TlsWriter { half: write_half, session })
 }
 
@@ -80,10 +85,12 @@ impl TlsReader {
             let count = CIPHERTEXT.with_borrow_mut(|bytes| {
                 let count = ready!(self.poll_receive(cx, &mut bytes[..room]))?;
                 (self.ended, has_more) = (count == 0, count == room);
+                self.buffered_bytes = MAX_MESSAGE_BYTES.min(self.buffered_bytes + count);
                 Poll::Ready(self.decrypt(&bytes[..count], out))
             });
             let count = ready!(count).inspect_err(|error| self.log_error(error))?;
             if count > 0 {
+                self.buffered_bytes = 0;
                 return Poll::Ready(Ok(count));
             }
             ready!(self.poll_flush(cx))?;
