@@ -171,3 +171,23 @@ fn a_lock_is_released_only_if_the_owner_shown_still_holds_it() {
     assert!(release("token-b", own).ends_with("\r\n\r\n1"));
     assert_eq!(holder.ask("GET lock"), "nil");
 }
+
+#[test]
+fn http_requests_keep_no_client_out() {
+    let (server, port) = start(&["--maxclients", "3"]);
+    let mut admin = server.connect();
+    assert_eq!(admin.ask("CLIENT PAUSE 60000 WRITE"), "+OK");
+    let body = r#"{"db":0,"key":"lock","owner":"a"}"#;
+    let head = format!(
+        "POST /release HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
+    let mut paused = [(); 3].map(|()| Connection::to(port));
+    paused.iter_mut().for_each(|http| http.send_raw(format!("{head}\r\n\r\n{body}").as_bytes()));
+    let are_connected = |_| {
+        std::thread::sleep(Duration::from_millis(20));
+        admin.ask("CLIENT LIST").matches("name=http").count() == 3
+    };
+    assert!((0..500).any(are_connected));
+    assert_eq!(server.connect().ask("ECHO a"), "\"a\"");
+}

@@ -29,11 +29,16 @@ const MAX_DIRECT_RECEIVERS: usize = 8;
 const REPLACED_AT_ONCE: u64 = 16;
 
 /// The permission to be one of `maxclients` connections. Dropping it admits another client.
-pub(super) struct ClientPermit(Arc<Shared>);
+pub(super) struct ClientPermit {
+    shared: Arc<Shared>,
+    /// See [`Shared::acquire_extra_permit`].
+    is_extra: bool,
+}
 
 impl Drop for ClientPermit {
     fn drop(&mut self) {
-        self.0.permits.fetch_sub(1, Ordering::Relaxed);
+        self.shared.permits.fetch_sub(1, Ordering::Relaxed);
+        self.shared.extra_permits.fetch_sub(self.is_extra.into(), Ordering::Relaxed);
     }
 }
 
@@ -82,6 +87,8 @@ pub(super) struct Shared {
     next_id: AtomicU64,
     /// How many [`ClientPermit`]s exist.
     permits: AtomicUsize,
+    /// Those among them that do not count for `maxclients`.
+    extra_permits: AtomicU64,
     /// Connections that had to log in when they were accepted, oldest first. Some have done so since, or are closed.
     logins: Mutex<VecDeque<Weak<Link>>>,
     /// See [`Shared::spawn_replaceable`]; oldest first. Some have ended.
@@ -112,6 +119,7 @@ impl Shared {
             engine: Mutex::new(engine),
             next_id: AtomicU64::new(1),
             permits: AtomicUsize::new(0),
+            extra_permits: AtomicU64::new(0),
             logins: Mutex::default(),
             replaceable: Mutex::default(),
             stopping: AtomicBool::new(false),
@@ -368,7 +376,7 @@ impl Shared {
     /// has waited longest for its login; if there is none, the oldest one of [`Shared::spawn_replaceable`]. So
     /// strangers cannot keep others out.
     pub(super) fn acquire_permit(self: &Arc<Self>) -> Option<ClientPermit> {
-        let max = self.atomics.maxclients.load(Ordering::Relaxed);
+        let max = self.atomics.maxclients.load(Ordering::Relaxed) + self.extra_permits.load(Ordering::Relaxed);
         self.acquire_permit_below(max).or_else(|| {
             let permit = self.acquire_permit_below(max + REPLACED_AT_ONCE)?;
             (self.close_oldest_login() || self.end_oldest_replaceable()).then_some(permit)
@@ -378,7 +386,7 @@ impl Shared {
     fn acquire_permit_below(self: &Arc<Self>, max: u64) -> Option<ClientPermit> {
         let one_more = |count: usize| ((count as u64) < max).then_some(count + 1);
         self.permits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
-        Some(ClientPermit(Arc::clone(self)))
+        Some(ClientPermit { shared: Arc::clone(self), is_extra: false })
     }
 
     /// Closes the oldest connection whose client has not logged in. False if there is none.
@@ -398,8 +406,9 @@ impl Shared {
 
     /// A permit beyond `maxclients`.
     pub(super) fn acquire_extra_permit(self: &Arc<Self>) -> ClientPermit {
+        self.extra_permits.fetch_add(1, Ordering::Relaxed);
         self.permits.fetch_add(1, Ordering::Relaxed);
-        ClientPermit(Arc::clone(self))
+        ClientPermit { shared: Arc::clone(self), is_extra: true }
     }
 
     /// Removes a closed connection from the server.
