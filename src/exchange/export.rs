@@ -1,9 +1,9 @@
 //! Exports files that redis-server reads: an RDB image of all data, and the append-only directory of Redis 7.0 with a
 //! manifest and a base that contains all data.
 
-use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, TOKEN_NOTE, clock_note};
+use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, clock_note};
 use crate::keyspace::{State, Token};
-use crate::rdb::{ImageOptions, ImageWriter};
+use crate::rdb::{ImageOptions, ImageWriter, TOKEN_NOTE};
 use crate::time::{ClockAnchor, Deadline};
 use crate::value::Value;
 use std::fs::{self, File};

@@ -14,7 +14,7 @@ use crate::engine::{
 use crate::journal::{Effect, Entry};
 use crate::keyspace::LibraryChange;
 use crate::number;
-use crate::rdb::{ImageOptions, ImageWriter};
+use crate::rdb::{ImageOptions, ImageWriter, TOKEN_NOTE};
 use crate::reply::Sink;
 use crate::request::Argv;
 use crate::session::{Session, SessionFlags, SyncOptions};
@@ -43,7 +43,8 @@ const SYNC: ServerCommand = ServerCommand::engine(
 const POLL_INTERVAL_MS: i64 = 1;
 /// If the messages of one script or transaction need more memory than this, the server closes the streams.
 const MESSAGE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
-/// While all streams together have more unsent output than this, the server closes those that need an image.
+/// While all streams together have more unsent output than this, the server closes those that need an image or
+/// that lag. The changes that wait for an image have the same limit.
 const UNSENT_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 512 << 20 };
 
 /// The connections that have sent SYNC.
@@ -112,6 +113,9 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
 /// them.
 fn write_image(stream: &SnapshotStream, options: SyncOptions) -> io::Result<Vec<u8>> {
     let mut image = ImageWriter::new(Vec::new(), crate::REDIS_VERSION, ImageOptions::default())?;
+    if stream.last_token > 0 {
+        image.note(TOKEN_NOTE, stream.last_token.to_string().as_bytes())?;
+    }
     if !options.no_functions {
         stream.libraries.iter().try_for_each(|code| image.library(code))?;
     }
@@ -153,6 +157,21 @@ impl SyncStreams {
             self.sessions.append(&mut started.sessions);
         }
         self.sessions.drain(..).for_each(|session| close_stream(engine, &session));
+    }
+
+    /// Applies [`UNSENT_BYTES_MAX`]: each stream has its own copy of the changes. Keeps the oldest streams.
+    fn close_lagging_streams(&mut self, engine: &mut Engine) {
+        const LAG_BYTES_MAX: usize = UNSENT_BYTES_MAX / 512;
+        let mut unsent_bytes = 0;
+        self.sessions.retain(|session| {
+            let bytes = session.outbox.lock().len();
+            let must_close = unsent_bytes > UNSENT_BYTES_MAX && bytes > LAG_BYTES_MAX;
+            if must_close {
+                close_stream(engine, session);
+            }
+            unsent_bytes += bytes;
+            !must_close
+        });
     }
 
     /// Sends the image, and the changes since it began.
@@ -268,7 +287,12 @@ impl Observer for SyncStreams {
         }
         if let Some(started) = self.started.as_mut().filter(|started| !started.options.snapshot_only) {
             started.changes.extend_from_slice(&pending.bytes[text]);
+            if started.changes.len() > UNSENT_BYTES_MAX {
+                started.changes = Vec::new();
+                started.sessions.drain(..).for_each(|session| close_stream(engine, &session));
+            }
         }
+        self.close_lagging_streams(engine);
     }
 
     fn client_left(&mut self, session: &Session) {

@@ -274,3 +274,36 @@ fn copies_of_an_image_are_limited() {
     next_bytes(&mut stage);
     assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
 }
+
+#[test]
+fn copies_of_changes_are_limited() {
+    let mut stage = Stage::new();
+    ["F", "G", "H", "I"].into_iter().for_each(|client| stage.send(client, split("SYNC")));
+    next_bytes(&mut stage);
+    let unread = vec![0; 600_000];
+    stage.engine.open_sessions().iter().for_each(|session| session.outbox.lock().push(&unread, None));
+    stage.play("A: SET k v\nA= +OK");
+    assert_eq!(stage.engine.local.stats.output_buffer_kills, 2);
+}
+
+#[test]
+fn changes_that_wait_for_an_image_are_limited() {
+    let mut stage = Stage::new();
+    let (_unfinished, image) = std::sync::mpsc::channel();
+    stage.play("F: PING\nF= +PONG");
+    let (sessions, options) = (stage.engine.open_sessions(), Default::default());
+    let started = super::StartedImage { sessions, options, image, changes: Vec::new() };
+    stage.engine.local.observer::<super::SyncStreams>().started = Some(started);
+    stage.engine.replica.recorder.set_recording(true);
+    (0..2).for_each(|_| stage.play(&format!("A: SET k {}\nA= +OK", "x".repeat(600_000))));
+    assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+}
+
+/// `redis-cli --rdb` makes backups. Tokens must grow after one was restored, even if the clock is late.
+#[test]
+fn image_contains_the_largest_fencing_token() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a PX 1000\nA= :1700000000000000\nA: UNLOCK lock a\nA= :1");
+    let items = image(&start_sync(&mut stage));
+    assert!(items.iter().any(|item| matches!(item, Item::Note { value, .. } if value == b"1700000000000000")));
+}
