@@ -124,6 +124,9 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
         }
         let name = argv.first().ok_or("an effect without a name")?;
         let command = find(name).ok_or_else(|| format!("unknown effect '{}'", String::from_utf8_lossy(name)))?;
+        if !command.spec.accepts(argv.len()) {
+            return Err(format!("effect '{}' has a wrong number of arguments", command.spec.name));
+        }
         let keys = state.db_handle(&mut recorder, db, entry.at);
         let mut cx = DataContext { keys, args: &argv, random: &mut random, limits, reads_all: true, scripted: false };
         (command.run)(&mut cx, &mut reply)

@@ -155,3 +155,12 @@ fn exported_data_can_be_loaded() {
     let keys = load_rdb(&mut alone, &dir.join("a.aof.1.base.rdb"), false, NOW, clock, &EncodingLimits::default());
     assert_eq!((keys.ok(), alone), (Some(KeyCount { loaded: 3, expired: 0 }), back));
 }
+
+#[test]
+fn command_with_too_few_arguments_is_an_error() {
+    let dir = AofDir::new();
+    dir.write("a.aof.manifest", "file a.aof.1.incr.aof seq 1 type i\n");
+    dir.write("a.aof.1.incr.aof", request("HMSET"));
+    let error = dir.load(&mut State::new(1, NOW), true).expect_err("it is refused");
+    assert!(error.ends_with("command 1: effect 'hmset' has a wrong number of arguments"), "{error}");
+}
