@@ -99,7 +99,10 @@ fn send_unless_muted(client: &Client, out: &mut dyn Sink) {
     if client.is_muted() {
         out.drop_unkept();
     }
-    out.keep();
+    // This also applies the limit to replies without strings.
+    if !out.overflows() {
+        out.keep();
+    }
 }
 
 const DISCARD: ServerCommand = ServerCommand::connection(
@@ -226,6 +229,19 @@ mod tests {
         assert_eq!(stage.engine.local.watchers.len(), 199_999, "the broken watch costs no other change any time");
         stage.play("A: MULTI\nA= +OK\nA: EXEC\nA= *nil\nB: WATCH k0 k0\nB= +OK");
         stage.play("A: SET k0 v\nA= +OK\nB: UNWATCH\nB= +OK\nB: MULTI\nB= +OK\nB: EXEC\nB= []");
+    }
+
+    #[test]
+    fn limit_for_replies_applies_to_numbers_in_a_transaction() {
+        let mut stage = Stage::with_options(&["--client-output-buffer-limit", "normal 1000 0 0"]);
+        stage.play(&format!("A: RPUSH list{}\nA= :100", " a".repeat(100)));
+        let mut client = Client::new(Session::new(9, 0, BEGINNING, ClientInfo::default()), true);
+        stage.engine.execute(&mut client, &[b"MULTI"]);
+        for _ in 0..50 {
+            stage.engine.execute(&mut client, &[b"LPOS", b"list", b"a", b"COUNT", b"0"]);
+        }
+        stage.engine.execute(&mut client, &[b"EXEC"]);
+        assert!(client.reply.len() < 2000, "{}", client.reply.len());
     }
 
     #[test]
