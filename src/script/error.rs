@@ -179,6 +179,7 @@ pub(super) unsafe extern "C-unwind" fn xpcall(l: *mut lua_State) -> c_int {
         }
         ffi::lua_insert(l, 1);
         let status = ffi::lua_pcall(l, 0, ffi::LUA_MULTRET, 1);
+        ffi::luaL_checkstack_(l, 1, c"too many results".as_ptr());
         ffi::lua_pushboolean(l, c_int::from(status == 0));
         ffi::lua_replace(l, 1);
         ffi::lua_gettop(l)

@@ -111,9 +111,11 @@ pub fn library_name(code: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
 
 const NAME: &[u8] = b"name=";
 
-/// The position of the first line end; Redis searches for it in a C string.
+/// The position of the first line end; Redis searches for it in a C string. `None` if the line is very long,
+/// because its words take many times their length in memory.
 fn line_end(source: &[u8]) -> Option<usize> {
-    before_nul(source).iter().position(|byte| *byte == b'\n')
+    const LINE_BYTES_MAX: usize = 64 << 10;
+    before_nul(&source[..source.len().min(LINE_BYTES_MAX)]).iter().position(|byte| *byte == b'\n')
 }
 
 /// Whether a library or function may have this name.
@@ -126,4 +128,15 @@ fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (mut bytes, mut words) = (Vec::new(), Vec::new());
     let balanced = split_quoted(line, &mut bytes, &mut words) && !words.is_empty();
     balanced.then(|| words.into_iter().map(|word| bytes[word].to_vec()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_first_line_is_refused() {
+        let source = format!("#!lua{}\nreturn 1", " flags=".repeat(10_000));
+        assert_eq!(parse(source.as_bytes()), Err(b"ERR Invalid script shebang".to_vec()));
+    }
 }
