@@ -194,6 +194,15 @@ pub struct Wal {
     lock: Option<Arc<dyn Send + Sync>>,
 }
 
+/// Refuses the log of a node on a single server. Must be called before any file changes. Accepts a damaged manifest,
+/// which the caller reports or repairs.
+fn check_membership(disk: &dyn Disk, is_member: bool) -> Result<(), WalError> {
+    if !is_member && matches!(Parts::read(disk), Ok(Some(parts)) if parts.ballot != Ballot::default()) {
+        return Err(WalError::Membership("belongs to a node of a cluster"));
+    }
+    Ok(())
+}
+
 impl Wal {
     /// Whether there is a log in the directory `dir`.
     pub fn exists(dir: &Path) -> bool {
@@ -248,10 +257,7 @@ impl Wal {
             let file = file.to_owned();
             move |error| WalError::Io { file, error }
         };
-        // Before any file changes. A damaged manifest is reported, or repaired, later.
-        if membership.is_none() && matches!(Parts::read(&*disk), Ok(Some(parts)) if parts.ballot != Ballot::default()) {
-            return Err(WalError::Membership("belongs to a node of a cluster"));
-        }
+        check_membership(&*disk, membership.is_some())?;
         repair::remove_unfinished_start(&disk)?;
         drop_cached_tail(&*disk).map_err(io("the newest segment"))?;
         if options.repair {

@@ -147,6 +147,7 @@ fn compaction_after_a_repair_keeps_its_own_snapshot() {
     let mut wal = Wal::on_disk(Arc::new(disk.clone()), &repair, 0, None).expect("it is repaired");
     write(&mut wal, 1, 2);
     take_snapshot(&mut wal);
+    wal.check_files();
     assert_eq!(wal.deleted_file(), None);
     drop(wal);
     assert!(recovered(&mut open(&disk).expect("it is sound")) == entries(1..=2));
