@@ -13,6 +13,10 @@ use std::sync::atomic::Ordering;
 /// Replies up to this size do not count for the client whose turn ends, because they are sent next.
 pub(super) const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 
+/// Among holders of session locks up to this size, the newest is closed first. So a user who opens thousands of
+/// connections does not end the locks of others.
+const ORDINARY_BYTES: usize = 16 * 1024;
+
 impl Engine {
     /// Closes the largest connections until all together are below `maxmemory-clients`. Those that hold session locks
     /// are closed last. Connections with CLIENT NO-EVICT count, but stay open. They do not count against holders
@@ -35,7 +39,10 @@ impl Engine {
         let stays_open = SessionFlags::NO_EVICT | SessionFlags::SYNC_STREAM;
         let exempt = sizes.extract_if(.., |(_, session)| session.has(stays_open));
         let exempt_bytes: usize = exempt.map(|(bytes, _)| bytes).sum();
-        sizes.sort_unstable_by_key(|(bytes, session)| (!locks.any_held_by(session.id), *bytes, session.id));
+        sizes.sort_unstable_by_key(|(bytes, session)| match locks.any_held_by(session.id) {
+            true => (false, ORDINARY_BYTES.max(*bytes), session.id),
+            false => (true, *bytes, session.id),
+        });
         while total >= limit
             && let Some((bytes, session)) = sizes.pop()
         {
@@ -102,6 +109,14 @@ mod tests {
         assert_eq!(open_ids(&stage), [1, 3], "B is closed, although A is larger");
         stage.play("R: CONFIG SET maxmemory-clients 150000\nR= +OK");
         assert_eq!(open_ids(&stage), [3]);
+    }
+
+    #[test]
+    fn many_new_holders_end_no_older_session_lock() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "150000"]);
+        stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE channel\nA~ .*");
+        (0..1000).for_each(|nth| stage.play(&format!("H{nth}: LOCK {nth} h SESSION")));
+        assert!(stage.engine.local.stats.evicted_clients > 0 && open_ids(&stage).contains(&1));
     }
 
     #[test]
