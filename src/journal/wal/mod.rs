@@ -347,11 +347,14 @@ impl Journal for Wal {
         if follows && !is_made(Mistake::ExecuteUnasked) {
             return Err(Full("this node does not lead its cluster".to_owned()));
         }
-        self.shared.check_space(class)
+        self.shared.check_space(class)?;
+        // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve.
+        let has_backlog = self.shared.backlog_bytes() >= self.shared.segment_bytes() / 4;
+        if has_backlog && class <= WriteClass::Update { self.check_size(0) } else { Ok(()) }
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
-        let entries = bytes as u64 + self.shared.queued_bytes();
+        let entries = bytes as u64 + self.shared.backlog_bytes();
         // After large entries the log reserves another segment, which needs space, too.
         let needed = entries + self.shared.segment_bytes();
         let is_small = entries < self.shared.segment_bytes().min(self.shared.space()) / 4;

@@ -81,6 +81,8 @@ pub(super) struct Shared {
     refuses_writes: AtomicBool,
     /// [`Queue::free_bytes`] while writes are refused.
     free_bytes: AtomicU64,
+    /// See [`Shared::backlog_bytes`]. Changes only while the queue is locked.
+    backlog_bytes: AtomicU64,
     /// How many bytes a majority of the nodes can still write; `u64::MAX` while it has space.
     majority_space: AtomicU64,
     segment_bytes: u64,
@@ -139,6 +141,7 @@ impl Shared {
             refusal: Mutex::new(None),
             refuses_writes: AtomicBool::new(false),
             free_bytes: AtomicU64::new(0),
+            backlog_bytes: AtomicU64::new(0),
             majority_space: AtomicU64::new(u64::MAX),
             segment_bytes: options.segment_bytes,
             has_spare_files: AtomicBool::new(false),
@@ -189,8 +192,10 @@ impl Shared {
         let before = queue.batch.len();
         push_record(&mut queue.batch, entry);
         queue.records += 1;
+        let bytes = (queue.batch.len() - before) as u64;
+        self.backlog_bytes.store(self.backlog_bytes() + bytes, Ordering::Relaxed);
         if self.refuses_writes() {
-            queue.free_bytes = queue.free_bytes.saturating_sub((queue.batch.len() - before) as u64);
+            queue.free_bytes = queue.free_bytes.saturating_sub(bytes);
             self.free_bytes.store(queue.free_bytes, Ordering::Relaxed);
         }
         queue.last += 1;
@@ -455,8 +460,15 @@ impl Shared {
         self.has_spare_files.store(has, Ordering::Relaxed);
     }
 
-    pub(super) fn queued_bytes(&self) -> u64 {
-        self.queue.lock().batch.len() as u64
+    /// The bytes of the records that the writer did not know when it last reserved space.
+    pub(super) fn backlog_bytes(&self) -> u64 {
+        self.backlog_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Must be called when the writer has written all records that it took, and has reserved space for more.
+    pub(super) fn reset_backlog(&self) {
+        let queue = self.queue.lock();
+        self.backlog_bytes.store((queue.batch.len() - BATCH_HEAD) as u64, Ordering::Relaxed);
     }
 
     pub(super) fn segment_bytes(&self) -> u64 {

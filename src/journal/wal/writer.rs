@@ -264,6 +264,7 @@ impl Writer {
             self.sync()?;
         }
         self.prepare();
+        self.shared.reset_backlog();
         Ok(())
     }
 
@@ -301,6 +302,7 @@ impl Writer {
         }
         self.report_progress();
         self.prepare();
+        self.shared.reset_backlog();
         Ok(())
     }
 

@@ -217,3 +217,21 @@ fn a_log_that_is_being_started_fails_on_a_full_disk() {
     let Next::Perform(task) = writer.next() else { panic!("there is a record") };
     assert!(!writer.perform(task) && wal.failure().is_some());
 }
+
+#[test]
+fn writes_during_a_slow_sync_leave_the_reserve() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    disk.set_capacity(Some(disk.used() + 2 * LARGE as usize));
+    let slow = disk.delay_syncs();
+    let mut last = 0;
+    while last < 5000 && wal.check_space(WriteClass::Update).is_ok() {
+        last = wal.append(&entry(last + 1)).index;
+        wal.shared.flush();
+    }
+    drop(slow);
+    assert!((100..1000).contains(&last), "{last}");
+    wal.shared.wait_until_durable(last).expect("they fit");
+    wal.shared.wait_until_idle();
+    assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
+}
