@@ -7,20 +7,16 @@
 use super::Engine;
 use crate::request::ClientId;
 use crate::session::{Session, SessionFlags};
+use ahash::AHashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Replies up to this size do not count for the client whose turn ends, because they are sent next.
 pub(super) const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 
-/// Among holders of session locks up to this size, the newest is closed first. So a user who opens thousands of
-/// connections does not end the locks of others.
-const ORDINARY_BYTES: usize = 16 * 1024;
-
 impl Engine {
-    /// Closes the largest connections until all together are below `maxmemory-clients`. Those that hold session locks
-    /// are closed last. Connections with CLIENT NO-EVICT count, but stay open. They do not count against holders
-    /// of session locks. `own` is the client whose turn ends.
+    /// Closes connections until all together are below `maxmemory-clients`. Connections with CLIENT NO-EVICT count, but
+    /// stay open. They do not count against holders of session locks. `own` is the client whose turn ends.
     pub fn evict_clients(&mut self, own: Option<ClientId>) {
         if !self.local.atomics.clients_overrun() {
             return;
@@ -35,17 +31,16 @@ impl Engine {
             sizes.push((bytes, session));
         }
         let mut total: usize = sizes.iter().map(|(bytes, _)| bytes).sum();
-        let locks = &self.local.session_locks;
         let stays_open = SessionFlags::NO_EVICT | SessionFlags::SYNC_STREAM;
         let exempt = sizes.extract_if(.., |(_, session)| session.has(stays_open));
         let exempt_bytes: usize = exempt.map(|(bytes, _)| bytes).sum();
-        sizes.sort_unstable_by_key(|(bytes, session)| match locks.any_held_by(session.id) {
-            true => (false, ORDINARY_BYTES.max(*bytes), session.id),
-            false => (true, *bytes, session.id),
-        });
-        while total >= limit
-            && let Some((bytes, session)) = sizes.pop()
-        {
+        self.sort_for_eviction(&mut sizes);
+        while let Some((bytes, session)) = sizes.pop() {
+            // Closes more strangers than necessary, so that not each new one makes the engine measure all connections.
+            let goal = if self.is_stranger(&session) { limit - limit / 8 } else { limit };
+            if total < goal {
+                return;
+            }
             if total - exempt_bytes < limit && self.local.session_locks.any_held_by(session.id) {
                 return;
             }
@@ -56,6 +51,33 @@ impl Engine {
             session.outbox.lock().drop_all();
             session.account(&self.local.atomics.client_bytes);
         }
+    }
+
+    fn is_stranger(&self, session: &Session) -> bool {
+        session.has(SessionFlags::NOT_LOGGED_IN) && self.local.rights.users.asks_for_password()
+    }
+
+    /// Sorts connections and their sizes so that the last one is to be closed first:
+    /// 1. Clients that have not logged in, oldest first. A newer one may be about to log in.
+    /// 2. Clients without session locks, largest first.
+    /// 3. Holders of session locks, largest first, beginning with the user whose holders take the most memory. So a
+    ///    user who opens thousands of connections does not end the locks of others.
+    fn sort_for_eviction(&self, sizes: &mut [(usize, Arc<Session>)]) {
+        let is_holder = |session: &Session| self.local.session_locks.any_held_by(session.id);
+        let user = |session: &Session| session.info.lock().user.clone();
+        let mut user_bytes: AHashMap<_, usize> = AHashMap::new();
+        for (bytes, session) in sizes.iter().filter(|(_, session)| is_holder(session)) {
+            *user_bytes.entry(user(session)).or_default() += bytes;
+        }
+        sizes.sort_by_cached_key(|(bytes, session)| {
+            if is_holder(session) {
+                (0, user_bytes.get(&user(session)).copied(), *bytes, session.id)
+            } else if self.is_stranger(session) {
+                (2, None, 0, ClientId::MAX - session.id)
+            } else {
+                (1, None, *bytes, session.id)
+            }
+        });
     }
 
     /// Measures all connections. Without a limit they do not update the sum.
@@ -112,10 +134,11 @@ mod tests {
     }
 
     #[test]
-    fn many_new_holders_end_no_older_session_lock() {
+    fn user_with_many_holders_ends_no_session_lock_of_another_user() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "150000"]);
+        stage.play("A: ACL SETUSER other on nopass ~* +@all\nA= +OK");
         stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE channel\nA~ .*");
-        (0..1000).for_each(|nth| stage.play(&format!("H{nth}: LOCK {nth} h SESSION")));
+        (0..1000).for_each(|nth| stage.play(&format!("H{nth}: AUTH other x\nH{nth}: LOCK {nth} h SESSION")));
         assert!(stage.engine.local.stats.evicted_clients > 0 && open_ids(&stage).contains(&1));
     }
 
@@ -144,12 +167,13 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_have_not_logged_in_count_with_their_buffers() {
+    fn oldest_clients_that_have_not_logged_in_are_closed_first() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "300000", "--requirepass", "secret"]);
         stage.play("A: AUTH secret\nA= +OK");
         (0..100).for_each(|nth| stage.play(&format!("S{nth}: PING")));
+        stage.play(&format!("A: MULTI\nA= +OK\nA: ECHO {}\nA= +QUEUED", "x".repeat(100_000)));
         let open = open_ids(&stage);
-        assert!(open.contains(&1) && open.len() < 12, "{open:?}");
+        assert!(open.contains(&1) && open.contains(&101) && open.len() < 12, "{open:?}");
     }
 
     #[test]
