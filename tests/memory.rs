@@ -54,6 +54,26 @@ fn scripts_and_transactions_cannot_exceed_maxmemory_without_end() {
     }
 }
 
+/// Each change adds a message about the key to a list, which the server sends when the script has ended.
+#[test]
+fn writes_that_add_no_data_cannot_exceed_maxmemory_without_end() {
+    let server = Server::start(&["--maxmemory", "16mb"]);
+    let mut client = server.connect();
+    client.ask("HELLO 3");
+    assert_eq!(client.ask("CLIENT TRACKING ON"), "+OK");
+    let script = "redis.call('SET', KEYS[1], 1) \
+                  for i = 1, 1000 do redis.call('EXISTS', KEYS[1]) redis.call('EXPIRE', KEYS[1], 999) end";
+    client.send_raw(&redis::cmd("EVAL").arg(script).arg(1).arg("k".repeat(1 << 20)).get_packed_command());
+    let failed = |_| {
+        std::thread::sleep(Duration::from_millis(100));
+        server
+            .connect()
+            .ask_within("INFO errorstats", Duration::from_secs(120))
+            .is_some_and(|info| info.contains("OOM"))
+    };
+    assert!((0..600).any(failed));
+}
+
 #[test]
 fn idle_connections_keep_no_large_buffers() {
     let server = Server::start(&["--maxmemory", "12mb"]);

@@ -31,13 +31,15 @@ pub(crate) struct Memory {
     pub(crate) peak_bytes: u64,
     /// What the process used before it loaded any data.
     pub(crate) startup_bytes: u64,
+    /// What the process used when the running script or transaction first wrote far above `maxmemory`.
+    pub(super) request_start_bytes: Option<u64>,
 }
 
 impl Memory {
     /// Measures a server without data.
     pub(crate) fn at_start() -> Self {
         let bytes = ALLOCATOR.allocated() as u64;
-        Self { peak_bytes: bytes, startup_bytes: bytes }
+        Self { peak_bytes: bytes, startup_bytes: bytes, request_start_bytes: None }
     }
 }
 
@@ -55,18 +57,30 @@ impl Engine {
     }
 
     /// Far above `maxmemory`, refuses a command of a script or transaction that adds data. `maxmemory` itself applies
-    /// only to the first write, but a loop must not fill the memory of the machine.
+    /// only to the first write, but a loop must not fill the memory of the machine. Other writes take memory, too, for
+    /// example for messages. So it refuses all writes once the script or transaction has taken much more.
     #[inline]
     pub(super) fn check_hard_memory_limit(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         const FEW_CHANGES: u64 = 16;
         const SHORT_BYTES: usize = 1024;
-        if !(row.is(Flags::DENYOOM) || row.spec.keeps_arguments) || !self.is_far_above_maxmemory(0) {
+        const TOKEN_BYTES_MAX: usize = 128;
+        const GROWTH_BYTES_MAX: u64 = 64 << 20;
+        let adds_data = row.is(Flags::DENYOOM) || row.spec.keeps_arguments;
+        if !(adds_data || row.is(Flags::WRITE)) || !self.is_far_above_maxmemory(0) {
             return Ok(());
+        }
+        let used_bytes = self.used_memory();
+        if used_bytes > *self.local.memory.request_start_bytes.get_or_insert(used_bytes) + GROWTH_BYTES_MAX {
+            return Err(OUT_OF_MEMORY);
         }
         // Redisson's script for a release also stores its result with SET.
         let is_short_set = !row.spec.replaces_with.is_empty() && request_bytes(argv) <= SHORT_BYTES;
         let has_changed_little = self.replica.recorder.dirty < self.dirty_before + FEW_CHANGES;
-        if is_short_set && has_changed_little || self.changes_lock(db, row, argv) { Ok(()) } else { Err(OUT_OF_MEMORY) }
+        let may_change_lock = has_changed_little || argv.get(2).is_none_or(|token| token.len() <= TOKEN_BYTES_MAX);
+        if !adds_data || is_short_set && has_changed_little || may_change_lock && self.changes_lock(db, row, argv) {
+            return Ok(());
+        }
+        Err(OUT_OF_MEMORY)
     }
 
     /// Far above `maxmemory`, refuses requests whose arguments stay in memory although they add no data.
