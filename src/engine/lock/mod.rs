@@ -142,7 +142,7 @@ fn take_lock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 const UNLOCK: ServerCommand = ServerCommand::engine(
     Spec {
-        keys: &[KeySpec::one(1, Access::RW.union(Access::DELETE))],
+        keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::DELETE))],
         since: "7.2.4",
         summary: "Releases a lock, or removes an owner from its queue. Returns whether the owner held the lock.",
         syntax: "key owner",

@@ -340,6 +340,8 @@ fn commands_that_compare_the_value_need_the_right_to_read() {
         W= -NOPERM this user has no permissions to access one of the keys used as arguments
         W: DELIFEQ k secret
         W= -NOPERM this user has no permissions to access one of the keys used as arguments
+        W: UNLOCK k secret
+        W= -NOPERM this user has no permissions to access one of the keys used as arguments
         W: DELEX k IFEQ secret
         W= -NOPERM this user has no permissions to access one of the keys used as arguments
         W: DELEX k IFNE secret
