@@ -41,7 +41,7 @@ const SYNC: ServerCommand = ServerCommand::engine(
 
 /// The time between two checks whether an image is complete.
 const POLL_INTERVAL_MS: i64 = 1;
-/// If the messages of one script or transaction need more memory than this, the server closes the streams.
+/// If the messages and effects of one script or transaction need more memory than this, the server closes the streams.
 const MESSAGE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 /// While all streams together have more unsent output than this, the server closes those that need an image or
 /// that lag. The changes that wait for an image have the same limit.
@@ -247,7 +247,8 @@ impl Observer for SyncStreams {
     /// become one transaction.
     fn entry_appended(&mut self, engine: &mut Engine, entry: Option<&Entry>, transaction: bool) {
         let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
-        if std::mem::take(&mut self.message_bytes) > MESSAGE_BYTES_MAX {
+        let effect_bytes = entry.map_or(0, |entry| entry.effects.as_bytes().len());
+        if std::mem::take(&mut self.message_bytes) + effect_bytes > MESSAGE_BYTES_MAX {
             return self.close_streams(engine);
         }
         if !self.wants_entries() {
@@ -255,25 +256,26 @@ impl Observer for SyncStreams {
         }
         let wall_offset_ms = engine.replica.state.wall_offset_ms();
         let transaction = transaction || messages.peek().is_some();
-        let mut effects: Vec<Effect> = Vec::new();
-        for (at, effect) in entry.iter().flat_map(|entry| entry.effects.iter()).enumerate() {
-            while let Some((_, message)) = messages.next_if(|(before, _)| *before <= at) {
-                effects.push(message);
+        let mut logged = entry.iter().flat_map(|entry| entry.effects.iter()).enumerate().peekable();
+        // One at a time, because they take several times as much memory as in the entry.
+        let next_effect = || {
+            let at = logged.peek().map_or(usize::MAX, |(at, _)| *at);
+            match messages.next_if(|(before, _)| *before <= at) {
+                Some((_, message)) => Some(Some(message)),
+                None => logged.next().map(|(_, effect)| as_request(effect, wall_offset_ms)),
             }
-            effects.extend(as_request(effect, wall_offset_ms));
-        }
-        effects.extend(messages.map(|(_, message)| message));
-        let Some(first) = effects.first() else { return };
-        let transaction = transaction && effects.len() > 1;
-        let mut first = Some(first.db);
+        };
+        let mut effects = std::iter::from_fn(next_effect).flatten().peekable();
+        let Some(first) = effects.next() else { return };
+        let transaction = transaction && effects.peek().is_some();
         let pending = &mut engine.local.pending_messages;
         let text = pending.write(false, |out| {
-            for effect in &effects {
+            for (nth, effect) in std::iter::once(first).chain(effects).enumerate() {
                 if self.db != Some(effect.db) {
                     self.db = Some(effect.db);
                     out.request(&[b"SELECT", effect.db.to_string().as_bytes()]);
                 }
-                if first.take().is_some() && transaction {
+                if nth == 0 && transaction {
                     out.request(&[b"MULTI"]);
                 }
                 out.request(&effect.argv.iter().map(Vec::as_slice).collect::<Vec<_>>());

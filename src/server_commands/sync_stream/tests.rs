@@ -267,6 +267,14 @@ fn script_that_publishes_too_much_closes_the_stream() {
 }
 
 #[test]
+fn script_that_writes_too_much_closes_the_stream() {
+    let mut stage = Stage::new();
+    start_sync(&mut stage);
+    stage.play("A: EVAL \"for i = 1, 20 do redis.call('SET', 'k', ('x'):rep(100000)) end\" 0\nA= nil");
+    assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+}
+
+#[test]
 fn copies_of_an_image_are_limited() {
     let mut stage = Stage::new();
     stage.play("A: EVAL \"for i = 1, 15000 do redis.call('RPUSH', 'l', redis.sha1hex(i)) end\" 0\nA= nil");
