@@ -30,6 +30,7 @@ impl Cluster {
     pub(crate) fn start(name: &str, options: Vec<String>) -> Self {
         let mut cluster = Self::new(name, options);
         (0..3).for_each(|node| cluster.start_node(node));
+        cluster.sentinel_ports.iter().for_each(|port| crate::harness::wait_for_listener(*port));
         cluster
     }
 
