@@ -3,6 +3,7 @@
 
 use super::Engine;
 use super::rights::Denial;
+use crate::request::ClientId;
 use crate::session::{Client, Session, WatchedKey, WatchedKeys};
 use std::sync::Arc;
 
@@ -14,6 +15,8 @@ pub(crate) enum Deferred {
     Unwatch(Arc<Session>, WatchedKeys),
     /// RESET.
     Reset(Arc<Session>, WatchedKeys),
+    /// RESET of a client that could get messages. It must not get those of the running script.
+    DropMessages(ClientId),
     /// A refused request that must be added to ACL LOG.
     Denial(Denial),
     /// The connection was closed.
@@ -36,6 +39,7 @@ impl Engine {
                 self.remove_watches(&session, watched);
                 self.local.remove_client(&session, self.replica.now);
             }
+            Deferred::DropMessages(client) => self.local.pending_messages.to.retain(|message| message.to.id != client),
             Deferred::Denial(denial) => self.log_denial(denial, None),
             Deferred::Disconnect(session, watched) => {
                 let mut client = Client::new(session, false);

@@ -24,7 +24,7 @@ use crate::journal::{Callback, Position};
 use crate::pubsub::{Delivery, Kind, PubSub};
 use crate::request::ClientId;
 use crate::script::{self, Functions, Vm};
-use crate::session::{Registry, Session, SessionFlags};
+use crate::session::{Registry, Session};
 use crate::time::{Clock, Millis};
 use crate::tracking::Tracking;
 use crate::value::EncodingLimits;
@@ -298,12 +298,8 @@ impl Local {
         receivers.filter(|to| self.pending_messages.send(to, &mut texts, words)).count()
     }
 
-    /// Removes all state of a connection that was closed or reset, except its watched keys.
+    /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
     pub(crate) fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
-        // A killed client gets no messages anyway, and thousands may be killed at once.
-        if !session.has(SessionFlags::KILLED) {
-            self.pending_messages.to.retain(|message| message.to.id != session.id);
-        }
         self.pubsub.drop_client(session.id);
         self.tracking.stop(session.id);
         self.blocked_clients.remove(session.id, now);

@@ -1,7 +1,9 @@
 //! Checks the replies of the busy handler, and that slow scripts can be killed.
 
 use crate::journal::{Flaky, WriteClass};
-use crate::transcript::{Stage, WhenSlow, check, split};
+use crate::session::{Client, ClientInfo, Session};
+use crate::time::Clock;
+use crate::transcript::{BEGINNING, Stage, WhenSlow, check, split};
 use std::sync::Arc;
 
 /// After SCRIPT KILL, Lua runs up to ten thousand more instructions before it notices.
@@ -329,4 +331,19 @@ fn refused_requests_do_not_count_against_the_limit_of_watch() {
         A= nil
         "#
     ));
+}
+
+#[test]
+fn time_of_reset_does_not_depend_on_the_messages_of_others() {
+    let mut stage = Stage::new();
+    stage.play("S: SUBSCRIBE c");
+    (0..200_000).for_each(|_| assert_eq!(stage.engine.local.publish(b"c", b""), 1));
+    let session = Session::new(9, 0, BEGINNING, ClientInfo::default());
+    let (handler, mut client) = (stage.engine.busy_handler(), Client::new(session, false));
+    handler.set_busy(None);
+    (0..20_000).for_each(|_| assert!(handler.execute(&mut client, &[b"RESET"], &mut Vec::new()).is_some()));
+    let clock = Clock::system();
+    let start_us = clock.now_us();
+    stage.engine.apply_deferred_changes();
+    assert!(clock.now_us() - start_us < 5_000_000, "four billion visits take longer");
 }
