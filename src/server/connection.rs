@@ -216,17 +216,14 @@ impl Connection {
                 match self.poll_flush(cx) {
                     Poll::Ready(true) => {}
                     Poll::Ready(false) => return Poll::Ready(()),
-                    Poll::Pending => return Poll::Pending,
+                    Poll::Pending => return self.wait(),
                 }
             }
             if self.can_run() {
                 break;
             }
             match self.poll_read(cx) {
-                Poll::Pending => {
-                    self.limit_idle_memory();
-                    return Poll::Pending;
-                }
+                Poll::Pending => return self.wait(),
                 Poll::Ready(false) => return Poll::Ready(()),
                 Poll::Ready(true) => {}
             }
@@ -236,9 +233,13 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Must be called before the connection waits for input. Frees or counts its buffers, because thousands of clients
-    /// without a password could fill them.
-    fn limit_idle_memory(&mut self) {
+    /// Ends a turn after which the connection waits for its socket. Frees or counts its buffers, because thousands of
+    /// clients without a password could fill them.
+    fn wait(&mut self) -> Poll<()> {
+        if self.closing {
+            // It keeps the arguments of the last request.
+            self.parser = Parser::new();
+        }
         if self.input.capacity() > 2 * self.input.len() + MAX_IDLE_BUFFER_BYTES {
             self.input.shrink_to_fit();
         }
@@ -246,6 +247,7 @@ impl Connection {
             self.publish_query_buffer_size();
             self.shared.limit_clients(self.session());
         }
+        Poll::Pending
     }
 
     /// Sends output now instead of at the end of the round. Ready when the connection can read again, or with false
@@ -412,10 +414,6 @@ impl Connection {
             }
             None => self.run_while_busy(&bytes[skipped..], parsed),
         };
-        if self.closing {
-            // A client that does not read can keep the connection open. The last request may have had many arguments.
-            self.parser = Parser::new();
-        }
         (stopped, skipped + used)
     }
 
