@@ -3,7 +3,7 @@
 use crate::harness::Connection;
 use pkcs8::der::pem::LineEnding;
 use pkcs8::pkcs5::pbes2;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
@@ -20,7 +20,8 @@ pub(crate) struct Certificates {
 
 /// A certificate of a client, with its key.
 pub(crate) struct Identity {
-    certificate: CertificateDer<'static>,
+    /// The certificate of the client comes first.
+    chain: Vec<CertificateDer<'static>>,
     key: KeyPair,
 }
 
@@ -48,7 +49,21 @@ impl Certificates {
         let certificate = params.signed_by(&key, &self.authority).expect("a certificate");
         self.write(&format!("{name}.crt"), &certificate.pem());
         self.write(&format!("{name}.key"), &key.serialize_pem());
-        Identity { certificate: certificate.der().clone(), key }
+        Identity { chain: vec![certificate.der().clone()], key }
+    }
+
+    /// A certificate that an intermediate authority has signed. The client sends so many others before that of the
+    /// authority.
+    pub(crate) fn issue_with_intermediate(&self, others: usize) -> Identity {
+        let mut params = CertificateParams::new(Vec::new()).expect("no names");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, "intermediate");
+        let [authority_key, key] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
+        let intermediate = CertifiedIssuer::signed_by(params, authority_key, &self.authority).expect("an authority");
+        let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
+        let mut chain = vec![params.signed_by(&key, &intermediate).expect("a certificate").der().clone(); 1 + others];
+        chain.push(intermediate.der().clone());
+        Identity { chain, key }
     }
 
     /// Writes the key in `FROM` into the file `TO`, encrypted with `pass`.
@@ -128,9 +143,9 @@ impl Certificates {
             .with_root_certificates(roots);
         let config = match identity {
             None => builder.with_no_client_auth(),
-            Some(Identity { certificate, key }) => {
+            Some(Identity { chain, key }) => {
                 let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-                builder.with_client_auth_cert(vec![certificate.clone()], key).expect("they fit")
+                builder.with_client_auth_cert(chain.clone(), key).expect("they fit")
             }
         };
         ClientConnection::new(Arc::new(config), "localhost".try_into().expect("a name")).expect("a session")

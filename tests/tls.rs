@@ -421,3 +421,13 @@ fn unfinished_handshakes_count_for_maxmemory_clients() {
     };
     assert!((0..100).any(has_evicted));
 }
+
+/// With 50 forged ones, a single handshake would stop the server for minutes.
+#[test]
+fn server_uses_only_the_first_intermediate_certificates() {
+    let certificates = Certificates::new();
+    let (_server, port) = start(&certificates, "yes", &[]);
+    assert_eq!(certificates.connect(port, Some(&certificates.issue_with_intermediate(3))).ask("PING"), "+PONG");
+    let mut refused = certificates.connect(port, Some(&certificates.issue_with_intermediate(4)));
+    assert!(!refused.try_send_raw(b"PING\r\n") || refused.reply_within(SOON).is_none());
+}
