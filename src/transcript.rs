@@ -61,7 +61,8 @@ pub(crate) fn replay_with(options: &[&str], text: &str) {
     stage.assert_replays();
 }
 
-fn config_of(options: &[&str]) -> Config {
+/// The settings of a server with these options.
+pub(crate) fn config_of(options: &[&str]) -> Config {
     let options: Vec<std::ffi::OsString> = options.iter().map(Into::into).collect();
     match Invocation::parse(&options, &mut std::io::empty()) {
         Ok(Invocation::Serve(config)) => *config,

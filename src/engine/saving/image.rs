@@ -239,11 +239,14 @@ impl Engine {
         saves.last_attempt_s = unix_s(&self.replica.clock);
         let config = &self.local.config;
         saves.temporary_file = config.dir.join(format!("temp-{}-{}.rdb", std::process::id(), saves.count));
-        let (image_path, temporary_file, image_options) =
-            (image_path(config), saves.temporary_file.clone(), image_options(config));
+        // Created before the thread starts. So once `image_cancelled` has removed the file, the thread cannot rename it
+        // over a newer image.
+        let offset_ms = self.replica.state.wall_offset_ms();
+        let image =
+            ImageFile::create(&image_path(config), saves.temporary_file.clone(), image_options(config), offset_ms);
         let (mut delay, clock) = (self.local.save_delay(), self.clock());
         let write = move |stream: SnapshotStream| {
-            let mut image = ImageFile::create(&image_path, temporary_file, image_options, stream.wall_offset_ms)?;
+            let mut image = image?;
             image.clock(clock.anchor())?;
             image.last_token(stream.last_token)?;
             stream.libraries.iter().try_for_each(|code| image.library(code))?;
@@ -295,7 +298,7 @@ impl Engine {
     /// Removes the file of the background save that was cancelled. Its thread ends when it next waits for keys.
     pub(crate) fn image_cancelled(&self) {
         tracing::warn!("Background saving was cancelled");
-        // Fails if the thread has not created the file yet, or has removed it already.
+        // Fails if the thread has renamed or removed the file already.
         let _ = std::fs::remove_file(&self.local.saves.temporary_file);
     }
 

@@ -410,3 +410,24 @@ fn image_keeps_session_locks_and_gives_them_new_tokens() {
         start_from_image(&dir, &machine).play(&format!("A: PTTL session\nA= :10000\n{lock}\nA~ :17000010"));
     }
 }
+
+#[test]
+fn cancelled_background_save_does_not_replace_a_newer_image() {
+    /// Starts no thread: the test runs the work later.
+    struct LateThreads(std::sync::mpsc::Sender<Box<dyn FnOnce() + Send>>);
+    impl crate::engine::Environment for LateThreads {
+        fn run_in_background(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+            self.0.send(work).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        }
+    }
+    let (dir, (sender, works)) = (Scratch::new(), channel());
+    let (config, env) =
+        (crate::transcript::config_of(&["--dir", dir.text()]), std::sync::Arc::new(LateThreads(sender)));
+    let mut stage = Stage::with_environment(config, Box::new(Memory::new()), Clock::manual(BEGINNING), env);
+    stage.play("A: BGSAVE\nA~ +Background.*\nadvance 1\nadvance 1\nA: SET lock new\nA= +OK");
+    assert!(stage.engine.save_and_shut_down(crate::config::ShutdownOptions::SAVE));
+    works.try_iter().for_each(|work| work());
+    let mut restarted = stage_in(&dir, &[]);
+    restarted.engine.finish_startup(0).expect("a sound image");
+    restarted.play("A: GET lock\nA= \"new\"");
+}
