@@ -97,7 +97,7 @@ impl Engine {
         if all.contains(Flags::WRITE) {
             self.check_write(|engine| engine.write_class(client, row, argv))?;
             let queued: usize = queued_requests(client, row).map(Owned::memory_usage).sum();
-            self.check_size(queued + self.entry_bytes_with(argv))?;
+            self.check_size(argv, queued + self.entry_bytes_with(argv))?;
         }
         if self.local.config.maxmemory_bytes > 0 {
             self.check_kept_arguments(client, row, argv)?;
@@ -237,9 +237,13 @@ impl Engine {
     }
 
     /// Refuses a request if the disk has no space for its entry of `bytes`. Otherwise all later writes would wait for
-    /// it, even releases of locks.
-    fn check_size(&self, bytes: usize) -> Result<(), CommandError> {
+    /// it, even releases of locks. A long request may not use the space for releases.
+    fn check_size(&self, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
+        const LONG_BYTES: usize = 4096;
         const LARGE_BYTES: usize = 1 << 20;
+        if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
+            self.check_journal(WriteClass::Update)?;
+        }
         if bytes < LARGE_BYTES {
             return Ok(());
         }
@@ -259,7 +263,7 @@ impl Engine {
             // The journal copies the entry.
             Err(OUT_OF_MEMORY)
         } else {
-            self.check_size(bytes)
+            self.check_size(argv, bytes)
         };
         checked.or_else(|error| {
             // A script that has taken a lock can always set its deadline.

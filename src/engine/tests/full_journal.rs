@@ -161,6 +161,16 @@ fn scripts_that_add_to_existing_keys_leave_space_for_releases() {
 }
 
 #[test]
+fn long_requests_leave_space_for_releases() {
+    let (mut fixture, long) = (Fixture::new(), "x".repeat(5000));
+    fixture.play(&[("MSET a 1 lock 1", "+OK")]);
+    fixture.journal.refuse(&[WriteClass::Growth, WriteClass::Update]);
+    fixture.play(&[(&format!("DEL lock {long}"), FULL)]);
+    fixture.script("redis.call('del', 'a') redis.call('set', 'a', ARGV[1])", &[], &[&long], "-MISCONF *");
+    fixture.play(&[("DEL lock", ":1")]);
+}
+
+#[test]
 fn full_disk_treats_functions_like_scripts() {
     let mut fixture = Fixture::new();
     let library = "#!lua name=locks\\nredis.register_function('release', function(keys) \
