@@ -23,6 +23,7 @@ use crate::command::args::{self, is};
 use crate::command::lock::{self, Holder};
 use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};
 use crate::journal::WriteClass;
+use crate::lock::NAME_BYTES_MAX;
 use crate::replica::Replica;
 use crate::reply::{Reply, Sink};
 use crate::request::{Argv, ClientId};
@@ -86,6 +87,10 @@ impl<'a> LockRequest<'a> {
         let lease = lease.ok_or(CommandError::Syntax)?;
         if !lock::is_valid_owner(owner) {
             return Err(INVALID_OWNER);
+        }
+        if lease == Lease::Session && key.len() > NAME_BYTES_MAX {
+            // The engine copies the key each time that it extends the lease.
+            return Err(CommandError::Text("ERR the key of a session lock is longer than 4096 bytes"));
         }
         Ok(Self { key, owner, lease, mode: mode.unwrap_or(AcquireMode::Try) })
     }
@@ -203,6 +208,15 @@ impl Engine {
             self.check_write(|_| WriteClass::Growth)?;
             // If the owner waits for this lock again, its place is the last one.
             self.local.blocked_clients.leave_lock_queue(db, key, owner);
+        }
+        // Each further connection takes memory.
+        if is_session
+            && holder == Holder::Owner
+            && self.is_far_above_maxmemory(0)
+            && let Some(token) = self.replica.state.token(db, key)
+            && self.local.session_locks.is_shared_without(token.number, client)
+        {
+            return Err(OUT_OF_MEMORY);
         }
         self.replica.recorder.begin_command();
         let Replica { state, recorder, limits, now, .. } = &mut self.replica;

@@ -87,7 +87,9 @@ impl BlockedClients {
         let (db, key, argv) = (blocked.db, &blocked.keys[0], blocked.request.argv());
         // The engine has removed the request if it granted the lock.
         let Some(owner) = argv.get(2).copied() else { return };
-        let Some(place) = self.lock_queue_mut(db, key).and_then(|lock| lock.owners.get_mut(owner)) else { return };
+        let place = self.lock_queue_mut(db, key).and_then(|lock| lock.owners.get_mut(owner));
+        // The owner may have left the queue since, and have a new place.
+        let Some(place) = place.filter(|place| place.order == blocked.order) else { return };
         place.call_count -= 1;
         if place.call_count == 0 {
             place.expires_at = Millis(now.0 + PLACE_KEPT_MS);

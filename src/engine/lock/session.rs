@@ -57,6 +57,12 @@ impl SessionLocks {
         self.by_client.range((client, 0)..=(client, u64::MAX)).next().is_some()
     }
 
+    /// Whether several connections hold the lock with this token, and that of `client` is none of them.
+    pub(super) fn is_shared_without(&self, token: u64, client: ClientId) -> bool {
+        self.by_token.get(&token).is_some_and(|lock| lock.clients.len() > 1)
+            && !self.by_client.contains(&(client, token))
+    }
+
     /// Whether locks must be released because their connection has ended.
     #[inline]
     pub(in crate::engine) fn any_ended(&self) -> bool {

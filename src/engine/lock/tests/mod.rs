@@ -467,3 +467,13 @@ fn the_server_soon_notices_that_the_machine_of_a_waiting_client_is_gone() {
         |id| stage.engine.sessions().get(&id).is_some_and(|session| session.has(SessionFlags::NEEDS_KEEPALIVE));
     assert_eq!([1, 2].map(needs_keepalive), [false, true]);
 }
+
+#[test]
+fn killed_waiter_does_not_end_a_later_call_of_its_owner() {
+    let mut stage = Stage::new();
+    stage.play("H: LOCK k h PX 9000\nH~ :\nA: LOCK k o PX 9000 BLOCK 0\nB: LOCK k o PX 9000 BLOCK 0");
+    stage.engine.sessions().get(&2).expect("it is open").set_flags(crate::session::SessionFlags::KILLED);
+    stage.play("H: UNLOCK k h\nH= :1\nB~ :\nH: DEL k\nH= :1\nH: SET k h PX 9000\nH= +OK");
+    stage.play("B: LOCK k o PX 9000 BLOCK 300\nA.close\nadvance 2000\nB= nil\nadvance 2000");
+    assert_eq!(stage.engine.local.blocked_clients.queued_owner_count(0, b"k"), 0);
+}

@@ -300,3 +300,8 @@ fn restart_keeps_the_extended_lease_of_a_key_that_is_no_session_lock_any_more() 
         replay(&format!("A: LOCK lock a SESSION\nA~ :\nadvance 60000\nA: {request}\nA~ .*"));
     }
 }
+
+#[test]
+fn session_lock_with_a_long_key_is_refused() {
+    check(&format!("A: LOCK {} a SESSION\nA~ -ERR the key of a session lock .*", "x".repeat(4097)));
+}
