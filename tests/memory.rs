@@ -61,17 +61,28 @@ fn writes_that_add_no_data_cannot_exceed_maxmemory_without_end() {
     let mut client = server.connect();
     client.ask("HELLO 3");
     assert_eq!(client.ask("CLIENT TRACKING ON"), "+OK");
-    let script = "redis.call('SET', KEYS[1], 1) \
-                  for i = 1, 1000 do redis.call('EXISTS', KEYS[1]) redis.call('EXPIRE', KEYS[1], 999) end";
-    client.send_raw(&redis::cmd("EVAL").arg(script).arg(1).arg("k".repeat(1 << 20)).get_packed_command());
-    let failed = |_| {
-        std::thread::sleep(Duration::from_millis(100));
-        server
-            .connect()
-            .ask_within("INFO errorstats", Duration::from_secs(120))
-            .is_some_and(|info| info.contains("OOM"))
-    };
-    assert!((0..600).any(failed));
+    let key = "k".repeat(1 << 20);
+    client.send_raw(&redis::cmd("SET").arg(&key).arg(1).get_packed_command());
+    assert_eq!(client.reply(), "+OK");
+    let script = "redis.call('SETRANGE', 'a', 5e8, 'x') redis.call('SETRANGE', 'b', 6e7, 'x') \
+                  for i = 1, 200 do redis.call('EXISTS', KEYS[1]) redis.call('EXPIRE', KEYS[1], 999) end";
+    client.send_raw(&redis::cmd("EVAL").arg(script).arg(1).arg(&key).get_packed_command());
+    assert!(client.reply_within(Duration::from_secs(120)).is_some_and(|reply| reply.starts_with("-OOM")));
+}
+
+#[test]
+fn exceptions_for_locks_cannot_exceed_maxmemory_without_end() {
+    let server = Server::start(&[]);
+    let [mut first, mut second, mut third] = [(); 3].map(|()| server.connect());
+    let token = first.ask("LOCK lock a SESSION");
+    for key in ["a", "b", "c"] {
+        assert!(first.ask_within(&format!("SETRANGE {key} 400000000 x"), Duration::from_secs(120)).is_some());
+    }
+    assert_eq!(first.ask("CONFIG SET maxmemory 1mb"), "+OK");
+    assert_eq!(second.ask("LOCK lock a SESSION"), token);
+    assert!(third.ask("LOCK lock a SESSION").starts_with("-OOM"));
+    assert_eq!(first.ask("LOCK lock a SESSION"), token);
+    assert!(first.ask("EVAL \"redis.call('EXPIRE', 'a', 999) redis.call('SET', 'new', 1)\" 0").starts_with("-OOM"));
 }
 
 #[test]

@@ -70,12 +70,15 @@ impl Engine {
             return Ok(());
         }
         let used_bytes = self.used_memory();
-        if used_bytes > *self.local.memory.request_start_bytes.get_or_insert(used_bytes) + GROWTH_BYTES_MAX {
+        let grown_bytes = used_bytes.saturating_sub(*self.local.memory.request_start_bytes.get_or_insert(used_bytes));
+        // The entry fills memory that is allocated already, and the journal copies it.
+        if grown_bytes + self.replica.recorder.effects.as_bytes().len() as u64 > GROWTH_BYTES_MAX {
             return Err(OUT_OF_MEMORY);
         }
-        // Redisson's script for a release also stores its result with SET.
+        // Redisson's script for a release also stores its result with SET. Millions of scripts need a limit, too.
         let is_short_set = !row.spec.replaces_with.is_empty() && request_bytes(argv) <= SHORT_BYTES;
-        let has_changed_little = self.replica.recorder.dirty < self.dirty_before + FEW_CHANGES;
+        let has_changed_little = self.replica.recorder.dirty < self.dirty_before + FEW_CHANGES
+            && used_bytes.saturating_sub(self.local.config.maxmemory_bytes) < 2 * EXCESS_BYTES_MAX;
         let may_change_lock = has_changed_little || argv.get(2).is_none_or(|token| token.len() <= TOKEN_BYTES_MAX);
         if !adds_data || is_short_set && has_changed_little || may_change_lock && self.changes_lock(db, row, argv) {
             return Ok(());
