@@ -20,9 +20,17 @@ const FIRST_CONSTANT: u32 = 256;
 const HARMLESS: &[&[u8]] = &[b"redis", b"tonumber", b"tostring", b"type", b"math", b"string"];
 const HEADER_LEN: usize = 12;
 
+/// Longer bytecode is not inspected. It repeats the name of a variable for each function that uses the variable.
+const CODE_BYTES_MAX: usize = 4 << 20;
+
+/// Appends to the bytecode. Ends the dump if that would become too long.
 unsafe extern "C-unwind" fn collect(_: *mut lua_State, piece: *const c_void, len: usize, ud: *mut c_void) -> c_int {
     // SAFETY: `ud` is the buffer handed to lua_dump, `piece` is valid for `len` bytes.
-    unsafe { (*ud.cast::<Vec<u8>>()).extend_from_slice(std::slice::from_raw_parts(piece.cast(), len)) };
+    let (code, piece) = unsafe { (&mut *ud.cast::<Vec<u8>>(), std::slice::from_raw_parts(piece.cast(), len)) };
+    if code.len() + len > CODE_BYTES_MAX {
+        return 1;
+    }
+    code.extend_from_slice(piece);
     0
 }
 
@@ -41,10 +49,10 @@ pub(super) struct Behaviour {
 pub(super) unsafe fn inspect(l: *mut lua_State) -> Behaviour {
     let mut code = Vec::new();
     // SAFETY: lua_dump calls `collect` with this buffer only, and allocates nothing.
-    unsafe { ffi::lua_dump_(l, collect, (&raw mut code).cast()) };
+    let is_complete = unsafe { ffi::lua_dump_(l, collect, (&raw mut code).cast()) } == 0;
     let mut reader = Reader { rest: code.get(HEADER_LEN..).unwrap_or_default() };
     let mut behaviour = Behaviour { assigns_global: false, may_change_table: false };
-    if reader.read_function(&mut behaviour).is_none() {
+    if !is_complete || reader.read_function(&mut behaviour).is_none() {
         behaviour = Behaviour { assigns_global: true, may_change_table: true };
     }
     behaviour

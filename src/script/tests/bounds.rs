@@ -287,3 +287,14 @@ fn arguments_of_cached_scripts_do_not_fill_the_memory() {
         assert!(vm.memory().vm_bytes < LIMIT, "after {n} scripts");
     }
 }
+
+#[test]
+fn long_bytecode_is_not_copied() {
+    for (name_bytes, is_inspected) in [(10, true), (100_000, false)] {
+        let name = "x".repeat(name_bytes);
+        let source = format!("local {name} return {}{name}{}", "function() return ".repeat(50), " end".repeat(50));
+        let mut vm = Vm::new(Limits::default());
+        let script = vm.load(source.as_bytes(), false).expect("it compiles");
+        assert_eq!(vm.has_environment(&script), is_inspected);
+    }
+}
