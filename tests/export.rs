@@ -15,6 +15,7 @@ fn export(dir: &Scratch, to: &str, options: &[&str]) -> (bool, String) {
 fn export_reads_the_log_only_with_appendonly() {
     let dir = Scratch::new("export");
     let server = Server::start(&["--dir", dir.text(), "--appendonly", "yes"]);
+    assert_eq!(server.connect().ask("SAVE"), "+OK");
     assert_eq!(server.connect().ask("SET lock owner PX 600000"), "+OK");
     drop(server);
     let (done, output) = export(&dir, "out", &[]);

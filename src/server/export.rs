@@ -20,7 +20,8 @@ pub fn export_aof(config: Config, dir: &Path) -> Result<usize, StartError> {
     let cannot_load = |error: String| StartError::Other(format!("Cannot load the data: {error}"));
     let (log_dir, appendonly) = (config.log_dir(), config.appendonly);
     let missing = missing_data(&config);
-    if !appendonly && !config.dir.join(&config.dbfilename).exists() {
+    // An image next to a log may be much older than the log.
+    if !appendonly && (Wal::exists(&log_dir) || !config.dir.join(&config.dbfilename).exists()) {
         return Err(missing);
     }
     let log = (appendonly && Wal::exists(&log_dir)).then_some(&log_dir);
