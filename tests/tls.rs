@@ -411,8 +411,11 @@ fn nodes_use_renewed_certificates() {
 fn unfinished_handshakes_count_for_maxmemory_clients() {
     let (server, port) = start(&Certificates::new(), "yes", &["--maxmemory-clients", "1mb"]);
     let record = |start: &[u8]| [&[22, 3, 1, 0x30, 0], start, &vec![0; 0x3000 - start.len()]].concat();
-    let start_of_hello = [record(&[1, 0, 0xff, 0xf0]), record(&[]), record(&[]), record(&[])].concat();
-    let mut strangers = [(); 50].map(|()| Connection::to(port));
+    let start_of_hello = [record(&[1, 0, 0xff, 0xf0]), record(&[])].concat();
+    let mut strangers = [(); 60].map(|()| Connection::to(port));
+    let mut long = Connection::to(port);
+    long.send_raw(&[start_of_hello.clone(), record(&[])].concat());
+    assert!(long.is_closed_within(Duration::from_secs(5)), "a longer handshake is refused");
     strangers.iter_mut().for_each(|stranger| stranger.send_raw(&start_of_hello));
     let mut client = server.connect();
     let has_evicted = |_| {

@@ -19,8 +19,8 @@ use tokio::net::{TcpStream, tcp};
 /// The greatest size of a TLS record: 16 KiB of plaintext, plus encryption and header.
 const MAX_RECORD_BYTES: usize = 16 * 1024 + 2048 + 5;
 
-/// The greatest size of a handshake message that rustls accepts.
-const MAX_MESSAGE_BYTES: usize = 64 * 1024;
+/// The most that a client may send for its handshake. The session keeps up to three times as much.
+const MAX_HANDSHAKE_BYTES: usize = 32 * 1024;
 
 /// The greatest size of one read from the socket.
 const MAX_READ_BYTES: usize = 32 * 1024;
@@ -85,7 +85,7 @@ impl TlsReader {
             let count = CIPHERTEXT.with_borrow_mut(|bytes| {
                 let count = ready!(self.poll_receive(cx, &mut bytes[..room]))?;
                 (self.ended, has_more) = (count == 0, count == room);
-                self.buffered_bytes = MAX_MESSAGE_BYTES.min(self.buffered_bytes + count);
+                self.buffered_bytes = MAX_HANDSHAKE_BYTES.min(self.buffered_bytes + count);
                 Poll::Ready(self.decrypt(&bytes[..count], out))
             });
             let count = ready!(count).inspect_err(|error| self.log_error(error))?;
@@ -152,6 +152,9 @@ impl TlsReader {
                     return Err(io::Error::new(io::ErrorKind::InvalidData, error));
                 }
             }
+        }
+        if session.is_handshaking() && self.buffered_bytes == MAX_HANDSHAKE_BYTES {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the handshake is longer than 32 KB"));
         }
         Ok(filled)
     }
