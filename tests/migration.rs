@@ -82,3 +82,15 @@ fn connection_to_a_target_that_replies_slowly_is_closed() {
     assert!((0..300).any(is_closed));
     assert!(client.reply().starts_with("-IOERR"));
 }
+
+#[test]
+fn other_clients_write_between_the_migrations_of_several_clients() {
+    let server = Server::start(&["--io-threads", "1"]);
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let request = format!("MIGRATE 127.0.0.1 {} k 0 2000", silent.local_addr().expect("an address").port());
+    let (mut migrating, mut other) = ([(); 20].map(|()| server.connect()), server.connect());
+    assert_eq!(other.ask("SET k v"), "+OK");
+    migrating.iter_mut().for_each(|client| client.send(&request));
+    let _first = silent.accept().expect("the server connects");
+    assert_eq!(other.ask_within("SET lock a", Duration::from_secs(15)).as_deref(), Some("+OK"));
+}

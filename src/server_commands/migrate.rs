@@ -283,9 +283,10 @@ impl Observer for Migration {
             pending.session.outbox.lock().push(&text, ticket);
         }
         pending.session.clear_flags(SessionFlags::BLOCKED);
-        for session in engine.local.pause.set_migrating(false) {
-            engine.wake(&session);
-        }
+        let mut paused = engine.local.pause.set_migrating(false);
+        // Other clients first, because the next MIGRATE delays them again.
+        paused.sort_by_key(|session| session.activity.activity().command == Some(pending.row as u32));
+        paused.iter().for_each(|session| engine.wake(session));
         // Last, because its next request may be another MIGRATE.
         engine.wake(&pending.session);
     }
