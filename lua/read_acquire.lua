@@ -18,7 +18,9 @@ if #lease_ms > 15 or not lease_ms:find('^[1-9]%d*$') then
     return redis.error_reply('ERR the lease is not a positive number of milliseconds')
 end
 local mode = redis.call('HGET', KEYS[1], 'mode')
-if mode == 'write' and redis.call('HEXISTS', KEYS[1], 'write:' .. ARGV[1]) == 0 then
+-- The key can also be another kind of lock, for example one that LOCK has taken.
+local is_exclusive = mode ~= 'read' and redis.call('EXISTS', KEYS[1]) == 1
+if is_exclusive and redis.call('HEXISTS', KEYS[1], 'write:' .. ARGV[1]) == 0 then
     return {0, redis.call('PTTL', KEYS[1])}
 end
 if not mode then

@@ -227,6 +227,9 @@ fn writer_can_downgrade_and_an_expired_write_lock_is_free() {
     assert!(held == BUSY && (1..=30_000).contains(&remaining_ms), "{held} {remaining_ms}");
     expire(&mut client, "other");
     assert_eq!(run::<(i64, i64)>(&mut client, read, &["other"], &["a", "30000"]), (HELD, 1));
+
+    ask::<i64>(&mut client, &["LOCK", "exclusive", "w", "PX", "30000"]);
+    assert_eq!(run::<(i64, i64)>(&mut client, read, &["exclusive"], &["a", "30000"]).0, BUSY);
 }
 
 const FAIR: [&str; 3] = ["lock", "queue", "deadlines"];
