@@ -186,7 +186,7 @@ fn shutdown_that_must_save_waits_for_a_slow_script() {
     let mut server = Server::start(&options);
     let mut client = server.connect();
     client.send(
-        "EVAL \"redis.call('SET', 'lock', 'a') local at = redis.call('TIME')[1] + 3 \
+        "EVAL \"redis.call('SET', 'lock', 'a') local at = redis.call('TIME')[1] + 6 \
                  while at > 0 + redis.call('TIME')[1] do end\" 0",
     );
     crate::adversary::wait_until_busy(&mut server.connect());

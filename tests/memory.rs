@@ -64,10 +64,13 @@ fn writes_that_add_no_data_cannot_exceed_maxmemory_without_end() {
     let key = "k".repeat(1 << 20);
     client.send_raw(&redis::cmd("SET").arg(&key).arg(1).get_packed_command());
     assert_eq!(client.reply(), "+OK");
-    let script = "redis.call('SETRANGE', 'a', 5e8, 'x') redis.call('SETRANGE', 'b', 6e7, 'x') \
-                  for i = 1, 200 do redis.call('EXISTS', KEYS[1]) redis.call('EXPIRE', KEYS[1], 999) end";
+    let script = "redis.call('SET', 'lock', 1) \
+                  redis.call('SETRANGE', 'a', 5e8, 'x') redis.call('SETRANGE', 'b', 6e7, 'x') \
+                  local last \
+                  for i = 1, 200 do redis.call('EXISTS', KEYS[1]) last = redis.pcall('EXPIRE', KEYS[1], 999) end \
+                  redis.call('EXPIRE', 'lock', 999) return {last}";
     client.send_raw(&redis::cmd("EVAL").arg(script).arg(1).arg(&key).get_packed_command());
-    assert!(client.reply_within(Duration::from_secs(120)).is_some_and(|reply| reply.starts_with("-OOM")));
+    assert!(client.reply_within(Duration::from_secs(120)).is_some_and(|reply| reply.starts_with("[-OOM")));
 }
 
 #[test]
@@ -76,7 +79,8 @@ fn exceptions_for_locks_cannot_exceed_maxmemory_without_end() {
     let [mut first, mut second, mut third] = [(); 3].map(|()| server.connect());
     let token = first.ask("LOCK lock a SESSION");
     for key in ["a", "b", "c"] {
-        assert!(first.ask_within(&format!("SETRANGE {key} 400000000 x"), Duration::from_secs(120)).is_some());
+        let reply = first.ask_within(&format!("SETRANGE {key} 400000000 x"), Duration::from_secs(120));
+        assert_eq!(reply.as_deref(), Some(":400000001"));
     }
     assert_eq!(first.ask("CONFIG SET maxmemory 1mb"), "+OK");
     assert_eq!(second.ask("LOCK lock a SESSION"), token);

@@ -265,12 +265,15 @@ impl Engine {
         } else {
             self.check_size(argv, bytes)
         };
-        checked.or_else(|error| {
-            // A script that has taken a lock can always set its deadline.
-            let sets_first_deadline = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
-                && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
-            if sets_first_deadline && self.has_changed_data() { Ok(()) } else { Err(error) }
-        })
+        checked.or_else(|error| if self.completes_lock(db, row, argv) { Ok(()) } else { Err(error) })
+    }
+
+    /// Whether the request may give a deadline to a lock that the running script or transaction has taken. No limit
+    /// refuses that, because the lock would never expire.
+    pub(super) fn completes_lock(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
+        ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
+            && self.has_changed_data()
+            && self.replica.db_handle(db).deadline(argv[1]) == Some(None)
     }
 
     /// The approximate size of the next journal entry after this request.

@@ -113,7 +113,9 @@ impl Engine {
         out: &mut dyn Sink,
     ) -> Result<(), CommandError> {
         // A restart and other nodes know a command only by its declared name.
-        let declared = self.local.commands.has_renames.then(|| [&[row.spec.name.as_bytes()], &argv[1..]].concat());
+        let name = row.spec.name.as_bytes();
+        let is_renamed = self.local.commands.has_renames && !argv[0].eq_ignore_ascii_case(name);
+        let declared = is_renamed.then(|| [&[name], &argv[1..]].concat());
         let argv = declared.as_deref().unwrap_or(argv);
         let dirty = self.replica.recorder.begin_command();
         let result = run(&mut self.data_context(db, argv, reads_all, scripted), out);

@@ -1,4 +1,4 @@
-//! `maxmemory-clients`: closes the largest connections while all connections together use more memory than that.
+//! `maxmemory-clients`: closes connections while all of them together use more memory than that.
 //!
 //! While there is a limit, [`SharedAtomics`](super::SharedAtomics) holds the sum, and each connection updates its part
 //! when it changes. The sum may be too high, because it includes replies that were sent since. So when it reaches the
@@ -8,6 +8,7 @@ use super::Engine;
 use crate::request::ClientId;
 use crate::session::{Session, SessionFlags};
 use ahash::AHashMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -34,10 +35,11 @@ impl Engine {
         let stays_open = SessionFlags::NO_EVICT | SessionFlags::SYNC_STREAM;
         let exempt = sizes.extract_if(.., |(_, session)| session.has(stays_open));
         let exempt_bytes: usize = exempt.map(|(bytes, _)| bytes).sum();
-        self.sort_for_eviction(&mut sizes);
+        let strangers = self.old_strangers(&sizes);
+        self.sort_for_eviction(&mut sizes, &strangers);
         while let Some((bytes, session)) = sizes.pop() {
             // Closes more strangers than necessary, so that not each new one makes the engine measure all connections.
-            let goal = if self.is_stranger(&session) { limit - limit / 8 } else { limit };
+            let goal = if strangers.contains(&session.id) { limit - limit / 8 } else { limit };
             if total < goal {
                 return;
             }
@@ -53,16 +55,21 @@ impl Engine {
         }
     }
 
-    fn is_stranger(&self, session: &Session) -> bool {
-        session.has(SessionFlags::NOT_LOGGED_IN) && self.local.rights.users.asks_for_password()
+    /// The clients that must still log in, except the newest ones, which may be about to do so.
+    fn old_strangers(&self, sizes: &[(usize, Arc<Session>)]) -> BTreeSet<ClientId> {
+        const NEWEST: usize = 4;
+        let has_password = self.local.rights.users.asks_for_password();
+        let strangers = sizes.iter().filter(|(_, session)| has_password && session.has(SessionFlags::NOT_LOGGED_IN));
+        let ids: BTreeSet<_> = strangers.map(|(_, session)| session.id).collect();
+        ids.into_iter().rev().skip(NEWEST).collect()
     }
 
     /// Sorts connections and their sizes so that the last one is to be closed first:
-    /// 1. Clients that have not logged in, oldest first. A newer one may be about to log in.
+    /// 1. `strangers`, oldest first.
     /// 2. Clients without session locks, largest first.
     /// 3. Holders of session locks, largest first, beginning with the user whose holders take the most memory. So a
     ///    user who opens thousands of connections does not end the locks of others.
-    fn sort_for_eviction(&self, sizes: &mut [(usize, Arc<Session>)]) {
+    fn sort_for_eviction(&self, sizes: &mut [(usize, Arc<Session>)], strangers: &BTreeSet<ClientId>) {
         let is_holder = |session: &Session| self.local.session_locks.any_held_by(session.id);
         let user = |session: &Session| session.info.lock().user.clone();
         let mut user_bytes: AHashMap<_, usize> = AHashMap::new();
@@ -72,7 +79,7 @@ impl Engine {
         sizes.sort_by_cached_key(|(bytes, session)| {
             if is_holder(session) {
                 (0, user_bytes.get(&user(session)).copied(), *bytes, session.id)
-            } else if self.is_stranger(session) {
+            } else if strangers.contains(&session.id) {
                 (2, None, 0, ClientId::MAX - session.id)
             } else {
                 (1, None, *bytes, session.id)
@@ -174,6 +181,14 @@ mod tests {
         stage.play(&format!("A: MULTI\nA= +OK\nA: ECHO {}\nA= +QUEUED", "x".repeat(100_000)));
         let open = open_ids(&stage);
         assert!(open.contains(&1) && open.contains(&101) && open.len() < 12, "{open:?}");
+    }
+
+    #[test]
+    fn large_client_keeps_no_new_one_from_logging_in() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "300000", "--requirepass", "secret"]);
+        stage.play(&format!("A: AUTH secret\nA= +OK\nA: MULTI\nA= +OK\nA: ECHO {}\nA= +QUEUED", "x".repeat(280_000)));
+        stage.play("B: PING\nB~ -NOAUTH .*\nB: AUTH secret\nB= +OK");
+        assert_eq!(open_ids(&stage), [2]);
     }
 
     #[test]

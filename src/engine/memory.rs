@@ -63,7 +63,7 @@ impl Engine {
     pub(super) fn check_hard_memory_limit(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         const FEW_CHANGES: u64 = 16;
         const SHORT_BYTES: usize = 1024;
-        const TOKEN_BYTES_MAX: usize = 128;
+        const SHORT_TOKEN_BYTES: usize = 128;
         const GROWTH_BYTES_MAX: u64 = 64 << 20;
         let adds_data = row.is(Flags::DENYOOM) || row.spec.keeps_arguments;
         if !(adds_data || row.is(Flags::WRITE)) || !self.is_far_above_maxmemory(0) {
@@ -73,13 +73,14 @@ impl Engine {
         let grown_bytes = used_bytes.saturating_sub(*self.local.memory.request_start_bytes.get_or_insert(used_bytes));
         // The entry fills memory that is allocated already, and the journal copies it.
         if grown_bytes + self.replica.recorder.effects.as_bytes().len() as u64 > GROWTH_BYTES_MAX {
-            return Err(OUT_OF_MEMORY);
+            return if self.completes_lock(db, row, argv) { Ok(()) } else { Err(OUT_OF_MEMORY) };
         }
-        // Redisson's script for a release also stores its result with SET. Millions of scripts need a limit, too.
+        // Redisson's script for a release also stores its result with SET. This exception ends 1 GB above
+        // `maxmemory`.
         let is_short_set = !row.spec.replaces_with.is_empty() && request_bytes(argv) <= SHORT_BYTES;
         let has_changed_little = self.replica.recorder.dirty < self.dirty_before + FEW_CHANGES
             && used_bytes.saturating_sub(self.local.config.maxmemory_bytes) < 2 * EXCESS_BYTES_MAX;
-        let may_change_lock = has_changed_little || argv.get(2).is_none_or(|token| token.len() <= TOKEN_BYTES_MAX);
+        let may_change_lock = has_changed_little || argv.get(2).is_none_or(|token| token.len() <= SHORT_TOKEN_BYTES);
         if !adds_data || is_short_set && has_changed_little || may_change_lock && self.changes_lock(db, row, argv) {
             return Ok(());
         }

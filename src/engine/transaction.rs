@@ -72,6 +72,8 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     send_unless_muted(cx.client, out);
     let mut flow = Flow::Next;
     for request in &transaction.queue {
+        // Applies the limit also to replies without strings. The transaction continues in any case.
+        out.overflows();
         let argv = request.argv();
         let checked = cx.engine.lookup(&argv).and_then(|row| {
             // Checked again, because the rights may have changed since the request was queued.
@@ -99,10 +101,7 @@ fn send_unless_muted(client: &Client, out: &mut dyn Sink) {
     if client.is_muted() {
         out.drop_unkept();
     }
-    // This also applies the limit to replies without strings.
-    if !out.overflows() {
-        out.keep();
-    }
+    out.keep();
 }
 
 const DISCARD: ServerCommand = ServerCommand::connection(
