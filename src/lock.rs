@@ -15,7 +15,7 @@ use memchr::memmem;
 const MODE: &[u8] = b"mode";
 /// The engine keeps events of locks until a command ends, and a script can cause thousands. It drops those of longer
 /// names: LOCKS does not show the failed attempts to take such a lock, and the server may not notify Redisson's clients
-/// when it becomes free. LOCKS LIST omits longer keys, and all reports shorten longer owners.
+/// when it becomes free. LOCKS LIST omits longer keys, and [`holders`] shortens longer owners.
 pub const NAME_BYTES_MAX: usize = 4096;
 /// More owners of one lock are not counted. Any client can store a hash with a million fields that looks like a lock.
 const OWNERS_MAX: usize = 1000;

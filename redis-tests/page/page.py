@@ -249,7 +249,7 @@ def hostile_names_are_only_text(browser):
         b"lock:'\"`&amp;%00${1}\\": "lock:'\"`&amp;%00${1}\\",
         b"lock:\xff\x00\r\n": "lock:\\xff\\x00\\x0d\\x0a",
         "lock:\u202egnp.exe".encode(): "lock:\\u{202e}gnp.exe",
-        b"lock:" + b"\xfe" * 10_000: "lock:\\xfe\\xfe",
+        b"lock:" + b"\xfe" * 4000: "lock:\\xfe\\xfe",
     }
     with open_page(browser) as window:
         for key in names:

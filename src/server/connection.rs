@@ -237,7 +237,7 @@ impl Connection {
     /// clients without a password could fill them.
     fn wait(&mut self) -> Poll<()> {
         if self.closing {
-            // It keeps the arguments of the last request.
+            // The parser keeps the arguments of the last request.
             self.parser = Parser::new();
         }
         if self.input.capacity() > 2 * self.input.len() + MAX_IDLE_BUFFER_BYTES {

@@ -184,7 +184,7 @@ impl Shared {
     }
 
     /// Counts the memory of a connection that has grown. If all connections exceed `maxmemory-clients`, closes
-    /// the largest ones.
+    /// some of them.
     pub(super) fn limit_clients(&self, session: &Session) {
         if self.atomics.limits_clients() {
             const LARGE_BYTES: usize = 128 * 1024;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 const WATCH_BYTES: usize = 128;
 const SUBSCRIPTION_BYTES: usize = 160;
 const PREFIX_BYTES: usize = 160;
-/// The buffers for TLS, arguments and replies that a connection may keep. They count only before the login, so that
-/// `maxmemory-clients` closes strangers first.
+/// The buffers for TLS, arguments and replies that a connection may keep. They count only before the login: clients
+/// without a password must not take memory that no limit counts.
 const LOGIN_BYTES: usize = 32 << 10;
 
 impl Session {
