@@ -4,6 +4,7 @@ use crate::harness::{Connection, Scratch, Server};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::io::Write;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on device";
@@ -27,6 +28,17 @@ impl SmallDisk {
                 None
             }
         }
+    }
+
+    /// A btrfs of 160 MB in a file. `None` if this machine cannot make one. The test is then skipped.
+    fn btrfs() -> Option<Self> {
+        let place = Scratch::new("btrfs");
+        let script = "truncate -s 160M image && mkfs.btrfs -q --mixed image && mount -o loop image .";
+        let made = Command::new("sh").args(["-c", script]).current_dir(place.path()).output().expect("a shell");
+        if !made.status.success() {
+            let _ = writeln!(std::io::stderr(), "SKIPPED: no btrfs: {}", String::from_utf8_lossy(&made.stderr));
+        }
+        made.status.success().then_some(Self(place))
     }
 
     fn start(&self) -> Server {
@@ -142,4 +154,16 @@ fn script_ends_before_its_changes_exceed_the_disk() {
     let reply = client.ask("EVAL \"local v = ('x'):rep(1e5) for i = 1, 1000 do redis.call('set', 'k', v) end\" 0");
     assert!(reply.starts_with(FULL), "{reply}");
     wait_until_lock_is_granted(&mut client);
+}
+
+#[test]
+fn full_btrfs_allows_renewals() {
+    let Some(disk) = SmallDisk::btrfs() else { return };
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask("SET lock token NX PX 600000"), "+OK");
+    disk.fill();
+    for _ in 0..1000 {
+        assert_eq!(client.ask("PEXPIRE lock 700000"), ":1");
+    }
 }

@@ -3,6 +3,7 @@
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
+use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -144,11 +145,14 @@ impl Disk for Directory {
     }
 }
 
-/// Reserves space for `len` bytes, so that writing them cannot fail because the disk is full.
+/// Reserves space for `len` bytes in an empty file, so that writing them cannot fail because the disk is full.
 fn reserve(file: &File, len: u64) -> io::Result<()> {
     if free_bytes(file).is_some_and(|free| free < len) {
         return Err(Errno::ENOSPC.into());
     }
+    // Without this flag, btrfs needs new space for each write to a block, also to a reserved one. Other file systems
+    // refuse the flag or ignore it.
+    let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
     let len = i64::try_from(len).map_err(io::Error::other)?;
     Ok(posix_fallocate(file, 0, len)?)
 }
