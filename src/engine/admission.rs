@@ -143,7 +143,7 @@ impl Engine {
             if row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv)) {
                 WriteClass::Growth
             } else {
-                self.script_write_class(client.db, row, argv)
+                self.script_write_class(client.db, row, argv, None)
             }
         };
         let own = classify(row, argv);
@@ -151,18 +151,29 @@ impl Engine {
         queued.filter_map(|argv| Some(classify(commands.lookup(&argv).ok()?, &argv))).fold(own, WriteClass::min)
     }
 
-    /// The class of a script whose first write is this request.
-    pub(super) fn script_write_class(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> WriteClass {
+    /// The class of a script whose first write is this request. `first_key` is `KEYS[1]` of the script. If that is a
+    /// held lock, the script may create a key: python-redis-lock notifies its waiters that way before it releases.
+    pub(super) fn script_write_class(
+        &mut self,
+        db: usize,
+        row: &Row,
+        argv: Argv<'_>,
+        first_key: Option<&[u8]>,
+    ) -> WriteClass {
         if row.spec.name == "spop" {
             // The request is short, but its effect contains all removed members.
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || self.changes_lock(db, row, argv) {
             WriteClass::Release
-        } else if self.all_keys_exist(db, row, argv) {
+        } else if self.all_keys_exist(db, row, argv) || first_key.is_some_and(|key| self.is_held_lock(db, key)) {
             WriteClass::Update
         } else {
             WriteClass::Growth
         }
+    }
+
+    fn is_held_lock(&mut self, db: usize, key: &[u8]) -> bool {
+        self.replica.state.lock(db, key).is_some() && self.replica.db_handle(db).peek(key).is_some()
     }
 
     /// The flags of the request, and if it is EXEC those of all queued requests. A script has the flags that it

@@ -440,8 +440,8 @@ impl ScriptHost<'_> {
             return Err(CommandError::Text("ERR Write commands are not allowed from read-only scripts."));
         }
         if row.is(Flags::WRITE) {
-            let db = self.client.db;
-            self.engine.check_write(|engine| engine.script_write_class(db, row, argv))?;
+            let (db, first_key) = (self.client.db, self.keys.first().copied());
+            self.engine.check_write(|engine| engine.script_write_class(db, row, argv, first_key))?;
             self.engine.check_script_size(db, row, argv)?;
             self.engine.check_hard_memory_limit(db, row, argv)?;
         }

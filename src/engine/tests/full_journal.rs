@@ -257,3 +257,13 @@ fn script_that_may_add_no_more_data_can_release_a_lock() {
     let source = "while pcall(redis.call, 'set', 'k', 1) do end return redis.call('del', 'lock')";
     fixture.script(source, &[], &[], ":1");
 }
+
+#[test]
+fn full_disk_allows_a_release_that_first_notifies_waiters() {
+    let mut fixture = Fixture::new();
+    let release = "redis.call('lpush', KEYS[2], 1) return redis.call('del', KEYS[1])";
+    fixture.play(&[("SET lock:job me PX 1000", "+OK"), ("SET data 1", "+OK")]);
+    fixture.journal.refuse(&[WriteClass::Growth]);
+    fixture.script(release, &["data", "signal"], &[], "-MISCONF *");
+    fixture.script(release, &["lock:job", "signal"], &[], ":1");
+}
