@@ -10,7 +10,7 @@ use crate::pubsub::Kind;
 use crate::reply::Reply;
 use crate::request::ClientId;
 use crate::time::Millis;
-use crate::value::{List, Scalar, Value};
+use crate::value::{IntBuffer, List, Value};
 use indexmap::IndexMap;
 
 /// How many owners are read from the queue of a fair lock. Any client can write millions of elements to that list.
@@ -145,8 +145,9 @@ impl<'a> LockView<'a> {
         let seen = |attempts: &Attempts| (attempts.first, attempts.client);
         let queue = engine.local.blocked_clients.queued_owners(lock.db, lock.key);
         let mut owners: WaitsByOwner =
-            queue.map(|(owner, client, since)| (owner.to_vec(), Some((since, client)))).collect();
-        for owner in self.fair_queue(lock).into_iter().flat_map(List::iter).take(FAIR_OWNERS_MAX).map(Scalar::to_vec) {
+            queue.map(|(owner, client, since)| (lock::shortened(owner), Some((since, client)))).collect();
+        for owner in self.fair_queue(lock).into_iter().flat_map(List::iter).take(FAIR_OWNERS_MAX) {
+            let owner = lock::shortened(owner.bytes(&mut IntBuffer::new()));
             let known = monitor.attempts.get(lock.db, lock.key, &owner).map(seen);
             owners.entry(owner).or_insert(known);
         }

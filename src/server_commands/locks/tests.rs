@@ -189,3 +189,13 @@ fn list_omits_long_keys_and_shortens_long_owners() {
         "#
     ));
 }
+
+#[test]
+fn long_owners_of_waiters_are_shortened() {
+    let (mut stage, long) = (Stage::new(), "x".repeat(100_000));
+    stage.play(&format!("A: LOCK lock a PX 1000\nA~ :\nB: LOCK lock b{long} PX 1000 BLOCK 0"));
+    stage.play(&format!("A: RPUSH redisson_lock_queue:{{lock}} c{long}\nA= :1"));
+    stage.play("A: LOCKS GET lock");
+    let reply = stage.next_reply("A").expect("a reply");
+    assert!(reply.contains(r#""waiters", :2"#) && reply.len() < 10_000, "{} bytes", reply.len());
+}
