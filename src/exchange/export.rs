@@ -1,9 +1,9 @@
 //! Exports files that redis-server reads: an RDB image of all data, and the append-only directory of Redis 7.0 with a
 //! manifest and a base that contains all data.
 
-use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, clock_note};
+use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, TOKEN_NOTE, clock_note};
 use crate::keyspace::{State, Token};
-use crate::rdb::{ImageOptions, ImageWriter, TOKEN_NOTE};
+use crate::rdb::{ImageOptions, ImageWriter};
 use crate::time::{ClockAnchor, Deadline};
 use crate::value::Value;
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ const SYNC_INTERVAL_BYTES: usize = 4 << 20;
 const UNFINISHED_SUFFIX: &str = ".part";
 
 /// A file that is written under a temporary name and renamed when it is synced. If it is dropped before, it is deleted.
-struct TemporaryFile {
+pub struct TemporaryFile {
     out: Option<BufWriter<File>>,
     unsynced: usize,
     temporary: PathBuf,
@@ -66,9 +66,9 @@ impl Drop for TemporaryFile {
     }
 }
 
-/// A file `dump.rdb` that is being written, under a temporary name.
-pub struct ImageFile {
-    image: ImageWriter<TemporaryFile>,
+/// A file `dump.rdb` with the notes of holdfast. It is being written under a temporary name, or in memory.
+pub struct ImageFile<W = TemporaryFile> {
+    image: ImageWriter<W>,
     wall_offset_ms: i64,
 }
 
@@ -83,6 +83,29 @@ impl ImageFile {
         Ok(Self { image, wall_offset_ms })
     }
 
+    /// Completes the file, syncs it and renames it.
+    ///
+    /// # Errors
+    /// Those of the operating system; the old file is then unchanged.
+    pub fn finish(self) -> io::Result<()> {
+        self.image.finish()?.sync_and_rename()
+    }
+}
+
+impl ImageFile<Vec<u8>> {
+    /// Like [`ImageFile::create`], for an image that the server sends to a client.
+    pub fn in_memory(wall_offset_ms: i64) -> Self {
+        let image = ImageWriter::new(Vec::new(), crate::REDIS_VERSION, ImageOptions::default());
+        Self { image: image.expect("writing to memory succeeds"), wall_offset_ms }
+    }
+
+    /// Completes the image.
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.image.finish().expect("writing to memory succeeds")
+    }
+}
+
+impl<W: Write> ImageFile<W> {
     /// Notes how server time runs. So a lease continues after a restart as if the server had never stopped, even if the
     /// wall clock was stepped meanwhile.
     ///
@@ -143,14 +166,6 @@ impl ImageFile {
             self.key(db, key, value, deadline, state.token(db, key))?;
         }
         Ok(())
-    }
-
-    /// Completes the file, syncs it and renames it.
-    ///
-    /// # Errors
-    /// Those of the operating system; the old file is then unchanged.
-    pub fn finish(self) -> io::Result<()> {
-        self.image.finish()?.sync_and_rename()
     }
 }
 

@@ -13,7 +13,7 @@ pub use aof::{Loaded, load_aof};
 pub use export::{ImageFile, export_aof};
 
 use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State, Token};
-use crate::rdb::{ImageError, Item, TOKEN_NOTE, read_image};
+use crate::rdb::{ImageError, Item, read_image};
 use crate::time::{ClockAnchor, Deadline, Millis};
 use crate::value::EncodingLimits;
 use std::fs::File;
@@ -54,6 +54,8 @@ pub enum ImportError {
 const CLOCK_NOTE: &[u8] = b"holdfast-clock";
 /// A larger fencing token in an image is invalid: the next ones would not fit into a reply.
 const TOKEN_MAX: u64 = 1 << 62;
+/// The name of the note in an image that contains the largest fencing token.
+const TOKEN_NOTE: &[u8] = b"holdfast-token";
 /// The name of the note before a key whose deadline was given as a date. It follows the wall clock.
 const DATE_NOTE: &[u8] = b"holdfast-date";
 /// The name of the note before a key that LOCK .. SESSION took.

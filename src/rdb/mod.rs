@@ -28,9 +28,6 @@ const NEWEST_VERSION: u16 = 11;
 /// The first byte of a function library, in an image and in the reply of FUNCTION DUMP; its code follows as a string.
 pub const FUNCTION: u8 = 245;
 
-/// The name of the note in an image that contains the largest fencing token.
-pub const TOKEN_NOTE: &[u8] = b"holdfast-token";
-
 /// The two upper bits of a length's first byte determine the format. With these bits, a string in a special encoding
 /// follows.
 const ENCODED: u8 = 0xc0;

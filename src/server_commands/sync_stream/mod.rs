@@ -11,10 +11,10 @@ use crate::engine::saving::SnapshotStream;
 use crate::engine::{
     Context, Engine, Flow, Observer, Purpose, ServerCommand, ServerContext, ServerResult, request_bytes,
 };
+use crate::exchange::ImageFile;
 use crate::journal::{Effect, Entry};
 use crate::keyspace::LibraryChange;
 use crate::number;
-use crate::rdb::{ImageOptions, ImageWriter, TOKEN_NOTE};
 use crate::reply::Sink;
 use crate::request::Argv;
 use crate::session::{Session, SessionFlags, SyncOptions};
@@ -112,18 +112,17 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
 /// All data in the RDB format of Redis 7.0. Keys past their deadline are included; a server that loads the image drops
 /// them.
 fn write_image(stream: &SnapshotStream, options: SyncOptions) -> io::Result<Vec<u8>> {
-    let mut image = ImageWriter::new(Vec::new(), crate::REDIS_VERSION, ImageOptions::default())?;
+    let mut image = ImageFile::in_memory(stream.wall_offset_ms);
     if stream.last_token > 0 {
-        image.note(TOKEN_NOTE, stream.last_token.to_string().as_bytes())?;
+        image.last_token(stream.last_token)?;
     }
     if !options.no_functions {
         stream.libraries.iter().try_for_each(|code| image.library(code))?;
     }
     stream.keys(|key| {
-        let expires_ms = key.deadline.map(|deadline| deadline.at.0.saturating_add(stream.wall_offset_ms));
-        if options.no_keys { Ok(()) } else { image.key(key.db, &key.key, &key.value, expires_ms) }
+        if options.no_keys { Ok(()) } else { image.key(key.db, &key.key, &key.value, key.deadline, key.token) }
     })?;
-    image.finish()
+    Ok(image.into_bytes())
 }
 
 impl SyncStreams {

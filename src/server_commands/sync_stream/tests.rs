@@ -315,3 +315,12 @@ fn image_contains_the_largest_fencing_token() {
     let items = image(&start_sync(&mut stage));
     assert!(items.iter().any(|item| matches!(item, Item::Note { value, .. } if value == b"1700000000000000")));
 }
+
+/// After a restore, a session lock gets a whole lease, in which its owner can take it again.
+#[test]
+fn image_marks_session_locks() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a SESSION\nA~ :");
+    let items = image(&start_sync(&mut stage));
+    assert!(items.iter().any(|item| matches!(item, Item::Note { name, .. } if name == b"holdfast-session-lock")));
+}
