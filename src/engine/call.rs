@@ -49,15 +49,7 @@ impl Engine {
         self.replica.recorder.keeps_expired = !row.is(Flags::WRITE | Flags::MAY_REPLICATE) && self.defers_expiry();
         self.replica.recorder.elapsed_ms = self.elapsed_ms(context);
         let result = match row.function {
-            Function::Data(run) => {
-                // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
-                let reads_all = !row.is(Flags::MOVABLEKEYS) || self.reads_all_keys(client, row, argv);
-                if row.is(Flags::WRITE) && row.spec.keys.is_empty() {
-                    self.replica.recorder.listened_keys = self.local.listened_keys();
-                }
-                self.run_data(client.db, (row, run), argv, reads_all, context == Context::Script, out)
-                    .map(|()| Flow::Next)
-            }
+            Function::Data(run) => self.run_data(client, (row, run), argv, context, out).map(|()| Flow::Next),
             Function::Server(ServerFunction::Engine(run)) => {
                 run(&mut ServerContext { engine: self, client, args: argv, context }, out)
             }
@@ -105,21 +97,23 @@ impl Engine {
     /// Runs a data command.
     fn run_data(
         &mut self,
-        db: usize,
-        (row, run): (&Row, crate::command::Run),
+        client: &Client,
+        (row, run): (&'static Row, crate::command::Run),
         argv: Argv<'_>,
-        reads_all: bool,
-        scripted: bool,
+        context: Context,
         out: &mut dyn Sink,
     ) -> Result<(), CommandError> {
+        // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
+        let reads_all = !row.is(Flags::MOVABLEKEYS) || self.reads_all_keys(client, row, argv);
+        if row.is(Flags::WRITE) && row.spec.keys.is_empty() {
+            self.replica.recorder.listened_keys = self.local.listened_keys();
+        }
         // A restart and other nodes know a command only by its declared name.
-        let name = row.spec.name.as_bytes();
-        let is_renamed = self.local.commands.has_renames && !argv[0].eq_ignore_ascii_case(name);
-        let declared = is_renamed.then(|| [&[name], &argv[1..]].concat());
+        let declared = row.is_renamed.then(|| [&[row.spec.name.as_bytes()], &argv[1..]].concat());
         let argv = declared.as_deref().unwrap_or(argv);
         let dirty = self.replica.recorder.begin_command();
-        let result = run(&mut self.data_context(db, argv, reads_all, scripted), out);
-        self.replica.recorder.end_command(dirty, db, argv);
+        let result = run(&mut self.data_context(client.db, argv, reads_all, context == Context::Script), out);
+        self.replica.recorder.end_command(dirty, client.db, argv);
         if std::mem::take(&mut self.replica.recorder.flushed_all) {
             self.databases_flushed();
         }

@@ -109,6 +109,8 @@ pub(crate) struct Row {
     pub(crate) id: usize,
     /// For a subcommand with the name of its container: `config|get`.
     pub(crate) full_name: &'static str,
+    /// Whether `rename-command` has given the command another name than the declared one.
+    pub(crate) is_renamed: bool,
     pub(crate) subcommands: Vec<Row>,
 }
 
@@ -121,8 +123,6 @@ pub(crate) struct Commands {
     buckets: Box<[Bucket]>,
     /// The full names of all commands and subcommands, by id.
     names: Vec<&'static str>,
-    /// Whether the name in a request can differ from the declared one.
-    pub(crate) has_renames: bool,
 }
 
 /// One bucket of the hash table; empty if `row` is `None`.
@@ -183,7 +183,7 @@ impl Commands {
         if renames.is_empty() {
             return Ok(Self::standard(server));
         }
-        let mut commands = Self { has_renames: true, ..Self::new(server) };
+        let mut commands = Self::new(server);
         for rename in renames {
             commands.rename(&rename.from, &rename.to).map_err(|why| rename.line.refused(why).to_string())?;
         }
@@ -192,13 +192,8 @@ impl Commands {
     }
 
     fn new(server: impl Iterator<Item = &'static ServerCommand>) -> Self {
-        let mut commands = Self {
-            rows: Vec::new(),
-            index: AHashMap::new(),
-            buckets: Box::default(),
-            names: Vec::new(),
-            has_renames: false,
-        };
+        let mut commands =
+            Self { rows: Vec::new(), index: AHashMap::new(), buckets: Box::default(), names: Vec::new() };
         for command in command::FAMILIES.iter().copied().flatten() {
             commands.add(command, Function::Data);
         }
@@ -222,7 +217,7 @@ impl Commands {
         let id = self.names.len();
         self.names.push(full_name);
         let subcommands = command.subcommands.iter().map(|sub| self.row(sub, Some(name), kind)).collect();
-        Row { spec: &command.spec, function: kind(command.run), id, full_name, subcommands }
+        Row { spec: &command.spec, function: kind(command.run), id, full_name, is_renamed: false, subcommands }
     }
 
     /// The top-level command with this name, in upper or lower case.
@@ -300,6 +295,7 @@ impl Commands {
         let at = self.index.remove(&*from).ok_or(Rename::NO_SUCH_COMMAND)?;
         if !to.is_empty() {
             self.index.insert(to.into(), at);
+            self.rows[at].is_renamed = true;
         }
         Ok(())
     }
