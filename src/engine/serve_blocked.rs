@@ -14,7 +14,7 @@ use crate::journal::{Position, Progress, WriteClass};
 use crate::reply::{Reply, Sink};
 use crate::request::{Argv, ClientId, Owned};
 use crate::resp::Encoder;
-use crate::session::SessionFlags;
+use crate::session::{Session, SessionFlags};
 use crate::time::Millis;
 use crate::value::Value;
 use std::sync::Arc;
@@ -172,10 +172,21 @@ impl Engine {
         self.finish_changes();
         let ticket = self.replica.recorder.ticket();
         let served = self.local.served.replace(Served::default()).unwrap_or_default();
-        let pending = self.pending_ticket(ticket);
-        session.outbox.lock().push(&served.before_reply, pending);
+        self.send_to_blocked_client(&session, &served.before_reply, ticket);
         self.end_wait(id, reply, ticket);
-        session.outbox.lock().push(&served.after_reply, pending);
+        self.send_to_blocked_client(&session, &served.after_reply, ticket);
+    }
+
+    /// Sends output that waits for `ticket`. A wait can end before the turn in which it began: the replies to the
+    /// earlier requests of that turn are not in the outbox yet, and must come first.
+    fn send_to_blocked_client(&mut self, session: &Session, output: &[u8], ticket: Position) {
+        if session.id == self.local.running {
+            debug_assert!(ticket <= self.replica.recorder.ticket(), "the replies of the turn wait for this ticket");
+            self.local.own_messages_after_reply.extend_from_slice(output);
+        } else if !output.is_empty() {
+            let ticket = self.pending_ticket(ticket);
+            session.outbox.lock().push(output, ticket);
+        }
     }
 
     /// Ends a wait and sends `reply`, which waits for `ticket`.
@@ -184,8 +195,7 @@ impl Engine {
             return;
         };
         if !blocked.silent {
-            let ticket = self.pending_ticket(ticket);
-            blocked.session.outbox.lock().push(reply, ticket);
+            self.send_to_blocked_client(&blocked.session, reply, ticket);
         }
         blocked.session.clear_flags(SessionFlags::BLOCKED);
         self.wake(&blocked.session);

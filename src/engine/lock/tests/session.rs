@@ -305,3 +305,14 @@ fn restart_keeps_the_extended_lease_of_a_key_that_is_no_session_lock_any_more() 
 fn session_lock_with_a_long_key_is_refused() {
     check(&format!("A: LOCK {} a SESSION\nA~ -ERR the key of a session lock .*", "x".repeat(4097)));
 }
+
+/// The engine releases a thousand locks after each command. So the last LOCK blocks, and is served in the same turn.
+#[test]
+fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK busy a PX 1000\nA~ :");
+    (0..2500).for_each(|nth| stage.play(&format!("W: LOCK job:{nth} w SESSION\nW~ :")));
+    stage.play("W.close");
+    stage.pipeline("B", &["LOCK busy b PX 1000", "LOCK job:2499 b PX 1000 BLOCK 1000"]);
+    stage.play("B= nil\nB~ :");
+}
