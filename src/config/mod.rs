@@ -24,6 +24,7 @@ mod title;
 mod value;
 
 use crate::reply::{before_nul, quoting};
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -46,6 +47,8 @@ pub struct Config {
     settings: Settings,
     /// The value of each setting, in the order of `table::rows`.
     values: Vec<Value>,
+    /// The indexes of the settings that CONFIG SET has set.
+    set_later: BTreeSet<usize>,
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
@@ -73,7 +76,14 @@ impl Default for Config {
             }
         };
         let values: Vec<Value> = table::rows().map(|(_, row)| default_value(row)).collect();
-        Self { settings: settings_of(&values), values, renames: Vec::new(), users: Vec::new(), file: None }
+        Self {
+            settings: settings_of(&values),
+            values,
+            set_later: BTreeSet::new(),
+            renames: Vec::new(),
+            users: Vec::new(),
+            file: None,
+        }
     }
 }
 
@@ -143,6 +153,7 @@ impl Config {
             if matches!(row.kind, Kind::Save) {
                 next.values[*index] = Value::Ints(Vec::new());
             }
+            next.set_later.insert(*index);
             // Redis stores all texts except these two as C strings, which end at the first zero byte.
             let is_whole = !matches!(row.kind, Kind::Text(_)) || matches!(row.name, "requirepass" | "masterauth");
             let text = if is_whole { text } else { before_nul(text) };

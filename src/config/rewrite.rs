@@ -2,7 +2,8 @@
 //!
 //! As in Redis 7.0, a changed setting replaces its line, and a setting without a line is appended if it differs from
 //! its default. Lines that are no settings (`include`, `rename-command`) stay. A line whose value has not changed keeps
-//! its spelling (`1gb`).
+//! its spelling (`1gb`). An included file must not undo CONFIG SET, so such a setting gets a line after the last
+//! `include`.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -62,6 +63,8 @@ impl Config {
     pub(super) fn rewritten(&self, old: &[u8], all: bool, users: &[Vec<u8>]) -> Vec<u8> {
         let mut new = Vec::with_capacity(old.len());
         let mut written = vec![false; self.values.len()];
+        // Like `written`, but since the last `include`.
+        let mut is_final = written.clone();
         let mut has_signature = false;
         // Then users go to the end, where they replace those of the included files.
         let has_includes = old.split(|&b| b == b'\n').any(|line| is_directive(line, b"include"));
@@ -72,30 +75,36 @@ impl Config {
                 users.next_if(|_| !has_includes).into_iter().for_each(|user| push_line(&mut new, &user));
                 continue;
             }
+            if is_directive(line, b"include") {
+                is_final.fill(false);
+            }
             let Some((index, row, words)) = setting_of(line) else {
                 push_line(&mut new, line);
                 continue;
             };
-            if std::mem::replace(&mut written[index], true) {
+            written[index] = true;
+            if std::mem::replace(&mut is_final[index], true) {
                 // The first line of a setting was replaced with its complete value.
                 continue;
             }
             if self.is_current(index, row, &words) {
                 push_line(&mut new, line);
             } else {
-                self.lines(index, row).iter().for_each(|line| push_line(&mut new, line));
+                self.push_setting(&mut new, index, row, has_includes);
             }
         }
-        for (index, row) in table::rows().filter(|(index, _)| !written[*index]) {
+        for (index, row) in table::rows().filter(|(index, _)| !is_final[*index]) {
             // No value of `replicaof` in a file means "no master".
             let write_default = all && row.name != "replicaof";
-            if !write_default && row.kind.format(&self.values[index]) == row.default.as_bytes() {
+            let is_default = row.kind.format(&self.values[index]) == row.default.as_bytes();
+            let is_missing = !written[index] && (write_default || !is_default);
+            if !(is_missing || has_includes && self.set_later.contains(&index)) {
                 continue;
             }
             if !std::mem::replace(&mut has_signature, true) {
                 push_line(&mut new, SIGNATURE);
             }
-            self.lines(index, row).iter().for_each(|line| push_line(&mut new, line));
+            self.push_setting(&mut new, index, row, has_includes);
         }
         if users.peek().is_some() && !has_signature {
             push_line(&mut new, SIGNATURE);
@@ -115,6 +124,14 @@ impl Config {
             _ => words.iter().map(Vec::as_slice).collect(),
         };
         row.kind.parse(&words, &self.values[index]).is_ok_and(|value| value == self.values[index])
+    }
+
+    fn push_setting(&self, into: &mut Vec<u8>, index: usize, row: &Row, has_includes: bool) {
+        if has_includes && matches!(row.kind, Kind::Save) && !self.save.is_empty() {
+            // Otherwise the lines would add to the save points of the included files.
+            push_line(into, b"save \"\"");
+        }
+        self.lines(index, row).iter().for_each(|line| push_line(into, line));
     }
 
     /// The lines for the current value of a setting.

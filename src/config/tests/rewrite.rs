@@ -110,3 +110,15 @@ fn rewritten_user_replaces_that_of_an_included_file() {
     let config = from_text(&String::from_utf8_lossy(&new)).expect("valid");
     assert_eq!(config.users.iter().map(|user| user.rules.concat()).collect::<Vec<_>>(), [b"off"]);
 }
+
+#[test]
+fn included_file_undoes_no_change() {
+    let dir = crate::transcript::Scratch::new();
+    std::fs::write(dir.path().join("redis.conf"), "appendfsync everysec\nappendonly no\nsave 9 1\nhz 5")
+        .expect("a file");
+    let old = format!("appendonly no\nhz 6\ninclude {}/redis.conf\nhz 7\n", dir.text());
+    // Each call checks that the new text gives the same settings.
+    rewritten(&old, &[]);
+    rewritten(&old, &[("appendfsync", "always"), ("appendonly", "yes"), ("save", "")]);
+    rewritten(&old, &[("save", "60 5")]);
+}
