@@ -38,6 +38,13 @@ fn config(dir: &Scratch, appendonly: &str) -> Config {
 
 /// The data that a restart would load if the server crashed now.
 fn recovered(dir: &Scratch) -> State {
+    let copy = copy_of_log(dir);
+    let config = config(&copy, "yes");
+    let (journal, _) = open_journal(&config, &DirectoryGuard::default()).expect("a sound log");
+    Stage::with_journal(config, journal).engine.replica.state
+}
+
+fn copy_of_log(dir: &Scratch) -> Scratch {
     let copy = Scratch::new();
     let log = copy.path().join("appendonlydir");
     std::fs::create_dir(&log).expect("a directory");
@@ -46,9 +53,7 @@ fn recovered(dir: &Scratch) -> State {
         // The log may remove a file while this copies the directory. After a crash it would be missing, too.
         let _ = std::fs::copy(&path, log.join(path.file_name().expect("a name")));
     }
-    let config = config(&copy, "yes");
-    let (journal, _) = open_journal(&config, &DirectoryGuard::default()).expect("a sound log");
-    Stage::with_journal(config, journal).engine.replica.state
+    copy
 }
 
 impl Stage {
@@ -364,4 +369,27 @@ fn scheduled_compaction_starts_before_the_next_bgsave() {
     stage.play("A= +OK\nA: BGSAVE\nA~ .*started\nA: BGREWRITEAOF\nA~ .*scheduled");
     stage.run_until(|stage| stage.engine.running_snapshot() != Some(super::Purpose::Image));
     assert!(!stage.engine.local.compactions.scheduled);
+}
+
+#[test]
+fn start_is_refused_after_a_crash_while_a_deleted_log_was_replaced() {
+    let dir = Scratch::new();
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes");
+    stage.finish_log_start();
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
+    stage.engine.journal.check_files();
+    stage.engine.replace_deleted_log();
+    // The log is open, but the scan for its snapshot has not begun.
+    while !stage.engine.writes_first_snapshot() {
+        stage.engine.continue_log_start();
+    }
+    let copy = copy_of_log(&dir);
+    let normal = config(&copy, "yes");
+    let open = |config: &Config| open_journal(config, &DirectoryGuard::default()).map(drop);
+    assert!(open(&normal).is_err_and(|error| error.contains("before its new log was complete")));
+    let repairing = crate::transcript::config_of(&["--dir", copy.text(), "--appendonly", "yes", "--repair"]);
+    assert_eq!((open(&repairing), open(&normal)), (Ok(()), Ok(())));
+    stage.finish_log_start();
+    assert_eq!(recovered(&dir), stage.engine.replica.state);
 }

@@ -54,6 +54,8 @@ pub(super) struct Parts {
     /// The log ends with this record. Newer files are of a log that was being started with other data, and count only
     /// once the first snapshot of those is finished.
     pub(super) ends: Option<u64>,
+    /// A running server has repaired this log in order to replace it, and the new one is not complete.
+    pub(super) lacks_records: bool,
     /// How server time runs in the process that writes the log.
     pub(super) anchor: Option<ClockAnchor>,
     pub(super) ballot: Ballot,
@@ -83,6 +85,7 @@ impl Parts {
             // Only data from elsewhere make a snapshot before the first record.
             base: files.snapshots.last().copied().filter(|index| *index == 0),
             ends: None,
+            lacks_records: false,
             anchor: None,
             ballot: Ballot::default(),
         }
@@ -134,7 +137,8 @@ impl Parts {
         // Zero in a manifest that is older than this field.
         let ends = number(80).checked_sub(1);
         let ballot = Ballot { node: number(88), term: number(96), vote: number(104), committed: number(112) };
-        Some((Self { newest, newest_bytes: number(120), last, snapshot, base, ends, anchor, ballot }, number(16)))
+        let (newest_bytes, lacks_records) = (number(120), number(128) != 0);
+        Some((Self { newest, newest_bytes, last, snapshot, base, ends, lacks_records, anchor, ballot }, number(16)))
     }
 
     fn slot(&self, number: u64) -> [u8; USED] {
@@ -157,6 +161,7 @@ impl Parts {
             self.ballot.vote,
             self.ballot.committed,
             self.newest_bytes,
+            self.lacks_records.into(),
         ];
         for (field, number) in slot[16..].chunks_mut(8).zip(numbers) {
             field.copy_from_slice(&number.to_le_bytes());
@@ -271,6 +276,11 @@ impl Manifest {
     /// Sets the index and the length of the snapshot that [`Manifest::deleted_file`] expects.
     pub(super) fn expect_snapshot(&self, index_and_length: Option<(u64, u64)>) {
         self.state.lock().expected_snapshot = index_and_length;
+    }
+
+    /// Sets [`Parts::lacks_records`]. Writes nothing if it does not change.
+    pub(super) fn set_lacks_records(&self, lacks: bool) -> io::Result<()> {
+        if self.parts().lacks_records == lacks { Ok(()) } else { self.update(|parts| parts.lacks_records = lacks) }
     }
 
     /// Makes the ballot durable.

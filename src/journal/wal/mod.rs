@@ -194,13 +194,15 @@ pub struct Wal {
     lock: Option<Arc<dyn Send + Sync>>,
 }
 
-/// Refuses the log of a node on a single server. Must be called before any file changes. Accepts a damaged manifest,
-/// which the caller reports or repairs.
-fn check_membership(disk: &dyn Disk, is_member: bool) -> Result<(), WalError> {
-    if !is_member && matches!(Parts::read(disk), Ok(Some(parts)) if parts.ballot != Ballot::default()) {
+/// The first step of opening a log. Refuses the log of a node on a single server, before any file changes.
+fn check_and_repair(disk: &Arc<dyn Disk>, options: &WalOptions, is_member: bool) -> Result<(), WalError> {
+    // A damaged manifest is reported or repaired later.
+    if !is_member && matches!(Parts::read(&**disk), Ok(Some(parts)) if parts.ballot != Ballot::default()) {
         return Err(WalError::Membership("belongs to a node of a cluster"));
     }
-    Ok(())
+    repair::remove_unfinished_start(disk)?;
+    drop_cached_tail(&**disk).map_err(|error| WalError::Io { file: "the newest segment".to_owned(), error })?;
+    if options.repair { repair::repair(disk, options.other_data) } else { Ok(()) }
 }
 
 impl Wal {
@@ -257,16 +259,14 @@ impl Wal {
             let file = file.to_owned();
             move |error| WalError::Io { file, error }
         };
-        check_membership(&*disk, membership.is_some())?;
-        repair::remove_unfinished_start(&disk)?;
-        drop_cached_tail(&*disk).map_err(io("the newest segment"))?;
-        if options.repair {
-            repair::repair(&disk)?;
-        }
+        check_and_repair(&disk, options, membership.is_some())?;
         if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = &membership {
             founding::found_cluster(&disk, options, *node, *former)?;
         }
         let contents = Contents::find(&*disk, None)?;
+        if !options.repair && !options.other_data {
+            contents.check_complete()?;
+        }
         let mut found = FoundEntries::after(contents.snapshot.clone());
         let (mut records, mut log_bytes) = (0, 0);
         let after = contents.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
@@ -280,6 +280,9 @@ impl Wal {
         let End { mut last, mut tail, .. } = end;
         contents.files.parts.iter().try_for_each(|part| disk.remove(part).map_err(io(part)))?;
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), Parts::of(&contents.files))?);
+        if options.repair {
+            manifest.set_lacks_records(options.other_data).map_err(io(MANIFEST))?;
+        }
         let is_new = last == 0 && contents.snapshot.is_none();
         if options.other_data {
             manifest.update(|parts| parts.ends = Some(last)).map_err(io(MANIFEST))?;

@@ -29,6 +29,7 @@ impl WalReader {
     /// [`WalError`]
     pub fn logged_time(&self) -> Result<LoggedTime, WalError> {
         let contents = Contents::find(&self.disk, None)?;
+        contents.check_complete()?;
         let end = contents.read_segments(&self.disk, &mut |_| Ok(()))?;
         Ok(contents.logged_time(&end))
     }

@@ -25,8 +25,8 @@ pub(super) fn remove_unfinished_start(disk: &Arc<dyn Disk>) -> Result<(), WalErr
 }
 
 /// Cuts the log off before the first damage, again and again until it is sound. What follows the damage is kept
-/// under other names.
-pub(super) fn repair(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
+/// under other names. With `is_replaced`, the server still has the lost data, and is about to write a new log.
+pub(super) fn repair(disk: &Arc<dyn Disk>, is_replaced: bool) -> Result<(), WalError> {
     let mut repaired = false;
     loop {
         let read = Contents::find(&**disk, None).and_then(|contents| contents.read_segments(&**disk, &mut |_| Ok(())));
@@ -42,7 +42,7 @@ pub(super) fn repair(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
         };
         log_warning(&format!("Repairing: {file}: {text}"));
         cut_off(&**disk, &file, offset).map_err(|error| WalError::Io { file, error })?;
-        rewrite_manifest(disk)?;
+        rewrite_manifest(disk, is_replaced)?;
         repaired = true;
     }
 }
@@ -82,9 +82,9 @@ fn keep_as_lost(disk: &dyn Disk, name: &str) -> io::Result<()> {
 }
 
 /// Has the manifest name the files that are left.
-fn rewrite_manifest(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
+fn rewrite_manifest(disk: &Arc<dyn Disk>, lacks_records: bool) -> Result<(), WalError> {
     let io = |error| WalError::Io { file: MANIFEST.to_owned(), error };
-    let left = Parts::of(&Files::list(&**disk).map_err(io)?);
+    let left = Parts { lacks_records, ..Parts::of(&Files::list(&**disk).map_err(io)?) };
     let manifest = Manifest::open(Arc::clone(disk), left)?;
     let rewrite = |parts: &mut Parts| {
         *parts = Parts { base: parts.base.min(left.snapshot), anchor: parts.anchor, ..left };

@@ -243,6 +243,7 @@ impl SnapshotWriter {
             parts.snapshot = Some(self.index);
             if self.is_base {
                 (parts.base, parts.ends, parts.anchor) = (Some(self.index), None, self.anchor);
+                parts.lacks_records = false;
             }
             change(parts);
         })?;
