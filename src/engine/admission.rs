@@ -160,8 +160,7 @@ impl Engine {
         argv: Argv<'_>,
         first_key: Option<&[u8]>,
     ) -> WriteClass {
-        if row.spec.name == "spop" {
-            // The request is short, but its effect contains all removed members.
+        if row.spec.logs_value {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || self.changes_lock(db, row, argv) {
             WriteClass::Release
@@ -213,21 +212,30 @@ impl Engine {
     /// be released.
     pub(super) fn changes_lock(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
         const TOKEN_BYTES_MAX: usize = 1024;
-        if row.spec.counts_holds {
-            let database = self.replica.db_handle(db);
-            return match database.peek(argv[1]) {
-                Some(Value::Hash(hash)) => argv.get(2).is_some_and(|owner| hash.contains(owner)),
-                Some(Value::String(_)) => true,
-                _ => false,
-            };
+        const NUMBER_BYTES_MAX: usize = 32;
+        let Some(key) = argv.get(1) else { return false };
+        let is_set = !row.spec.replaces_with.is_empty();
+        if is_set && !row.spec.may_grow(argv) {
+            // SET with IFEQ or XX.
+            return argv[2].len() <= TOKEN_BYTES_MAX;
         }
-        if row.spec.replaces_with.is_empty() || argv[2].len() > TOKEN_BYTES_MAX {
-            return false;
-        }
-        // SET with IFEQ or XX, or with the token that the lock has.
         let database = self.replica.db_handle(db);
-        let has_token = matches!(database.peek(argv[1]), Some(Value::String(token)) if token.scalar() == *argv[2]);
-        !row.spec.may_grow(argv) || has_token && self.replica.db_handle(db).deadline(argv[1]) != Some(None)
+        match (database.peek(key), row.spec.name, &argv[2..]) {
+            (Some(Value::Hash(hash)), _, [owner, ..]) if row.spec.counts_holds => hash.contains(owner),
+            (Some(Value::String(_)), ..) if row.spec.counts_holds => true,
+            (Some(Value::Hash(hash)), "hset", [owner, number]) => {
+                number.len() <= NUMBER_BYTES_MAX && hash.contains(owner)
+            }
+            // The score is the end of the lease.
+            (Some(Value::SortedSet(set)), "zadd", [_, owner] | [_, _, owner]) => set.score(owner).is_some(),
+            (Some(Value::String(held)), "set", [token, ..])
+            | (Some(Value::String(held)), "setex" | "psetex", [_, token]) => {
+                token.len() <= TOKEN_BYTES_MAX
+                    && held.scalar() == **token
+                    && self.replica.db_handle(db).deadline(key) != Some(None)
+            }
+            _ => false,
+        }
     }
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
@@ -251,10 +259,26 @@ impl Engine {
     /// it, even releases of locks. A long request may not use the space for releases.
     fn check_size(&self, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
         const LONG_BYTES: usize = 4096;
-        const LARGE_BYTES: usize = 1 << 20;
         if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
             self.check_journal(WriteClass::Update)?;
         }
+        self.check_entry_size(bytes)
+    }
+
+    /// [`Engine::check_size`] for a command that logs a part of its value. O(size of the value) if the disk has less
+    /// free space than all data need.
+    pub(super) fn check_value_size(&mut self, db: usize, key: &[u8]) -> Result<(), CommandError> {
+        let all_bytes = self.used_memory() as usize;
+        self.check_entry_size(all_bytes).or_else(|_| {
+            let value_bytes = self.replica.db_handle(db).memory_usage(key).unwrap_or(0);
+            self.check_entry_size(self.entry_bytes_with(&[]) + value_bytes)
+        })
+    }
+
+    /// Whether the disk has space for an entry of `bytes`. The journal has reserved space for small ones.
+    #[inline]
+    pub(super) fn check_entry_size(&self, bytes: usize) -> Result<(), CommandError> {
+        const LARGE_BYTES: usize = 1 << 20;
         if bytes < LARGE_BYTES {
             return Ok(());
         }

@@ -103,6 +103,9 @@ impl Engine {
         context: Context,
         out: &mut dyn Sink,
     ) -> Result<(), CommandError> {
+        if row.spec.logs_value {
+            self.check_value_size(client.db, argv[1])?;
+        }
         // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
         let reads_all = !row.is(Flags::MOVABLEKEYS) || self.reads_all_keys(client, row, argv);
         if row.is(Flags::WRITE) && row.spec.keys.is_empty() {

@@ -65,7 +65,9 @@ impl Engine {
     /// Whether expired keys stay in the database for now, and only count as missing: during CLIENT PAUSE, and while the
     /// disk is full. Readers of such a key would otherwise wait for its deletion to be logged.
     pub(super) fn defers_expiry(&self) -> bool {
-        self.local.pause.runs(self.replica.now) || self.journal.check_space(WriteClass::Expiry).is_err()
+        self.local.pause.runs(self.replica.now)
+            || self.journal.check_space(WriteClass::Expiry).is_err()
+            || self.check_entry_size(self.replica.state.longest_expiring_key_bytes).is_err()
     }
 
     /// Continues what had to wait because the disk was full or the log was replaced.

@@ -24,6 +24,8 @@ struct Inner {
     full_after: Option<u64>,
     /// How many of the next recoveries fail.
     failures: usize,
+    /// The size of the largest entry for which the disk has space.
+    free_bytes: Option<usize>,
 }
 
 impl Flaky {
@@ -62,6 +64,11 @@ impl Flaky {
         inner.full_after = Some(inner.last + count);
     }
 
+    /// From now on, [`Journal::check_size`] refuses larger entries than this.
+    pub fn limit_size(&self, bytes: usize) {
+        self.inner.lock().free_bytes = Some(bytes);
+    }
+
     /// Has the next `count` recoveries fail after the first entry.
     pub fn fail_recoveries(&self, count: usize) {
         self.inner.lock().failures = count;
@@ -93,6 +100,11 @@ impl Journal for Flaky {
         let inner = self.inner.lock();
         let refused = inner.refused.contains(&class) || inner.full_after.is_some_and(|full| inner.last >= full);
         if refused { Err(Full("No space left on device".to_owned())) } else { Ok(()) }
+    }
+
+    fn check_size(&self, bytes: usize) -> Result<(), Full> {
+        let fits = self.inner.lock().free_bytes.is_none_or(|free| bytes <= free);
+        if fits { Ok(()) } else { Err(Full("No space left on device".to_owned())) }
     }
 
     fn append(&mut self, entry: &Entry) -> Position {

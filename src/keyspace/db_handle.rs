@@ -219,6 +219,7 @@ impl DbHandle<'_> {
         if !item.lease.is_empty() {
             return item.lease.renew(now, deadline);
         }
+        self.state.longest_expiring_key_bytes = self.state.longest_expiring_key_bytes.max(item.key.as_bytes().len());
         let locks = &mut self.recorder.locks;
         let is_lock = lock::is_lock(item.key.as_bytes(), &item.value, &locks.names);
         item.lease = LeaseInfo::begin(self.recorder.author, now, deadline, is_lock);

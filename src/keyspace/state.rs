@@ -20,6 +20,8 @@ pub struct State {
     hasher: RandomState,
     wall_offset_ms: i64,
     pub(super) last_token: u64,
+    /// The length of the longest key that has had a deadline. The journal needs that much space when it expires.
+    pub longest_expiring_key_bytes: usize,
     pub(super) snapshot_scan: Option<Box<SnapshotScan>>,
     pub(super) libraries: Libraries,
     /// The scripts that the next leader of the cluster must know.
@@ -37,6 +39,7 @@ impl State {
             hasher: RandomState::new(),
             wall_offset_ms: 0,
             last_token: 0,
+            longest_expiring_key_bytes: 0,
             snapshot_scan: None,
             libraries: Libraries::new(),
             scripts: Scripts::default(),

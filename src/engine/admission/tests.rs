@@ -58,10 +58,24 @@ fn locks_can_be_renewed_and_released_above_maxmemory() {
         A= +OK
         A: SET orders:42 token PX 1000
         A= +OK
+        A: ZADD leases 1 owner
+        A= :1
         A: CONFIG SET maxmemory 1
         A= +OK
         A: SET lock token IFEQ token PX 60000
         A= +OK
+        A: PSETEX lock 60000 token
+        A= +OK
+        A: PSETEX lock 60000 other
+        A~ -OOM .*
+        A: ZADD leases XX 2 owner
+        A= :0
+        A: ZADD leases 2 other
+        A~ -OOM .*
+        A: HSET reentrant owner 2
+        A= :0
+        A: HSET reentrant other 2
+        A~ -OOM .*
         A: SET orders:42 token PX 60000
         A= +OK
         A: MULTI

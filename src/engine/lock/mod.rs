@@ -32,6 +32,9 @@ use crate::session::SessionFlags;
 pub(crate) const COMMANDS: &[ServerCommand] = &[LOCK, UNLOCK];
 
 const INVALID_OWNER: CommandError = CommandError::Text("ERR invalid owner");
+/// The maximum length of a key or an owner. The entry for a lock contains the key three times, and the engine may write
+/// it long after the request. It must fit into the space that the journal has reserved.
+const WORD_BYTES_MAX: usize = 1 << 20;
 
 /// The time after which a lock expires unless its owner renews it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +90,9 @@ impl<'a> LockRequest<'a> {
         let lease = lease.ok_or(CommandError::Syntax)?;
         if !lock::is_valid_owner(owner) {
             return Err(INVALID_OWNER);
+        }
+        if key.len().max(owner.len()) > WORD_BYTES_MAX {
+            return Err(CommandError::Text("ERR the key or the owner of the lock is longer than 1 MB"));
         }
         if lease == Lease::Session && key.len() > NAME_BYTES_MAX {
             // The engine copies the key each time that it extends the lease.

@@ -267,3 +267,21 @@ fn full_disk_allows_a_release_that_first_notifies_waiters() {
     fixture.script(release, &["data", "signal"], &[], "-MISCONF *");
     fixture.script(release, &["lock:job", "signal"], &[], ":1");
 }
+
+/// Such an entry would wait for space, and all renewals would wait for it.
+#[test]
+fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
+    let mut fixture = Fixture::new();
+    let fill = "redis.call('sadd', 'large', ('x'):rep(3e6)) redis.call('set', ('k'):rep(3e6), 1, 'px', 100)";
+    fixture.script(fill, &[], &[], "nil");
+    fixture.play(&[("SADD small x", ":1")]);
+    fixture.journal.limit_size(2 << 20);
+    fixture.play(&[("SPOP large", FULL), ("SPOP small", "\"x\"")]);
+    let entries = fixture.journal.len();
+    fixture.stage.advance(200);
+    assert_eq!(fixture.journal.len(), entries, "the long key is not deleted yet");
+    fixture.journal.limit_size(usize::MAX);
+    fixture.stage.engine.tick();
+    fixture.stage.advance(0);
+    assert_eq!(fixture.journal.len(), entries + 1);
+}

@@ -302,8 +302,9 @@ fn restart_keeps_the_extended_lease_of_a_key_that_is_no_session_lock_any_more() 
 }
 
 #[test]
-fn session_lock_with_a_long_key_is_refused() {
+fn lock_with_a_long_key_is_refused() {
     check(&format!("A: LOCK {} a SESSION\nA~ -ERR the key of a session lock .*", "x".repeat(4097)));
+    check(&format!("A: LOCK {} a PX 1000\nA~ -ERR the key or the owner .*", "x".repeat(1_100_000)));
 }
 
 /// The engine releases a thousand locks after each command. So the last LOCK blocks, and is served in the same turn.
