@@ -100,6 +100,24 @@ pub(super) struct End {
     pub(super) reached: u64,
     /// The newest segment with records that the manifest does not name.
     pub(super) unnamed: Option<u64>,
+    /// The last batch of each segment that has records.
+    pub(super) last_batches: Vec<BatchStart>,
+}
+
+/// The first bytes of a batch, which include its checksum. An older copy of its segment has other bytes there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct BatchStart {
+    /// First index of the segment.
+    pub(super) segment: u64,
+    /// Offset in the segment.
+    pub(super) at: u64,
+    pub(super) bytes: [u8; 8],
+}
+
+impl BatchStart {
+    pub(super) fn of(segment: u64, at: u64, batch: &[u8]) -> Option<Self> {
+        batch.first_chunk().map(|bytes| Self { segment, at, bytes: *bytes })
+    }
 }
 
 /// The newest segment as it was found.
@@ -132,7 +150,7 @@ pub(super) fn read_log(
     after: u64,
     take: TakeBatch<'_>,
 ) -> Result<End, WalError> {
-    let mut end = End { last: after, time: None, tail: None, reached: 0, unnamed: None };
+    let mut end = End { last: after, time: None, tail: None, reached: 0, unnamed: None, last_batches: Vec::new() };
     let Some(mut start) = segments.iter().rposition(|first| *first <= after + 1) else {
         return segments.first().map_or(Ok(end), |first| Err(gap(after + 1, *first)));
     };
@@ -162,11 +180,14 @@ pub(super) fn read_log(
             }
             return Err(corrupt(first, 0, "its head is damaged"));
         };
-        for batch in &mut batches {
+        let (mut last_at, mut next_at) = (0, batches.at());
+        while let Some(batch) = batches.next() {
+            (last_at, next_at) = (next_at, batches.at());
             take(&batch).map_err(|text| WalError::Refused { file: segment_name(first), text })?;
             end.time = batch.last_time().or(end.time);
         }
         next = batches.next_index();
+        end.last_batches.extend(BatchStart::of(first, last_at as u64, &bytes[last_at..]).filter(|_| next > first));
         let is_named = parts.map_or(batches.format == Format::NoManifest, |parts| parts.newest >= first);
         if next > first && !is_named {
             end.unnamed = Some(first);
@@ -178,13 +199,10 @@ pub(super) fn read_log(
         end.tail = Some(Tail { first, at, torn_until, len, before, is_named, format });
         if !torn.is_empty() {
             if !is_last || was_durable(&bytes, batches.at(), next) {
-                return Err(corrupt(first, batches.at() as u64, "a batch of records is damaged"));
+                return Err(corrupt(first, at, "a batch of records is damaged"));
             }
-            log_warning(&format!(
-                "{}: the server ended during a write. What follows byte {} is removed",
-                segment_name(first),
-                batches.at()
-            ));
+            let name = segment_name(first);
+            log_warning(&format!("{name}: the server ended during a write. What follows byte {at} is removed"));
         }
     }
     end.reached = next - 1;
@@ -197,7 +215,7 @@ pub(super) fn read_log(
 }
 
 /// `bytes` without the zeros at the end. They are compared in blocks: most of a segment may be zeros.
-fn trim_zeros(mut bytes: &[u8]) -> &[u8] {
+pub(super) fn trim_zeros(mut bytes: &[u8]) -> &[u8] {
     while let Some((rest, last)) = bytes.split_last_chunk()
         && *last == [0; 4096]
     {

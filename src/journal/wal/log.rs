@@ -1,8 +1,8 @@
 //! Writes batches to the newest segment, and begins the next one when that is full. The caller waits for the disk,
 //! except in [`Log::begin_background_sync`].
 
-use super::disk::{Disk, DiskFile, is_full};
-use super::files::{PART, Tail, segment_name};
+use super::disk::{Disk, DiskFile, is_full, is_gone};
+use super::files::{BatchStart, Tail, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD, segment_head};
 use super::manifest::Manifest;
 use super::snapshot::reserve_space;
@@ -14,7 +14,8 @@ use std::thread::{self, JoinHandle};
 /// the journal of the file system, which has to note that the space is in use now. That doubles the time of a sync.
 const FILLED_BYTES: u64 = 256 << 10;
 
-const NEXT: &str = "holdfast.next";
+/// The file that is prepared for the next segment.
+pub(super) const NEXT: &str = "holdfast.next.part";
 
 /// Bytes that [`Log::write_in_pieces`] writes at once. Even a slow disk needs less than 0.2 seconds for them.
 pub(super) const PIECE_BYTES: usize = 2 << 20;
@@ -38,6 +39,8 @@ pub(super) struct Log {
     dirty: bool,
     prepared: Option<Reserved>,
     background_sync: Option<BackgroundSync>,
+    /// Batches in earlier segments, or of an earlier process, that [`Log::overwritten_segment`] looks for.
+    earlier_batches: Vec<BatchStart>,
 }
 
 /// A sync of the newest segment on another thread.
@@ -70,10 +73,9 @@ struct Segment {
     noted: u64,
     /// Offset after the last batch that is not a mark.
     data_end: u64,
-    /// Offset and first bytes of the last batch; they include its checksum.
-    last_batch: Option<(u64, [u8; 8])>,
+    last_batch: Option<BatchStart>,
     /// The value of `last_batch` at the last call of [`Log::overwritten_segment`], or its first value.
-    checked_batch: Option<(u64, [u8; 8])>,
+    checked_batch: Option<BatchStart>,
 }
 
 impl Log {
@@ -99,13 +101,15 @@ impl Log {
         segment_bytes: u64,
         next: u64,
         tail: &Tail,
+        earlier_batches: Vec<BatchStart>,
     ) -> io::Result<Self> {
         let segment = Segment::resume(&*disk, tail)?;
         match manifest.name_segment(tail.first, segment.reserved, next - 1) {
             Err(error) if is_full(&error) && tail.is_named => {}
             named => named?,
         }
-        Ok(Self::in_segment(segment, disk, manifest, segment_bytes, next))
+        let prepared = open_prepared(&*disk, segment_bytes)?;
+        Ok(Self { prepared, earlier_batches, ..Self::in_segment(segment, disk, manifest, segment_bytes, next) })
     }
 
     fn in_segment(
@@ -115,8 +119,19 @@ impl Log {
         segment_bytes: u64,
         next: u64,
     ) -> Self {
-        let (durable, prepared, background_sync) = (next - 1, None, None);
-        Self { disk, manifest, segment_bytes, segment, next, durable, dirty: false, prepared, background_sync }
+        let (durable, prepared, background_sync, earlier_batches) = (next - 1, None, None, Vec::new());
+        Self {
+            disk,
+            manifest,
+            segment_bytes,
+            segment,
+            next,
+            durable,
+            dirty: false,
+            prepared,
+            background_sync,
+            earlier_batches,
+        }
     }
 
     /// Writes a batch of `records` records; its head goes into the first [`BATCH_HEAD`] bytes. After an error the
@@ -162,7 +177,7 @@ impl Log {
             }
             _ => segment.file.write_at(batch, segment.at)?,
         }
-        segment.last_batch = batch.first_chunk().map(|start| (segment.at, *start));
+        segment.last_batch = BatchStart::of(segment.first, segment.at, batch);
         segment.checked_batch = segment.checked_batch.or(segment.last_batch);
         segment.at += batch.len() as u64;
         segment.before = sum;
@@ -272,8 +287,7 @@ impl Log {
         if self.runs_low() {
             // There may have been no space for it when the last snapshot was written.
             reserve_space(&*self.disk, self.segment_bytes, 0);
-            let name = NEXT.to_owned() + PART;
-            self.prepared = Some(create_largest(&*self.disk, &name, self.segment_bytes, self.segment_bytes / 2)?);
+            self.prepared = Some(create_largest(&*self.disk, NEXT, self.segment_bytes, self.segment_bytes / 2)?);
         }
         Ok(())
     }
@@ -290,7 +304,10 @@ impl Log {
         }
         let segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, needed, self.next, format)?;
         self.manifest.name_segment(self.next, segment.reserved, self.next - 1)?;
-        self.segment = segment;
+        let old = std::mem::replace(&mut self.segment, segment);
+        if old.first < self.next {
+            self.earlier_batches.extend(old.checked_batch.into_iter().chain(old.last_batch));
+        }
         Ok(())
     }
 
@@ -301,6 +318,7 @@ impl Log {
         let format = self.segment.format.max(Format::Cluster);
         self.segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, least, next, format)?;
         (self.next, self.durable, self.dirty) = (next, next - 1, false);
+        self.earlier_batches.clear();
         Ok(self.segment.reserved)
     }
 
@@ -309,12 +327,14 @@ impl Log {
         self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| self.overwritten_segment())
     }
 
-    /// The name of the newest segment if it lacks its last batch, or the one that was the last in the previous call.
-    /// The last one is not enough: the log may have written it after someone copied a backup over the file.
+    /// The name of a segment that lacks its last batch, or the one that was the last in the previous call. The last one
+    /// is not enough: the log may have written it after someone copied a backup over the file.
     fn overwritten_segment(&mut self) -> Option<String> {
-        let (name, segment) = (segment_name(self.segment.first), &mut self.segment);
-        for (at, start) in [segment.checked_batch, segment.last_batch].into_iter().flatten() {
-            if self.disk.read_at(&name, at, start.len()).ok()? != start {
+        let segment = &mut self.segment;
+        self.earlier_batches.retain(|batch| self.manifest.needs_segment(batch.segment));
+        for batch in self.earlier_batches.iter().chain(&segment.checked_batch).chain(&segment.last_batch) {
+            let name = segment_name(batch.segment);
+            if self.disk.read_at(&name, batch.at, batch.bytes.len()).ok()? != batch.bytes {
                 return Some(name);
             }
         }
@@ -349,16 +369,15 @@ impl Segment {
         next: u64,
         format: Format,
     ) -> io::Result<Self> {
-        let name = NEXT.to_owned() + PART;
         let (file, reserved) = match prepared {
             Some(reserved) => reserved,
-            None => create_largest(disk, &name, wanted, needed)?,
+            None => create_largest(disk, NEXT, wanted, needed)?,
         };
         let mut segment = Self::after(next, format, file, reserved, 0, 0);
         segment.fill()?;
         segment.file.write_at(&segment_head(format, next), 0)?;
         segment.file.sync()?;
-        disk.rename(&name, &segment_name(next))?;
+        disk.rename(NEXT, &segment_name(next))?;
         disk.sync_directory()?;
         Ok(Self { filled: segment.filled, ..Self::after(next, format, segment.file, reserved, SEGMENT_HEAD as u64, 0) })
     }
@@ -417,6 +436,20 @@ impl Segment {
         }
         Ok(())
     }
+}
+
+/// The file that an earlier process has prepared. On a full disk the log may not get its space a second time. Removes a
+/// file that is too short or has records, which a copy of a running log can contain.
+fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Option<Reserved>> {
+    let bytes = match disk.read_at(NEXT, 0, segment_bytes as usize + 1) {
+        Err(error) if is_gone(&error) => return Ok(None),
+        read => read?,
+    };
+    let len = bytes.len() as u64;
+    if (segment_bytes / 2..=segment_bytes).contains(&len) && trim_zeros(&bytes).is_empty() {
+        return Ok(Some((disk.open(NEXT)?, len)));
+    }
+    disk.remove(NEXT).map(|()| None)
 }
 
 /// The error of a sync that must not be repeated, even if the disk was only full.

@@ -230,6 +230,13 @@ impl Manifest {
         self.state.lock().parts
     }
 
+    /// Whether a restart reads the segment that begins with record `first`.
+    pub(super) fn needs_segment(&self, first: u64) -> bool {
+        let mut state = self.state.lock();
+        state.forget_old_segments();
+        state.segments.binary_search(&first).is_ok()
+    }
+
     /// The name of a file that the log needs, and that someone has deleted or replaced. If someone replaces the whole
     /// directory, the manifest is another file.
     pub(super) fn deleted_file(&self) -> Option<String> {

@@ -277,8 +277,9 @@ impl Wal {
             if membership.is_some() && batch.head.place.number > 0 { found.add(batch) } else { Ok(()) }
         })?;
         let logged_time = contents.logged_time(&end);
-        let End { mut last, mut tail, .. } = end;
-        contents.files.parts.iter().try_for_each(|part| disk.remove(part).map_err(io(part)))?;
+        let End { mut last, mut tail, last_batches, .. } = end;
+        let mut unfinished = contents.files.parts.iter().filter(|part| *part != log::NEXT);
+        unfinished.try_for_each(|part| disk.remove(part).map_err(io(part)))?;
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), Parts::of(&contents.files))?);
         if options.repair {
             manifest.set_lacks_records(options.other_data).map_err(io(MANIFEST))?;
@@ -301,7 +302,7 @@ impl Wal {
         let member = membership.map(open_member).transpose().map_err(WalError::Membership)?;
         let (on_disk, named, bytes) = (Arc::clone(&disk), Arc::clone(&manifest), options.segment_bytes);
         let log = match &tail {
-            Some(tail) => Log::resume(on_disk, named, bytes, last + 1, tail),
+            Some(tail) => Log::resume(on_disk, named, bytes, last + 1, tail, last_batches),
             None => Log::begin(on_disk, named, bytes, last + 1),
         };
         let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;

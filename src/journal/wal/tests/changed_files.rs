@@ -152,3 +152,23 @@ fn compaction_after_a_repair_keeps_its_own_snapshot() {
     drop(wal);
     assert!(recovered(&mut open(&disk).expect("it is sound")) == entries(1..=2));
 }
+
+#[test]
+fn open_log_notices_an_older_copy_of_an_earlier_segment() {
+    for restarts in [false, true] {
+        let (disk, name) = (Simulated::default(), segment_name(1));
+        let mut wal = open(&disk).expect("an empty directory");
+        write(&mut wal, 1, 1);
+        let backup = disk.read_at(&name, 0, SEGMENT as usize).expect("a segment");
+        write(&mut wal, 2, 100);
+        if restarts {
+            drop(wal);
+            wal = open(&disk).expect("a sound log");
+        }
+        wal.check_files();
+        assert_eq!(wal.deleted_file(), None);
+        disk.open(&name).and_then(|mut file| file.write_at(&backup, 0)).expect("a segment");
+        wal.check_files();
+        assert_eq!(wal.deleted_file(), Some(name));
+    }
+}

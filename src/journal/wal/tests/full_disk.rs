@@ -1,7 +1,9 @@
 //! The log on a disk that is full or slow.
 
 use super::{SEGMENT, entries, entry, open, options, recovered, take_small_snapshot, write};
+use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::Files;
+use crate::journal::wal::log::NEXT;
 use crate::journal::wal::shared::QUEUED_BYTES_MAX;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::writer::Next;
@@ -105,6 +107,25 @@ fn a_start_on_a_full_disk_keeps_the_reserve() {
     let mut wal = open_large(&disk).expect("a sound log");
     assert!(recovered(&mut wal) == entries(1..=last));
     assert!(wal.check_space(WriteClass::Release).is_err());
+}
+
+#[test]
+fn a_start_on_a_full_disk_keeps_the_prepared_segment() {
+    let disk = Simulated::default();
+    let (mut wal, mut last) = (open_large(&disk).expect("an empty directory"), 0);
+    while Files::list(&disk).expect("a directory").parts.is_empty() {
+        last += 1;
+        write(&mut wal, last, last);
+        wal.shared.wait_until_idle();
+    }
+    drop(wal);
+    let prepared = disk.open(NEXT).expect("a file");
+    disk.set_capacity(Some(disk.used()));
+    let mut wal = open_large(&disk).expect("a sound log");
+    assert!(disk.has(NEXT, &*prepared).expect("a directory"), "another program could take its space");
+    last = write_while_room(&mut wal, last + 1, WriteClass::Growth);
+    drop(wal);
+    assert!(recovered(&mut open_large(&disk).expect("a sound log")) == entries(1..=last));
 }
 
 #[test]
