@@ -376,7 +376,7 @@ impl Shared {
     /// has waited longest for its login; if there is none, the oldest one of [`Shared::spawn_replaceable`]. So
     /// strangers cannot keep others out.
     pub(super) fn acquire_permit(self: &Arc<Self>) -> Option<ClientPermit> {
-        let max = self.atomics.maxclients.load(Ordering::Relaxed) + self.extra_permits.load(Ordering::Relaxed);
+        let max = self.atomics.maxclients.load(Ordering::Relaxed) + self.extra_permit_count();
         self.acquire_permit_below(max).or_else(|| {
             let permit = self.acquire_permit_below(max + REPLACED_AT_ONCE)?;
             (self.close_oldest_login() || self.end_oldest_replaceable()).then_some(permit)
@@ -402,6 +402,11 @@ impl Shared {
             return true;
         }
         false
+    }
+
+    /// The number of permits beyond `maxclients`.
+    pub(super) fn extra_permit_count(&self) -> u64 {
+        self.extra_permits.load(Ordering::Relaxed)
     }
 
     /// A permit beyond `maxclients`.

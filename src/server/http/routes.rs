@@ -194,7 +194,7 @@ fn with_totals(found: Value, acceptor: &Arc<Acceptor>) -> Result<Value, HttpResp
 
 /// Checks whether the server runs commands. The request needs no password.
 async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpResponse, HttpResponse> {
-    match connect(peer, acceptor)?.call(&[b"PING"]).await {
+    match connect(peer, acceptor).await?.call(&[b"PING"]).await {
         Err(CallError::Refused(text)) if !text.starts_with("NOAUTH") && !text.starts_with("NOPERM") => {
             Err(plain(StatusCode::SERVICE_UNAVAILABLE, text))
         }
@@ -203,7 +203,11 @@ async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpRespons
     }
 }
 
-fn connect(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<CommandClient, HttpResponse> {
+async fn connect(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<CommandClient, HttpResponse> {
+    // A busy I/O thread closes the connections of earlier requests late. They must not take all file descriptors.
+    while acceptor.shared.extra_permit_count() >= super::MAX_CONNECTIONS as u64 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
     let stream = acceptor.connect_internally(peer).map_err(|error| HttpResponse::from(CallError::Closed(error)))?;
     Ok(CommandClient::new(stream))
 }
@@ -214,8 +218,8 @@ async fn log_in(
     peer: SocketAddr,
     acceptor: &Arc<Acceptor>,
 ) -> Result<CommandClient, HttpResponse> {
-    let mut client = connect(peer, acceptor)?;
     let hello = hello(headers)?;
+    let mut client = connect(peer, acceptor).await?;
     client.call(&hello.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
     Ok(client)
 }
