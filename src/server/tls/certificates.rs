@@ -17,6 +17,7 @@ use rustls::{
     SupportedProtocolVersion,
 };
 use std::fmt::Display;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -264,9 +265,20 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     if !file.is_file() || file.len() > BYTES_MAX {
         return Err("it must be a regular file of at most 16 MB".to_owned());
     }
-    std::fs::read(path).map_err(reason)
+    // Files in /proc have the length 0, whatever they contain.
+    let mut bytes = Vec::new();
+    std::fs::File::open(path).and_then(|opened| opened.take(file.len()).read_to_end(&mut bytes)).map_err(reason)?;
+    Ok(bytes)
 }
 
 fn text_of(error: impl Display) -> String {
     error.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_more_than_the_length_of_a_file_is_read() {
+        assert_eq!(super::read("/proc/self/maps".as_ref()), Ok(Vec::new()));
+    }
 }
