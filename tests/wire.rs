@@ -309,3 +309,14 @@ fn info_counts_network_bytes() {
     // Includes the reply of CONFIG RESETSTAT, which was sent after the reset.
     assert_eq!(field("total_writes_processed"), 3, "{info}");
 }
+
+#[test]
+fn long_pipeline_that_is_sent_before_any_reply_is_read_gets_all_replies() {
+    let server = Server::start(&[]);
+    let mut stream = std::net::TcpStream::connect(("127.0.0.1", server.port)).expect("the server accepts");
+    stream.set_write_timeout(Some(Duration::from_secs(30))).expect("a socket");
+    let request = redis::cmd("ECHO").arg("x".repeat(100_000)).get_packed_command();
+    (0..1200).for_each(|_| stream.write_all(&request).expect("the server reads"));
+    stream.shutdown(std::net::Shutdown::Write).expect("a socket");
+    assert_eq!(std::io::copy(&mut stream, &mut std::io::sink()).expect("the replies"), 1200 * 100_011);
+}

@@ -161,6 +161,8 @@ pub(super) struct Connection {
     may_have_request: bool,
     /// Whether the outbox exceeded [`MAX_UNSENT_BYTES`] after the last requests. Saves a lock of the outbox.
     was_backlogged: bool,
+    /// The client has closed its sending side, but some of its requests have not run.
+    has_read_all: bool,
     /// The connection closes when its output is sent. It reads nothing more.
     closing: bool,
 }
@@ -189,6 +191,7 @@ impl Connection {
             consumed: 0,
             may_have_request: false,
             was_backlogged: false,
+            has_read_all: false,
             closing: false,
         }
     }
@@ -216,6 +219,7 @@ impl Connection {
                 match self.poll_flush(cx) {
                     Poll::Ready(true) => {}
                     Poll::Ready(false) => return Poll::Ready(()),
+                    Poll::Pending if self.may_read_ahead() => {}
                     Poll::Pending => return self.wait(),
                 }
             }
@@ -310,6 +314,12 @@ impl Connection {
         self.was_backlogged && self.session().outbox.lock().len() > MAX_UNSENT_BYTES
     }
 
+    /// Whether the connection reads requests that cannot run before it has sent output. Many clients send a whole
+    /// pipeline before they read a reply. Those that read meanwhile must not reach the limit of the query buffer.
+    fn may_read_ahead(&self) -> bool {
+        !self.closing && !self.has_read_all && self.input.len() - self.consumed < self.shared.query_buffer_limit() / 2
+    }
+
     /// Sends the replies at the end of the round. `unsent` is the length of the outbox.
     fn queue_replies(&mut self, unsent: usize) {
         self.was_backlogged = unsent > MAX_UNSENT_BYTES;
@@ -323,6 +333,11 @@ impl Connection {
         READ_BUFFER.with_borrow_mut(|buffer| {
             let count = match self.reader.poll_read(cx, buffer) {
                 Poll::Pending => return Poll::Pending,
+                Poll::Ready(Ok(0)) if self.was_backlogged && self.may_have_request && !self.is_suspended() => {
+                    // The connection reads the end again after the requests have run.
+                    self.has_read_all = true;
+                    return Poll::Ready(true);
+                }
                 Poll::Ready(Ok(0)) => {
                     self.closing = self.has_delayed_replies();
                     return Poll::Ready(self.closing);
@@ -334,7 +349,7 @@ impl Connection {
             let bytes = &buffer[..count];
             let mut used = 0;
             self.may_have_request = true;
-            if self.input.is_empty() && !self.is_suspended() {
+            if self.input.is_empty() && self.can_run() {
                 let stopped;
                 (stopped, used) = self.run(bytes);
                 self.may_have_request = stopped != Stopped::NoRequest;
