@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use ahash::RandomState;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::vm::{Script, Sha};
 
@@ -12,7 +12,6 @@ use super::vm::{Script, Sha};
 pub(super) struct Cached {
     pub(super) script: Script,
     source: Rc<[u8]>,
-    is_kept: bool,
     used_at: u64,
 }
 
@@ -22,7 +21,8 @@ pub(super) struct Cache {
     by_sha: HashMap<Sha, Cached, RandomState>,
     by_source: HashMap<Rc<[u8]>, Sha, RandomState>,
     clock: u64,
-    evictable: usize,
+    /// The scripts of EVAL.
+    evictable: HashSet<Sha, RandomState>,
     source_bytes: usize,
 }
 
@@ -56,30 +56,24 @@ impl Cache {
 
     /// Exempts the script from [`Cache::evict`].
     pub(super) fn keep(&mut self, sha: &Sha) {
-        if let Some(cached) = self.by_sha.get_mut(sha)
-            && !std::mem::replace(&mut cached.is_kept, true)
-        {
-            self.evictable -= 1;
-        }
+        self.evictable.remove(sha);
     }
 
     pub(super) fn insert(&mut self, source: &[u8], script: Script) {
         let source: Rc<[u8]> = source.into();
         self.clock += 1;
-        self.evictable += 1;
+        self.evictable.insert(script.sha);
         self.source_bytes += source.len();
         self.by_source.insert(Rc::clone(&source), script.sha);
-        self.by_sha.insert(script.sha, Cached { script, source, is_kept: false, used_at: self.clock });
+        self.by_sha.insert(script.sha, Cached { script, source, used_at: self.clock });
     }
 
-    /// Removes the least recently used script of EVAL if there are more than `limit`. Cost: linear in the size of the
-    /// cache.
+    /// Removes the least recently used script of EVAL if there are more than `limit`. O(`limit`).
     pub(super) fn evict(&mut self, limit: usize) -> Option<Script> {
-        if self.evictable <= limit {
+        if self.evictable.len() <= limit {
             return None;
         }
-        let oldest = self.by_sha.values().filter(|cached| !cached.is_kept).min_by_key(|cached| cached.used_at)?;
-        let sha = oldest.script.sha;
+        let sha = *self.evictable.iter().min_by_key(|sha| self.by_sha[sha].used_at)?;
         self.remove(&sha)
     }
 
@@ -100,7 +94,7 @@ impl Cache {
     fn remove(&mut self, sha: &Sha) -> Option<Script> {
         let cached = self.by_sha.remove(sha)?;
         self.by_source.remove(&cached.source);
-        self.evictable -= usize::from(!cached.is_kept);
+        self.evictable.remove(sha);
         self.source_bytes -= cached.source.len();
         debug_assert_eq!(self.by_source.len(), self.by_sha.len(), "both indexes name the same scripts");
         Some(cached.script)
