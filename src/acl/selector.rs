@@ -167,14 +167,15 @@ impl Selector {
         self.join_keys(b"~")
     }
 
-    /// Like [`Selector::describe_keys`]; `read_write` is the prefix of patterns for reading and writing.
-    fn join_keys(&self, read_write: &[u8]) -> Vec<u8> {
+    /// Like [`Selector::describe_keys`]; `star_prefix` is the prefix of the pattern `*` for reading and writing.
+    fn join_keys(&self, star_prefix: &[u8]) -> Vec<u8> {
         let Some(keys) = &self.keys else { return b"~*".to_vec() };
         let rule = |one: &KeyPattern| {
             let prefix: &[u8] = match one.permission {
                 Permission::READ => b"%R~",
                 Permission::WRITE => b"%W~",
-                _ => read_write,
+                _ if *one.pattern == *b"*" => star_prefix,
+                _ => b"~",
             };
             [prefix, &one.pattern].concat()
         };

@@ -95,9 +95,18 @@ impl Users {
         self.find(name).is_some_and(|user| user.accepts_password(password))
     }
 
-    /// Each user as a line of a file: `user NAME RULE...`.
+    /// Each user as a line of ACL LIST: `user NAME RULE...`.
     pub fn lines(&self) -> Vec<Vec<u8>> {
-        let line = |name: &[u8], user: &User| [b"user ", name, b" ", &user.describe(&self.catalog)].concat();
+        self.lines_with(User::describe)
+    }
+
+    /// Like [`Users::lines`], but a server can load each line.
+    pub fn lines_for_file(&self) -> Vec<Vec<u8>> {
+        self.lines_with(User::rules)
+    }
+
+    fn lines_with(&self, rules: fn(&User, &Catalog) -> Vec<u8>) -> Vec<Vec<u8>> {
+        let line = |name: &[u8], user: &User| [b"user ", name, b" ", &rules(user, &self.catalog)].concat();
         self.by_name.iter().map(|(name, user)| line(name, user)).collect()
     }
 

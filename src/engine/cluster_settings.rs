@@ -71,7 +71,7 @@ impl Engine {
 
     /// The users of this node's own files, in the format of an ACL file.
     pub fn file_users(&self) -> Vec<u8> {
-        self.local.node_settings.users.lines().join(&b'\n')
+        self.local.node_settings.users.lines_for_file().join(&b'\n')
     }
 
     /// Replaces the users of all nodes by those in `text`, which has the format of an ACL file. Closes all connections,

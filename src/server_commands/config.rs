@@ -130,7 +130,7 @@ pub(super) fn rewrite_file(cx: &mut ServerContext<'_>, all: bool) -> Result<(), 
     if config.file().is_none() {
         return Err(CommandError::Text("ERR The server is running without a config file"));
     }
-    config.rewrite_file(all, &cx.engine.local.rights.users.lines()).map_err(|why| {
+    config.rewrite_file(all, &cx.engine.local.rights.users.lines_for_file()).map_err(|why| {
         tracing::warn!("CONFIG REWRITE failed: {why}");
         CommandError::Owned(format!("ERR Rewriting config file: {why}"))
     })?;

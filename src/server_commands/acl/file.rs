@@ -59,7 +59,7 @@ fn save(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if config.aclfile.is_none() {
         return Err(NO_FILE);
     }
-    config.write_acl_file(&cx.engine.local.rights.users.lines()).map_err(|why| {
+    config.write_acl_file(&cx.engine.local.rights.users.lines_for_file()).map_err(|why| {
         tracing::warn!("ACL SAVE failed: {why}");
         CommandError::Text(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",

@@ -231,6 +231,7 @@ fn users_are_loaded_from_options_and_files() {
         A= ["user a on nopass ~* resetchannels +@all", "user b on nopass resetchannels -@all", "user default on nopass ~* &* +@all"]
         "#,
     );
+    stage.play("A: ACL SETUSER b %RW~* ~key\nA= +OK\nA: ACL SAVE\nA= +OK\nA: ACL LOAD\nA= +OK");
     std::fs::write(&path, "user a onn\n").expect("written");
     stage.play("A: ACL LOAD\nA~ -ERR .*:1: Syntax error. WARNING: ACL errors detected, no change .*");
     std::fs::remove_file(&path).expect("removed");
