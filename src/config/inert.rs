@@ -147,6 +147,8 @@ fn appendfilename(name: &[u8]) -> Result<(), &'static str> {
         Err("appendfilename can't be empty")
     } else if name.contains(&b'/') {
         Err("appendfilename can't be a path, just a filename")
+    } else if name == b"holdfast" {
+        Err("appendfilename can't be holdfast, because the log has files with this name")
     } else {
         Ok(())
     }
