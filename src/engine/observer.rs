@@ -104,36 +104,37 @@ impl Family {
 
 /// All observers.
 pub(crate) struct Observers {
-    list: Vec<Box<dyn Observer>>,
+    /// `None` in the place of an observer that is being notified.
+    list: Vec<Option<Box<dyn Observer>>>,
     /// The smallest [`Observer::calls_from_us`]; `None` after an observer may have changed.
     calls_from_us: Option<i64>,
 }
 
 impl Observers {
     pub(super) fn new(families: &[Family]) -> Self {
-        let list = families.iter().filter_map(|family| family.observer).map(|make| make()).collect();
+        let list = families.iter().filter_map(|family| family.observer).map(|make| Some(make())).collect();
         Self { list, calls_from_us: None }
     }
 
     #[cfg(test)]
     pub(super) fn add(&mut self, observer: impl Observer) {
-        self.list.push(Box::new(observer));
+        self.list.push(Some(Box::new(observer)));
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &dyn Observer> {
-        self.list.iter().map(|observer| &**observer)
+        self.list.iter().flatten().map(|observer| &**observer)
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut dyn Observer> {
         self.calls_from_us = None;
-        self.list.iter_mut().map(|observer| &mut **observer)
+        self.list.iter_mut().flatten().map(|observer| &mut **observer)
     }
 
     /// Whether any observer gets a call that took `elapsed_us`. Costs one comparison while no observer changes.
     #[inline]
     pub(super) fn want_call(&mut self, elapsed_us: i64, config: &Config) -> bool {
-        let smallest = || self.list.iter().map(|observer| observer.calls_from_us(config)).min().unwrap_or(i64::MAX);
-        elapsed_us >= *self.calls_from_us.get_or_insert_with(smallest)
+        let smallest = || self.list.iter().flatten().map(|observer| observer.calls_from_us(config)).min();
+        elapsed_us >= *self.calls_from_us.get_or_insert_with(|| smallest().unwrap_or(i64::MAX))
     }
 
     /// Whether any observer needs entries even if the journal keeps none.
@@ -161,10 +162,13 @@ impl Engine {
         self.notify(|observer, engine| observer.locks_changed(engine, &events, call));
     }
 
-    /// Notifies each observer of an event. Events that observers cause meanwhile notify no observer.
+    /// Notifies each observer of an event. If an observer causes another event meanwhile, only the others get that.
     pub(crate) fn notify(&mut self, mut event: impl FnMut(&mut dyn Observer, &mut Self)) {
-        let mut list = std::mem::take(&mut self.local.observers.list);
-        list.iter_mut().for_each(|observer| event(&mut **observer, self));
-        self.local.observers = Observers { list, calls_from_us: None };
+        for at in 0..self.local.observers.list.len() {
+            let Some(mut observer) = self.local.observers.list[at].take() else { continue };
+            event(&mut *observer, self);
+            self.local.observers.list[at] = Some(observer);
+        }
+        self.local.observers.calls_from_us = None;
     }
 }

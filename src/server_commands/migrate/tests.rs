@@ -194,3 +194,20 @@ fn node_of_a_cluster_refuses_to_migrate() {
         "A: MIGRATE h 1 k 0 100\nA= -ERR MIGRATE is not supported on a node of a cluster",
     );
 }
+
+#[test]
+fn sync_stream_gets_the_deletion_of_a_migrated_key() {
+    let (mut stage, mut stream) = (Stage::new(), Vec::new());
+    stage.engine.local.env = Arc::<Target>::default();
+    stage.play("A: SET k v\nA= +OK\nF: SYNC");
+    while stream.is_empty() {
+        stage.advance(1);
+        stream = stage.take_bytes("F");
+    }
+    stage.play("A: MIGRATE h 1 k 0 2000");
+    while stage.take_bytes("A").is_empty() {
+        stage.advance(1);
+        std::thread::sleep(std::time::Duration::from_millis(1));
+    }
+    assert!(stage.take_bytes("F").ends_with(b"DEL\r\n$1\r\nk\r\n"));
+}
