@@ -92,6 +92,8 @@ pub(crate) struct Local {
     pub(super) newest_entry: NewestEntry,
     /// The log that CONFIG SET appendonly yes is starting.
     pub(crate) log_start: Option<LogStart>,
+    /// Locked by the thread that opens a log.
+    pub(super) log_opener: Arc<parking_lot::Mutex<()>>,
     /// Someone has deleted files of the log, and the server still tries to write a new log with all data.
     pub(crate) log_is_deleted: bool,
     /// The locks on directories that the server uses.
@@ -166,6 +168,7 @@ impl Local {
             compactions: Compactions::default(),
             newest_entry: NewestEntry::default(),
             log_start: None,
+            log_opener: Arc::default(),
             log_is_deleted: false,
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),

@@ -30,6 +30,8 @@ pub(crate) struct LogStart {
 }
 
 enum Phase {
+    /// The thread of a cancelled start has not ended yet. With `repairs`, a log that is there may be damaged.
+    Waiting { repairs: bool },
     /// A thread opens the log.
     Opening(Receiver<Result<Wal, String>>),
     /// The log is open, and waits until another snapshot has ended.
@@ -70,10 +72,23 @@ impl ServerContext<'_> {
 impl Engine {
     /// Starts the log at the place that is configured. With `repairs`, a log that is there may be damaged.
     pub(crate) fn start_log(&mut self, repairs: bool) {
-        let (config, guard) = (self.local.config.clone(), self.local.directory_guard.clone());
-        let term = self.journal.last().term + 1;
+        self.local.request_timer(self.replica.now);
+        let phase = Phase::Waiting { repairs };
+        self.local.log_start = Some(LogStart { phase, clients: Vec::new(), next_poll: self.replica.now });
+        self.open_log_in_background();
+    }
+
+    /// Ends [`Phase::Waiting`] if no other thread opens a log. So starts that are cancelled at once leave one thread.
+    fn open_log_in_background(&mut self) {
+        let Local { log_start: Some(start), log_opener, config, directory_guard, env, .. } = &mut self.local else {
+            return;
+        };
+        let Phase::Waiting { repairs } = start.phase else { return };
+        let Some(opener) = log_opener.try_lock_arc() else { return };
+        let (config, guard, term) = (config.clone(), directory_guard.clone(), self.journal.last().term + 1);
         let (sender, opened) = channel();
-        let spawned = self.local.env.run_in_background(Box::new(move || {
+        let spawned = env.run_in_background(Box::new(move || {
+            let _opener = opener;
             // An error means that the start was cancelled; then this closes the log again.
             let _ = sender.send(open_log(&config, &guard, term, repairs));
         }));
@@ -81,9 +96,7 @@ impl Engine {
             // `continue_log_start` sees the closed channel and ends the start.
             tracing::warn!("Cannot start a thread to open the log: {error}");
         }
-        self.local.request_timer(self.replica.now);
-        let phase = Phase::Opening(opened);
-        self.local.log_start = Some(LogStart { phase, clients: Vec::new(), next_poll: self.replica.now });
+        start.phase = Phase::Opening(opened);
     }
 
     /// If someone has deleted or replaced files that a restart needs, starts a new log. All data are in memory, so
@@ -144,6 +157,7 @@ impl Engine {
 
     /// Continues the start of a log when its thread or another snapshot has ended.
     pub(super) fn continue_log_start(&mut self) {
+        self.open_log_in_background();
         let Some(start) = &mut self.local.log_start else { return };
         start.next_poll = Millis(self.replica.now.0 + POLL_INTERVAL_MS);
         if let Phase::Opening(opened) = &start.phase {

@@ -393,3 +393,13 @@ fn start_is_refused_after_a_crash_while_a_deleted_log_was_replaced() {
     stage.finish_log_start();
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
+
+#[test]
+fn cancelled_starts_leave_one_thread() {
+    let (dir, jobs) = (Scratch::new(), Arc::<Jobs>::default());
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    stage.engine.local.env = Arc::<Jobs>::clone(&jobs);
+    let toggle = ["CONFIG SET appendonly yes", "CONFIG SET appendonly no"];
+    stage.pipeline("A", &[&["MULTI"][..], &toggle.repeat(10), &["EXEC"]].concat());
+    assert_eq!(jobs.0.lock().len(), 1);
+}
