@@ -91,6 +91,14 @@ pub fn redisson_name(prefix: &str, key: &[u8]) -> Vec<u8> {
     [prefix.as_bytes(), b":", open, key, close].concat()
 }
 
+/// The keys for which [`redisson_name`] may have returned `channel`. The channel of a fair lock also ends with the
+/// owner, which is `:UUID:THREAD`.
+pub fn keys_of_channel(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let name = memchr::memchr(b':', channel).map_or(channel, |colon| &channel[colon + 1..]);
+    let names = memchr::memrchr_iter(b':', name).take(2).map(|colon| &name[..colon]).chain([name]);
+    names.flat_map(|name| [Some(name), name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"))]).flatten()
+}
+
 /// The format of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockKind {

@@ -109,7 +109,7 @@ impl Engine {
         // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
         let reads_all = !row.is(Flags::MOVABLEKEYS) || self.reads_all_keys(client, row, argv);
         if row.is(Flags::WRITE) && row.spec.keys.is_empty() {
-            self.replica.recorder.listened_keys = self.local.listened_keys();
+            self.replica.recorder.listened_keys = self.local.listened_keys(&self.replica.state);
         }
         // A restart and other nodes know a command only by its declared name.
         let declared = row.is_renamed.then(|| [&[row.spec.name.as_bytes()], &argv[1..]].concat());

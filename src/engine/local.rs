@@ -21,6 +21,8 @@ use super::shared_atomics::SharedAtomics;
 use super::stats::Stats;
 use crate::config::{Config, OutputLimit, ShutdownOptions};
 use crate::journal::{Callback, Position};
+use crate::keyspace::State;
+use crate::lock;
 use crate::pubsub::{Delivery, Kind, PubSub};
 use crate::request::ClientId;
 use crate::script::{self, Functions, Vm};
@@ -32,6 +34,7 @@ use ahash::AHashMap;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Memory usage and content of the script cache and the function libraries.
@@ -250,12 +253,16 @@ impl Local {
             || self.pubsub.has_lock_channels()
     }
 
-    /// The keys that clients watch or wait for, with their databases. `None` if clients of Redisson wait: the server
-    /// cannot tell for which keys.
-    pub(crate) fn listened_keys(&self) -> Option<Vec<(usize, Box<[u8]>)>> {
+    /// The keys that clients watch or wait for, with their databases. For Redisson's clients, only keys in `state`.
+    pub(crate) fn listened_keys(&self, state: &State) -> Vec<(usize, Box<[u8]>)> {
         let queues = self.blocked_clients.by_key.iter().enumerate();
         let awaited = queues.flat_map(|(db, queues)| queues.keys().map(move |key| (db, key.clone())));
-        (!self.pubsub.has_lock_channels()).then(|| self.watchers.keys().cloned().chain(awaited).collect())
+        let mut keys: Vec<_> = self.watchers.keys().cloned().chain(awaited).collect();
+        let locks: BTreeSet<&[u8]> = self.pubsub.lock_channels().flat_map(lock::keys_of_channel).collect();
+        for db in (0..state.databases()).filter(|db| !state.db(*db).is_empty()) {
+            keys.extend(locks.iter().filter(|key| state.value(db, key).is_some()).map(|key| (db, (*key).into())));
+        }
+        keys
     }
 
     /// The output buffer limit of a session.

@@ -532,27 +532,12 @@ impl DbHandle<'_> {
         self.record_replaced(&[a, b]);
     }
 
-    /// Records in each of these databases a change of all keys that any of them contains.
+    /// Records a change of the [listened keys](Recorder::listened_keys) of these databases that any of them contains.
     fn record_replaced(&mut self, replaced: &[usize]) {
-        if !self.recorder.has_listeners {
-            return;
-        }
-        let dbs = &self.state.dbs;
-        if let Some(mut listened) = self.recorder.listened_keys.take() {
-            for (db, key) in listened.extract_if(.., |(db, _)| replaced.contains(db)) {
-                let hash = self.state.hash(&key);
-                if replaced.iter().any(|&db| dbs[db].find(hash, &key).is_some()) {
-                    self.recorder.changes.push(Change { db, key, event: None, kind: ChangeKind::Replaced });
-                }
-            }
-            self.recorder.listened_keys = Some(listened);
-            return;
-        }
-        for db in replaced.iter().map(|&db| &dbs[db]) {
-            for handle in db.handles() {
-                for &seen in replaced {
-                    self.recorder.record(seen, db.items[handle].key.as_bytes(), None, ChangeKind::Replaced);
-                }
+        let Recorder { listened_keys, changes, .. } = self.recorder;
+        for (db, key) in listened_keys.extract_if(.., |(db, _)| replaced.contains(db)) {
+            if replaced.iter().any(|&db| self.state.value(db, &key).is_some()) {
+                changes.push(Change { db, key, event: None, kind: ChangeKind::Replaced });
             }
         }
     }

@@ -109,8 +109,8 @@ pub struct Recorder {
     /// If not, [`Recorder::changes`] stays empty and no key is copied.
     pub has_listeners: bool,
     /// The keys that clients watch or wait for, with their databases. A command that replaces whole databases records
-    /// changes of these only; with `None`, of all keys.
-    pub listened_keys: Option<Vec<(usize, Box<[u8]>)>>,
+    /// changes of these only.
+    pub listened_keys: Vec<(usize, Box<[u8]>)>,
     /// The event classes that `notify-keyspace-events` enables.
     pub events: EventClasses,
     /// Whether reads do not update the access time (CLIENT NO-TOUCH).
@@ -175,7 +175,7 @@ impl Recorder {
     pub fn new(recording: bool) -> Self {
         Self {
             has_listeners: false,
-            listened_keys: None,
+            listened_keys: Vec::new(),
             events: EventClasses::empty(),
             no_touch: false,
             keeps_expired: false,

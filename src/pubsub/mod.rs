@@ -267,6 +267,12 @@ impl<S> PubSub<S> {
     pub fn has_lock_channels(&self) -> bool {
         self.lock_channels > 0
     }
+
+    /// The channels and shard channels on which clients of Redisson may wait for a lock.
+    pub fn lock_channels(&self) -> impl Iterator<Item = &[u8]> {
+        let names = self.has_lock_channels().then(|| self.channels.keys().chain(self.shards.keys()));
+        names.into_iter().flatten().map(|name| &**name).filter(|name| names_lock(Kind::Channel, name))
+    }
 }
 
 fn names_lock(kind: Kind, name: &[u8]) -> bool {

@@ -137,3 +137,17 @@ fn one_owner_cannot_keep_the_lock_from_redisson() {
         "#,
     );
 }
+
+#[test]
+fn replaced_database_reports_only_the_locks_for_which_redisson_waits() {
+    for (key, channel) in [("a:b", "{a:b}"), ("{a}:b", "{a}:b"), ("a:b", "{a:b}:uuid:1"), ("{a}", "{a}:uuid:1")] {
+        let mut stage = crate::transcript::Stage::new();
+        stage.play(&format!("R: SUBSCRIBE redisson_lock__channel:{channel}\nR~ [\nA: MSET {key} 1 other 1\nA= +OK"));
+        let keys = stage.engine.local.listened_keys(&stage.engine.replica.state);
+        assert_eq!(keys, [(0, key.as_bytes().into())]);
+    }
+    for request in ["FLUSHALL", "FLUSHDB", "SWAPDB 0 1", "SWAPDB 1 0"] {
+        let waiter = "R: SUBSCRIBE redisson_lock__channel:{lock}\nR~ [";
+        check(&format!("{waiter}\nA: SET lock a\nA= +OK\nA: {request}\nA= +OK\nR~ [\"message\", .*"));
+    }
+}
