@@ -117,6 +117,8 @@ impl Engine {
         let dirty = self.replica.recorder.begin_command();
         let result = run(&mut self.data_context(client.db, argv, reads_all, context == Context::Script), out);
         self.replica.recorder.end_command(dirty, client.db, argv);
+        // Not only at the end of a script or transaction, which can replace a large value again and again.
+        self.discard_garbage();
         if std::mem::take(&mut self.replica.recorder.flushed_all) {
             self.databases_flushed();
         }
@@ -182,6 +184,29 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
+    use crate::engine::Environment;
+    use crate::keyspace::Garbage;
+    use crate::time::Clock;
+    use std::sync::Arc;
+
+    /// Moves the clock for each value, so that a script can count them.
+    struct SlowDiscard(Arc<Clock>);
+
+    impl Environment for SlowDiscard {
+        fn discard(&self, _: Garbage) {
+            self.0.sleep_us(1_000_000);
+        }
+    }
+
+    #[test]
+    fn deleted_value_is_freed_before_the_script_ends() {
+        let mut stage = crate::transcript::Stage::new();
+        stage.engine.local.env = Arc::new(SlowDiscard(stage.engine.clock()));
+        let script = "local start = redis.call('time')[1] redis.call('setrange', 'k', 1e6, 'x') redis.call('del', 'k') \
+                      return redis.call('time')[1] - start";
+        stage.play(&format!("A: EVAL \"{script}\" 0\nA= :1"));
+    }
+
     #[test]
     fn renamed_commands_are_logged_with_their_declared_names() {
         crate::transcript::replay_with(
