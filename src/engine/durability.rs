@@ -204,7 +204,9 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         // The owners of session locks could not connect while the data were loaded.
+        let start = self.replica.clock.now();
         self.restart_session_locks();
+        self.rewind_clock(start);
         let grace_ms = self.local.config.restart_lease_grace_ms;
         if grace_ms > 0 {
             self.extend_leases(grace_ms);
