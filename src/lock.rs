@@ -160,7 +160,7 @@ pub fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> 
             let owners = || hash.iter().filter(|(field, _)| *field != MODE).take(OWNERS_MAX);
             let (owner, _) = owners().next()?;
             let hold_count = owners().filter_map(|(_, holds)| holds.as_int()).fold(0, i64::saturating_add);
-            let owner = shortened(&owner);
+            let owner = shortened(owner);
             Some(Holders { kind, owner, owner_count: owners().count(), hold_count })
         }
         _ => None,
