@@ -259,6 +259,11 @@ impl Engine {
     /// it, even releases of locks. A long request may not use the space for releases.
     fn check_size(&self, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
         const LONG_BYTES: usize = 4096;
+        /// The journal stores lengths in 32 bits. Only raised limits for requests allow so much.
+        const ENTRY_BYTES_MAX: usize = 2 << 30;
+        if bytes > ENTRY_BYTES_MAX && self.replica.recorder.is_recording() {
+            return Err(CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal"));
+        }
         if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
             self.check_journal(WriteClass::Update)?;
         }
