@@ -201,6 +201,10 @@ fn check_and_repair(disk: &Arc<dyn Disk>, options: &WalOptions, is_member: bool)
         return Err(WalError::Membership("belongs to a node of a cluster"));
     }
     repair::remove_unfinished_start(disk)?;
+    if options.other_data && !options.repair && disk.free_bytes().is_some_and(|free| free < options.segment_bytes / 2) {
+        // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
+        return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));
+    }
     drop_cached_tail(&**disk).map_err(|error| WalError::Io { file: "the newest segment".to_owned(), error })?;
     if options.repair { repair::repair(disk, options.other_data) } else { Ok(()) }
 }
