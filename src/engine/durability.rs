@@ -102,7 +102,7 @@ pub fn open_journal(config: &Config, guard: &DirectoryGuard) -> Result<(Box<dyn 
     if !config.appendonly {
         return Ok((Box::new(Memory::new()), LoggedTime::default()));
     }
-    let log = open_log(config, guard, 0, config.repair)?;
+    let log = open_log(config, guard, 0, false)?;
     let time = log.logged_time();
     Ok((Box::new(log), time))
 }
@@ -162,12 +162,17 @@ fn warn_if_exists(file: &Path, reason: &str) {
 const EXPIRIES_AT_START_MAX: usize = 10_000;
 
 /// Opens the log. `term` is 0 at the start of the server. It is greater if the server has been running without a log:
-/// then the data in the log are not those of the server. With `repair`, removes the damaged part of the log. Waits
-/// until no thread of this process uses the log.
-pub(super) fn open_log(config: &Config, guard: &DirectoryGuard, term: u32, repair: bool) -> Result<Wal, String> {
+/// then the data in the log are not those of the server. For `replaces_deleted` see [`WalOptions`]. Waits until no
+/// thread of this process uses the log.
+pub(super) fn open_log(
+    config: &Config,
+    guard: &DirectoryGuard,
+    term: u32,
+    replaces_deleted: bool,
+) -> Result<Wal, String> {
     warn_of_early_replies(config);
-    let other_data = term > 0;
-    let options = WalOptions { fsync: fsync_policy(config.appendfsync), repair, other_data, ..Default::default() };
+    let (fsync, repair, other_data) = (fsync_policy(config.appendfsync), config.repair, term > 0);
+    let options = WalOptions { fsync, repair, other_data, replaces_deleted, ..Default::default() };
     let (dir, access) = (config.log_dir(), guard.log.lock_arc());
     let mut log = Wal::open(&dir, &options, term).map_err(|error| format!("{}: {error}", dir.display()))?;
     log.keep((access, guard.clone()));

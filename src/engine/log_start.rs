@@ -30,8 +30,8 @@ pub(crate) struct LogStart {
 }
 
 enum Phase {
-    /// The thread of a cancelled start has not ended yet. With `repairs`, a log that is there may be damaged.
-    Waiting { repairs: bool },
+    /// The thread of a cancelled start has not ended yet.
+    Waiting,
     /// A thread opens the log.
     Opening(Receiver<Result<Wal, String>>),
     /// The log is open, and waits until another snapshot has ended.
@@ -70,27 +70,28 @@ impl ServerContext<'_> {
 }
 
 impl Engine {
-    /// Starts the log at the place that is configured. With `repairs`, a log that is there may be damaged.
-    pub(crate) fn start_log(&mut self, repairs: bool) {
+    /// Starts the log at the place that is configured.
+    pub(crate) fn start_log(&mut self) {
         self.local.request_timer(self.replica.now);
-        let phase = Phase::Waiting { repairs };
-        self.local.log_start = Some(LogStart { phase, clients: Vec::new(), next_poll: self.replica.now });
+        self.local.log_start =
+            Some(LogStart { phase: Phase::Waiting, clients: Vec::new(), next_poll: self.replica.now });
         self.open_log_in_background();
     }
 
     /// Ends [`Phase::Waiting`] if no other thread opens a log. So starts that are cancelled at once leave one thread.
     fn open_log_in_background(&mut self) {
+        let replaces_deleted = self.local.log_is_deleted;
         let Local { log_start: Some(start), log_opener, config, directory_guard, env, .. } = &mut self.local else {
             return;
         };
-        let Phase::Waiting { repairs } = start.phase else { return };
+        let Phase::Waiting = start.phase else { return };
         let Some(opener) = log_opener.try_lock_arc() else { return };
         let (config, guard, term) = (config.clone(), directory_guard.clone(), self.journal.last().term + 1);
         let (sender, opened) = channel();
         let spawned = env.run_in_background(Box::new(move || {
             let _opener = opener;
             // An error means that the start was cancelled; then this closes the log again.
-            let _ = sender.send(open_log(&config, &guard, term, repairs));
+            let _ = sender.send(open_log(&config, &guard, term, replaces_deleted));
         }));
         if let Err(error) = spawned {
             // `continue_log_start` sees the closed channel and ends the start.
@@ -119,7 +120,7 @@ impl Engine {
         match self.lock_directories() {
             Ok(()) => {
                 self.local.pause.replacing_log_since = Some(self.replica.now);
-                self.start_log(true);
+                self.start_log();
             }
             Err(error) => {
                 self.fail_log_start(&error.to_string());

@@ -152,7 +152,7 @@ fn apply_changes(engine: &mut Engine, changed: &[&'static str], before: &Config)
     }
     listen(engine, changed)?;
     if changed.contains(&"appendonly") {
-        if config.appendonly { engine.start_log(config.repair) } else { engine.stop_log() }
+        if config.appendonly { engine.start_log() } else { engine.stop_log() }
     } else if changed.contains(&"appendfsync") {
         engine.apply_fsync();
     }

@@ -382,6 +382,7 @@ fn start_is_refused_after_a_crash_while_a_deleted_log_was_replaced() {
     stage.engine.replace_deleted_log();
     // The log is open, but the scan for its snapshot has not begun.
     while !stage.engine.writes_first_snapshot() {
+        assert!(stage.engine.local.log_start.is_some(), "the log cannot be opened");
         stage.engine.continue_log_start();
     }
     let copy = copy_of_log(&dir);

@@ -71,15 +71,6 @@ impl Contents {
         manifest.update(|parts| parts.snapshot = used).or_else(unless_full)
     }
 
-    /// Refuses a log that is only what was left after someone had deleted files.
-    pub(super) fn check_complete(&self) -> Result<(), WalError> {
-        if !self.parts.is_some_and(|parts| parts.lacks_records) {
-            return Ok(());
-        }
-        let text = "was deleted or replaced, and the server ended before its new log was complete".to_owned();
-        Err(WalError::Missing { file: "A file of the log".to_owned(), text })
-    }
-
     /// The server time in a log that ends at `end`.
     pub(super) fn logged_time(&self, end: &End) -> LoggedTime {
         let last = end.time.or(self.snapshot.as_ref().map(|snapshot| snapshot.time));

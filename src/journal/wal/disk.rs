@@ -62,9 +62,15 @@ impl Directory {
     /// Opens the directory at `path`. Creates it if there is none.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         fs::create_dir_all(path)?;
-        // The directory may be new. An error is ignored, because this user may have no right to read the parent.
-        let _ = File::open(path.join("..")).and_then(|parent| parent.sync_all());
         Ok(Self { path: path.to_owned(), handle: File::open(path)? })
+    }
+
+    /// Like [`Directory::open`], for writing. The directory may be new, so this syncs its parent.
+    pub(super) fn open_synced(path: &Path) -> io::Result<Self> {
+        let directory = Self::open(path)?;
+        // An error is ignored, because this user may have no right to read the parent.
+        let _ = File::open(path.join("..")).and_then(|parent| parent.sync_all());
+        Ok(directory)
     }
 
     /// The path of a file. Fails if another directory has replaced this one, because another server may use that one.

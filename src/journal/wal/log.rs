@@ -108,7 +108,11 @@ impl Log {
             Err(error) if is_full(&error) && tail.is_named => {}
             named => named?,
         }
-        let prepared = open_prepared(&*disk, segment_bytes)?;
+        let prepared = match open_prepared(&*disk, segment_bytes) {
+            Err(error) if is_gone(&error) => None,
+            Err(_) => disk.remove(NEXT).map(|()| None)?,
+            Ok(prepared) => Some(prepared),
+        };
         Ok(Self { prepared, earlier_batches, ..Self::in_segment(segment, disk, manifest, segment_bytes, next) })
     }
 
@@ -438,18 +442,18 @@ impl Segment {
     }
 }
 
-/// The file that an earlier process has prepared. On a full disk the log may not get its space a second time. Removes a
-/// file that is too short or has records, which a copy of a running log can contain.
-fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Option<Reserved>> {
-    let bytes = match disk.read_at(NEXT, 0, segment_bytes as usize + 1) {
-        Err(error) if is_gone(&error) => return Ok(None),
-        read => read?,
-    };
+/// The file that an earlier process has prepared. On a full disk the log may not get its space a second time. Refuses a
+/// file with data: after a power loss during its renaming, it can be the newest segment under a second name.
+fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
+    let bytes = disk.read_at(NEXT, 0, segment_bytes as usize + 1)?;
     let len = bytes.len() as u64;
-    if (segment_bytes / 2..=segment_bytes).contains(&len) && trim_zeros(&bytes).is_empty() {
-        return Ok(Some((disk.open(NEXT)?, len)));
+    if !(segment_bytes / 2..=segment_bytes).contains(&len) || !trim_zeros(&bytes).is_empty() {
+        return Err(io::ErrorKind::InvalidData.into());
     }
-    disk.remove(NEXT).map(|()| None)
+    let mut file = disk.open(NEXT)?;
+    // A copy of a log can have holes, for which no space is reserved.
+    erase(&mut *file, 0, len)?;
+    file.sync().map(|()| (file, len))
 }
 
 /// The error of a sync that must not be repeated, even if the disk was only full.

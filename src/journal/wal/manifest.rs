@@ -91,6 +91,15 @@ impl Parts {
         }
     }
 
+    /// Refuses a log that is only what was left after someone had deleted files.
+    pub(super) fn check_complete(&self) -> Result<(), WalError> {
+        if !self.lacks_records {
+            return Ok(());
+        }
+        let text = "was deleted or replaced, and the server ended before its new log was complete".to_owned();
+        Err(WalError::Missing { file: "A file of the log".to_owned(), text })
+    }
+
     /// Takes the files that do not count out of `files`, and names them in `files.parts`.
     pub(super) fn leave_out_newer(&mut self, files: &mut Files) {
         let Some(last) = self.ends else { return };
@@ -285,9 +294,9 @@ impl Manifest {
         self.state.lock().expected_snapshot = index_and_length;
     }
 
-    /// Sets [`Parts::lacks_records`]. Writes nothing if it does not change.
-    pub(super) fn set_lacks_records(&self, lacks: bool) -> io::Result<()> {
-        if self.parts().lacks_records == lacks { Ok(()) } else { self.update(|parts| parts.lacks_records = lacks) }
+    /// Notes that this log ends with record `last`, and that newer files belong to a log with other data.
+    pub(super) fn begin_other_data(&self, last: u64, lacks_records: bool) -> io::Result<()> {
+        self.update(|parts| (parts.ends, parts.lacks_records) = (Some(last), parts.lacks_records || lacks_records))
     }
 
     /// Makes the ballot durable.

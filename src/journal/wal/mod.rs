@@ -113,11 +113,19 @@ pub struct WalOptions {
     /// The server has other data than the log: appended records count once a snapshot of these data is finished. Until
     /// then a restart uses the earlier contents of the log, and no reply waits for the appended records.
     pub other_data: bool,
+    /// With `other_data`: someone has deleted files of the log. What is left is repaired, but no start may use it.
+    pub replaces_deleted: bool,
 }
 
 impl Default for WalOptions {
     fn default() -> Self {
-        Self { fsync: FsyncPolicy::Always, segment_bytes: 32 << 20, repair: false, other_data: false }
+        Self {
+            fsync: FsyncPolicy::Always,
+            segment_bytes: 32 << 20,
+            repair: false,
+            other_data: false,
+            replaces_deleted: false,
+        }
     }
 }
 
@@ -194,19 +202,21 @@ pub struct Wal {
     lock: Option<Arc<dyn Send + Sync>>,
 }
 
-/// The first step of opening a log. Refuses the log of a node on a single server, before any file changes.
-fn check_and_repair(disk: &Arc<dyn Disk>, options: &WalOptions, is_member: bool) -> Result<(), WalError> {
-    // A damaged manifest is reported or repaired later.
-    if !is_member && matches!(Parts::read(&**disk), Ok(Some(parts)) if parts.ballot != Ballot::default()) {
+/// Refuses a log that this server must not use. Changes no file. Accepts a damaged manifest, which the caller reports
+/// or repairs.
+fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Result<(), WalError> {
+    let parts = Parts::read(disk).ok().flatten().unwrap_or_default();
+    if !is_member && parts.ballot != Ballot::default() {
         return Err(WalError::Membership("belongs to a node of a cluster"));
     }
-    repair::remove_unfinished_start(disk)?;
-    if options.other_data && !options.repair && disk.free_bytes().is_some_and(|free| free < options.segment_bytes / 2) {
+    if !options.other_data {
+        return if options.repair { Ok(()) } else { parts.check_complete() };
+    }
+    if !options.replaces_deleted && disk.free_bytes().is_some_and(|free| free < options.segment_bytes / 2) {
         // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
         return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));
     }
-    drop_cached_tail(&**disk).map_err(|error| WalError::Io { file: "the newest segment".to_owned(), error })?;
-    if options.repair { repair::repair(disk, options.other_data) } else { Ok(()) }
+    Ok(())
 }
 
 impl Wal {
@@ -226,7 +236,7 @@ impl Wal {
     /// # Errors
     /// [`WalError`]
     pub fn open(dir: &Path, options: &WalOptions, term: u32) -> Result<Self, WalError> {
-        let directory = Directory::open(dir).map_err(WalError::Directory)?;
+        let directory = Directory::open_synced(dir).map_err(WalError::Directory)?;
         Self::on_disk(Arc::new(directory), options, term, None)
     }
 
@@ -235,7 +245,7 @@ impl Wal {
     /// # Errors
     /// [`WalError`]
     pub fn open_member(dir: &Path, options: &WalOptions, membership: Membership) -> Result<Self, WalError> {
-        let directory = Directory::open(dir).map_err(WalError::Directory)?;
+        let directory = Directory::open_synced(dir).map_err(WalError::Directory)?;
         Self::on_disk(Arc::new(directory), options, 0, Some(membership))
     }
 
@@ -263,14 +273,16 @@ impl Wal {
             let file = file.to_owned();
             move |error| WalError::Io { file, error }
         };
-        check_and_repair(&disk, options, membership.is_some())?;
+        check_usable(&*disk, options, membership.is_some())?;
+        repair::remove_unfinished_start(&disk)?;
+        drop_cached_tail(&*disk).map_err(io("the newest segment"))?;
+        if options.repair || options.replaces_deleted {
+            repair::repair(&disk, options.replaces_deleted)?;
+        }
         if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = &membership {
             founding::found_cluster(&disk, options, *node, *former)?;
         }
         let contents = Contents::find(&*disk, None)?;
-        if !options.repair && !options.other_data {
-            contents.check_complete()?;
-        }
         let mut found = FoundEntries::after(contents.snapshot.clone());
         let (mut records, mut log_bytes) = (0, 0);
         let after = contents.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
@@ -282,15 +294,13 @@ impl Wal {
         })?;
         let logged_time = contents.logged_time(&end);
         let End { mut last, mut tail, last_batches, .. } = end;
-        let mut unfinished = contents.files.parts.iter().filter(|part| *part != log::NEXT);
-        unfinished.try_for_each(|part| disk.remove(part).map_err(io(part)))?;
+        // `Log::resume` examines the file for the next segment.
+        let is_removed = |part: &&String| tail.is_none() || options.other_data || *part != log::NEXT;
+        contents.files.parts.iter().filter(is_removed).try_for_each(|part| disk.remove(part).map_err(io(part)))?;
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), Parts::of(&contents.files))?);
-        if options.repair {
-            manifest.set_lacks_records(options.other_data).map_err(io(MANIFEST))?;
-        }
         let is_new = last == 0 && contents.snapshot.is_none();
         if options.other_data {
-            manifest.update(|parts| parts.ends = Some(last)).map_err(io(MANIFEST))?;
+            manifest.begin_other_data(last, options.replaces_deleted).map_err(io(MANIFEST))?;
             // Its snapshot must not take the name of one that the log has.
             (last, tail) = (last + 1, None);
         }

@@ -29,7 +29,7 @@ impl WalReader {
     /// [`WalError`]
     pub fn logged_time(&self) -> Result<LoggedTime, WalError> {
         let contents = Contents::find(&self.disk, None)?;
-        contents.check_complete()?;
+        contents.parts.unwrap_or_default().check_complete()?;
         let end = contents.read_segments(&self.disk, &mut |_| Ok(()))?;
         Ok(contents.logged_time(&end))
     }

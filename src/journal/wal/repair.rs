@@ -25,9 +25,15 @@ pub(super) fn remove_unfinished_start(disk: &Arc<dyn Disk>) -> Result<(), WalErr
 }
 
 /// Cuts the log off before the first damage, again and again until it is sound. What follows the damage is kept
-/// under other names. With `is_replaced`, the server still has the lost data, and is about to write a new log.
-pub(super) fn repair(disk: &Arc<dyn Disk>, is_replaced: bool) -> Result<(), WalError> {
-    let mut repaired = false;
+/// under other names. With `lacks_records`, the server still has the lost data, and is about to write a new log.
+pub(super) fn repair(disk: &Arc<dyn Disk>, lacks_records: bool) -> Result<(), WalError> {
+    // Even if the files are sound, the operator has decided to continue without the lost records.
+    let mut repaired = !lacks_records && matches!(Parts::read(&**disk), Ok(Some(parts)) if parts.lacks_records);
+    if repaired {
+        let manifest = Manifest::open(Arc::clone(disk), Parts::default())?;
+        let cleared = manifest.update(|parts| parts.lacks_records = false);
+        cleared.map_err(|error| WalError::Io { file: MANIFEST.to_owned(), error })?;
+    }
     loop {
         let read = Contents::find(&**disk, None).and_then(|contents| contents.read_segments(&**disk, &mut |_| Ok(())));
         let (file, offset, text) = match read {
@@ -42,7 +48,7 @@ pub(super) fn repair(disk: &Arc<dyn Disk>, is_replaced: bool) -> Result<(), WalE
         };
         log_warning(&format!("Repairing: {file}: {text}"));
         cut_off(&**disk, &file, offset).map_err(|error| WalError::Io { file, error })?;
-        rewrite_manifest(disk, is_replaced)?;
+        rewrite_manifest(disk, lacks_records)?;
         repaired = true;
     }
 }

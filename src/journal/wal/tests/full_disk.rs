@@ -226,14 +226,14 @@ fn a_snapshot_on_a_full_disk_keeps_space_for_the_next_one() {
     }
 }
 
-/// Otherwise CONFIG SET appendonly yes gets no reply.
 #[test]
 fn a_running_server_starts_no_log_without_a_reserve() {
     let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..WalOptions::default() });
     disk.set_capacity(Some(900_000));
-    assert!(Wal::on_disk(Arc::new(disk), &options, 1, None).is_err());
+    assert!(Wal::on_disk(Arc::new(disk), &options, 1, None).is_err_and(|error| error.to_string().contains("No space")));
 }
 
+/// Otherwise CONFIG SET appendonly yes gets no reply.
 #[test]
 fn a_log_that_is_being_started_fails_on_a_full_disk() {
     let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..options() });
