@@ -160,9 +160,11 @@ impl Engine {
         argv: Argv<'_>,
         first_key: Option<&[u8]>,
     ) -> WriteClass {
+        // Many scripts that have nothing to do with locks begin with these commands.
+        let is_common = ["hset", "zadd"].contains(&row.spec.name);
         if row.spec.logs_value {
             WriteClass::Growth
-        } else if !row.is(Flags::DENYOOM) || self.changes_lock(db, row, argv) {
+        } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {
             WriteClass::Release
         } else if self.all_keys_exist(db, row, argv) || first_key.is_some_and(|key| self.is_held_lock(db, key)) {
             WriteClass::Update
@@ -240,7 +242,7 @@ impl Engine {
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
     /// so that it does not end after half of its changes (Redis 7.0). The exceptions are
-    /// [`Engine::check_script_size`] and [`Engine::check_hard_memory_limit`].
+    /// [`Engine::check_script_size`], [`Engine::check_value_size`] and [`Engine::check_hard_memory_limit`].
     pub(super) fn has_changed_data(&self) -> bool {
         self.replica.recorder.dirty != self.dirty_before
     }

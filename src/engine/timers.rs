@@ -67,7 +67,7 @@ impl Engine {
     pub(super) fn defers_expiry(&self) -> bool {
         self.local.pause.runs(self.replica.now)
             || self.journal.check_space(WriteClass::Expiry).is_err()
-            || self.check_entry_size(self.replica.state.longest_expiring_key_bytes).is_err()
+            || self.check_entry_size(self.replica.state.long_expiring_key_bytes()).is_err()
     }
 
     /// Continues what had to wait because the disk was full or the log was replaced.

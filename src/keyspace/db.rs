@@ -11,6 +11,9 @@ use crate::value::Value;
 use crate::wheel::{Timer, Timers, Wheel};
 use rand::rngs::SmallRng;
 
+/// The deletion of a longer key may not fit into the space that the journal has reserved.
+pub(super) const LONG_KEY_BYTES: usize = 4 << 20;
+
 /// The value, timer and key of an item. A held lock takes these 56 bytes, a cell in the table, and the heap block of
 /// its value.
 pub(super) struct Item {
@@ -53,6 +56,8 @@ pub struct Db {
     pub(super) items: Slab<Item>,
     wheel: Wheel,
     volatile: usize,
+    /// The bytes of the keys with a deadline that are longer than [`LONG_KEY_BYTES`].
+    pub(super) long_expiring_key_bytes: usize,
     /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
     pub(super) lock_count: usize,
     pub(super) tokens: Tokens,
@@ -68,6 +73,7 @@ impl Db {
             items: Slab::new(),
             wheel,
             volatile: 0,
+            long_expiring_key_bytes: 0,
             lock_count: 0,
             tokens: Tokens::default(),
             snapshot: None,
@@ -143,9 +149,15 @@ impl Db {
         } else {
             self.wheel.insert(&mut self.items, handle, at);
             self.volatile += 1;
+            self.long_expiring_key_bytes += self.long_key_bytes(handle);
         }
         self.items.timer_mut(handle).set_wall(deadline.wall);
         after_deadline(self.wheel.wake_for(at))
+    }
+
+    fn long_key_bytes(&self, handle: u32) -> usize {
+        let bytes = self.items[handle].key.as_bytes().len();
+        if bytes > LONG_KEY_BYTES { bytes } else { 0 }
     }
 
     pub(super) fn clear_deadline(&mut self, handle: u32) -> bool {
@@ -155,6 +167,7 @@ impl Db {
         self.wheel.remove(&mut self.items, handle);
         self.items.timer_mut(handle).set_wall(false);
         self.volatile -= 1;
+        self.long_expiring_key_bytes -= self.long_key_bytes(handle);
         debug_assert!(self.wheel.len() <= self.volatile, "each linked timer belongs to a key with a deadline");
         self.lock_count -= usize::from(std::mem::take(&mut self.items[handle].lease).is_lock());
         debug_assert!(self.lock_count <= self.volatile, "each lock has a deadline");

@@ -1,6 +1,6 @@
 //! [`DbHandle`]: how a command reads and changes the keys of one database.
 
-use super::db::{Db, Garbage, Item};
+use super::db::{Db, Garbage, Item, LONG_KEY_BYTES};
 use super::lease_info::LeaseInfo;
 use super::lock_activity::HoldEnd;
 use super::lock_scan::HeldLock;
@@ -219,7 +219,7 @@ impl DbHandle<'_> {
         if !item.lease.is_empty() {
             return item.lease.renew(now, deadline);
         }
-        self.state.longest_expiring_key_bytes = self.state.longest_expiring_key_bytes.max(item.key.as_bytes().len());
+        self.state.had_long_expiring_key |= item.key.as_bytes().len() > LONG_KEY_BYTES;
         let locks = &mut self.recorder.locks;
         let is_lock = lock::is_lock(item.key.as_bytes(), &item.value, &locks.names);
         item.lease = LeaseInfo::begin(self.recorder.author, now, deadline, is_lock);

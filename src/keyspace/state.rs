@@ -20,8 +20,8 @@ pub struct State {
     hasher: RandomState,
     wall_offset_ms: i64,
     pub(super) last_token: u64,
-    /// The length of the longest key that has had a deadline. The journal needs that much space when it expires.
-    pub longest_expiring_key_bytes: usize,
+    /// Whether a long key has ever had a deadline. If not, no database needs to be asked.
+    pub(super) had_long_expiring_key: bool,
     pub(super) snapshot_scan: Option<Box<SnapshotScan>>,
     pub(super) libraries: Libraries,
     /// The scripts that the next leader of the cluster must know.
@@ -39,7 +39,7 @@ impl State {
             hasher: RandomState::new(),
             wall_offset_ms: 0,
             last_token: 0,
-            longest_expiring_key_bytes: 0,
+            had_long_expiring_key: false,
             snapshot_scan: None,
             libraries: Libraries::new(),
             scripts: Scripts::default(),
@@ -94,6 +94,11 @@ impl State {
             }
         }
         false
+    }
+
+    /// The bytes of all very long keys that have a deadline. The journal needs that much space when they expire.
+    pub fn long_expiring_key_bytes(&self) -> usize {
+        if self.had_long_expiring_key { self.dbs.iter().map(|db| db.long_expiring_key_bytes).sum() } else { 0 }
     }
 
     /// Wall time minus server time.

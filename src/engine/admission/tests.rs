@@ -204,6 +204,6 @@ fn errors_repeat_the_request_byte_for_byte() {
 fn request_that_is_too_long_for_the_journal_is_refused() {
     let (mut stage, _journal) = crate::transcript::Stage::with_flaky_journal(crate::config::Config::default());
     // The operating system provides the memory only when it is used.
-    stage.send("A", vec![b"SET".to_vec(), b"k".to_vec(), vec![0; 4 << 30]]);
+    stage.send("A", vec![b"SET".to_vec(), b"k".to_vec(), vec![0; 2 << 30]]);
     stage.play("A~ -ERR The changes exceed 2 GB.*");
 }

@@ -157,6 +157,7 @@ fn scripts_that_add_to_existing_keys_leave_space_for_releases() {
     fixture.script(push, &["jobs"], &[], ":2");
     fixture.journal.refuse(&[WriteClass::Growth, WriteClass::Update]);
     fixture.script(push, &["jobs"], &[], "-MISCONF *");
+    fixture.script("return redis.call('hset', KEYS[1], 'me', 1)", &["lock"], &[], "-MISCONF *");
     fixture.script(UNLOCK, &["lock", "channel", "latch"], &["0", "30000", "me", "publish", "16000"], ":1");
 }
 
@@ -272,7 +273,7 @@ fn full_disk_allows_a_release_that_first_notifies_waiters() {
 #[test]
 fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
     let mut fixture = Fixture::new();
-    let fill = "redis.call('sadd', 'large', ('x'):rep(3e6)) redis.call('set', ('k'):rep(3e6), 1, 'px', 100)";
+    let fill = "redis.call('sadd', 'large', ('x'):rep(3e6)) redis.call('set', ('k'):rep(5e6), 1, 'px', 100)";
     fixture.script(fill, &[], &[], "nil");
     fixture.play(&[("SADD small x", ":1")]);
     fixture.journal.limit_size(2 << 20);
@@ -284,4 +285,5 @@ fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
     fixture.stage.engine.tick();
     fixture.stage.advance(0);
     assert_eq!(fixture.journal.len(), entries + 1);
+    assert_eq!(fixture.stage.engine.replica.state.long_expiring_key_bytes(), 0);
 }
