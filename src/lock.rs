@@ -17,11 +17,6 @@ const MODE: &[u8] = b"mode";
 /// names: LOCKS does not show the failed attempts to take such a lock, and the server may not notify Redisson's clients
 /// when it becomes free. LOCKS LIST omits longer keys, and [`holders`] shortens longer owners.
 pub const NAME_BYTES_MAX: usize = 4096;
-
-/// The part of an owner that reports show.
-pub fn shortened(owner: &[u8]) -> Vec<u8> {
-    owner[..owner.len().min(NAME_BYTES_MAX)].to_vec()
-}
 /// More owners of one lock are not counted. Any client can store a hash with a million fields that looks like a lock.
 const OWNERS_MAX: usize = 1000;
 /// Keys up to this length are searched byte by byte, which costs less than the preparations of [`memmem::find`].
@@ -83,6 +78,11 @@ impl LockNames {
             && !key.starts_with(b"redisson_unlock_latch:")
             && (key.len() < UUID_BYTES || !contains(key, b":rwlock_timeout:"))
     }
+}
+
+/// The part of an owner that reports show.
+pub fn shorten_owner(owner: &[u8]) -> Vec<u8> {
+    owner[..owner.len().min(NAME_BYTES_MAX)].to_vec()
 }
 
 /// The name that Redisson gives to a channel or key that belongs to the lock `key`. Both have the same cluster slot.
@@ -160,7 +160,7 @@ pub fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> 
             let owners = || hash.iter().filter(|(field, _)| *field != MODE).take(OWNERS_MAX);
             let (owner, _) = owners().next()?;
             let hold_count = owners().filter_map(|(_, holds)| holds.as_int()).fold(0, i64::saturating_add);
-            let owner = shortened(owner);
+            let owner = shorten_owner(owner);
             Some(Holders { kind, owner, owner_count: owners().count(), hold_count })
         }
         _ => None,

@@ -48,7 +48,7 @@ pub struct Config {
     /// The value of each setting, in the order of `table::rows`.
     values: Vec<Value>,
     /// The indexes of the settings that CONFIG SET has set.
-    set_later: BTreeSet<usize>,
+    set_at_run_time: BTreeSet<usize>,
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
@@ -79,7 +79,7 @@ impl Default for Config {
         Self {
             settings: settings_of(&values),
             values,
-            set_later: BTreeSet::new(),
+            set_at_run_time: BTreeSet::new(),
             renames: Vec::new(),
             users: Vec::new(),
             file: None,
@@ -153,7 +153,7 @@ impl Config {
             if matches!(row.kind, Kind::Save) {
                 next.values[*index] = Value::Ints(Vec::new());
             }
-            next.set_later.insert(*index);
+            next.set_at_run_time.insert(*index);
             // Redis stores all texts except these two as C strings, which end at the first zero byte.
             let is_whole = !matches!(row.kind, Kind::Text(_)) || matches!(row.name, "requirepass" | "masterauth");
             let text = if is_whole { text } else { before_nul(text) };

@@ -98,7 +98,7 @@ impl Config {
             let write_default = all && row.name != "replicaof";
             let is_default = row.kind.format(&self.values[index]) == row.default.as_bytes();
             let is_missing = !written[index] && (write_default || !is_default);
-            if !(is_missing || has_includes && self.set_later.contains(&index)) {
+            if !(is_missing || has_includes && self.set_at_run_time.contains(&index)) {
                 continue;
             }
             if !std::mem::replace(&mut has_signature, true) {

@@ -161,7 +161,7 @@ pub(super) struct Connection {
     may_have_request: bool,
     /// Whether the outbox exceeded [`MAX_UNSENT_BYTES`] after the last requests. Saves a lock of the outbox.
     was_backlogged: bool,
-    /// The client has closed its sending side, but some of its requests have not run.
+    /// The connection has read ahead up to the end of its input.
     has_read_all: bool,
     /// The connection closes when its output is sent. It reads nothing more.
     closing: bool,
@@ -315,7 +315,7 @@ impl Connection {
     }
 
     /// Whether the connection reads requests that cannot run before it has sent output. Many clients send a whole
-    /// pipeline before they read a reply. Those that read meanwhile must not reach the limit of the query buffer.
+    /// pipeline before they read a reply. It stops at half of the query buffer limit, so that it is not closed.
     fn may_read_ahead(&self) -> bool {
         !self.closing && !self.has_read_all && self.input.len() - self.consumed < self.shared.query_buffer_limit() / 2
     }

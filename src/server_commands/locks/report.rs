@@ -145,9 +145,9 @@ impl<'a> LockView<'a> {
         let seen = |attempts: &Attempts| (attempts.first, attempts.client);
         let queue = engine.local.blocked_clients.queued_owners(lock.db, lock.key);
         let mut owners: WaitsByOwner =
-            queue.map(|(owner, client, since)| (lock::shortened(owner), Some((since, client)))).collect();
+            queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((since, client)))).collect();
         for owner in self.fair_queue(lock).into_iter().flat_map(List::iter).take(FAIR_OWNERS_MAX) {
-            let owner = lock::shortened(owner.bytes(&mut IntBuffer::new()));
+            let owner = lock::shorten_owner(owner.bytes(&mut IntBuffer::new()));
             let known = monitor.attempts.get(lock.db, lock.key, &owner).map(seen);
             owners.entry(owner).or_insert(known);
         }
