@@ -326,15 +326,7 @@ impl ServerContext<'_> {
         let mut functions = self.engine.local.functions.take().expect("a function calls no function");
         let call = ScriptCall { flags: function.flags, read_only, function: Some(&function.name) };
         let flow = self.run_as_script(call, out, |host, out| functions.run(&function, keys, argv, host, out));
-        let has_filled_memory = functions.is_almost_full_with(functions.live_bytes())
-            && !functions.is_almost_full_with(self.engine.local.function_counts.vm_bytes);
         self.engine.local.functions = Some(functions);
-        if has_filled_memory {
-            // Otherwise the functions of all libraries would fail, also those that renew locks.
-            let text = "Values that functions keep between calls fill lua-memory-limit. Loading all libraries again";
-            tracing::warn!(limited = true, "{text}");
-            self.engine.reload_functions();
-        }
         flow
     }
 }

@@ -319,16 +319,6 @@ impl Functions {
         self.vm.set_memory_limit(bytes);
     }
 
-    /// The bytes that Lua used after its last full collection.
-    pub fn live_bytes(&self) -> usize {
-        self.vm.state().meter.live_bytes.get()
-    }
-
-    /// Whether `bytes` leave less than a sixteenth of the memory limit.
-    pub fn is_almost_full_with(&self, bytes: usize) -> bool {
-        bytes > self.vm.state().meter.limit_bytes.get() / 16 * 15
-    }
-
     /// `used_memory_vm_functions`: bytes that Lua has allocated.
     pub fn vm_bytes(&self) -> usize {
         self.vm.memory().vm_bytes

@@ -97,19 +97,3 @@ fn limits_apply_to_all_restored_libraries_together() {
         ));
     }
 }
-
-#[test]
-fn library_that_keeps_all_memory_does_not_stop_other_functions() {
-    Stage::with_options(&["--lua-memory-limit", "2mb"]).play(
-        r##"
-        A: FUNCTION LOAD "#!lua name=leak\nlocal kept redis.register_function('leak', function() while true do kept = {kept} end end)"
-        A= "leak"
-        A: FUNCTION LOAD "#!lua name=good\nredis.register_function('good', function() return #('x'):rep(1000) end)"
-        A= "good"
-        A: FCALL leak 0
-        A~ -.*memory.*
-        A: FCALL good 0
-        A= :1000
-        "##,
-    );
-}
