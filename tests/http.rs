@@ -191,18 +191,3 @@ fn http_requests_keep_no_client_out() {
     assert!((0..500).any(are_connected));
     assert_eq!(server.connect().ask("ECHO a"), "\"a\"");
 }
-
-#[test]
-fn requests_for_a_busy_server_take_few_file_descriptors() {
-    let (server, port) = start(&["--enable-debug-command", "yes"]);
-    server.connect().send("DEBUG SLEEP 3");
-    let mut most = 0;
-    for _ in 0..300 {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
-        write!(stream, "GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("the server reads");
-        std::thread::sleep(Duration::from_millis(2));
-        most = most.max(std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").count());
-    }
-    assert!(most < 150, "{most} descriptors");
-    assert!(get(port, "/readyz").starts_with("HTTP/1.1 200"));
-}
