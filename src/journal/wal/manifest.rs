@@ -91,7 +91,7 @@ impl Parts {
         }
     }
 
-    /// Refuses a log that is only what was left after someone had deleted files.
+    /// Fails if the server has marked this log as incomplete, because files of it were deleted.
     pub(super) fn check_complete(&self) -> Result<(), WalError> {
         if !self.lacks_records {
             return Ok(());
