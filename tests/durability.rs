@@ -480,3 +480,17 @@ fn single_append_only_file_of_redis_6_is_imported() {
         assert_eq!(server.connect().ask("DEL lock"), deleted);
     }
 }
+
+#[test]
+fn append_only_file_without_keys_is_imported_only_once() {
+    let dir = Scratch::new("only-functions");
+    let code = "#!lua name=lib\nredis.register_function('f', function() return 7 end)";
+    let commands = redis::pipe().cmd("FUNCTION").arg("LOAD").arg(code).get_packed_pipeline();
+    std::fs::write(dir.path().join("appendonly.aof"), commands).expect("a file");
+    for _ in 0..2 {
+        let server = start(&dir, &["--logfile", dir.path().join("log").to_str().expect("UTF-8")]);
+        assert_eq!(server.connect().ask("FCALL f 0"), ":7");
+    }
+    let log = std::fs::read_to_string(dir.path().join("log")).expect("a log file");
+    assert_eq!(log.matches("Imported").count(), 1, "{log}");
+}

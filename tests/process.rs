@@ -128,6 +128,21 @@ fn files_of_limited_size_do_not_end_the_server() {
 }
 
 #[test]
+fn shutdown_fails_if_the_log_cannot_take_its_last_entries() {
+    let dir = Scratch::new("unwritten");
+    let mut server = start_with_limits("ulimit -f 40000", &["--dir", dir.text(), "--appendonly", "yes"]);
+    let mut writer = server.connect();
+    writer.send("EVAL \"return redis.call('set', 'k', ('x'):rep(2.1e7))\" 0");
+    let mut client = server.connect();
+    let start = Instant::now();
+    while !client.ask("INFO persistence").contains("aof_last_write_status:err") {
+        assert!(start.elapsed() < SOON, "the log has written the entry");
+    }
+    client.send("SHUTDOWN");
+    assert_eq!(server.end_within(SOON).and_then(|status| status.code()), Some(1));
+}
+
+#[test]
 fn daemonize_fails_in_the_foreground_if_the_port_is_in_use() {
     let server = Server::start(&[]);
     let port = server.port.to_string();

@@ -197,7 +197,7 @@ impl Engine {
                 tracing::warn!("The log in {} is not loaded, because appendonly is no", log_dir.display());
             }
             self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
-        } else if self.journal.last().index > 0 || self.replica.state.all().next().is_some() {
+        } else if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             let (config, name) = (&self.local.config, self.setting(b"appendfilename"));
             for file in [config.dir.join(&name), config.log_dir().join(name + ".manifest")] {
@@ -419,14 +419,18 @@ impl Engine {
 
     /// Writes and syncs all entries, closes the journal and releases the locks on the directories. No command runs
     /// after that. Must be called at the end of the server.
-    pub fn close_journal(&mut self) {
+    ///
+    /// # Errors
+    /// Why the newest entries may not be on the disk. Replies that wait for them are not sent.
+    pub fn close_journal(&mut self) -> Result<(), String> {
         self.halted = true;
         self.replica.read_clock();
         self.log_time();
         self.local.log_start = None;
-        let term = self.journal.last().term + 1;
-        self.journal = Box::new(Memory::of_term(term));
+        self.journal.close()?;
+        self.journal = Box::new(Memory::of_term(self.journal.last().term));
         self.local.directory_guard = DirectoryGuard::default();
         self.local.directory_locks.release_unused();
+        Ok(())
     }
 }

@@ -191,6 +191,13 @@ pub trait Journal: Send {
     fn failure(&self) -> Option<String> {
         None
     }
+    /// Writes and syncs all appended entries, and waits for that. The journal commits no later entry.
+    ///
+    /// # Errors
+    /// The [failure](Journal::failure) of the journal.
+    fn close(&mut self) -> Result<(), String> {
+        Ok(())
+    }
     /// Starts to sync all appended entries, whatever the [`FsyncPolicy`] is.
     fn sync_soon(&mut self) {}
     /// Stores how server time runs, so that a restart can [continue](crate::time::Clock::resume) it. Does nothing

@@ -96,13 +96,13 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
     };
     tracing::info!("Ready to accept connections");
     supervisor::notify(manager.as_deref(), supervisor::READY);
-    let status = first.block_on(signals::wait_for_shutdown(Arc::clone(&shared), exit, signals));
+    let mut status = first.block_on(signals::wait_for_shutdown(Arc::clone(&shared), exit, signals));
     shared.stopping.store(true, std::sync::atomic::Ordering::Relaxed);
     if status == 0 {
         supervisor::notify(manager.as_deref(), supervisor::STOPPING);
         // Skipped after a failure, because the engine may be locked. Replies to entries that are not on disk were not
         // sent.
-        shared.with_engine(Engine::close_journal);
+        shared.with_engine(|engine| status = i32::from(engine.close_journal().is_err()));
     }
     cleanup.run();
     tracing::warn!("holdfast is now ready to exit, bye bye...");

@@ -42,7 +42,7 @@ impl Host {
     /// Stops the server, or kills it if `cleanly` is false, calls `meanwhile`, and starts another server.
     fn restart(&mut self, cleanly: bool, meanwhile: impl FnOnce(&Self)) {
         if cleanly {
-            self.stage.engine.close_journal();
+            self.stage.engine.close_journal().expect("the disk works");
         }
         // The log writes all entries, but a killed server does not log the time.
         self.stage = Stage::new();

@@ -227,7 +227,7 @@ fn node_without_a_cluster_keeps_the_dump_of_a_single_server() {
 fn no_command_runs_after_the_journal_was_closed() {
     let mut stage = Stage::new();
     stage.play("A: SET a 1\nA= +OK");
-    stage.engine.close_journal();
+    stage.engine.close_journal().expect("the disk works");
     stage.play("A: SET a 2\nA! nothing\nB: SET b 1\nB! nothing");
 }
 

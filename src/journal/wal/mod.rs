@@ -539,6 +539,15 @@ impl Journal for Wal {
         self.shared.failure()
     }
 
+    fn close(&mut self) -> Result<(), String> {
+        self.shared.close();
+        if let Some(thread) = self.thread.take() {
+            // A panic of the thread was reported when it happened.
+            let _ = thread.join();
+        }
+        self.failure().map_or(Ok(()), Err)
+    }
+
     fn sync_soon(&mut self) {
         self.shared.sync_soon();
     }
@@ -555,11 +564,8 @@ impl Journal for Wal {
 
 impl Drop for Wal {
     fn drop(&mut self) {
-        self.shared.close();
-        if let Some(thread) = self.thread.take() {
-            // A panic of the thread was reported when it happened.
-            let _ = thread.join();
-        }
+        // The thread has logged an error.
+        let _ = self.close();
     }
 }
 
