@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Replies up to this size do not count for the client whose turn ends, because they are sent next.
-pub(super) const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
+const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 
 impl Engine {
     /// Closes connections until all together are below `maxmemory-clients`. Connections with CLIENT NO-EVICT count, but
@@ -52,6 +52,22 @@ impl Engine {
             self.kill(&session);
             session.outbox.lock().drop_all();
             session.account(&self.local.atomics.client_bytes);
+        }
+    }
+
+    /// Must be called after a blocked client got a reply of `bytes`: with BLMOVE, one element can be the reply to
+    /// thousands of clients. Measuring all connections for each of them would take quadratic time, so the replies may
+    /// exceed the limit by one eighth.
+    pub(super) fn count_reply_to_blocked_client(&mut self, session: &Session, bytes: usize) {
+        if !self.local.atomics.limits_clients() || bytes <= UNCOUNTED_REPLY_BYTES {
+            return;
+        }
+        session.account(&self.local.atomics.client_bytes);
+        self.local.unmeasured_reply_bytes += bytes;
+        if self.local.unmeasured_reply_bytes as u64 > self.local.atomics.client_limit_bytes.load(Ordering::Relaxed) / 8
+        {
+            self.local.unmeasured_reply_bytes = 0;
+            self.evict_clients(None);
         }
     }
 
@@ -98,7 +114,8 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use crate::session::SessionFlags;
-    use crate::transcript::Stage;
+    use crate::transcript::{Stage, split};
+    use std::time::{Duration, Instant};
 
     fn open_ids(stage: &Stage) -> Vec<u64> {
         let mut ids: Vec<u64> = stage.engine.open_sessions().iter().map(|session| session.id).collect();
@@ -174,6 +191,16 @@ mod tests {
     }
 
     #[test]
+    fn replies_to_thousands_of_blocked_clients_take_linear_time() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "20mb"]);
+        (0..5000).for_each(|nth| stage.send(&format!("W{nth}"), split("BLMOVE list list LEFT LEFT 0")));
+        let start = Instant::now();
+        stage.play(&format!("A: RPUSH list {}\nA= :1", "x".repeat(17_000)));
+        assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
+        assert!(stage.engine.local.stats.evicted_clients > 3700);
+    }
+
+    #[test]
     fn oldest_clients_that_have_not_logged_in_are_closed_first() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "300000", "--requirepass", "secret"]);
         stage.play("A: AUTH secret\nA= +OK");
@@ -211,7 +238,7 @@ mod tests {
             let mut stage = Stage::with_options(&["--maxmemory-clients", "150000"]);
             stage.play("R: CLIENT NO-EVICT ON\nR= +OK");
             for n in 0..2000 {
-                stage.send("A", crate::transcript::split(&format!("{request} {name}{n:04}")));
+                stage.send("A", split(&format!("{request} {name}{n:04}")));
             }
             assert_eq!(open_ids(&stage), [1], "{request}");
         }

@@ -140,6 +140,8 @@ pub(crate) struct Local {
     pub(crate) running: ClientId,
     /// Set while the engine serves blocked clients.
     pub(crate) served: Option<Served>,
+    /// The bytes of large replies to blocked clients since such replies last made the engine evict clients.
+    pub(crate) unmeasured_reply_bytes: usize,
     /// Sessions that must be flushed once the engine is unlocked: they got a message or were woken.
     pub(crate) ready: Vec<Arc<Session>>,
     /// The earliest time that [`Local::request_timer`] got since the timer was last set.
@@ -208,6 +210,7 @@ impl Local {
             own_messages_after_reply: Vec::new(),
             running: 0,
             served: None,
+            unmeasured_reply_bytes: 0,
             ready: Vec::new(),
             next_wakeup: None,
             active_expire: true,

@@ -6,7 +6,6 @@
 //! client costs O(log n) for n blocked clients.
 
 use super::blocked_clients::{Attempt, BlockedClient, DiskWait, Served, Wait};
-use super::client_eviction::UNCOUNTED_REPLY_BYTES;
 use super::commands::{Context, Flow, ServerContext};
 use super::{Engine, ServerResult};
 use crate::command::CommandError;
@@ -199,11 +198,7 @@ impl Engine {
         }
         blocked.session.clear_flags(SessionFlags::BLOCKED);
         self.wake(&blocked.session);
-        if self.local.atomics.limits_clients() && reply.len() > UNCOUNTED_REPLY_BYTES {
-            // With BLMOVE, one element can be the reply to thousands of clients.
-            blocked.session.account(&self.local.atomics.client_bytes);
-            self.evict_clients(None);
-        }
+        self.count_reply_to_blocked_client(&blocked.session, reply.len());
     }
 
     /// Ends the wait of `client` with `reply`. No effect if the client no longer waits, or if it waits again: `order`
