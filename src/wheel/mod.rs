@@ -134,6 +134,9 @@ impl Wheel {
     /// if the timer is less than two seconds ahead and was not extended. A time not after [`now`](Wheel::now) means
     /// that `pop_due` has not finished its work.
     pub fn next_deadline(&self) -> Option<u64> {
+        if self.is_empty() {
+            return None;
+        }
         if self.due != NIL || self.cascading != NIL {
             return Some(self.now);
         }
@@ -166,6 +169,11 @@ impl Wheel {
     /// until `next_deadline` handles both cases.
     pub fn pop_due(&mut self, timers: &mut impl Timers, now_ms: u64) -> Option<u32> {
         if now_ms < self.now {
+            return None;
+        }
+        if self.is_empty() {
+            // A server can have a hundred thousand databases, most of which are empty.
+            (self.now, self.cascaded_until) = (now_ms, now_ms + LOOKAHEAD_MS);
             return None;
         }
         let mut moves = 0;
