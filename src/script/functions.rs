@@ -117,9 +117,12 @@ impl Functions {
         if policy == RestorePolicy::Flush {
             self.flush();
         }
-        let names = pending.iter().map(|library| library.name.clone()).collect();
+        let names: Vec<_> = pending.iter().map(|library| library.name.clone()).collect();
+        // All are deleted first, because a function may move from one library to another.
+        for name in &names {
+            self.delete(name);
+        }
         for library in pending {
-            self.delete(&library.name);
             for function in &library.functions {
                 self.functions.insert(function.name.to_ascii_lowercase(), Arc::clone(function));
             }
@@ -142,21 +145,21 @@ impl Functions {
                 }
             }
         }
-        for (library, functions) in self.libraries.iter().filter(|_| policy != RestorePolicy::Flush) {
-            let replaced = libraries.contains(library);
-            if replaced && policy == RestorePolicy::Append {
+        if policy == RestorePolicy::Flush {
+            return Ok(());
+        }
+        let mut replaced = AHashSet::new();
+        for (library, functions) in pending.iter().filter_map(|library| self.libraries.get_key_value(&library.name)) {
+            if policy == RestorePolicy::Append {
                 return exists(b"Library", library);
             }
-            if let Some(existing) =
-                functions.iter().find(|function| names.contains(&function.name.to_ascii_lowercase()))
-                && !replaced
-            {
-                let mut all = pending.iter().flat_map(|library| &library.functions);
-                let new = all.find(|function| function.name.eq_ignore_ascii_case(&existing.name));
-                return exists(b"Function", &new.unwrap_or(existing).name);
-            }
+            replaced.extend(functions.iter().map(|function| &function.name));
         }
-        Ok(())
+        let is_taken = |name: &[u8]| self.find(name).is_some_and(|existing| !replaced.contains(&existing.name));
+        match pending.iter().flat_map(|library| &library.functions).find(|function| is_taken(&function.name)) {
+            Some(function) => exists(b"Function", &function.name),
+            None => Ok(()),
+        }
     }
 
     /// Compiles a library and runs its code, which registers the functions.

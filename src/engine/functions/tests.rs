@@ -97,3 +97,15 @@ fn limits_apply_to_all_restored_libraries_together() {
         ));
     }
 }
+
+#[test]
+fn restore_can_move_a_function_to_another_library() {
+    let code =
+        |library, name| format!("#!lua name={library}\nredis.register_function('{name}', function() return 7 end)");
+    let mut stage = Stage::new();
+    for codes in [[code("a", "g"), code("b", "f")], [code("a", "f"), code("b", "g")]] {
+        let policy = super::RestorePolicy::Replace;
+        stage.engine.load_functions(|functions, host| functions.restore(&codes, policy, host)).expect("valid code");
+        stage.play("A: FCALL f 0\nA= :7\nA: FCALL g 0\nA= :7");
+    }
+}
