@@ -45,7 +45,7 @@ pub(crate) fn holder(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Resul
             _ if hash.iter().all(|(field, _)| field == owner || field == MODE) => Holder::OwnerInOtherFormat,
             _ => Holder::OtherOwner,
         },
-        Value::String(string) if string.to_vec() == owner => Holder::OwnerInOtherFormat,
+        Value::String(string) if string.scalar() == *owner => Holder::OwnerInOtherFormat,
         Value::Hash(_) | Value::String(_) => Holder::OtherOwner,
         _ => return Err(CommandError::WrongType),
     })

@@ -187,8 +187,10 @@ impl Engine {
         if !self.replica.leads() {
             return;
         }
-        for (db, key, _) in self.replica.state.session_locks() {
+        for (db, key, token) in self.replica.state.session_locks() {
             self.start_session_lease(db, &key);
+            // Its connection may be open, and the new lease may be shorter than the old one.
+            self.postpone_extension(token);
         }
     }
 

@@ -317,3 +317,11 @@ fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
     stage.pipeline("B", &["LOCK busy b PX 1000", "LOCK job:2499 b PX 1000 BLOCK 1000"]);
     stage.play("B= nil\nB~ :");
 }
+
+#[test]
+fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
+    let mut stage = Stage::with_options(&["--lock-session-timeout", "60000"]);
+    stage.play("A: LOCK lock a SESSION\nA~ :\nB: CONFIG SET lock-session-timeout 1000\nB= +OK");
+    stage.engine.restart_session_locks();
+    stage.play("advance 5000\nB: LOCK lock b PX 1000\nB= nil");
+}
