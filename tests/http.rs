@@ -191,3 +191,22 @@ fn http_requests_keep_no_client_out() {
     assert!((0..500).any(are_connected));
     assert_eq!(server.connect().ask("ECHO a"), "\"a\"");
 }
+
+#[test]
+fn requests_that_time_out_leave_few_file_descriptors() {
+    let (server, port) = start(&["--enable-debug-command", "yes"]);
+    let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").count();
+    let mut admin = server.connect();
+    assert_eq!(admin.ask("PING"), "+PONG");
+    let before = descriptors();
+    let mut streams: Vec<_> = (0..30).map(|_| TcpStream::connect(("127.0.0.1", port)).expect("it accepts")).collect();
+    // The server accepts in order, so it has accepted all of them now.
+    assert!(get(port, "/healthz").starts_with("HTTP/1.1 200"));
+    // The first request of each connection times out after ten seconds, and the second one begins.
+    admin.send("DEBUG SLEEP 12");
+    std::thread::sleep(Duration::from_millis(200));
+    let requests = "GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(2);
+    streams.iter_mut().for_each(|stream| stream.write_all(requests.as_bytes()).expect("the server reads"));
+    std::thread::sleep(Duration::from_secs(11));
+    assert!(descriptors() <= before + 96, "{} more descriptors", descriptors() - before);
+}
