@@ -318,8 +318,8 @@ pub struct Spec {
     /// Clients count with it how often an owner holds a lock (the key is a hash, and the next argument its field), or
     /// how many permits a semaphore has (the key is a string).
     pub counts_holds: bool,
-    /// The request is short, but its effect can contain most of the value of its key.
-    pub logs_value: bool,
+    /// The request is short, but its effect can contain much stored data, such as the value of its key.
+    pub logs_data: bool,
     /// The arguments stay in memory after the reply, although the command does not have [`Flags::DENYOOM`].
     pub keeps_arguments: bool,
     /// Key positions.
@@ -355,7 +355,7 @@ impl Spec {
             flags,
             replaces_with: &[],
             counts_holds: false,
-            logs_value: false,
+            logs_data: false,
             keeps_arguments: false,
             keys: &[],
             group,

@@ -162,7 +162,7 @@ impl Engine {
     ) -> WriteClass {
         // Many scripts that have nothing to do with locks begin with these commands.
         let is_common = ["hset", "zadd"].contains(&row.spec.name);
-        if row.spec.logs_value {
+        if row.spec.logs_data {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {
             WriteClass::Release
@@ -242,7 +242,7 @@ impl Engine {
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
     /// so that it does not end after half of its changes (Redis 7.0). The exceptions are
-    /// [`Engine::check_script_size`], [`Engine::check_value_size`] and [`Engine::check_hard_memory_limit`].
+    /// [`Engine::check_hard_memory_limit`] and the checks for the size of its entry.
     pub(super) fn has_changed_data(&self) -> bool {
         self.replica.recorder.dirty != self.dirty_before
     }
@@ -261,24 +261,45 @@ impl Engine {
     /// it, even releases of locks. A long request may not use the space for releases.
     fn check_size(&self, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
         const LONG_BYTES: usize = 4096;
-        /// The journal stores lengths in 32 bits. Only raised limits for requests allow so much.
+        if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
+            self.check_journal(WriteClass::Update)?;
+        }
+        self.check_entry_limit(bytes)?;
+        self.check_entry_size(bytes)
+    }
+
+    /// The journal stores lengths in 32 bits.
+    fn check_entry_limit(&self, bytes: usize) -> Result<(), CommandError> {
         const ENTRY_BYTES_MAX: usize = 2 << 30;
         if bytes > ENTRY_BYTES_MAX && self.replica.recorder.is_recording() {
             return Err(CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal"));
         }
-        if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
-            self.check_journal(WriteClass::Update)?;
-        }
-        self.check_entry_size(bytes)
+        Ok(())
     }
 
-    /// [`Engine::check_size`] for a command that logs a part of its value. O(size of the value) if the disk has less
-    /// free space than all data need.
-    pub(super) fn check_value_size(&mut self, db: usize, key: &[u8]) -> Result<(), CommandError> {
+    /// [`Engine::check_size`] for a command of a running transaction. The check of EXEC knows only the size of the
+    /// requests, and their effects can be a hundred times larger.
+    pub(super) fn check_transaction_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
+        if !row.is(Flags::WRITE) {
+            return Ok(());
+        }
+        let bytes = self.entry_bytes_with(argv);
+        let checked = self.check_entry_limit(bytes).and_then(|()| self.check_entry_size(bytes));
+        checked.or_else(|error| if self.completes_lock(db, row, argv) { Ok(()) } else { Err(error) })
+    }
+
+    /// [`Engine::check_size`] for a command that logs stored data: SPOP a part of its value, and SWAPDB the keys of
+    /// session locks. O(size of these data) if the disk has less free space than all data need.
+    pub(super) fn check_data_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
+        const TOKEN_BYTES: usize = 64;
         let all_bytes = self.used_memory() as usize;
         self.check_entry_size(all_bytes).or_else(|_| {
-            let value_bytes = self.replica.db_handle(db).memory_usage(key).unwrap_or(0);
-            self.check_entry_size(self.entry_bytes_with(&[]) + value_bytes)
+            let data_bytes = if row.spec.keys.is_empty() {
+                self.replica.state.session_locks().iter().map(|(_, key, _)| key.len() + TOKEN_BYTES).sum()
+            } else {
+                self.replica.db_handle(db).memory_usage(argv[1]).unwrap_or(0)
+            };
+            self.check_entry_size(self.entry_bytes_with(&[]) + data_bytes)
         })
     }
 

@@ -103,8 +103,8 @@ impl Engine {
         context: Context,
         out: &mut dyn Sink,
     ) -> Result<(), CommandError> {
-        if row.spec.logs_value {
-            self.check_value_size(client.db, argv[1])?;
+        if row.spec.logs_data {
+            self.check_data_size(client.db, row, argv)?;
         }
         // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
         let reads_all = !row.is(Flags::MOVABLEKEYS) || self.reads_all_keys(client, row, argv);

@@ -79,6 +79,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             // Checked again, because the rights may have changed since the request was queued.
             let allowed = cx.engine.check_rights(cx.client, row, &argv, Origin::Multi);
             allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)))?;
+            cx.engine.check_transaction_size(cx.client.db, row, &argv)?;
             cx.engine.check_hard_memory_limit(cx.client.db, row, &argv).map(|()| row)
         });
         match checked.map(|row| cx.engine.call(cx.client, row, &argv, Context::Exec, out)) {

@@ -69,6 +69,7 @@ pub(super) const SWAPDB: DataCommand = Command::new(
         summary: "Exchanges two databases for all connections.",
         complexity: "O(1), but O(N) in the number of keys while any client watches, caches or waits for a key.",
         syntax: "index1 index2",
+        logs_data: true,
         ..Spec::new("swapdb", 3, Group::Server, WRITE_FAST)
     },
     swapdb,

@@ -17,7 +17,7 @@ pub(super) const SPOP: DataCommand = Command::new(
         syntax: "key [count]",
         tips: &["nondeterministic_output"],
         history: &[("3.2.0", "Accepts a `count`.")],
-        logs_value: true,
+        logs_data: true,
         ..Spec::new("spop", -2, Group::Set, Flags::WRITE.union(Flags::FAST))
     },
     spop,

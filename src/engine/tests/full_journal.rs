@@ -287,3 +287,23 @@ fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
     assert_eq!(fixture.journal.len(), entries + 1);
     assert_eq!(fixture.stage.engine.replica.state.long_expiring_key_bytes(), 0);
 }
+
+#[test]
+fn transaction_stops_writing_when_its_effects_are_too_large_for_the_disk() {
+    let mut fixture = Fixture::new();
+    fixture.journal.limit_size(2 << 20);
+    fixture.play(&[("MULTI", "+OK")]);
+    (0..3).for_each(|nth| fixture.play(&[(&format!("LOCK {nth}{} a PX 1000", "k".repeat(600_000)), "+QUEUED")]));
+    fixture.play(&[("EXEC", "[:1700000000000000, -MISCONF *"), ("DBSIZE", ":1")]);
+}
+
+#[test]
+fn swapdb_does_not_use_the_space_for_releases() {
+    let mut fixture = Fixture::new();
+    (0..600).for_each(|nth| fixture.play(&[(&format!("LOCK {nth}{} a SESSION", "k".repeat(4000)), ":*")]));
+    fixture.journal.limit_size(2 << 20);
+    fixture.play(&[("SWAPDB 0 1", FULL)]);
+    fixture.journal.limit_size(usize::MAX);
+    fixture.journal.refuse(&[WriteClass::Growth]);
+    fixture.play(&[("SWAPDB 0 1", FULL), ("DBSIZE", ":600")]);
+}
