@@ -47,10 +47,11 @@ impl Outbox {
         self.extend(bytes);
     }
 
-    /// Adds all bytes of a buffer, which is empty afterwards. An empty outbox takes the buffer instead of copying it.
+    /// Adds all bytes of a buffer, which is empty afterwards. An empty outbox takes the buffer instead of copying it,
+    /// unless most of the buffer is unused: limits count only the bytes.
     pub fn push_all(&mut self, bytes: &mut Vec<u8>, ticket: Option<Ticket>) {
         self.delay(ticket);
-        if self.is_empty() {
+        if self.is_empty() && bytes.capacity() <= 2 * bytes.len() + PIECE_BYTES {
             self.bytes.clear();
             self.sent = 0;
             std::mem::swap(&mut self.bytes, bytes);
@@ -262,6 +263,14 @@ mod tests {
             outbox.advance(count);
         }
         assert!(sent == expected && !outbox.has_delayed());
+    }
+
+    #[test]
+    fn outbox_keeps_no_buffer_that_is_mostly_unused() {
+        let (mut outbox, mut reply) = (Outbox::default(), Vec::with_capacity(10 << 20));
+        reply.push(b'x');
+        outbox.push_all(&mut reply, None);
+        assert!(outbox.len() == 1 && outbox.memory_usage() < PIECE_BYTES);
     }
 
     #[test]
