@@ -24,6 +24,7 @@ impl Engine {
         let keys = self.replica.db_handle(db);
         if let Some(Value::List(queue)) = keys.peek(&queue)
             && let Some(first) = queue.iter().next()
+            && first.bytes(&mut IntBuffer::new()).len() <= NAME_BYTES_MAX
         {
             channels.push(([&lock_channel(key), &b":"[..], first.bytes(&mut IntBuffer::new())].concat(), b"0"));
         }

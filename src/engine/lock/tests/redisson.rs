@@ -151,3 +151,11 @@ fn replaced_database_reports_only_the_locks_for_which_redisson_waits() {
         check(&format!("{waiter}\nA: SET lock a\nA= +OK\nA: {request}\nA= +OK\nR~ [\"message\", .*"));
     }
 }
+
+#[test]
+fn long_element_in_the_queue_of_a_fair_lock_is_no_name_of_a_channel() {
+    let mut stage = crate::transcript::Stage::new();
+    let name = "x".repeat(crate::lock::NAME_BYTES_MAX + 1);
+    stage.play(&format!("R: SUBSCRIBE redisson_lock__channel:{{k}}:{name}\nR~ [\nA: SET k 1\nA= +OK"));
+    stage.play(&format!("A: RPUSH redisson_lock_queue:{{k}} {name}\nA= :1\nA: DEL k\nA= :1\nR! nothing"));
+}
