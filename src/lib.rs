@@ -34,7 +34,7 @@
 //! A module uses only modules above it in this list. `tests/tidy/layers.rs` holds the exact table and checks it.
 //!
 //! - [`number`]: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
-//! - [`event`]: classes of keyspace events. [`glob`]: pattern matching.
+//! - [`event`]: classes of keyspace events. [`glob`]: pattern matching. [`shrink`]: frees unused capacity.
 //! - [`time`]: points in time, and the clock. **Invariant:** no other module reads a clock.
 //! - [`reply`]: the parts of a reply. **Invariant:** no bytes, no protocol version, no client.
 //! - [`request`]: the arguments of a request, borrowed or owned.
@@ -173,6 +173,7 @@ pub mod script;
 pub mod server;
 pub mod server_commands;
 pub mod session;
+pub mod shrink;
 pub mod time;
 pub mod tracking;
 pub mod value;

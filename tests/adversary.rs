@@ -530,3 +530,30 @@ fn client_without_a_password_can_send_little_during_a_pause() {
     stranger.try_send_raw(&b"AUTH x\r\n".repeat(100_000));
     assert!(stranger.is_closed_within(Duration::from_secs(5)));
 }
+
+#[test]
+fn finished_request_leaves_no_empty_server_above_maxmemory() {
+    let keys: String = (0..300_000).map(|key| format!(" {key}")).collect();
+    let fill = "local t = {} for n = 1, 30 do t[n] = ('x'):rep(2^20) .. n end";
+    let library = format!("#!lua name=l\\nredis.register_function('f', function() {fill} end)");
+    let cases = [
+        vec![format!("EVAL \"{fill}\" 0")],
+        vec!["EVAL \"local s = ('x'):rep(2^25) s = s .. s\" 0".to_owned()],
+        vec![format!("FUNCTION LOAD \"{library}\""), "FCALL f 0".to_owned()],
+        vec![format!("BLPOP{keys} 0.01")],
+        vec![format!("WATCH{keys}")],
+        vec![format!("SUBSCRIBE{keys}")],
+        vec!["HELLO 3".to_owned(), "SUBSCRIBE c".to_owned(), format!("PUBLISH c {}", "x".repeat(20 << 20))],
+    ];
+    for requests in cases {
+        let server = Server::start(&["--maxmemory", "16mb"]);
+        let mut client = server.connect();
+        requests.iter().for_each(|request| assert!(!client.ask(request).starts_with('-')));
+        drop(client);
+        let (mut client, start) = (server.connect(), Instant::now());
+        while client.ask("SET lock owner") != "+OK" {
+            assert!(start.elapsed() < Duration::from_secs(20), "{:.60}", requests[0]);
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}

@@ -8,6 +8,7 @@ use crate::journal::Position;
 use crate::reply::{Reply, Sink};
 use crate::request::{ClientId, Owned};
 use crate::session::Session;
+use crate::shrink::Shrink;
 use crate::time::Millis;
 use ahash::AHashMap;
 use std::collections::{BTreeSet, VecDeque};
@@ -107,6 +108,13 @@ pub(crate) struct Wait {
     /// `None` for no timeout.
     pub(crate) ttl_ms: Option<i64>,
     pub(crate) on_timeout: Reply,
+}
+
+impl Shrink for BlockedClients {
+    fn shrink_if_sparse(&mut self) {
+        self.by_key.iter_mut().for_each(Shrink::shrink_if_sparse);
+        self.signalled.shrink_if_sparse();
+    }
 }
 
 impl BlockedClients {

@@ -114,8 +114,8 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use crate::session::SessionFlags;
+    use crate::time::Clock;
     use crate::transcript::{Stage, split};
-    use std::time::{Duration, Instant};
 
     fn open_ids(stage: &Stage) -> Vec<u64> {
         let mut ids: Vec<u64> = stage.engine.open_sessions().iter().map(|session| session.id).collect();
@@ -194,9 +194,10 @@ mod tests {
     fn replies_to_thousands_of_blocked_clients_take_linear_time() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "20mb"]);
         (0..5000).for_each(|nth| stage.send(&format!("W{nth}"), split("BLMOVE list list LEFT LEFT 0")));
-        let start = Instant::now();
+        let clock = Clock::system();
+        let start = clock.now();
         stage.play(&format!("A: RPUSH list {}\nA= :1", "x".repeat(17_000)));
-        assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
+        assert!(clock.now().since(start) < 5000);
         assert!(stage.engine.local.stats.evicted_clients > 3700);
     }
 

@@ -8,6 +8,7 @@ use super::commands::Row;
 use crate::command::{CommandError, Flags, Group};
 use crate::request::Argv;
 use crate::session::Client;
+use crate::shrink::Shrink;
 use cap::Cap;
 #[cfg(not(tsan))]
 use mimalloc::MiMalloc as Allocator;
@@ -102,6 +103,27 @@ impl Engine {
         let is_single = row.is(Flags::BLOCKING) || row.spec.group == Group::Transactions && client.watched.is_empty();
         let keeps = (row.spec.keeps_arguments || row.is(Flags::BLOCKING)) && (!is_single || kept_bytes() > LONG_BYTES);
         if keeps && self.is_far_above_maxmemory(kept_bytes()) { Err(OUT_OF_MEMORY) } else { Ok(()) }
+    }
+
+    /// Frees memory that earlier requests needed. Otherwise one large request could leave an empty server above
+    /// `maxmemory`, where no client can take a lock. Must be called regularly.
+    pub(super) fn free_unused_memory(&mut self) {
+        let local = &mut self.local;
+        local.pubsub.shrink_if_sparse();
+        local.watchers.shrink_if_sparse();
+        local.blocked_clients.shrink_if_sparse();
+        local.own_messages.shrink_if_sparse();
+        local.own_messages_after_reply.shrink_if_sparse();
+        local.own_invalidations.shrink_if_sparse();
+        local.event_channel.clear();
+        local.event_channel.shrink_if_sparse();
+        self.replica.recorder.changes.shrink_if_sparse();
+        self.replica.recorder.locks.events.shrink_if_sparse();
+        // Lua collects its garbage only while scripts run. A full collection stops all clients.
+        if self.out_of_memory() {
+            self.local.vm.iter().for_each(|vm| vm.free_garbage());
+            self.local.functions.iter().for_each(|functions| functions.free_garbage());
+        }
     }
 
     /// Allocated bytes. Also updates the peak.

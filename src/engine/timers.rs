@@ -131,6 +131,7 @@ impl Engine {
         if !self.local.tick_paused {
             self.sample_rates();
             self.used_memory();
+            self.free_unused_memory();
             self.save_if_due();
             self.replace_deleted_log();
             self.compact_if_due();

@@ -261,6 +261,9 @@ impl Recorder {
             self.seen = self.seen.max(at);
         }
         self.written.clear();
+        if self.written.capacity() > 1024 {
+            self.written.shrink_to_fit();
+        }
     }
 
     /// The journal position that the reply must wait for; resets it.

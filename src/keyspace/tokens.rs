@@ -2,6 +2,7 @@
 //!
 //! A token belongs to the value, not to the key: a lock that is deleted, overwritten, renamed or moved loses its token.
 
+use crate::shrink::Shrink;
 use ahash::AHashMap;
 
 /// The fencing token of a held lock.
@@ -23,7 +24,7 @@ impl Token {
     }
 }
 
-/// The tokens of one database, by the handles of their items. Uses no heap memory while there are none.
+/// The tokens of one database, by the handles of their items.
 #[derive(Default)]
 pub(super) struct Tokens(AHashMap<u32, u64>);
 
@@ -40,9 +41,7 @@ impl Tokens {
     pub(super) fn remove(&mut self, handle: u32) {
         if !self.0.is_empty() {
             self.0.remove(&handle);
-            if self.0.is_empty() {
-                self.0 = AHashMap::new();
-            }
+            self.0.shrink_if_sparse();
         }
     }
 

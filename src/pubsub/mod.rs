@@ -13,6 +13,7 @@ use ahash::AHashMap as HashMap;
 
 use crate::glob;
 use crate::request::ClientId;
+use crate::shrink::Shrink;
 use subscribers::{Subscribers, SubscriptionId};
 
 /// The three kinds of subscription. They are separate: a shard channel `x` is not the channel `x`.
@@ -97,6 +98,19 @@ impl<S> Default for PubSub<S> {
         let patterns = Patterns { ordered: BTreeMap::new(), ids: HashMap::new() };
         let (channels, shards, clients) = (HashMap::new(), HashMap::new(), HashMap::new());
         Self { channels, shards, patterns, clients, next_id: 0, lock_channels: 0 }
+    }
+}
+
+impl<S> Shrink for PubSub<S> {
+    fn shrink_if_sparse(&mut self) {
+        self.channels.shrink_if_sparse();
+        self.shards.shrink_if_sparse();
+        self.patterns.ids.shrink_if_sparse();
+        for client in self.clients.values_mut() {
+            client.channels.shrink_if_sparse();
+            client.patterns.shrink_if_sparse();
+            client.shards.shrink_if_sparse();
+        }
     }
 }
 

@@ -317,6 +317,13 @@ impl Functions {
         functions.iter().for_each(|function| self.vm.unreference(function.reference));
     }
 
+    /// Frees garbage if it may take much memory.
+    pub fn free_garbage(&self) {
+        if self.vm.has_grown() {
+            self.vm.collect();
+        }
+    }
+
     /// Changes the memory limit of the VM.
     pub fn set_memory_limit(&mut self, bytes: usize) {
         self.vm.set_memory_limit(bytes);

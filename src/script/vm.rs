@@ -98,6 +98,9 @@ pub struct Vm {
 unsafe impl Send for Vm {}
 
 // The main stack always holds these values, so a run needs no lookup.
+/// Less garbage is not worth a full collection.
+const GARBAGE_BYTES_MIN: usize = 1 << 20;
+
 pub(super) const GLOBALS: c_int = 1;
 const ERROR_HANDLER: c_int = 2;
 /// The names of the two tables.
@@ -226,10 +229,33 @@ impl Vm {
     pub(super) fn collect(&self) {
         // SAFETY: a collection runs no code of scripts: 5.1 finalizers exist for userdata only, and the userdata that
         // scripts can make have none.
-        unsafe { ffi::lua_gc(self.l, ffi::LUA_GCCOLLECT, 0) };
+        let collect_once = || unsafe { ffi::lua_gc(self.l, ffi::LUA_GCCOLLECT, 0) };
         let meter = &self.state().meter;
+        // Each collection halves Lua's buffer for concatenations and its table of strings.
+        loop {
+            let before = meter.used_bytes.get();
+            collect_once();
+            if before.saturating_sub(meter.used_bytes.get()) < GARBAGE_BYTES_MIN.max(before / 8) {
+                break;
+            }
+        }
         meter.allocation_failed.set(false);
         meter.live_bytes.set(meter.used_bytes.get());
+    }
+
+    /// Whether the VM has grown by much since the last full collection.
+    pub(super) fn has_grown(&self) -> bool {
+        let meter = &self.state().meter;
+        let live = meter.live_bytes.get();
+        meter.used_bytes.get() > live + GARBAGE_BYTES_MIN.max(live / 8)
+    }
+
+    /// Frees garbage and the arguments of the last script, if they may take much memory.
+    pub fn free_garbage(&self) {
+        if self.has_grown() {
+            self.drop_arguments();
+            self.collect();
+        }
     }
 
     /// Frees the arguments of the last script, which stay in the globals `KEYS` and `ARGV` until the next run.

@@ -1,6 +1,7 @@
 //! The keys that clients cache.
 
 use crate::request::ClientId;
+use crate::shrink::Shrink;
 use indexmap::IndexMap;
 use rand::Rng;
 use smallvec::SmallVec;
@@ -58,6 +59,7 @@ impl Table {
 
     /// Removes a key and returns its readers.
     pub(super) fn remove(&mut self, key: &[u8]) -> Vec<ClientId> {
+        self.keys.shrink_if_sparse();
         self.keys.swap_remove(key).map_or_else(Vec::new, |readers| {
             self.items -= readers.len();
             self.key_bytes -= key.len();
@@ -74,6 +76,7 @@ impl Table {
         if !self.is_full(most) {
             return None;
         }
+        self.keys.shrink_if_sparse();
         let (key, readers) = self.keys.swap_remove_index(random.random_range(0..self.keys.len()))?;
         self.items -= readers.len();
         self.key_bytes -= key.len();

@@ -1,5 +1,6 @@
 //! The hash type. A Redisson lock is a hash from owner to hold count. It has no TTL or replies.
 
+use crate::shrink::Shrink;
 use std::fmt;
 
 use indexmap::map;
@@ -225,7 +226,7 @@ impl HashTable {
     fn remove(&mut self, field: &[u8]) -> bool {
         // A listpack of Redis keeps its order. `shift_remove` is O(n), but n is at most the configured limit.
         let removed = if self.is_hashtable { self.table.swap_remove(field) } else { self.table.shift_remove(field) };
-        table::shrink(&mut self.table);
+        self.table.shrink_if_sparse();
         removed.is_some()
     }
 }

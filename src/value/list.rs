@@ -1,5 +1,6 @@
 //! The list type. It has no TTL, blocking or replies.
 
+use crate::shrink::Shrink;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -45,14 +46,14 @@ impl List {
     /// Removes and returns the first element.
     pub fn pop_front(&mut self) -> Option<StringValue> {
         let popped = self.0.pop_front();
-        self.shrink();
+        self.0.shrink_if_sparse();
         popped
     }
 
     /// Removes and returns the last element.
     pub fn pop_back(&mut self) -> Option<StringValue> {
         let popped = self.0.pop_back();
-        self.shrink();
+        self.0.shrink_if_sparse();
         popped
     }
 
@@ -110,7 +111,7 @@ impl List {
             }
         }
         self.0.drain(..matches.len());
-        self.shrink();
+        self.0.shrink_if_sparse();
         matches.len()
     }
 
@@ -129,7 +130,7 @@ impl List {
             }
         }
         self.0.truncate(free);
-        self.shrink();
+        self.0.shrink_if_sparse();
         matches.len()
     }
 
@@ -138,7 +139,7 @@ impl List {
         self.0.truncate(kept.end);
         let dropped = kept.start.min(self.0.len());
         self.0.drain(..dropped);
-        self.shrink();
+        self.0.shrink_if_sparse();
     }
 
     /// All elements, from either end.
@@ -161,13 +162,6 @@ impl List {
     pub fn memory_usage(&self) -> usize {
         let elements = owned_bytes(self.0.iter().map(StringValue::memory_usage));
         size_of::<VecDeque<StringValue>>() + self.0.capacity() * size_of::<StringValue>() + elements
-    }
-
-    fn shrink(&mut self) {
-        let (len, capacity) = (self.0.len(), self.0.capacity());
-        if capacity > 64 && len < capacity / 4 {
-            self.0.shrink_to(len * 2);
-        }
     }
 
     pub(super) fn unshare(&mut self) {

@@ -6,6 +6,7 @@
 //! the table moves the last entry to the freed index, and because each node knows its parent, the links to the moved
 //! node are updated in O(1).
 
+use crate::shrink::Shrink;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -120,7 +121,7 @@ impl RankTree {
         match self.table.get_index_of(member) {
             Some(index) => {
                 self.remove_at(index as u32);
-                table::shrink(&mut self.table);
+                self.table.shrink_if_sparse();
                 true
             }
             None => false,
@@ -134,7 +135,7 @@ impl RankTree {
             return None;
         }
         let popped = self.remove_at(at);
-        table::shrink(&mut self.table);
+        self.table.shrink_if_sparse();
         Some(popped)
     }
 
@@ -148,7 +149,7 @@ impl RankTree {
             let at = self.at_rank(ranks.start);
             self.remove_at(at);
         }
-        table::shrink(&mut self.table);
+        self.table.shrink_if_sparse();
     }
 
     /// The members at `ranks`, which must exist. O(log n) for the first.

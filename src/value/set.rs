@@ -10,6 +10,7 @@ use super::string::StringValue;
 use super::table::{self, Table};
 use super::{EncodingLimits, owned_bytes};
 use crate::number::parse_int;
+use crate::shrink::Shrink;
 
 /// A set of strings: a sorted array while it contains only integers and few of them, then a hash table.
 ///
@@ -77,7 +78,7 @@ impl Set {
             }
             Encoding::Table(table) => {
                 let removed = table.swap_remove(member).is_some();
-                table::shrink(table);
+                table.shrink_if_sparse();
                 removed
             }
         }
@@ -114,7 +115,7 @@ impl Set {
             Encoding::Ints(ints) => Some(StringValue::from(ints.remove(index))),
             Encoding::Table(table) => {
                 let popped = table.swap_remove_index(index).map(|(member, ())| StringValue::from_byte_string(member));
-                table::shrink(table);
+                table.shrink_if_sparse();
                 popped
             }
         }

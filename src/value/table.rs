@@ -46,10 +46,3 @@ pub(super) fn table_usage<V>(table: &Table<V>) -> usize {
     // One stored hash per entry, one index and one control byte per bucket.
     table.capacity() * (size_of::<(usize, ByteString, V)>() + size_of::<usize>() + 1)
 }
-
-/// Releases memory when a table is mostly empty. Keeps the indexes.
-pub(super) fn shrink<V>(table: &mut Table<V>) {
-    if table.capacity() > 64 && table.len() < table.capacity() / 8 {
-        table.shrink_to(table.len() * 2);
-    }
-}

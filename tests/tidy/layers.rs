@@ -10,6 +10,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("number", &[]),
     ("event", &[]),
     ("glob", &[]),
+    ("shrink", &[]),
     ("time", &[]),
     ("reply", &[]),
     ("request", &[]),
@@ -17,15 +18,15 @@ const MODULES: &[(&str, &[&str])] = &[
     // `resp` splits a line into words: config files have the same quotes as inline requests.
     ("config", &["event", "glob", "reply", "resp"]),
     ("wheel", &[]),
-    ("value", &["number"]),
+    ("value", &["number", "shrink"]),
     ("lock", &["glob", "value"]),
     ("rdb", &["number", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),
-    ("pubsub", &["glob", "request"]),
-    ("tracking", &["reply", "request"]),
+    ("pubsub", &["glob", "shrink", "request"]),
+    ("tracking", &["shrink", "reply", "request"]),
     ("journal", &["time"]),
-    ("keyspace", &["event", "time", "wheel", "value", "lock", "journal"]),
+    ("keyspace", &["event", "shrink", "time", "wheel", "value", "lock", "journal"]),
     // `journal` declares `Entry`, which `apply` runs as commands.
     ("command", &["number", "event", "glob", "time", "reply", "request", "value", "rdb", "journal", "keyspace"]),
     ("replica", &["time", "value", "journal", "keyspace", "command"]),
@@ -36,8 +37,8 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "engine",
         &[
-            "number", "event", "glob", "time", "reply", "request", "resp", "config", "value", "lock", "rdb", "script",
-            "pubsub", "tracking", "journal", "keyspace", "command", "replica", "exchange", "acl", "session",
+            "number", "event", "glob", "shrink", "time", "reply", "request", "resp", "config", "value", "lock", "rdb",
+            "script", "pubsub", "tracking", "journal", "keyspace", "command", "replica", "exchange", "acl", "session",
         ],
     ),
     (

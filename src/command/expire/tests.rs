@@ -174,7 +174,8 @@ fn expiry_of_a_key_does_not_visit_all_databases() {
     let mut stage = crate::transcript::Stage::with_options(&["--databases", "100000"]);
     stage.play("A: SELECT 99999\nA= +OK");
     stage.play("A: EVAL \"for n = 1, 10000 do redis.call('set', n, 1, 'px', 10) end\" 0\nA= nil");
-    let start = std::time::Instant::now();
+    let clock = crate::time::Clock::system();
+    let start = clock.now();
     stage.play("advance 11\nA: DBSIZE\nA= :0");
-    assert!(start.elapsed().as_secs() < 5, "{:?}", start.elapsed());
+    assert!(clock.now().since(start) < 5000);
 }

@@ -6,6 +6,7 @@
 
 use crate::engine::blocked_clients::{BlockedClient, BlockedClients, MISSING};
 use crate::request::ClientId;
+use crate::shrink::Shrink;
 use crate::time::Millis;
 use ahash::AHashMap;
 use std::collections::BTreeSet;
@@ -27,6 +28,15 @@ pub(crate) struct LockQueue {
     grants_before_redisson: u32,
     /// The number of turns in a row in which none of Redisson's clients took the lock.
     missed_turns: u32,
+}
+
+impl LockQueue {
+    fn remove_owner(&mut self, owner: &[u8]) -> Option<QueuedOwner> {
+        let place = self.owners.remove(owner);
+        // The queue stays as long as the lock is held.
+        self.owners.shrink_if_sparse();
+        place
+    }
 }
 
 /// The place of one owner.
@@ -100,7 +110,7 @@ impl BlockedClients {
 
     /// Removes an owner from the queue. Returns the clients that still wait for it; the caller must end their waits.
     pub(super) fn leave_lock_queue(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Vec<ClientId> {
-        let place = self.lock_queue_mut(db, key).and_then(|lock| lock.owners.remove(owner));
+        let place = self.lock_queue_mut(db, key).and_then(|lock| lock.remove_owner(owner));
         let Some(QueuedOwner { order, .. }) = place else { return Vec::new() };
         self.lock_calls_at(db, key, order)
     }
@@ -209,7 +219,7 @@ impl BlockedClients {
             (Some(owner), Some(lock)) => {
                 // The owner may have sent another call since, or have a later timer.
                 if lock.owners.get(&owner).is_some_and(|place| place.call_count == 0 && place.expires_at == at) {
-                    lock.owners.remove(&owner);
+                    lock.remove_owner(&owner);
                 }
             }
             _ => self.end_redisson_turn(db, &key, false),

@@ -12,6 +12,7 @@ use crate::engine::Engine;
 use crate::journal::WriteClass;
 use crate::keyspace::Token;
 use crate::request::ClientId;
+use crate::shrink::Shrink;
 use crate::time::{Deadline, Millis};
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,6 +109,7 @@ impl SessionLocks {
             self.by_client.remove(&(*client, token));
         }
         self.extensions.remove(&(lock.extend_at, token));
+        self.by_token.shrink_if_sparse();
         Some(lock)
     }
 
