@@ -52,7 +52,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Invocation::Serve(config)) => serve(*config),
-        Ok(Invocation::ExportAof(config, dir)) => match server::export_aof(*config, &dir) {
+        Ok(Invocation::ExportAof(config, dir)) => match server::export_aof(&config, &dir) {
             Ok(keys) => {
                 println!("{keys} keys written to {}", dir.display());
                 ExitCode::SUCCESS

@@ -60,3 +60,13 @@ fn export_replaces_no_append_only_file() {
     let (done, output) = export(&dir, "out", &[]);
     assert!(done && output.starts_with("1 keys written to "), "{output}");
 }
+
+#[test]
+fn empty_log_does_not_hide_the_append_only_file_of_redis() {
+    let dir = Scratch::new("export-empty-log");
+    drop(Server::start(&["--dir", dir.text(), "--appendonly", "yes"]));
+    let commands = redis::pipe().set("lock", "A").get_packed_pipeline();
+    std::fs::write(dir.path().join("appendonly.aof"), commands).expect("a file");
+    let (done, output) = export(&dir, "out", &["--appendonly", "yes"]);
+    assert!(done && output.contains("1 keys written to "), "{output}");
+}

@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::engine::{DirectoryLocks, Engine, NoEnvironment};
 use crate::journal::{Journal, Memory, Wal, WalReader};
 use crate::server_commands::FAMILIES;
-use crate::time::{Clock, LoggedTime, Machine};
+use crate::time::{Clock, Machine};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,37 +16,48 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Missing or damaged data, or an error of the disk.
-pub fn export_aof(config: Config, dir: &Path) -> Result<usize, StartError> {
-    let cannot_load = |error: String| StartError::Other(format!("Cannot load the data: {error}"));
-    let (log_dir, appendonly) = (config.log_dir(), config.appendonly);
-    let missing = missing_data(&config);
-    // An image next to a log may be much older than the log.
-    if !appendonly && (Wal::exists(&log_dir) || !config.dir.join(&config.dbfilename).exists()) {
-        return Err(missing);
+pub fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
+    /// A log that a server writes or compacts meanwhile can look damaged or incomplete for a moment.
+    const READINGS_MAX: usize = 4;
+    let mut loaded = load_data(config);
+    for _ in 1..READINGS_MAX {
+        loaded = loaded.or_else(|_| load_data(config));
     }
-    let log = (appendonly && Wal::exists(&log_dir)).then_some(&log_dir);
-    let (journal, logged_time): (Box<dyn Journal>, _) = match log {
-        Some(dir) => {
-            let opened = WalReader::open(dir).and_then(|log| Ok((log.logged_time()?, log)));
-            let (logged_time, log) = opened.map_err(|error| cannot_load(error.to_string()))?;
-            (Box::new(log), logged_time)
-        }
-        None => (Box::new(Memory::new()), LoggedTime::default()),
-    };
-    let clock = Arc::new(Clock::resume(Machine::Real, logged_time));
-    let mut engine =
-        Engine::new(config, clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES).map_err(&cannot_load)?;
-    match log {
-        Some(_) => {}
-        None if appendonly => drop(engine.import_aof().map_err(&cannot_load)?.ok_or(missing)?),
-        None => engine.load_image().map_err(|error| cannot_load(error.to_string()))?,
-    }
+    let mut engine = loaded?;
     // Only `dir` is locked, because a server may use the other directory.
     let written = std::fs::create_dir_all(dir).and_then(|()| {
         let _guard = DirectoryLocks::default().lock(dir)?;
         engine.export_aof(dir)
     });
     written.map_err(|error| StartError::Other(format!("Cannot write {}: {error}", dir.display())))
+}
+
+/// An engine with the data that a server with these settings would load.
+fn load_data(config: &Config) -> Result<Engine, StartError> {
+    let cannot_load = |error: String| StartError::Other(format!("Cannot load the data: {error}"));
+    let log_dir = config.log_dir();
+    let has_log = Wal::exists(&log_dir);
+    // An image next to a log may be much older than the log.
+    if !config.appendonly && (has_log || !config.dir.join(&config.dbfilename).exists()) {
+        return Err(missing_data(config));
+    }
+    let (journal, logged_time): (Box<dyn Journal>, _) = if has_log {
+        let opened = WalReader::open(&log_dir).and_then(|log| Ok((log.logged_time()?, log)));
+        let (logged_time, log) = opened.map_err(|error| cannot_load(error.to_string()))?;
+        (Box::new(log), logged_time)
+    } else {
+        (Box::new(Memory::new()), None)
+    };
+    let clock = Arc::new(Clock::resume(Machine::Real, logged_time.unwrap_or_default()));
+    let mut engine = Engine::new(config.clone(), clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES)
+        .map_err(&cannot_load)?;
+    if !config.appendonly {
+        engine.load_image().map_err(|error| cannot_load(error.to_string()))?;
+    } else if logged_time.is_none() && engine.import_aof().map_err(&cannot_load)?.is_none() && !has_log {
+        // A failed import leaves an empty log, so such a log does not hide the files of redis-server.
+        return Err(missing_data(config));
+    }
+    Ok(engine)
 }
 
 /// The error for a directory without the data that the settings demand. It names other data in that directory.

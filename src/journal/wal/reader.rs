@@ -23,15 +23,16 @@ impl WalReader {
         Ok(Self { disk, last: Position::default() })
     }
 
-    /// The server time that a restart would continue. Reads all of the log.
+    /// The server time that a restart would continue; `None` if the log has no entry and no snapshot. Reads all of the
+    /// log.
     ///
     /// # Errors
     /// [`WalError`]
-    pub fn logged_time(&self) -> Result<LoggedTime, WalError> {
+    pub fn logged_time(&self) -> Result<Option<LoggedTime>, WalError> {
         let contents = Contents::find(&self.disk, None)?;
         contents.parts.unwrap_or_default().check_complete()?;
         let end = contents.read_segments(&self.disk, &mut |_| Ok(()))?;
-        Ok(contents.logged_time(&end))
+        Ok((end.last > 0 || contents.snapshot.is_some()).then(|| contents.logged_time(&end)))
     }
 }
 
