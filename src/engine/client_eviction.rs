@@ -183,6 +183,13 @@ mod tests {
     }
 
     #[test]
+    fn requests_of_blocked_clients_count() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "500000"]);
+        (0..5).for_each(|nth| stage.play(&format!("W{nth}: BLPOP {nth}{} 0", "x".repeat(100_000))));
+        assert_eq!(open_ids(&stage).len(), 1);
+    }
+
+    #[test]
     fn replies_to_blocked_clients_count_at_once() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "300000"]);
         (0..9).for_each(|nth| stage.play(&format!("W{nth}: BLMOVE list list LEFT LEFT 0")));

@@ -9,7 +9,7 @@ use crate::command::args::{self, is};
 use crate::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec};
 use crate::engine::{
     Context, Engine, Flow, MigrateBatch, MigrateError, MigrateReply, Observer, ServerCommand, ServerContext,
-    ServerResult,
+    ServerResult, request_bytes,
 };
 use crate::journal::Position;
 use crate::number;
@@ -227,7 +227,7 @@ impl ServerContext<'_> {
             muted: self.client.is_muted(),
             row,
         });
-        self.client.session.set_flags(SessionFlags::BLOCKED);
+        self.client.session.set_blocked(request_bytes(self.args), &[]);
         local.request_timer(self.engine.replica.now);
         Ok(Flow::Blocked)
     }

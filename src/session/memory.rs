@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 /// Estimates, without the bytes of the names.
 const WATCH_BYTES: usize = 128;
 const SUBSCRIPTION_BYTES: usize = 160;
+const BLOCKED_KEY_BYTES: usize = 256;
 const PREFIX_BYTES: usize = 160;
 /// The buffers for TLS, arguments and replies that a connection may keep. They count only before the login: clients
 /// without a password must not take memory that no limit counts.
@@ -23,7 +24,17 @@ impl Session {
         let output = self.outbox.lock().len();
         let own = size_of::<Self>() + size_of::<Client>();
         let login = if self.has(SessionFlags::NOT_LOGGED_IN) { LOGIN_BYTES } else { 0 };
-        own + login + names + activity.watched * WATCH_BYTES + multi + output + query_buffer_bytes
+        let blocked =
+            if self.has(SessionFlags::BLOCKED) { self.blocked_request_bytes.load(Ordering::Relaxed) } else { 0 };
+        own + login + names + activity.watched * WATCH_BYTES + multi + blocked + output + query_buffer_bytes
+    }
+
+    /// Marks the client as blocked by a request of `request_bytes` that waits for `keys`. The engine keeps the request
+    /// and two copies of each key.
+    pub fn set_blocked(&self, request_bytes: usize, keys: &[Box<[u8]>]) {
+        let key_bytes: usize = keys.iter().map(|key| 2 * key.len() + BLOCKED_KEY_BYTES).sum();
+        self.blocked_request_bytes.store(request_bytes + key_bytes, Ordering::Relaxed);
+        self.set_flags(SessionFlags::BLOCKED);
     }
 
     /// Updates `total`, the sum over all connections, with the current size of this one. A killed connection counts as

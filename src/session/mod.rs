@@ -82,6 +82,8 @@ pub struct Session {
     flags: AtomicU32,
     /// The bytes of requests that were read and have not run.
     query_buffer_bytes: AtomicUsize,
+    /// The memory for the request with which the client was last blocked.
+    blocked_request_bytes: AtomicUsize,
     /// The bytes that [`Session::account`] counted last.
     accounted: AtomicUsize,
     /// The parts of CLIENT LIST that change with each request.
@@ -99,6 +101,7 @@ impl Session {
             info: Mutex::new(info),
             flags: AtomicU32::new(0),
             query_buffer_bytes: AtomicUsize::new(0),
+            blocked_request_bytes: AtomicUsize::new(0),
             accounted: AtomicUsize::new(0),
             activity: SharedActivity::new(created),
         })
