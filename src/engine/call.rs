@@ -8,7 +8,7 @@ use super::observer::Call;
 use super::{Engine, ServerContext};
 use crate::command::{CommandError, DataContext, Flags};
 use crate::journal::mistake::{Mistake, is_made};
-use crate::keyspace::Change;
+use crate::keyspace::{Change, ExpiredKeys};
 use crate::replica::Replica;
 use crate::reply::Sink;
 use crate::request::{Argv, ClientId};
@@ -46,7 +46,13 @@ impl Engine {
             let call = Call { client, row, argv, context };
             self.notify(|observer, engine| observer.script_starts(engine, call));
         }
-        self.replica.recorder.keeps_expired = !row.is(Flags::WRITE | Flags::MAY_REPLICATE) && self.defers_expiry();
+        self.replica.recorder.expired_keys = if row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
+            ExpiredKeys::Delete
+        } else if self.defers_expiry() {
+            ExpiredKeys::Keep
+        } else {
+            ExpiredKeys::DeleteFew
+        };
         self.replica.recorder.elapsed_ms = self.elapsed_ms(context);
         let result = match row.function {
             Function::Data(run) => self.run_data(client, (row, run), argv, context, out).map(|()| Flow::Next),
@@ -58,7 +64,7 @@ impl Engine {
             }
         };
         // The engine may now give free locks to the next owners.
-        self.replica.recorder.keeps_expired = false;
+        self.replica.recorder.expired_keys = ExpiredKeys::Delete;
         self.replica.recorder.elapsed_ms = 0;
         if !self.replica.recorder.changes.is_empty() {
             self.notify_of_changes(Some(client.session.id).filter(|_| context != Context::Script));

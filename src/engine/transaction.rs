@@ -11,6 +11,7 @@ use super::{Engine, rights};
 use crate::acl::Origin;
 use crate::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec};
 use crate::journal::WriteClass;
+use crate::keyspace::ExpiredKeys;
 use crate::reply::Sink;
 use crate::session::{Client, Session, SessionFlags, Transaction, WatchedKey, WatchedKeys};
 use std::sync::Arc;
@@ -171,16 +172,21 @@ impl Engine {
     pub(super) fn add_watch(&mut self, session: Arc<Session>, watched: WatchedKey) {
         let (db, key) = &watched;
         // Deletes the key if its deadline has passed, even during a pause, so that a later deletion is no change.
-        self.replica.recorder.keeps_expired = !self.can_log(WriteClass::Expiry);
+        self.replica.recorder.expired_keys = self.expired_watched_keys();
         self.replica.db_handle(*db).exists(key);
         self.notify_of_changes(None);
         self.local.watchers.entry(watched).or_default().insert(session.id, session);
     }
 
+    /// What happens to watched keys whose deadline has passed.
+    fn expired_watched_keys(&self) -> ExpiredKeys {
+        if self.can_log(WriteClass::Expiry) { ExpiredKeys::Delete } else { ExpiredKeys::Keep }
+    }
+
     /// Deletes watched keys whose deadline has passed, because their expiry counts as a change.
     fn expire_watched(&mut self, client: &Client) {
         self.replica.recorder.has_listeners = self.local.has_listeners();
-        self.replica.recorder.keeps_expired = !self.can_log(WriteClass::Expiry);
+        self.replica.recorder.expired_keys = self.expired_watched_keys();
         for (db, key) in &client.watched {
             self.replica.db_handle(*db).exists(key);
         }

@@ -63,7 +63,7 @@ impl DbHandle<'_> {
             && self.recorder.mode == RecorderMode::Executing
             && db.items[handle].deadline().is_some_and(|deadline| deadline.passed(self.now))
         {
-            if !self.recorder.keeps_expired {
+            if !self.recorder.keeps_expired() {
                 self.expire(handle);
             }
             return (hash, None);
@@ -163,7 +163,7 @@ impl DbHandle<'_> {
     }
 
     fn create(&mut self, hash: u64, key: &[u8], value: Value) -> u32 {
-        debug_assert!(!self.recorder.keeps_expired, "an expired item may have this key");
+        debug_assert!(!self.recorder.keeps_expired(), "an expired item may have this key");
         let now = self.now;
         let handle = self.db_mut().insert(hash, key, value, now);
         self.recorder.record(self.db, key, Some(CREATED), ChangeKind::EventOnly);
@@ -445,8 +445,10 @@ impl DbHandle<'_> {
                 visit(item.key.as_bytes(), &item.value);
             }
         });
-        if self.recorder.mode == RecorderMode::Executing && !self.recorder.keeps_expired {
-            expired.into_iter().for_each(|handle| self.expire(handle));
+        for handle in expired {
+            if self.recorder.mode == RecorderMode::Executing && !self.recorder.keeps_expired() {
+                self.expire(handle);
+            }
         }
         next
     }
@@ -462,7 +464,7 @@ impl DbHandle<'_> {
             if !expired {
                 return Some(item.key.as_bytes().to_vec());
             }
-            if self.recorder.keeps_expired {
+            if self.recorder.keeps_expired() {
                 let mut live = Vec::new();
                 self.for_each(|key, _| live.push(key.to_vec()));
                 return live.into_iter().choose(random);
@@ -501,8 +503,7 @@ impl DbHandle<'_> {
             return;
         }
         let mut expired = Vec::new();
-        if self.recorder.has_listeners && !self.recorder.keeps_expired && self.recorder.mode == RecorderMode::Executing
-        {
+        if self.recorder.has_listeners && self.recorder.mode == RecorderMode::Executing {
             self.recorder.log(self.db, &[b"SWAPDB", a.to_string().as_bytes(), b.to_string().as_bytes()]);
             for (from, to) in [(a, b), (b, a)] {
                 while let Some(handle) = self.state.dbs[from].pop_due(self.now) {

@@ -32,7 +32,7 @@ pub use lease_info::LeaseInfo;
 pub use libraries::{Libraries, LibraryChange};
 pub use lock_activity::{BOUNDS_MS, Histogram, HoldEnd, LockActivity, LockEvent};
 pub use lock_scan::{HeldLock, LockCursor};
-pub use recorder::{Change, ChangeKind, Event, KeyspaceStats, Recorder, RecorderMode};
+pub use recorder::{Change, ChangeKind, Event, ExpiredKeys, KeyspaceStats, Recorder, RecorderMode};
 pub use scripts::{ScriptChange, ScriptSource, Scripts, StoredScript};
 pub use snapshot_scan::SnapshotItem;
 pub use state::State;

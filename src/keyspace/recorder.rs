@@ -62,6 +62,17 @@ impl ChangeKind {
     }
 }
 
+/// What a command does with the expired keys that it finds. They always count as missing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExpiredKeys {
+    /// It deletes them.
+    Delete,
+    /// It deletes them while its entry is small, so that the entry fits into the reserve of a full disk.
+    DeleteFew,
+    /// It keeps them: during CLIENT PAUSE, and while the disk is full.
+    Keep,
+}
+
 /// Whether a command runs or a journal entry is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecorderMode {
@@ -115,8 +126,8 @@ pub struct Recorder {
     pub events: EventClasses,
     /// Whether reads do not update the access time (CLIENT NO-TOUCH).
     pub no_touch: bool,
-    /// Whether expired keys count as missing but are not deleted (CLIENT PAUSE). Must be off for writes.
-    pub keeps_expired: bool,
+    /// What the running command does with the expired keys that it finds. Must be [`ExpiredKeys::Delete`] for writes.
+    pub expired_keys: ExpiredKeys,
     /// Changes in order.
     pub changes: Vec<Change>,
     /// The memory that the `keymiss` events among them need.
@@ -178,7 +189,7 @@ impl Recorder {
             listened_keys: Vec::new(),
             events: EventClasses::empty(),
             no_touch: false,
-            keeps_expired: false,
+            expired_keys: ExpiredKeys::Delete,
             changes: Vec::new(),
             miss_bytes: 0,
             effects: Effects::default(),
@@ -360,6 +371,16 @@ impl Recorder {
     /// Takes the collected effects as a journal entry with this time; `None` if there are none.
     pub fn take_entry(&mut self, at: Millis) -> Option<crate::journal::Entry> {
         (!self.effects.is_empty()).then(|| crate::journal::Entry { at, effects: std::mem::take(&mut self.effects) })
+    }
+
+    /// Whether expired keys count as missing but are not deleted.
+    pub(super) fn keeps_expired(&self) -> bool {
+        const SMALL_ENTRY_BYTES: usize = 512 << 10;
+        match self.expired_keys {
+            ExpiredKeys::Delete => false,
+            ExpiredKeys::DeleteFew => self.effects.as_bytes().len() > SMALL_ENTRY_BYTES,
+            ExpiredKeys::Keep => true,
+        }
     }
 
     /// Reuses the buffer of an entry that is no longer needed.

@@ -376,7 +376,9 @@ impl Journal for Wal {
         // After large entries the log reserves another segment, which needs space, too.
         let needed = entries + self.shared.segment_bytes();
         let is_small = entries < self.shared.segment_bytes().min(self.shared.space()) / 4;
-        if is_small || !self.shared.counts() || self.disk.free_bytes().is_none_or(|free| free >= needed) {
+        // The log may get no space although the disk has some: there are quotas, and limits for the number of files.
+        let gets_space = || self.shared.space() == u64::MAX && self.disk.free_bytes().is_none_or(|free| free >= needed);
+        if is_small || !self.shared.counts() || gets_space() {
             return Ok(());
         }
         Err(Full("No space left on device".to_owned()))

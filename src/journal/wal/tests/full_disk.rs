@@ -194,6 +194,14 @@ fn an_entry_that_does_not_fit_is_refused_before_it_runs() {
 }
 
 #[test]
+fn log_that_gets_no_space_refuses_a_large_entry_whatever_the_disk_reports() {
+    let wal = open_large(&Simulated::default()).expect("an empty directory");
+    wal.shared.wait_until_idle();
+    wal.shared.refuse_writes("Disk quota exceeded".to_owned(), LARGE / 2);
+    wal.check_size(LARGE as usize).expect_err("it does not fit into the reserve");
+}
+
+#[test]
 fn locks_are_renewed_and_released_while_the_disk_is_slow() {
     let disk = Arc::new(Simulated::default());
     let opened = Wal::without_thread(disk, &options(), 0, Clock::manual(Millis(0)), None);
