@@ -184,9 +184,10 @@ impl Table {
     }
 
     /// Whether a segment of this depth may split. If the directory must double for it, the directory must stay small
-    /// compared with the entries. Evenly distributed hashes always meet this condition.
+    /// compared with the entries. Evenly distributed hashes need far less. But the cursor of SCAN lets a client
+    /// choose keys with similar hashes, and operations on a segment that cannot split take linear time.
     fn may_split(&self, depth: u8) -> bool {
-        depth < self.depth || self.depth < MAX_DEPTH && 2 << self.depth <= (self.len / 128).max(8)
+        depth < self.depth || self.depth < MAX_DEPTH && 2 << self.depth <= (self.len / 4).max(8)
     }
 
     fn split(&mut self, place: usize) {

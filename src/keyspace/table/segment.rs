@@ -34,13 +34,15 @@ pub(super) struct Segment {
     cells: Box<[Cell]>,
     len: u32,
     homes: u32,
+    /// With more entries the segment is never [sparse](Segment::is_sparse).
+    sparse_len_max: u32,
     depth: u8,
 }
 
 impl Segment {
     /// A segment without cells.
     pub(super) fn vacant(depth: u8) -> Segment {
-        Segment { cells: Box::default(), len: 0, homes: 0, depth }
+        Segment { cells: Box::default(), len: 0, homes: 0, sparse_len_max: 0, depth }
     }
 
     /// Builds a segment of `entries`, which must be ordered by hash and share `depth` bits. It gets `capacity` cells,
@@ -65,7 +67,13 @@ impl Segment {
             // segment.
             cells.resize(cells.len() + cells.len() / 8 + 1, EMPTY_CELL);
         }
-        Segment { cells: cells.into_boxed_slice(), len, homes: homes as u32, depth }
+        let cells = cells.into_boxed_slice();
+        let mut segment = Segment { cells, len, homes: homes as u32, sparse_len_max: u32::MAX, depth };
+        if segment.is_sparse() {
+            // Its entries crowd at the end, so building it again after the next removal would not make it smaller.
+            segment.sparse_len_max = len - len / 8;
+        }
+        segment
     }
 
     pub(super) fn len(&self) -> usize {
@@ -143,7 +151,7 @@ impl Segment {
     /// Whether less than 70 % of the cells are used and a smaller array is sufficient.
     pub(super) fn is_sparse(&self) -> bool {
         let cells = self.cells.len();
-        self.len() * 10 < cells * 7 && capacity_for(self.len()) < cells
+        self.len() * 10 < cells * 7 && self.len <= self.sparse_len_max && capacity_for(self.len()) < cells
     }
 
     /// The index of the cell where the search for a hash begins.

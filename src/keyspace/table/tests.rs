@@ -271,6 +271,26 @@ fn run(steps: Vec<Step>, hash: fn(u32) -> u32) {
     assert!(pair.table.memory_usage() <= 256);
 }
 
+#[test]
+fn hashes_in_a_narrow_range_leave_the_segments_small() {
+    let mut table = Table::new();
+    (0..60_000).for_each(|key| table.insert(spread(key) | !(u32::MAX >> 9), key));
+    assert!(table.max_cells <= 3 * MAX_CELLS, "{}", table.max_cells);
+}
+
+#[test]
+fn crowded_segment_is_not_rebuilt_after_each_removal() {
+    let mut table = Table::new();
+    (0..4000).for_each(|key| table.insert(u32::MAX - key, key));
+    let address = |table: &Table| table.directory[table.place(u32::MAX)].cells().as_ptr();
+    let rebuilds = (0..4000).filter(|key| {
+        let before = address(&table);
+        assert!(table.remove(u32::MAX - key, *key));
+        address(&table) != before
+    });
+    assert!(rebuilds.count() < 100);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
