@@ -4,9 +4,8 @@
 use super::{LONGEST, READ};
 use crate::command::args::{self, is};
 use crate::command::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Group, KeySpec, Spec};
-use crate::keyspace::Typed;
 use crate::reply::Sink;
-use crate::value::StringValue;
+use crate::value::{IntBuffer, StringValue};
 use std::ops::Range;
 
 pub(super) const LCS: DataCommand = Command::new(
@@ -22,8 +21,12 @@ pub(super) const LCS: DataCommand = Command::new(
 );
 
 fn lcs(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let (a, b) = (operand(cx, cx.args[1]), operand(cx, cx.args[2]));
-    let (a, b) = (a?, b?);
+    // Counts hits and misses.
+    for key in &cx.args[1..3] {
+        cx.keys.read(key);
+    }
+    let (mut a_buffer, mut b_buffer) = (IntBuffer::new(), IntBuffer::new());
+    let (a, b) = (operand(cx, cx.args[1], &mut a_buffer)?, operand(cx, cx.args[2], &mut b_buffer)?);
     let (mut wants_len, mut wants_matches, mut with_len, mut min_len) = (false, false, false, 0);
     let mut rest = cx.args[3..].iter();
     while let Some(word) = rest.next() {
@@ -42,27 +45,25 @@ fn lcs(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if wants_len && wants_matches {
         return Err(CommandError::Text("ERR If you want both the length and indexes, please just use IDX."));
     }
-    let table = Table::of(&a, &b)?;
+    let table = Table::of(a, b)?;
     if wants_len {
         out.int(table.len());
     } else if wants_matches {
-        let mut matches = table.matches(&a, &b);
+        let mut matches = table.matches(a, b);
         matches.retain(|(at, _)| at.len() >= min_len);
         write_matches(&matches, table.len(), with_len, out);
     } else {
-        let matches = table.matches(&a, &b);
+        let matches = table.matches(a, b);
         let common: Vec<u8> = matches.iter().rev().flat_map(|(at, _)| &a[at.clone()]).copied().collect();
         out.bulk(&common);
     }
     Ok(())
 }
 
-fn operand(cx: &mut DataContext<'_>, key: &[u8]) -> Result<Vec<u8>, CommandError> {
+fn operand<'a>(cx: &'a DataContext<'_>, key: &[u8], buffer: &'a mut IntBuffer) -> Result<&'a [u8], CommandError> {
     const NO_STRING: CommandError = CommandError::Text("ERR The specified keys must contain string values");
-    match cx.keys.read(key) {
-        Some(value) => StringValue::of(value).map(StringValue::to_vec).ok_or(NO_STRING),
-        None => Ok(Vec::new()),
-    }
+    let string = cx.keys.peek_as::<StringValue>(key).map_err(|_| NO_STRING)?;
+    Ok(string.map_or(b"", |string| string.scalar().bytes(buffer)))
 }
 
 fn write_matches(matches: &[(Range<usize>, Range<usize>)], len: i64, with_len: bool, out: &mut dyn Sink) {
