@@ -44,6 +44,8 @@ pub(super) trait DiskFile: Send {
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Replaces `len` bytes at `offset` by zeros that take no space. The length of the file does not change.
     fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()>;
+    /// Reserves space for the holes of the file. A copy of a log can have them where the original has zeros.
+    fn fill_holes(&mut self) -> io::Result<()>;
     /// Syncs the written data.
     fn sync(&mut self) -> io::Result<()>;
     /// Another handle of the file. If both sync at the same time, only one may get the error.
@@ -198,6 +200,19 @@ impl DiskFile for File {
     fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()> {
         let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
         Ok(fallocate(self, flags, offset.cast_signed(), len.cast_signed())?)
+    }
+
+    fn fill_holes(&mut self) -> io::Result<()> {
+        let found = self.metadata()?;
+        match found.len().saturating_sub(found.blocks() * 512) {
+            0 => Ok(()),
+            missing if free_bytes(self).is_some_and(|free| free < missing) => Err(Errno::ENOSPC.into()),
+            _ => match fallocate(self, FallocateFlags::empty(), 0, found.len().cast_signed()) {
+                // Such a file system cannot reserve space.
+                Err(Errno::EOPNOTSUPP) => Ok(()),
+                filled => Ok(filled?),
+            },
+        }
     }
 
     fn sync(&mut self) -> io::Result<()> {

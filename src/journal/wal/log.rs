@@ -415,8 +415,8 @@ impl Segment {
         let name = segment_name(tail.first);
         let mut file = disk.open(&name)?;
         let mut reserved = tail.len;
-        match erase(&mut *file, tail.at, tail.torn_until) {
-            // A file system that copies on write needs space even for that.
+        match erase(&mut *file, tail.at, tail.torn_until).and_then(|()| file.fill_holes()) {
+            // A file system that copies on write needs space even for the zeros.
             Err(error) if is_full(&error) => {
                 file.punch_hole(tail.at, tail.len - tail.at)?;
                 reserved = tail.at;
@@ -451,8 +451,7 @@ fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut file = disk.open(NEXT)?;
-    // A copy of a log can have holes, for which no space is reserved.
-    erase(&mut *file, 0, len)?;
+    file.fill_holes()?;
     file.sync().map(|()| (file, len))
 }
 

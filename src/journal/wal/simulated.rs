@@ -310,6 +310,10 @@ impl DiskFile for Opened {
         self.write_at(&vec![0; len as usize], offset)
     }
 
+    fn fill_holes(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn sync(&mut self) -> io::Result<()> {
         drop(self.disk.delay_syncs());
         let mut inner = self.disk.0.lock();

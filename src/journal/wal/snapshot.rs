@@ -52,9 +52,12 @@ const RESERVE: &str = "holdfast.reserve";
 /// limits that suit most lock servers. Returns false if the disk has no space for that: the next snapshot must find it.
 pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes: u64) -> bool {
     let bytes = (snapshot_bytes + snapshot_bytes / 4).clamp(segment_bytes / 4, segment_bytes);
+    let names = disk.list().unwrap_or_default();
+    if names.iter().any(|name| name == RESERVE) {
+        return disk.open(RESERVE).and_then(|mut file| file.fill_holes()).is_ok();
+    }
     // A snapshot that is being written has taken the space.
-    let is_reserve = |name: &String| name == RESERVE || name.strip_suffix(PART).is_some_and(is_snapshot);
-    disk.list().is_ok_and(|names| names.iter().any(is_reserve)) || disk.create(RESERVE, bytes).is_ok()
+    names.iter().any(|name| name.strip_suffix(PART).is_some_and(is_snapshot)) || disk.create(RESERVE, bytes).is_ok()
 }
 
 /// A snapshot without damage.
