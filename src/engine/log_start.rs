@@ -138,6 +138,7 @@ impl Engine {
 
     /// Stops the log, or cancels its start. All entries are on disk then.
     pub(crate) fn stop_log(&mut self) {
+        self.extend_delayed_leases();
         self.end_log_start(&Reply::Error("ERR appendonly was set to no while the log was being started".to_owned()));
         self.drop_log(None);
         self.local.log_is_deleted = false;
@@ -189,18 +190,22 @@ impl Engine {
             _ if !self.writes_first_snapshot() => {}
             Ok(()) => {
                 self.local.log_is_deleted = false;
-                let paused_since = self.local.pause.replacing_log_since;
-                if let Some(since) = paused_since {
-                    // No holder could renew its lease meanwhile.
-                    self.extend_leases(self.replica.now.since(since));
-                }
+                let was_paused = self.extend_delayed_leases();
                 self.end_log_start(&Reply::Status("OK".to_owned()));
-                if paused_since.is_some() {
+                if was_paused {
                     self.resume_deferred();
                 }
             }
             Err(error) => self.fail_log_start(&error.to_string()),
         }
+    }
+
+    /// If writes have waited for the replacement of a deleted log, extends the leases by that time, because no holder
+    /// could renew them. Returns whether writes have waited.
+    fn extend_delayed_leases(&mut self) -> bool {
+        let Some(since) = self.local.pause.replacing_log_since else { return false };
+        self.extend_leases(self.replica.now.since(since));
+        true
     }
 
     /// The error after which the journal can commit nothing more. The server must then end at once. If a log fails that

@@ -361,6 +361,19 @@ fn waiters_and_watchers_end_no_lease_while_a_log_is_replaced() {
 }
 
 #[test]
+fn leases_are_extended_if_the_log_is_turned_off_while_it_is_replaced() {
+    let dir = Scratch::new();
+    let mut stage = Stage::with_options(&["--dir", dir.text()]);
+    stage.play("A: SET lock a PX 1000\nA= +OK\nA: CONFIG SET appendonly yes");
+    stage.finish_log_start();
+    std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
+    stage.engine.journal.check_files();
+    stage.engine.replace_deleted_log();
+    stage.clock.advance_us(2_000_000);
+    stage.play("B: CONFIG SET appendonly no\nB= +OK\nB: PTTL lock\nB= :1000");
+}
+
+#[test]
 fn scheduled_compaction_starts_before_the_next_bgsave() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
