@@ -3,6 +3,7 @@
 use crate::harness::{Connection, Scratch, Server};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -113,19 +114,52 @@ fn full_disk_allows_releases_but_no_new_locks() {
     assert_eq!(server.connect().ask("EXISTS a b c d hash:a hash:b hash:c hash:d new"), ":5");
 }
 
+fn wait_until_compaction_fails(client: &mut Connection) {
+    let started = Instant::now();
+    while !client.ask("INFO persistence").contains("aof_last_bgrewrite_status:err") {
+        assert!(started.elapsed() < Duration::from_secs(60), "no compaction fails");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
 #[test]
 fn flushall_frees_a_disk_that_has_no_space_for_a_compaction() {
     let Some(disk) = SmallDisk::new("flushall") else { return };
     let server = disk.start();
     let mut client = server.connect();
     write_until_full(&mut client, 1000);
-    let started = Instant::now();
-    while !client.ask("INFO persistence").contains("aof_last_bgrewrite_status:err") {
-        assert!(started.elapsed() < Duration::from_secs(60), "no compaction fails");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until_compaction_fails(&mut client);
     assert_eq!(client.ask("FLUSHALL"), "+OK");
     wait_until_lock_is_granted(&mut client);
+}
+
+#[test]
+fn failed_compaction_is_repeated_soon_after_large_values_were_deleted() {
+    let Some(disk) = SmallDisk::new("compaction-retry") else { return };
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask("EVAL \"for n = 1, 5000 do redis.call('set', n, 1) end\" 0"), "nil");
+    write_until_full(&mut client, 1000);
+    wait_until_compaction_fails(&mut client);
+    let delete = "EVAL \"for _, key in ipairs(redis.call('keys', 'filler*')) do redis.call('del', key) end\" 0";
+    assert_eq!(client.ask(delete), "nil");
+    let deleted = Instant::now();
+    wait_until_lock_is_granted(&mut client);
+    assert!(deleted.elapsed() < Duration::from_secs(30));
+}
+
+#[test]
+fn copy_of_a_log_with_holes_gets_its_reserve_again() {
+    let dir = Scratch::new("holes");
+    let start = || Server::start(&["--dir", dir.text(), "--appendonly", "yes"]);
+    assert_eq!(start().connect().ask("SET lock token"), "+OK");
+    let script = "cp -a --sparse=always appendonlydir copy && rm -r appendonlydir && mv copy appendonlydir";
+    assert!(Command::new("sh").args(["-c", script]).current_dir(dir.path()).status().expect("a shell").success());
+    assert_eq!(start().connect().ask("GET lock"), "\"token\"");
+    for file in std::fs::read_dir(dir.path().join("appendonlydir")).expect("a log") {
+        let found = file.and_then(|file| file.metadata()).expect("a file");
+        assert!(found.len() <= 4096 || found.blocks() * 512 >= found.len(), "{found:?}");
+    }
 }
 
 #[test]

@@ -332,11 +332,15 @@ impl Engine {
     }
 
     /// Whether the request may give a deadline to a lock that the running script or transaction has taken. No limit
-    /// refuses that, because the lock would never expire.
+    /// refuses that, because the lock would never expire. But a script that does it for a million keys must end.
     pub(super) fn completes_lock(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
-        ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
+        const EXCEPTION_BYTES_MAX: usize = 256 << 10;
+        let completes = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
             && self.has_changed_data()
-            && self.replica.db_handle(db).deadline(argv[1]) == Some(None)
+            && self.local.memory.exception_bytes < EXCEPTION_BYTES_MAX
+            && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
+        self.local.memory.exception_bytes += if completes { request_bytes(argv) } else { 0 };
+        completes
     }
 
     /// The approximate size of the next journal entry after this request.

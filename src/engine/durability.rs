@@ -19,6 +19,8 @@ pub(crate) const COMMANDS: &[ServerCommand] = &[BGREWRITEAOF];
 
 /// The pause after a failed compaction before the server starts another one by itself.
 const RETRY_S: i64 = 60;
+/// The shortest such pause while the disk is full.
+const FULL_RETRY_S: i64 = 3;
 
 const BGREWRITEAOF: ServerCommand = ServerCommand::engine(
     Spec {
@@ -377,7 +379,9 @@ impl Engine {
         let is_full =
             status.as_ref().is_some_and(|status| status.wants_snapshot || has_shrunk && status.write_error.is_some());
         let pause_s = match (compactions.failures, is_full) {
-            (1.., _) if !has_shrunk => RETRY_S,
+            // Someone may have deleted large values or other files, and the space for renewals does not last long.
+            (1.., true) if !has_shrunk => (10 * compactions.duration_s.unwrap_or(0)).clamp(FULL_RETRY_S, RETRY_S),
+            (1.., false) if !has_shrunk => RETRY_S,
             // The server refuses writes until the compaction has freed space.
             (_, true) => 0,
             (_, false) => config.auto_aof_rewrite_min_interval_s,

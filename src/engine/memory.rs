@@ -34,13 +34,15 @@ pub(crate) struct Memory {
     pub(crate) startup_bytes: u64,
     /// What the process used when the running script or transaction first wrote far above `maxmemory`.
     pub(super) request_start_bytes: Option<u64>,
+    /// The size of the requests of that script or transaction for which [`Engine::completes_lock`] has lifted a limit.
+    pub(super) exception_bytes: usize,
 }
 
 impl Memory {
     /// Measures a server without data.
     pub(crate) fn at_start() -> Self {
         let bytes = ALLOCATOR.allocated() as u64;
-        Self { peak_bytes: bytes, startup_bytes: bytes, request_start_bytes: None }
+        Self { peak_bytes: bytes, startup_bytes: bytes, request_start_bytes: None, exception_bytes: 0 }
     }
 }
 

@@ -230,7 +230,7 @@ impl Engine {
         // The reply does not depend on keys that timers have changed since the last request.
         self.replica.recorder.take_ticket();
         self.dirty_before = self.replica.recorder.dirty;
-        self.local.memory.request_start_bytes = None;
+        (self.local.memory.request_start_bytes, self.local.memory.exception_bytes) = (None, 0);
         let mut reply = std::mem::take(&mut client.reply);
         let start = reply.len();
         let reply_bytes_max = match self.local.buffer_limit(&client.session).hard_bytes {

@@ -320,3 +320,12 @@ fn read_deletes_only_so_many_expired_keys_that_its_entry_is_small() {
         assert!((700..800).contains(&fixture.stage.engine.replica.state.key_count()), "{read}");
     }
 }
+
+#[test]
+fn script_that_gives_all_keys_a_deadline_ends_at_the_size_limit() {
+    let mut fixture = Fixture::new();
+    let each = |command| format!("for n = 1, 3000 do redis.call('{command}', ('k'):rep(1000) .. n, 100) end");
+    fixture.script(&each("set"), &[], &[], "nil");
+    fixture.journal.limit_size(2 << 20);
+    fixture.script(&each("expire"), &[], &[], "-MISCONF *");
+}
