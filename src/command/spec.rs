@@ -381,7 +381,9 @@ impl Spec {
         let replaces =
             |arg: &&[u8]| self.replaces_with.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()));
         let options = argv.get(self.arity.unsigned_abs() as usize..).unwrap_or_default();
-        self.flags.contains(Flags::DENYOOM) && !options.iter().any(replaces)
+        // IFNE creates keys, and the word after it is a value.
+        let mut options = options.iter().take_while(|arg| !arg.eq_ignore_ascii_case(b"IFNE"));
+        self.flags.contains(Flags::DENYOOM) && !options.any(replaces)
     }
 
     /// All ACL categories, the implied ones included: Redis 7.0 derives @write, @read, @admin and @dangerous, @pubsub,

@@ -139,7 +139,7 @@ impl Engine {
         let commands = self.local.commands;
         let mut classify = |row: &Row, argv: Argv<'_>| {
             // LOCK renews or waits for a lock that exists.
-            let takes_lock = row.spec.name == "lock" && !argv.iter().any(|word| word.eq_ignore_ascii_case(b"xx"));
+            let takes_lock = row.spec.name == "lock" && !argv[3..].iter().any(|word| word.eq_ignore_ascii_case(b"xx"));
             if row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv)) {
                 WriteClass::Growth
             } else {

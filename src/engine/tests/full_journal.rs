@@ -329,3 +329,13 @@ fn script_that_gives_all_keys_a_deadline_ends_at_the_size_limit() {
     fixture.journal.limit_size(2 << 20);
     fixture.script(&each("expire"), &[], &[], "-MISCONF *");
 }
+
+#[test]
+fn value_that_looks_like_an_option_makes_no_request_a_renewal() {
+    let mut fixture = Fixture::new();
+    fixture.play(&[("SET held ifne", "+OK")]);
+    fixture.journal.refuse(&[WriteClass::Growth]);
+    let requests = ["SET new 1 IFNE xx", "SET new 1 IFNE ifeq", "LOCK xx a PX 1000", "LOCK new xx PX 1000"];
+    fixture.play(&requests.map(|request| (request, FULL)));
+    fixture.play(&[("SET held ifne IFEQ ifne PX 1000", "+OK")]);
+}
