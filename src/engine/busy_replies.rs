@@ -7,13 +7,14 @@ use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
 use super::deferred::Deferred;
 use super::memory::request_bytes;
 use super::rights::{self, Denial};
-use crate::command::CommandError;
+use crate::command::{CommandError, Flags};
 use crate::reply::Sink;
 use crate::request::Argv;
 use crate::resp::Encoder;
 use crate::session::Client;
 
-/// `maxmemory` does not apply to the busy handler. So it accepts only so many bytes of WATCH during one script.
+/// `maxmemory` does not apply to the busy handler. So during one script it accepts only so many bytes of WATCH and of
+/// queued requests.
 const KEPT_BYTES_MAX: usize = 512 << 10;
 
 impl RunningScript {
@@ -73,7 +74,8 @@ impl BusyHandler {
         }
         check_subscribed(cx.client, row)?;
         let Function::Server(ServerFunction::Connection(run)) = row.function else { return Err(cx.busy()) };
-        if row.spec.keeps_arguments
+        let is_queued = cx.client.transaction.is_some() && !row.is(Flags::NOT_QUEUED | Flags::ENDS_TRANSACTION);
+        if (row.spec.keeps_arguments || is_queued)
             && let Runner::BusyHandler(_, running) = &mut cx.runner
         {
             let kept_bytes = running.kept_bytes + request_bytes(cx.args);

@@ -334,6 +334,25 @@ fn refused_requests_do_not_count_against_the_limit_of_watch() {
 }
 
 #[test]
+fn transaction_does_not_grow_without_a_limit_during_a_slow_script() {
+    let long = "x".repeat(300_000);
+    check(&format!(
+        r#"
+        A: EVAL "redis.call('debug', 'sleep', 9) for i = 1, 10100 do end" 0
+        | B: MULTI
+        | B= +OK
+        | B: AUTH {long}
+        | B= +QUEUED
+        | B: AUTH {long}
+        | B~ -BUSY .*
+        | B: DISCARD
+        | B= +OK
+        A= nil
+        "#
+    ));
+}
+
+#[test]
 fn time_of_reset_does_not_depend_on_the_messages_of_others() {
     let mut stage = Stage::new();
     stage.play("S: SUBSCRIBE c");
