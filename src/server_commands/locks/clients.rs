@@ -8,6 +8,8 @@ use std::collections::VecDeque;
 
 /// The number of disconnected clients that are remembered.
 const DISCONNECTED_MAX: usize = 10_000;
+/// Their names are cut to this length, because they count for `maxmemory`.
+const DISCONNECTED_NAME_BYTES_MAX: usize = 256;
 
 /// The number of bits of a client's id that [`LeaseInfo`](crate::keyspace::LeaseInfo) stores.
 const ID_BITS: u32 = 24;
@@ -41,7 +43,9 @@ impl ClientLabels {
     /// Must be called when a client disconnects.
     pub(super) fn add_disconnected(&mut self, session: &Session) {
         self.newest = self.newest.max(session.id);
-        if self.disconnected.insert(session.id, ClientLabel::of(session)).is_none() {
+        let mut label = ClientLabel::of(session);
+        label.name = label.name.iter().copied().take(DISCONNECTED_NAME_BYTES_MAX).collect();
+        if self.disconnected.insert(session.id, label).is_none() {
             self.order.push_back(session.id);
         }
         if self.order.len() > DISCONNECTED_MAX

@@ -199,3 +199,12 @@ fn long_owners_of_waiters_are_shortened() {
     let reply = stage.next_reply("A").expect("a reply");
     assert!(reply.contains(r#""waiters", :2"#) && reply.len() < 10_000, "{} bytes", reply.len());
 }
+
+#[test]
+fn long_name_of_a_disconnected_client_is_cut() {
+    let mut stage = Stage::new();
+    stage.play(&format!("A: CLIENT SETNAME {}\nA= +OK\nA: LOCK lock a PX 1000\nA~ :\nA.close", "x".repeat(4000)));
+    stage.play("B: LOCKS GET lock");
+    let reply = stage.next_reply("B").expect("a reply");
+    assert!(reply.contains(&format!("\"{}\"", "x".repeat(256))), "{reply}");
+}
