@@ -74,8 +74,10 @@ struct Segment {
     /// Offset after the last batch that is not a mark.
     data_end: u64,
     last_batch: Option<BatchStart>,
-    /// The value of `last_batch` at the last call of [`Log::overwritten_segment`], or its first value.
+    /// The value of `last_batch` at the last call of [`Log::overwritten_segment`].
     checked_batch: Option<BatchStart>,
+    /// The first batch after that call.
+    unchecked_batch: Option<BatchStart>,
 }
 
 impl Log {
@@ -182,7 +184,7 @@ impl Log {
             _ => segment.file.write_at(batch, segment.at)?,
         }
         segment.last_batch = BatchStart::of(segment.first, segment.at, batch);
-        segment.checked_batch = segment.checked_batch.or(segment.last_batch);
+        segment.unchecked_batch = segment.unchecked_batch.or(segment.last_batch);
         segment.at += batch.len() as u64;
         segment.before = sum;
         segment.noted = segment.durable;
@@ -310,7 +312,7 @@ impl Log {
         self.manifest.name_segment(self.next, segment.reserved, self.next - 1)?;
         let old = std::mem::replace(&mut self.segment, segment);
         if old.first < self.next {
-            self.earlier_batches.extend(old.checked_batch.into_iter().chain(old.last_batch));
+            self.earlier_batches.extend(old.sample_batches());
         }
         Ok(())
     }
@@ -331,18 +333,18 @@ impl Log {
         self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| self.overwritten_segment())
     }
 
-    /// The name of a segment that lacks its last batch, or the one that was the last in the previous call. The last one
-    /// is not enough: the log may have written it after someone copied a backup over the file.
+    /// The name of a segment that lacks its last batch, or one of the two around the previous call. The last one is not
+    /// enough: the log may have written it after someone copied a backup over the file.
     fn overwritten_segment(&mut self) -> Option<String> {
         let segment = &mut self.segment;
         self.earlier_batches.retain(|batch| self.manifest.needs_segment(batch.segment));
-        for batch in self.earlier_batches.iter().chain(&segment.checked_batch).chain(&segment.last_batch) {
+        for batch in self.earlier_batches.iter().copied().chain(segment.sample_batches()) {
             let name = segment_name(batch.segment);
             if self.disk.read_at(&name, batch.at, batch.bytes.len()).ok()? != batch.bytes {
                 return Some(name);
             }
         }
-        segment.checked_batch = segment.last_batch;
+        (segment.checked_batch, segment.unchecked_batch) = (segment.last_batch, None);
         None
     }
 
@@ -401,7 +403,13 @@ impl Segment {
             data_end: at,
             last_batch: None,
             checked_batch: None,
+            unchecked_batch: None,
         }
+    }
+
+    /// The batches that [`Log::overwritten_segment`] looks for.
+    fn sample_batches(&self) -> impl Iterator<Item = BatchStart> + use<> {
+        [self.checked_batch, self.unchecked_batch, self.last_batch].into_iter().flatten()
     }
 
     fn change_format(&mut self, format: Format) -> io::Result<()> {

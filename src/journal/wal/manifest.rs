@@ -266,7 +266,9 @@ impl Manifest {
     /// The name of a file that someone has truncated or overwritten. Reads only a few bytes of each file.
     fn overwritten_file(&self, state: &State) -> Option<String> {
         match Parts::read_numbered(&*self.disk) {
-            Ok(Some((_, number))) if number >= state.number => {}
+            // A write that has failed may have reached the file.
+            Ok(Some((_, number))) if number == state.number + 1 => {}
+            Ok(found) if found == Parts::parse(&state.parts.slot(state.number)) => {}
             Err(WalError::Io { .. }) => return None,
             _ if state.file.is_some() => return Some(MANIFEST.to_owned()),
             _ => {}

@@ -172,3 +172,28 @@ fn open_log_notices_an_older_copy_of_an_earlier_segment() {
         assert_eq!(wal.deleted_file(), Some(name));
     }
 }
+
+#[test]
+fn open_log_notices_a_backup_that_lacks_only_batches_between_two_checks() {
+    let (disk, name) = (Simulated::default(), segment_name(1));
+    let mut wal = open(&disk).expect("an empty directory");
+    wal.set_fsync(FsyncPolicy::Never);
+    write(&mut wal, 1, 1);
+    wal.check_files();
+    let backup = disk.read_at(&name, 0, SEGMENT as usize).expect("a segment");
+    write(&mut wal, 2, 2);
+    disk.open(&name).and_then(|mut file| file.write_at(&backup, 0)).expect("a segment");
+    write(&mut wal, 3, 3);
+    wal.check_files();
+    assert_eq!(wal.deleted_file(), Some(name));
+}
+
+#[test]
+fn open_log_notices_the_manifest_of_a_longer_log() {
+    let (disk, other) = (Simulated::default(), Simulated::default());
+    write(&mut open(&other).expect("an empty directory"), 1, 100);
+    let wal = open(&disk).expect("an empty directory");
+    let manifest = other.read_at(MANIFEST, 0, 1 << 20).expect("a manifest");
+    disk.open(MANIFEST).and_then(|mut file| file.write_at(&manifest, 0)).expect("a manifest");
+    assert_eq!(wal.manifest.deleted_file().as_deref(), Some(MANIFEST));
+}
