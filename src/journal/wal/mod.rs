@@ -368,7 +368,7 @@ impl Journal for Wal {
         self.shared.check_space(class)?;
         // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve.
         let has_backlog = self.shared.backlog_bytes() >= self.shared.segment_bytes() / 4;
-        if has_backlog && class <= WriteClass::Update { self.check_size(0) } else { Ok(()) }
+        if has_backlog && class != WriteClass::Release { self.check_size(0) } else { Ok(()) }
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {

@@ -261,7 +261,7 @@ fn writes_during_a_slow_sync_leave_the_reserve() {
     disk.set_capacity(Some(disk.used() + 2 * LARGE as usize));
     let slow = disk.delay_syncs();
     let mut last = 0;
-    while last < 5000 && wal.check_space(WriteClass::Update).is_ok() {
+    while last < 5000 && [WriteClass::Update, WriteClass::Expiry].iter().any(|class| wal.check_space(*class).is_ok()) {
         last = wal.append(&entry(last + 1)).index;
         wal.shared.flush();
     }
