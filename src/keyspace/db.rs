@@ -56,6 +56,8 @@ pub struct Db {
     pub(super) items: Slab<Item>,
     wheel: Wheel,
     volatile: usize,
+    /// Whether a key has ever had a deadline that follows the wall clock.
+    pub(super) had_wall_deadline: bool,
     /// The bytes of the keys with a deadline that are longer than [`LONG_KEY_BYTES`].
     pub(super) long_expiring_key_bytes: usize,
     /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
@@ -73,6 +75,7 @@ impl Db {
             items: Slab::new(),
             wheel,
             volatile: 0,
+            had_wall_deadline: false,
             long_expiring_key_bytes: 0,
             lock_count: 0,
             tokens: Tokens::default(),
@@ -152,6 +155,7 @@ impl Db {
             self.long_expiring_key_bytes += self.long_key_bytes(handle);
         }
         self.items.timer_mut(handle).set_wall(deadline.wall);
+        self.had_wall_deadline |= deadline.wall;
         after_deadline(self.wheel.wake_for(at))
     }
 

@@ -121,14 +121,14 @@ impl State {
     }
 
     /// Stores a new offset after a step of the wall clock. Deadlines that were given as wall time move with it, all
-    /// others stay. Visits every key, if the offset has changed.
+    /// others stay. If the offset has changed, visits every key of the databases that have had such deadlines.
     pub fn set_wall_offset(&mut self, offset_ms: i64) {
         let step = offset_ms.saturating_sub(self.wall_offset_ms);
         if step == 0 {
             return;
         }
         self.wall_offset_ms = offset_ms;
-        for db in &mut self.dbs {
+        for db in self.dbs.iter_mut().filter(|db| db.had_wall_deadline) {
             if let Some(snapshot) = &mut db.snapshot {
                 snapshot.deadlines_moved(step);
             }
