@@ -7,8 +7,12 @@ use super::top_locks::TopLocks;
 use crate::engine::Engine;
 use crate::glob;
 use crate::keyspace::LockCursor;
+use crate::lock::NAME_BYTES_MAX;
 use crate::reply::Reply;
 use crate::request::ClientId;
+
+/// The number of keys that a scan compares with the pattern before it reads the clock.
+const MATCHES_AT_ONCE: usize = 16;
 
 /// The order of the locks in the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,8 +43,11 @@ impl ListRequest {
         let Self { order, pattern, cursor, found, .. } = self;
         scan_slice(engine, |engine, count| {
             let view = LockView { engine, monitor };
+            // One match can take milliseconds.
+            let count = if pattern.is_some() { count.min(MATCHES_AT_ONCE) } else { count };
             engine.replica.state.scan_locks(cursor, count, |lock| {
-                if pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, lock.key)) {
+                let matches = |pattern: &Vec<u8>| lock.key.len() <= NAME_BYTES_MAX && glob::matches(pattern, lock.key);
+                if pattern.as_ref().is_none_or(matches) {
                     let rank = match order {
                         ListOrder::Age => lock.lease.age_ms(engine.replica.now),
                         ListOrder::Waiters => view.count_waiters(lock) as i64,

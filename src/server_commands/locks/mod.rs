@@ -106,6 +106,9 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let options = cx.args[2..].chunks(2);
     for option in options {
         match option {
+            [word, value] if is(word, "match") && value.len() > crate::lock::NAME_BYTES_MAX => {
+                return Err(CommandError::Text("ERR the pattern is longer than 4096 bytes"));
+            }
             [word, value] if is(word, "match") => pattern = Some(*value),
             [word, value] if is(word, "by") && is(value, "age") => order = ListOrder::Age,
             [word, value] if is(word, "by") && is(value, "waiters") => order = ListOrder::Waiters,

@@ -208,3 +208,9 @@ fn long_name_of_a_disconnected_client_is_cut() {
     let reply = stage.next_reply("B").expect("a reply");
     assert!(reply.contains(&format!("\"{}\"", "x".repeat(256))), "{reply}");
 }
+
+#[test]
+fn list_refuses_a_long_pattern() {
+    let pattern = "*".repeat(4097);
+    Stage::new().play(&format!("A: LOCKS LIST MATCH {pattern}\nA= -ERR the pattern is longer than 4096 bytes"));
+}
