@@ -3,7 +3,6 @@
 
 use super::Engine;
 use super::rights::Denial;
-use crate::request::ClientId;
 use crate::session::{Client, Session, WatchedKey, WatchedKeys};
 use std::sync::Arc;
 
@@ -13,10 +12,8 @@ pub(crate) enum Deferred {
     Watch(Arc<Session>, WatchedKey),
     /// UNWATCH, DISCARD, or an EXEC that was refused.
     Unwatch(Arc<Session>, WatchedKeys),
-    /// RESET.
+    /// RESET. The client must not get the messages of the running script.
     Reset(Arc<Session>, WatchedKeys),
-    /// RESET of a client that could get messages. It must not get those of the running script.
-    DropMessages(ClientId),
     /// A refused request that must be added to ACL LOG.
     Denial(Denial),
     /// The connection was closed.
@@ -38,8 +35,8 @@ impl Engine {
             Deferred::Reset(session, watched) => {
                 self.remove_watches(&session, watched);
                 self.local.remove_client(&session, self.replica.now);
+                self.local.pending_messages.drop_receiver(&session);
             }
-            Deferred::DropMessages(client) => self.local.pending_messages.to.retain(|message| message.to.id != client),
             Deferred::Denial(denial) => self.log_denial(denial, None),
             Deferred::Disconnect(session, watched) => {
                 let mut client = Client::new(session, false);

@@ -140,10 +140,6 @@ impl ConnectionContext<'_> {
         if self.client.session.has(SessionFlags::SYNC_STREAM) {
             return Err(CommandError::Text("ERR can only reset normal client connections"));
         }
-        // This visits all pending messages, so a client without a password must not cause it.
-        if self.client.session.has(SessionFlags::SUBSCRIBED | SessionFlags::MONITOR | SessionFlags::RESP3) {
-            self.apply(Deferred::DropMessages(self.client.session.id));
-        }
         self.client.reset(!self.users().asks_for_password());
         out.speak_resp3(false);
         out.status("RESET");

@@ -81,10 +81,21 @@ impl PendingMessages {
         };
         if self.output_bytes < OUTPUT_BYTES_MAX || has_little() {
             self.output_bytes += bytes;
+            if !to.has(SessionFlags::HAD_MESSAGES) {
+                to.set_flags(SessionFlags::HAD_MESSAGES);
+            }
             self.to.push(PendingMessage { to: Arc::clone(to), text, after_reply });
         } else if !to.has(SessionFlags::KILLED) {
             to.set_flags(SessionFlags::KILLED);
             self.overrun.push(Arc::clone(to));
+        }
+    }
+
+    /// Removes the messages to a client. O(1) if it has got none since the last call.
+    pub(crate) fn drop_receiver(&mut self, session: &Session) {
+        if session.has(SessionFlags::HAD_MESSAGES) {
+            session.clear_flags(SessionFlags::HAD_MESSAGES);
+            self.to.retain(|message| message.to.id != session.id);
         }
     }
 

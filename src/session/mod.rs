@@ -64,6 +64,8 @@ bitflags::bitflags! {
         const NOT_LOGGED_IN = 1 << 16;
         /// The client has asked for a lock that lasts as long as the connection, so `timeout` does not close it.
         const SESSION_LOCK = 1 << 17;
+        /// The client has got a message since it last sent RESET.
+        const HAD_MESSAGES = 1 << 18;
     }
 }
 

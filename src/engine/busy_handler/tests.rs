@@ -360,7 +360,11 @@ fn time_of_reset_does_not_depend_on_the_messages_of_others() {
     let session = Session::new(9, 0, BEGINNING, ClientInfo::default());
     let (handler, mut client) = (stage.engine.busy_handler(), Client::new(session, false));
     handler.set_busy(None);
-    (0..20_000).for_each(|_| assert!(handler.execute(&mut client, &[b"RESET"], &mut Vec::new()).is_some()));
+    (0..20_000).for_each(|_| {
+        for request in [&[&b"HELLO"[..], b"3"][..], &[b"RESET"]] {
+            assert!(handler.execute(&mut client, request, &mut Vec::new()).is_some());
+        }
+    });
     let clock = Clock::system();
     let start_us = clock.now_us();
     stage.engine.apply_deferred_changes();
