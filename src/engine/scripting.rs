@@ -219,6 +219,10 @@ pub(crate) fn split_keys(args: Argv<'_>) -> Result<(Argv<'_>, Argv<'_>), Command
     if count < 0 {
         return Err(CommandError::Text("ERR Number of keys can't be negative"));
     }
+    // Lua could not put more into a table, and that error would abort the process.
+    if rest.len() > 1 << 26 {
+        return Err(CommandError::Text("ERR Too many arguments for a script"));
+    }
     Ok(rest.split_at(count as usize))
 }
 
