@@ -261,10 +261,11 @@ impl Local {
         let queues = self.blocked_clients.by_key.iter().enumerate();
         let awaited = queues.flat_map(|(db, queues)| queues.keys().map(move |key| (db, key.clone())));
         let mut keys: Vec<_> = self.watchers.keys().cloned().chain(awaited).collect();
-        let locks: BTreeSet<&[u8]> = self.pubsub.lock_channels().flat_map(lock::keys_of_channel).collect();
-        for db in (0..state.databases()).filter(|db| !state.db(*db).is_empty()) {
-            keys.extend(locks.iter().filter(|key| state.value(db, key).is_some()).map(|key| (db, (*key).into())));
-        }
+        let dbs: Vec<_> = (0..state.databases()).filter(|db| !state.db(*db).is_empty()).collect();
+        let names = self.pubsub.lock_channels().flat_map(lock::keys_of_channel);
+        let places = names.flat_map(|key| dbs.iter().map(move |db| (*db, key)));
+        let locks: BTreeSet<_> = places.filter(|(db, key)| state.value(*db, key).is_some()).collect();
+        keys.extend(locks.into_iter().map(|(db, key)| (db, key.into())));
         keys
     }
 

@@ -67,7 +67,7 @@ pub(super) const SWAPDB: DataCommand = Command::new(
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS),
         since: "4.0.0",
         summary: "Exchanges two databases for all connections.",
-        complexity: "O(1), but O(N) in the number of keys while any client watches, caches or waits for a key.",
+        complexity: "O(N) where N is the number of session locks, and of keys that clients watch, cache or wait for.",
         syntax: "index1 index2",
         logs_data: true,
         ..Spec::new("swapdb", 3, Group::Server, WRITE_FAST)
