@@ -50,8 +50,10 @@ impl Engine {
             ExpiredKeys::Delete
         } else if self.defers_expiry() {
             ExpiredKeys::Keep
-        } else {
+        } else if row.is(Flags::READONLY) {
             ExpiredKeys::DeleteFew
+        } else {
+            ExpiredKeys::Delete
         };
         self.replica.recorder.elapsed_ms = self.elapsed_ms(context);
         let result = match row.function {

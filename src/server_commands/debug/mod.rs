@@ -6,7 +6,7 @@ mod protocol;
 use super::config;
 use crate::command::{CommandError, Flags, Group, Spec, args};
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult, random_hex_id};
-use crate::keyspace::NewDeadline;
+use crate::keyspace::{ExpiredKeys, NewDeadline};
 use crate::number;
 use crate::reply::{Sink, one_line};
 use crate::time::Millis;
@@ -194,6 +194,8 @@ impl ServerContext<'_> {
         let count = args::count(self.args[2])?;
         let prefix = self.args.get(3).copied().unwrap_or(b"key");
         let size = self.args.get(4).map(|size| args::count(size)).transpose()?;
+        // DEBUG does not have the flag WRITE, so it also runs during a pause.
+        self.engine.replica.recorder.expired_keys = ExpiredKeys::Delete;
         let mut keys = self.engine.replica.db_handle(self.client.db);
         for n in 0..count {
             let key = [prefix, b":", n.to_string().as_bytes()].concat();

@@ -289,3 +289,21 @@ fn all_data_survives_a_reload() {
         "#,
     );
 }
+
+#[test]
+fn populate_replaces_an_expired_key_during_a_pause() {
+    crate::transcript::replay_with(
+        &["--enable-debug-command", "yes"],
+        r#"
+        A: SET key:29999 old PX 10
+        A= +OK
+        A: CLIENT PAUSE 1000 WRITE
+        A= +OK
+        advance 20
+        A: DEBUG POPULATE 30000
+        A= +OK
+        A: DBSIZE
+        A= :30000
+        "#,
+    );
+}
