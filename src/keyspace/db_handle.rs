@@ -53,7 +53,7 @@ impl DbHandle<'_> {
         }
     }
 
-    /// The item of `key`. An expired item is deleted, recorded and logged, and counts as missing.
+    /// The item of `key`. An expired item counts as missing; [`Recorder::expired_keys`] says whether it is deleted.
     fn find(&mut self, key: &[u8]) -> (u64, Option<u32>) {
         let hash = self.state.hash(key);
         self.recorder.touch(hash);
@@ -432,7 +432,7 @@ impl DbHandle<'_> {
 
     /// One step of SCAN: visits keys from `cursor` on, at least `count` unless fewer are left. Returns the next
     /// cursor; 0 at the end. A key that exists during the whole scan is visited at least once. Expired keys are
-    /// deleted.
+    /// deleted if [`Recorder::expired_keys`] allows it.
     pub fn scan(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], &Value)) -> u64 {
         self.recorder.touch_all();
         let db = &self.state.dbs[self.db];
@@ -454,23 +454,25 @@ impl DbHandle<'_> {
     }
 
     /// A random key that is not expired, each equally likely. Expired keys that it finds are deleted; O(number of keys)
-    /// if they must stay.
+    /// if they must stay and nearly all keys are expired.
     pub fn random_key(&mut self, random: &mut SmallRng) -> Option<Vec<u8>> {
         self.recorder.touch_all();
-        loop {
+        let mut tries_left = 100;
+        while tries_left > 0 {
             let handle = self.state.dbs[self.db].random(random)?;
             let item = &self.state.dbs[self.db].items[handle];
-            let expired = item.deadline().is_some_and(|deadline| deadline.passed(self.now));
-            if !expired {
+            if !item.deadline().is_some_and(|deadline| deadline.passed(self.now)) {
                 return Some(item.key.as_bytes().to_vec());
             }
             if self.recorder.keeps_expired() {
-                let mut live = Vec::new();
-                self.for_each(|key, _| live.push(key.to_vec()));
-                return live.into_iter().choose(random);
+                tries_left -= 1;
+            } else {
+                self.expire(handle);
             }
-            self.expire(handle);
         }
+        let mut live = Vec::new();
+        self.for_each(|key, _| live.push(key.to_vec()));
+        live.into_iter().choose(random)
     }
 
     /// Empties database `db`. Returns the number of deleted keys, each of which counts as a change. Watches of existing

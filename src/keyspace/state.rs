@@ -17,8 +17,8 @@ use ahash::RandomState;
 /// libraries, scripts and cluster settings are equal.
 pub struct State {
     pub(super) dbs: Vec<Db>,
-    /// The database in which [`State::expire_one`] looks first: the one in which it last found a key.
-    expiring_db: usize,
+    /// The time and the database of the last key that [`State::expire_one`] has deleted.
+    last_expiry: (Millis, usize),
     hasher: RandomState,
     wall_offset_ms: i64,
     pub(super) last_token: u64,
@@ -38,7 +38,7 @@ impl State {
     pub fn new(databases: usize, now: Millis) -> Self {
         Self {
             dbs: (0..databases).map(|_| Db::new(now)).collect(),
-            expiring_db: 0,
+            last_expiry: (now, 0),
             hasher: RandomState::new(),
             wall_offset_ms: 0,
             last_token: 0,
@@ -90,9 +90,11 @@ impl State {
 
     /// Deletes one expired key, the earliest of its database first. Returns false if there is none.
     pub fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
-        for db in (self.expiring_db..self.dbs.len()).chain(0..self.expiring_db) {
+        // Not each key of a mass expiry may visit all databases. But the others must not wait for its end.
+        let first = if self.last_expiry.0 == now { self.last_expiry.1 } else { 0 };
+        for db in (first..self.dbs.len()).chain(0..first) {
             if let Some(handle) = self.dbs[db].pop_due(now) {
-                self.expiring_db = db;
+                self.last_expiry = (now, db);
                 self.db_handle(recorder, db, now).expire(handle);
                 return true;
             }
