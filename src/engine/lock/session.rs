@@ -21,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const EXTENSIONS_PER_LEASE: i64 = 3;
 /// The number of locks that the engine extends or releases at once. Other clients wait meanwhile.
 const LOCKS_AT_ONCE: usize = 1000;
+/// The bytes of the keys that the engine releases at once. Their entry must fit into the reserve of a full disk.
+const RELEASED_KEY_BYTES_MAX: usize = 256 << 10;
 /// Extensions that are late by more than this do not wait for the next time: leases may have ended already. The
 /// shortest lease is one second, of which two thirds are left when its extension is due.
 const EXTENSION_DELAY_MAX_MS: i64 = 300;
@@ -208,7 +210,14 @@ impl Engine {
             return;
         }
         let ended = &mut self.local.session_locks.ended;
-        let batch: Vec<_> = std::iter::from_fn(|| ended.pop_first()).take(LOCKS_AT_ONCE).collect();
+        let (mut batch, mut key_bytes) = (Vec::new(), 0);
+        while batch.len() < LOCKS_AT_ONCE
+            && key_bytes < RELEASED_KEY_BYTES_MAX
+            && let Some((token, (db, key))) = ended.pop_first()
+        {
+            key_bytes += key.len();
+            batch.push((token, (db, key)));
+        }
         if !ended.is_empty() {
             self.local.request_timer(self.replica.now);
         }

@@ -320,8 +320,19 @@ fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
 
 #[test]
 fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
-    let mut stage = Stage::with_options(&["--lock-session-timeout", "60000"]);
-    stage.play("A: LOCK lock a SESSION\nA~ :\nB: CONFIG SET lock-session-timeout 1000\nB= +OK");
+    let mut stage = Stage::with_options(&["--lock-session-timeout", "60"]);
+    stage.play("A: LOCK lock a SESSION\nA~ :\nB: CONFIG SET lock-session-timeout 1\nB= +OK");
     stage.engine.restart_session_locks();
     stage.play("advance 5000\nB: LOCK lock b PX 1000\nB= nil");
+}
+
+#[test]
+fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
+    let mut stage = Stage::new();
+    (0..500).for_each(|nth| stage.play(&format!("A: LOCK {nth}{} a SESSION\nA~ :", "k".repeat(4000))));
+    stage.engine.local.session_locks.end_client(1);
+    stage.engine.finish_command();
+    assert!((400..500).contains(&stage.engine.replica.state.key_count()));
+    (0..10).for_each(|_| stage.advance(1));
+    stage.play("B: DBSIZE\nB= :0");
 }
