@@ -49,6 +49,8 @@ pub struct Functions {
     libraries: BTreeMap<Vec<u8>, Vec<Arc<Function>>>,
     /// By name in lower case.
     functions: AHashMap<Vec<u8>, Arc<Function>>,
+    /// Whether a library was deleted since the last call of [`Functions::free_garbage`].
+    has_deleted: bool,
 }
 
 /// A library whose code has run, but which FCALL cannot use yet.
@@ -76,6 +78,7 @@ impl Functions {
             vm: Vm::with_sandbox(limits, SandboxKind::Functions),
             libraries: BTreeMap::new(),
             functions: AHashMap::new(),
+            has_deleted: false,
         }
     }
 
@@ -301,6 +304,7 @@ impl Functions {
             self.functions.remove(&function.name.to_ascii_lowercase());
         }
         self.drop_functions(&functions);
+        self.has_deleted = true;
         true
     }
 
@@ -318,8 +322,8 @@ impl Functions {
     }
 
     /// Frees garbage if it may take much memory.
-    pub fn free_garbage(&self) {
-        if self.vm.has_grown() {
+    pub fn free_garbage(&mut self) {
+        if std::mem::take(&mut self.has_deleted) || self.vm.has_grown() {
             self.vm.collect();
         }
     }

@@ -97,10 +97,10 @@ pub struct Vm {
 // SAFETY: the Lua state and everything it points to belong to this value alone, and nothing in it is tied to a thread.
 unsafe impl Send for Vm {}
 
-// The main stack always holds these values, so a run needs no lookup.
 /// Less garbage is not worth a full collection.
 const GARBAGE_BYTES_MIN: usize = 1 << 20;
 
+// The main stack always holds these values, so a run needs no lookup.
 pub(super) const GLOBALS: c_int = 1;
 const ERROR_HANDLER: c_int = 2;
 /// The names of the two tables.
