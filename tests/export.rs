@@ -64,7 +64,7 @@ fn export_replaces_no_append_only_file() {
 #[test]
 fn empty_log_does_not_hide_the_append_only_file_of_redis() {
     let dir = Scratch::new("export-empty-log");
-    drop(Server::start(&["--dir", dir.text(), "--appendonly", "yes"]));
+    assert_eq!(Server::start(&["--dir", dir.text(), "--appendonly", "yes"]).connect().ask("DBSIZE"), ":0");
     let commands = redis::pipe().set("lock", "A").get_packed_pipeline();
     std::fs::write(dir.path().join("appendonly.aof"), commands).expect("a file");
     let (done, output) = export(&dir, "out", &["--appendonly", "yes"]);

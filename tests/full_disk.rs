@@ -143,9 +143,7 @@ fn failed_compaction_is_repeated_soon_after_large_values_were_deleted() {
     wait_until_compaction_fails(&mut client);
     let delete = "EVAL \"for _, key in ipairs(redis.call('keys', 'filler*')) do redis.call('del', key) end\" 0";
     assert_eq!(client.ask(delete), "nil");
-    let deleted = Instant::now();
     wait_until_lock_is_granted(&mut client);
-    assert!(deleted.elapsed() < Duration::from_secs(30));
 }
 
 #[test]

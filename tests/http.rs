@@ -203,10 +203,12 @@ fn requests_that_time_out_leave_few_file_descriptors() {
     // The server accepts in order, so it has accepted all of them now.
     assert!(get(port, "/healthz").starts_with("HTTP/1.1 200"));
     // The first request of each connection times out after ten seconds, and the second one begins.
-    admin.send("DEBUG SLEEP 12");
+    admin.send("DEBUG SLEEP 15");
     std::thread::sleep(Duration::from_millis(200));
     let requests = "GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(2);
     streams.iter_mut().for_each(|stream| stream.write_all(requests.as_bytes()).expect("the server reads"));
-    std::thread::sleep(Duration::from_secs(11));
+    streams.iter_mut().for_each(|stream| stream.read_exact(&mut [0]).expect("a response"));
+    std::thread::sleep(Duration::from_millis(500));
+    // The server keeps 96 descriptors free for the HTTP port.
     assert!(descriptors() <= before + 96, "{} more descriptors", descriptors() - before);
 }

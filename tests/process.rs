@@ -137,6 +137,7 @@ fn shutdown_fails_if_the_log_cannot_take_its_last_entries() {
     let start = Instant::now();
     while !client.ask("INFO persistence").contains("aof_last_write_status:err") {
         assert!(start.elapsed() < SOON, "the log has written the entry");
+        std::thread::sleep(Duration::from_millis(10));
     }
     client.send("SHUTDOWN");
     assert_eq!(server.end_within(SOON).and_then(|status| status.code()), Some(1));

@@ -264,17 +264,17 @@ impl Engine {
         if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
             self.check_journal(WriteClass::Update)?;
         }
-        self.check_entry_limit(bytes)?;
-        self.check_entry_size(bytes)
+        self.check_entry_limits(bytes)
     }
 
-    /// The journal stores lengths in 32 bits.
-    fn check_entry_limit(&self, bytes: usize) -> Result<(), CommandError> {
+    /// Whether the format of the journal and its disk can take an entry of `bytes`.
+    fn check_entry_limits(&self, bytes: usize) -> Result<(), CommandError> {
+        /// The journal stores lengths in 32 bits.
         const ENTRY_BYTES_MAX: usize = 2 << 30;
         if bytes > ENTRY_BYTES_MAX && self.replica.recorder.is_recording() {
             return Err(CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal"));
         }
-        Ok(())
+        self.check_entry_size(bytes)
     }
 
     /// [`Engine::check_size`] for a command of a running transaction. The check of EXEC knows only the size of the
@@ -283,9 +283,8 @@ impl Engine {
         if !row.is(Flags::WRITE) {
             return Ok(());
         }
-        let bytes = self.entry_bytes_with(argv);
-        let checked = self.check_entry_limit(bytes).and_then(|()| self.check_entry_size(bytes));
-        checked.or_else(|error| if self.completes_lock(db, row, argv) { Ok(()) } else { Err(error) })
+        let checked = self.check_entry_limits(self.counted_entry_bytes(row, argv));
+        checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
 
     /// [`Engine::check_size`] for a command that logs stored data: SPOP a part of its value, and SWAPDB the keys of
@@ -315,11 +314,8 @@ impl Engine {
 
     /// [`Engine::check_size`] for a write of a script. A script may also write no more than a client may send.
     pub(super) fn check_script_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
-        /// So a script that has changed a lock can still delete it or renew it.
-        const MARGIN_BYTES: usize = 64 << 10;
         const HUGE_BYTES: usize = 64 << 20;
-        let margin = if self.has_changed_data() && !row.is(Flags::DENYOOM) { MARGIN_BYTES } else { 0 };
-        let bytes = self.entry_bytes_with(argv).saturating_sub(margin);
+        let bytes = self.counted_entry_bytes(row, argv);
         let checked = if bytes as u64 > self.local.config.client_query_buffer_limit_bytes {
             Err(CommandError::Text("ERR The changes of this script exceed client-query-buffer-limit"))
         } else if bytes > HUGE_BYTES && self.is_far_above_maxmemory(bytes) {
@@ -328,19 +324,37 @@ impl Engine {
         } else {
             self.check_size(argv, bytes)
         };
-        checked.or_else(|error| if self.completes_lock(db, row, argv) { Ok(()) } else { Err(error) })
+        checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
 
-    /// Whether the request may give a deadline to a lock that the running script or transaction has taken. No limit
-    /// refuses that, because the lock would never expire. But a script that does it for a million keys must end.
-    pub(super) fn completes_lock(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
+    /// Must be called when a limit has refused a request with `error`. Allows the request if it may give a deadline to
+    /// a lock that the running script or transaction has taken, because that lock would never expire. Allows only
+    /// 256 kB of such requests, because a script may give a deadline to a million keys.
+    pub(super) fn allow_lock_deadline(
+        &mut self,
+        db: usize,
+        row: &Row,
+        argv: Argv<'_>,
+        error: CommandError,
+    ) -> Result<(), CommandError> {
         const EXCEPTION_BYTES_MAX: usize = 256 << 10;
-        let completes = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
+        let is_allowed = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
             && self.has_changed_data()
             && self.local.memory.exception_bytes < EXCEPTION_BYTES_MAX
             && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
-        self.local.memory.exception_bytes += if completes { request_bytes(argv) } else { 0 };
-        completes
+        if !is_allowed {
+            return Err(error);
+        }
+        self.local.memory.exception_bytes += request_bytes(argv);
+        Ok(())
+    }
+
+    /// [`Engine::entry_bytes_with`] for a write of a script or transaction. A write that adds no data gets a margin, so
+    /// that a script or transaction which has changed a lock can still delete it or renew it.
+    fn counted_entry_bytes(&self, row: &Row, argv: Argv<'_>) -> usize {
+        const MARGIN_BYTES: usize = 64 << 10;
+        let margin = if self.has_changed_data() && !row.is(Flags::DENYOOM) { MARGIN_BYTES } else { 0 };
+        self.entry_bytes_with(argv).saturating_sub(margin)
     }
 
     /// The approximate size of the next journal entry after this request.

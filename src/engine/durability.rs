@@ -380,7 +380,7 @@ impl Engine {
             status.as_ref().is_some_and(|status| status.wants_snapshot || has_shrunk && status.write_error.is_some());
         let pause_s = match (compactions.failures, is_full) {
             // Someone may have deleted large values or other files, and the space for renewals does not last long.
-            (1.., true) if !has_shrunk => (10 * compactions.duration_s.unwrap_or(0)).clamp(FULL_RETRY_S, RETRY_S),
+            (1.., true) if !has_shrunk => (2 * compactions.duration_s.unwrap_or(0)).clamp(FULL_RETRY_S, RETRY_S),
             (1.., false) if !has_shrunk => RETRY_S,
             // The server refuses writes until the compaction has freed space.
             (_, true) => 0,
@@ -425,7 +425,8 @@ impl Engine {
     /// after that. Must be called at the end of the server.
     ///
     /// # Errors
-    /// Why the newest entries may not be on the disk. Replies that wait for them are not sent.
+    /// Why the newest entries may not be on the disk. Replies that wait for them are not sent, and the
+    /// directories stay locked.
     pub fn close_journal(&mut self) -> Result<(), String> {
         self.halted = true;
         self.replica.read_clock();

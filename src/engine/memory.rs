@@ -34,7 +34,7 @@ pub(crate) struct Memory {
     pub(crate) startup_bytes: u64,
     /// What the process used when the running script or transaction first wrote far above `maxmemory`.
     pub(super) request_start_bytes: Option<u64>,
-    /// The size of the requests of that script or transaction for which [`Engine::completes_lock`] has lifted a limit.
+    /// The size of the requests of that script or transaction that [`Engine::allow_lock_deadline`] has allowed.
     pub(super) exception_bytes: usize,
 }
 
@@ -76,7 +76,7 @@ impl Engine {
         let grown_bytes = used_bytes.saturating_sub(*self.local.memory.request_start_bytes.get_or_insert(used_bytes));
         // The entry fills memory that is allocated already, and the journal copies it.
         if grown_bytes + self.replica.recorder.effects.as_bytes().len() as u64 > GROWTH_BYTES_MAX {
-            return if self.completes_lock(db, row, argv) { Ok(()) } else { Err(OUT_OF_MEMORY) };
+            return self.allow_lock_deadline(db, row, argv, OUT_OF_MEMORY);
         }
         // Redisson's script for a release also stores its result with SET. This exception ends 1 GB above
         // `maxmemory`.
@@ -124,7 +124,7 @@ impl Engine {
         // Lua collects its garbage only while scripts run. A full collection stops all clients.
         if self.out_of_memory() {
             self.local.vm.iter().for_each(|vm| vm.free_garbage());
-            self.local.functions.iter().for_each(|functions| functions.free_garbage());
+            self.local.functions.iter_mut().for_each(|functions| functions.free_garbage());
         }
     }
 

@@ -17,7 +17,7 @@ impl State {
     }
 
     /// The token for the next lock: greater than all before, and at least the Unix time in microseconds. So tokens grow
-    /// even after a backup was restored or the data was lost, unless the wall clock was once later than now.
+    /// even after a backup was restored or the data was lost, unless the wall clock was set back.
     pub fn next_token(&self, now: Millis) -> u64 {
         let unix_us = now.0.saturating_add(self.wall_offset_ms()).saturating_mul(1000);
         (self.last_token + 1).max(u64::try_from(unix_us).unwrap_or(0))

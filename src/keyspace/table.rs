@@ -184,8 +184,8 @@ impl Table {
     }
 
     /// Whether a segment of this depth may split. If the directory must double for it, the directory must stay small
-    /// compared with the entries. Evenly distributed hashes need far less. But the cursor of SCAN lets a client
-    /// choose keys with similar hashes, and operations on a segment that cannot split take linear time.
+    /// compared with the entries. The limit is high, because the cursor of SCAN lets a client choose keys with
+    /// similar hashes, and operations on a segment that cannot split take linear time.
     fn may_split(&self, depth: u8) -> bool {
         depth < self.depth || self.depth < MAX_DEPTH && 2 << self.depth <= (self.len / 4).max(8)
     }

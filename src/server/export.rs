@@ -51,10 +51,10 @@ fn load_data(config: &Config) -> Result<Engine, StartError> {
     let clock = Arc::new(Clock::resume(Machine::Real, logged_time.unwrap_or_default()));
     let mut engine = Engine::new(config.clone(), clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES)
         .map_err(&cannot_load)?;
+    // A failed import leaves an empty log, so such a log does not hide the files of redis-server.
     if !config.appendonly {
         engine.load_image().map_err(|error| cannot_load(error.to_string()))?;
     } else if logged_time.is_none() && engine.import_aof().map_err(&cannot_load)?.is_none() && !has_log {
-        // A failed import leaves an empty log, so such a log does not hide the files of redis-server.
         return Err(missing_data(config));
     }
     Ok(engine)

@@ -1,6 +1,5 @@
 //! The hash type. A Redisson lock is a hash from owner to hold count. It has no TTL or replies.
 
-use crate::shrink::Shrink;
 use std::fmt;
 
 use indexmap::map;
@@ -12,6 +11,7 @@ use super::small_hash::{SmallHash, SmallHashIter};
 use super::string::StringValue;
 use super::table::{self, Table};
 use super::{EncodingLimits, owned_bytes};
+use crate::shrink::Shrink;
 
 /// A map from strings to strings. Up to 256 bytes of pairs are stored in one heap block, in insertion order; a larger
 /// hash is a table.

@@ -1,6 +1,5 @@
 //! The list type. It has no TTL, blocking or replies.
 
-use crate::shrink::Shrink;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -8,6 +7,7 @@ use super::byte_string::CowBox;
 use super::owned_bytes;
 use super::scalar::Scalar;
 use super::string::StringValue;
+use crate::shrink::Shrink;
 
 /// A sequence of strings. Access to both ends and by index is O(1); changes in the middle move 9 bytes for each
 /// element.

@@ -6,13 +6,13 @@
 //! the table moves the last entry to the freed index, and because each node knows its parent, the links to the moved
 //! node are updated in O(1).
 
-use crate::shrink::Shrink;
 use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::byte_string::ByteString;
 use super::owned_bytes;
 use super::table::{self, Table};
+use crate::shrink::Shrink;
 
 /// No node.
 const NONE: u32 = u32::MAX;

@@ -333,8 +333,8 @@ impl Log {
         self.manifest.deleted_file().or_else(|| self.deleted_segment()).or_else(|| self.overwritten_segment())
     }
 
-    /// The name of a segment that lacks its last batch, or one of the two around the previous call. The last one is not
-    /// enough: the log may have written it after someone copied a backup over the file.
+    /// The name of a segment that lacks its last batch, the last one before the previous call, or the first one after
+    /// that call. The last batch is not enough: the log may have written it after someone restored a backup.
     fn overwritten_segment(&mut self) -> Option<String> {
         let segment = &mut self.segment;
         self.earlier_batches.retain(|batch| self.manifest.needs_segment(batch.segment));

@@ -11,8 +11,8 @@ use crate::lock::NAME_BYTES_MAX;
 use crate::reply::Reply;
 use crate::request::ClientId;
 
-/// The number of keys that a scan compares with the pattern before it reads the clock.
-const MATCHES_AT_ONCE: usize = 16;
+/// The number of handles that a scan with a pattern visits before it reads the clock.
+const MATCH_HANDLES_PER_CLOCK_READ: usize = 16;
 
 /// The order of the locks in the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,8 +44,9 @@ impl ListRequest {
         scan_slice(engine, |engine, count| {
             let view = LockView { engine, monitor };
             // One match can take milliseconds.
-            let count = if pattern.is_some() { count.min(MATCHES_AT_ONCE) } else { count };
+            let count = if pattern.is_some() { count.min(MATCH_HANDLES_PER_CLOCK_READ) } else { count };
             engine.replica.state.scan_locks(cursor, count, |lock| {
+                // The reply never contains longer keys.
                 let matches = |pattern: &Vec<u8>| lock.key.len() <= NAME_BYTES_MAX && glob::matches(pattern, lock.key);
                 if pattern.as_ref().is_none_or(matches) {
                     let rank = match order {
