@@ -9,7 +9,7 @@ use super::rights;
 use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
 use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
-use crate::journal::WriteClass;
+use crate::journal::{Effects, WriteClass};
 use crate::reply::{Sink, quoting};
 use crate::request::{Argv, Owned};
 use crate::session::{Client, SessionFlags};
@@ -359,7 +359,7 @@ impl Engine {
 
     /// The approximate size of the next journal entry after this request.
     fn entry_bytes_with(&self, argv: Argv<'_>) -> usize {
-        self.replica.recorder.effects.as_bytes().len() + argv.iter().map(|word| word.len()).sum::<usize>()
+        self.replica.recorder.effects.as_bytes().len() + Effects::bytes_of(argv)
     }
 
     /// Refuses writes if `min-replicas-to-write` requires replicas. Clients of SYNC do not count, because they do not

@@ -29,9 +29,15 @@ pub struct Effects {
 }
 
 impl Effects {
+    /// The size of one effect in the flat form.
+    #[inline]
+    pub fn bytes_of(argv: &[&[u8]]) -> usize {
+        argv.iter().map(|arg| arg.len() + 4).sum::<usize>() + 8
+    }
+
     /// Adds one effect.
     pub fn push(&mut self, db: usize, argv: &[&[u8]]) {
-        self.bytes.reserve(argv.iter().map(|arg| arg.len() + 4).sum::<usize>() + 8);
+        self.bytes.reserve(Self::bytes_of(argv));
         self.number(db);
         self.number(argv.len());
         for arg in argv {

@@ -339,3 +339,12 @@ fn value_that_looks_like_an_option_makes_no_request_a_renewal() {
     fixture.play(&requests.map(|request| (request, FULL)));
     fixture.play(&[("SET held ifne IFEQ ifne PX 1000", "+OK")]);
 }
+
+#[test]
+fn empty_arguments_count_for_the_size_of_an_entry() {
+    let mut fixture = Fixture::new();
+    fixture.journal.limit_size(2 << 20);
+    let mut argv = vec![Vec::new(); 600_000];
+    argv[0] = b"RPUSH".to_vec();
+    fixture.run(argv, FULL);
+}

@@ -83,6 +83,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use writer::Writer;
 
+const NO_SPACE: &str = "No space left on device";
+
 /// When records are synced. With each policy, replies wait until the operating system has their records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum FsyncPolicy {
@@ -353,6 +355,14 @@ impl Wal {
     pub fn records(&self) -> u64 {
         self.records
     }
+
+    /// Asks the operating system whether the disk has space for entries of `bytes`.
+    fn check_disk(&self, bytes: u64) -> Result<(), Full> {
+        // After large entries the log reserves another segment, which needs space, too.
+        let needed = bytes + self.shared.segment_bytes();
+        let is_full = self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
+        if is_full { Err(Full(NO_SPACE.to_owned())) } else { Ok(()) }
+    }
 }
 
 impl Journal for Wal {
@@ -367,21 +377,18 @@ impl Journal for Wal {
         }
         self.shared.check_space(class)?;
         // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve.
-        let has_backlog = self.shared.backlog_bytes() >= self.shared.segment_bytes() / 4;
-        if has_backlog && class != WriteClass::Release { self.check_size(0) } else { Ok(()) }
+        let (backlog, segment) = (self.shared.backlog_bytes(), self.shared.segment_bytes());
+        let backlog_max = if class == WriteClass::Release { segment / 2 - segment / 32 } else { segment / 4 };
+        if backlog < backlog_max { Ok(()) } else { self.check_disk(backlog) }
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
-        let entries = bytes as u64 + self.shared.backlog_bytes();
-        // After large entries the log reserves another segment, which needs space, too.
-        let needed = entries + self.shared.segment_bytes();
-        let is_small = entries < self.shared.segment_bytes().min(self.shared.space()) / 4;
-        // The log may get no space although the disk has some: there are quotas, and limits for the number of files.
-        let gets_space = || self.shared.space() == u64::MAX && self.disk.free_bytes().is_none_or(|free| free >= needed);
-        if is_small || !self.shared.counts() || gets_space() {
+        let (entries, space) = (bytes as u64 + self.shared.backlog_bytes(), self.shared.space());
+        if entries < self.shared.segment_bytes().min(space) / 4 {
             return Ok(());
         }
-        Err(Full("No space left on device".to_owned()))
+        // The log may get no space although the disk has some: there are quotas, and limits for the number of files.
+        if space < u64::MAX { Err(Full(NO_SPACE.to_owned())) } else { self.check_disk(entries) }
     }
 
     fn append(&mut self, entry: &Entry) -> Position {

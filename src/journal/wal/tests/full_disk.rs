@@ -271,3 +271,19 @@ fn writes_during_a_slow_sync_leave_the_reserve() {
     wal.shared.wait_until_idle();
     assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
 }
+
+#[test]
+fn releases_during_a_slow_sync_fit_into_the_log() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    disk.set_capacity(Some(disk.used()));
+    let slow = disk.delay_syncs();
+    let mut last = 0;
+    while last < 5000 && wal.check_space(WriteClass::Release).is_ok() {
+        last = wal.append(&entry(last + 1)).index;
+        wal.shared.flush();
+    }
+    drop(slow);
+    assert!(last < 5000);
+    wal.shared.wait_until_durable(last).expect("they fit");
+}
