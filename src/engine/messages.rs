@@ -85,9 +85,8 @@ impl PendingMessages {
                 to.set_flags(SessionFlags::HAD_MESSAGES);
             }
             self.to.push(PendingMessage { to: Arc::clone(to), text, after_reply });
-        } else if !to.has(SessionFlags::KILLED) {
-            to.set_flags(SessionFlags::KILLED);
-            self.overrun.push(Arc::clone(to));
+        } else {
+            close_receiver(to, &mut self.overrun);
         }
     }
 
@@ -130,6 +129,8 @@ impl PendingMessages {
             let (limit, size) = (to.message_limit(limits).hard_bytes, sizes.entry(to.id).or_default());
             if *size >= limit {
                 self.output_bytes -= size_of::<PendingMessage>() + text.len();
+                // So no further message is encoded for it.
+                close_receiver(to, &mut self.overrun);
                 return false;
             }
             *size += text.len() as u64;
@@ -147,6 +148,14 @@ impl PendingMessages {
     }
 }
 
+/// Marks a receiver that has missed a message, and adds it to [`PendingMessages::overrun`].
+fn close_receiver(session: &Arc<Session>, overrun: &mut Vec<Arc<Session>>) {
+    if !session.has(SessionFlags::KILLED) {
+        session.set_flags(SessionFlags::KILLED);
+        overrun.push(Arc::clone(session));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::session::SessionFlags;
@@ -161,8 +170,9 @@ mod tests {
         stage.play(&format!("P: PSUBSCRIBE{patterns}"));
         let message = vec![b'x'; 1 << 20];
         let mut most = 0;
-        for _ in 0..10 {
-            assert_eq!(stage.engine.local.publish(b"c", &message), 101);
+        for nth in 0..10 {
+            let receivers = stage.engine.local.publish(b"c", &message);
+            assert!(nth == 0 || receivers == 1, "P gets no further message");
             most = most.max(stage.engine.local.pending_messages.bytes.len());
         }
         assert!(most < 200 << 20, "{most} bytes");
