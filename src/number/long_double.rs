@@ -201,8 +201,9 @@ impl<'a> Decimal<'a> {
             return Some(Finite { mantissa: 0, exponent: 0 });
         }
         let power = self.exponent - self.fraction.len() as i64;
-        // Out of range, even with 5 KB of digits.
-        if !(-12_000..=12_000).contains(&power) {
+        // The range is about 10^-4951 to 10^4932. The exact result for a number far outside would take milliseconds.
+        let digits = (big.bits() * 301 / 1000) as i64;
+        if !(-4960..=4940).contains(&power.saturating_add(digits)) {
             return None;
         }
         if power >= 0 {
