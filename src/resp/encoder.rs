@@ -204,6 +204,8 @@ impl Sink for Encoder<'_> {
     }
 
     fn drop_unkept(&mut self) {
+        // Dropped replies count for the limit. Otherwise a transaction could encode gigabytes.
+        self.max_len = self.max_len.saturating_sub(self.out.len().saturating_sub(self.kept)).max(self.kept);
         self.out.truncate(self.kept);
     }
 

@@ -168,3 +168,14 @@ fn limit_applies_to_each_kind_of_text() {
     encoder.bulk(&text);
     assert_eq!(out.len(), 10);
 }
+
+#[test]
+fn dropped_replies_count_for_the_limit() {
+    let mut bytes = Vec::new();
+    let mut out = Encoder::new(&mut bytes, false).up_to(1000);
+    for _ in 0..20 {
+        out.bulk(&[b'x'; 100]);
+        out.drop_unkept();
+    }
+    assert!(out.has_overflown());
+}
