@@ -359,7 +359,7 @@ impl Engine {
     }
 
     fn count_libraries(&mut self) {
-        let codes: usize = self.replica.state.libraries().values().map(|code| code.len()).sum();
+        let codes = self.replica.state.library_bytes();
         let functions = self.local.functions.as_ref();
         self.local.function_counts = functions.map_or(FunctionCounts::default(), |functions| FunctionCounts {
             libraries: functions.libraries().len(),

@@ -52,17 +52,23 @@ impl State {
         &self.libraries
     }
 
+    /// The size of the code of all libraries.
+    pub fn library_bytes(&self) -> usize {
+        self.library_bytes
+    }
+
     /// Changes the libraries and logs the change. Replies of functions and of commands that list libraries must wait
     /// for it ([`Recorder::touch_libraries`]).
     pub fn change_libraries(&mut self, recorder: &mut Recorder, change: LibraryChange<'_>) {
         match change {
             LibraryChange::Load { name, code } => {
-                self.libraries.insert(name.into(), code.into());
+                self.library_bytes += code.len();
+                self.library_bytes -= self.libraries.insert(name.into(), code.into()).map_or(0, |old| old.len());
             }
             LibraryChange::Delete(name) => {
-                self.libraries.remove(name);
+                self.library_bytes -= self.libraries.remove(name).map_or(0, |old| old.len());
             }
-            LibraryChange::Flush => self.libraries.clear(),
+            LibraryChange::Flush => (self.libraries, self.library_bytes) = (Libraries::new(), 0),
         }
         recorder.log(0, &change.to_effect());
         recorder.write_libraries();

@@ -26,6 +26,7 @@ pub struct State {
     pub(super) had_long_expiring_key: bool,
     pub(super) snapshot_scan: Option<Box<SnapshotScan>>,
     pub(super) libraries: Libraries,
+    pub(super) library_bytes: usize,
     /// The scripts that the next leader of the cluster must know.
     pub scripts: Scripts,
     /// What CONFIG SET and ACL have changed for all nodes of the cluster.
@@ -45,6 +46,7 @@ impl State {
             had_long_expiring_key: false,
             snapshot_scan: None,
             libraries: Libraries::new(),
+            library_bytes: 0,
             scripts: Scripts::default(),
             cluster_settings: ClusterSettings::default(),
         }

@@ -51,6 +51,8 @@ pub struct Functions {
     functions: AHashMap<Vec<u8>, Arc<Function>>,
     /// Whether a library was deleted since the last call of [`Functions::free_garbage`].
     has_deleted: bool,
+    /// See [`Functions::overhead_bytes`].
+    overhead_bytes: usize,
 }
 
 /// A library whose code has run, but which FCALL cannot use yet.
@@ -71,6 +73,11 @@ impl Function {
     }
 }
 
+/// The memory that a library takes outside of Lua, without its code.
+fn library_bytes(name: &[u8], functions: &[Arc<Function>]) -> usize {
+    name.len() + functions.iter().map(|function| function.bytes()).sum::<usize>()
+}
+
 impl Functions {
     /// A VM without libraries.
     pub fn new(limits: Limits) -> Self {
@@ -79,6 +86,7 @@ impl Functions {
             libraries: BTreeMap::new(),
             functions: AHashMap::new(),
             has_deleted: false,
+            overhead_bytes: 0,
         }
     }
 
@@ -108,7 +116,7 @@ impl Functions {
                 return Err(format!("ERR Error registering functions: {reason}").into_bytes());
             }
             let library = self.run_library(code.as_ref(), host)?;
-            bytes += library.functions.iter().map(|function| function.bytes()).sum::<usize>();
+            bytes += library_bytes(&library.name, &library.functions);
             pending.push(library);
             if bytes > self.vm.state().meter.limit_bytes.get() { Err(NO_MEMORY.to_vec()) } else { Ok(()) }
         });
@@ -129,6 +137,7 @@ impl Functions {
             for function in &library.functions {
                 self.functions.insert(function.name.to_ascii_lowercase(), Arc::clone(function));
             }
+            self.overhead_bytes += library_bytes(&library.name, &library.functions);
             self.libraries.insert(library.name, library.functions);
         }
         Ok(names)
@@ -305,12 +314,14 @@ impl Functions {
         }
         self.drop_functions(&functions);
         self.has_deleted = true;
+        self.overhead_bytes -= library_bytes(library, &functions);
         true
     }
 
     /// Deletes all libraries.
     pub fn flush(&mut self) {
         self.functions.clear();
+        self.overhead_bytes = 0;
         for functions in std::mem::take(&mut self.libraries).values() {
             self.drop_functions(functions);
         }
@@ -340,8 +351,7 @@ impl Functions {
 
     /// `used_memory_functions` without the source code of the libraries, which this module does not store.
     pub fn overhead_bytes(&self) -> usize {
-        let all = self.libraries.values().flatten();
-        all.map(|function| function.bytes()).sum::<usize>() + self.libraries.keys().map(Vec::len).sum::<usize>()
+        self.overhead_bytes
     }
 }
 

@@ -109,3 +109,15 @@ fn restore_can_move_a_function_to_another_library() {
         stage.play("A: FCALL f 0\nA= :7\nA: FCALL g 0\nA= :7");
     }
 }
+
+#[test]
+fn memory_of_libraries_is_counted_once() {
+    let mut stage = Stage::new();
+    let load = r##"A: FUNCTION LOAD REPLACE "#!lua name=l\nredis.register_function('f', function() end)""##;
+    stage.play(load);
+    let bytes = stage.engine.local.function_counts().bytes;
+    stage.play(load);
+    assert!(bytes > 0 && stage.engine.local.function_counts().bytes == bytes);
+    stage.play("A: FUNCTION DELETE l");
+    assert_eq!(stage.engine.local.function_counts().bytes, 0);
+}
