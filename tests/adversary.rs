@@ -542,6 +542,7 @@ fn finished_request_leaves_no_empty_server_above_maxmemory() {
         vec![format!("FUNCTION LOAD \"{library}\""), "FCALL f 0".to_owned()],
         vec![format!("BLPOP{keys} 0.01")],
         vec![format!("WATCH{keys}")],
+        vec![format!("WATCH {}", "k".repeat(20 << 20)), "SELECT 1".to_owned(), "FLUSHDB".to_owned()],
         vec![format!("SUBSCRIBE{keys}")],
         vec!["HELLO 3".to_owned(), "SUBSCRIBE c".to_owned(), format!("PUBLISH c {}", "x".repeat(20 << 20))],
     ];

@@ -119,6 +119,7 @@ impl Engine {
         local.own_invalidations.shrink_if_sparse();
         local.event_channel.clear();
         local.event_channel.shrink_if_sparse();
+        self.replica.recorder.listened_keys = Vec::new();
         self.replica.recorder.changes.shrink_if_sparse();
         self.replica.recorder.locks.events.shrink_if_sparse();
         // Lua collects its garbage only while scripts run. A full collection stops all clients.

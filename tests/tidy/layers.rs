@@ -44,7 +44,7 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "server_commands",
         &[
-            "number", "glob", "time", "reply", "request", "resp", "config", "value", "lock", "rdb", "pubsub",
+            "number", "glob", "shrink", "time", "reply", "request", "resp", "config", "value", "lock", "rdb", "pubsub",
             "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
         ],
     ),

@@ -2,6 +2,7 @@
 //! two ways: they try again every few milliseconds, or they subscribe to a channel and try again after each message.
 
 use crate::request::ClientId;
+use crate::shrink::Shrink;
 use crate::time::Millis;
 use ahash::AHashMap;
 use indexmap::IndexMap;
@@ -92,6 +93,7 @@ impl FailedAttempts {
         let owners = self.by_key.get_mut(key)?;
         let found = owners.get(owner).copied().filter(|found| found.db == db)?;
         owners.shift_remove(owner);
+        owners.shrink_if_sparse();
         if owners.is_empty() {
             self.by_key.remove(key);
         }
@@ -125,6 +127,7 @@ impl FailedAttempts {
     pub(super) fn remove_old(&mut self, now: Millis, is_queued: impl Fn(usize, &[u8], &[u8]) -> bool) {
         self.by_key.retain(|key, owners| {
             owners.retain(|owner, attempts| attempts.is_trying(now, true) || is_queued(attempts.db, key, owner));
+            owners.shrink_if_sparse();
             !owners.is_empty()
         });
         self.len = self.by_key.values().map(IndexMap::len).sum();
@@ -162,6 +165,8 @@ mod tests {
         assert_eq!((attempts.iter().count(), attempts.len), (OWNERS_MAX, OWNERS_MAX));
         assert!(attempts.remove(0, b"k1", b"1").is_some() && attempts.remove(0, b"k1", b"1").is_none());
         assert_eq!(attempts.len, OWNERS_MAX - 1);
+        attempts.remove_old(Millis(100_000), |_, _, owner| owner == b"0");
+        assert!(attempts.by_key[&b"k0"[..]].capacity() < 100);
     }
 
     #[test]
