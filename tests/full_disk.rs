@@ -31,13 +31,14 @@ impl SmallDisk {
         }
     }
 
-    /// A btrfs of 160 MB in a file. `None` if this machine cannot make one. The test is then skipped.
-    fn btrfs() -> Option<Self> {
-        let place = Scratch::new("btrfs");
-        let script = "truncate -s 160M image && mkfs.btrfs -q --mixed image && mount -o loop image .";
-        let made = Command::new("sh").args(["-c", script]).current_dir(place.path()).output().expect("a shell");
+    /// A file system of `megabytes` in a file, which the command `mkfs` makes. `None` if this machine cannot make one.
+    /// The test is then skipped.
+    fn in_file(mkfs: &str, megabytes: u32) -> Option<Self> {
+        let place = Scratch::new(&format!("image-{megabytes}"));
+        let script = format!("truncate -s {megabytes}M image && {mkfs} image && mount -o loop image .");
+        let made = Command::new("sh").args(["-c", &script]).current_dir(place.path()).output().expect("a shell");
         if !made.status.success() {
-            let _ = writeln!(std::io::stderr(), "SKIPPED: no btrfs: {}", String::from_utf8_lossy(&made.stderr));
+            let _ = writeln!(std::io::stderr(), "SKIPPED: {mkfs}: {}", String::from_utf8_lossy(&made.stderr));
         }
         made.status.success().then_some(Self(place))
     }
@@ -161,6 +162,38 @@ fn copy_of_a_log_with_holes_gets_its_reserve_again() {
 }
 
 #[test]
+fn large_value_is_refused_if_the_disk_has_no_free_inode() {
+    let Some(disk) = SmallDisk::new("inodes") else { return };
+    let options = Some("size=400m,nr_inodes=32");
+    mount(None::<&str>, disk.0.path(), None::<&str>, MsFlags::MS_REMOUNT, options).expect("it is mounted");
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask("SET lock token"), "+OK");
+    assert!((0..32).any(|nth| std::fs::File::create(disk.0.path().join(nth.to_string())).is_err()));
+    client.send_raw(&redis::cmd("SET").arg("large").arg("x".repeat(45_000_000)).get_packed_command());
+    assert_eq!(client.reply_within(Duration::from_secs(20)).as_deref(), Some(FULL));
+    assert_eq!(client.ask("SET lock token IFEQ token PX 60000"), "+OK");
+}
+
+/// XFS keeps a small directory in its inode, so a rename to a longer name can need a new block.
+#[test]
+fn full_xfs_is_compacted_before_the_reserve_runs_out() {
+    let Some(disk) = SmallDisk::in_file("mkfs.xfs -q", 300) else { return };
+    let server = disk.start();
+    let mut client = server.connect();
+    let key = "k".repeat(1000);
+    let renew = format!("EVAL \"for n = 1, 200 do redis.call('pexpire', KEYS[1], 600000 + n) end\" 1 {key}");
+    assert_eq!(client.ask(&format!("SET {key} token")), "+OK");
+    // Fills the first segment, and begins the second one.
+    (0..200).for_each(|_| assert_eq!(client.ask(&renew), "nil"));
+    disk.fill();
+    while client.ask("SET new token") != FULL && !client.ask("INFO persistence").contains("aof_rewrites:1") {
+        assert_eq!(client.ask(&renew), "nil");
+    }
+    wait_until_lock_is_granted(&mut client);
+}
+
+#[test]
 fn large_values_leave_space_for_renewals() {
     for bytes in [500_000, 6_000_000] {
         let Some(disk) = SmallDisk::new("large-values") else { return };
@@ -190,7 +223,7 @@ fn script_ends_before_its_changes_exceed_the_disk() {
 
 #[test]
 fn full_btrfs_allows_renewals() {
-    let Some(disk) = SmallDisk::btrfs() else { return };
+    let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q --mixed", 160) else { return };
     let server = disk.start();
     let mut client = server.connect();
     assert_eq!(client.ask("SET lock token NX PX 600000"), "+OK");

@@ -336,7 +336,7 @@ impl Engine {
                 Ok(())
             }
             Ok(false) if self.journal.status().is_none() => Ok(()),
-            Ok(false) => self.compaction_failed(io::Error::other("another snapshot is running")),
+            Ok(false) => self.compaction_failed(io::Error::other("the log cannot begin a snapshot")),
             Err(error) => self.compaction_failed(error),
         }
     }

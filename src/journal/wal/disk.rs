@@ -3,6 +3,7 @@
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
+use nix::sys::statvfs::{Statvfs, fstatvfs};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -151,7 +152,9 @@ impl Disk for Directory {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        free_bytes(&self.handle)
+        let has_no_inode = |system: Statvfs| system.files() > 0 && system.files_free() == 0;
+        // The log needs a new file for more space.
+        if fstatvfs(&self.handle).is_ok_and(has_no_inode) { Some(0) } else { free_bytes(&self.handle) }
     }
 }
 
@@ -170,7 +173,7 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
 /// Free bytes of the file system; `None` if it does not report them. Checked before space is reserved, because ext4
 /// allocates all free space before it reports that this is too little. Other programs would find the disk full then.
 fn free_bytes(file: &File) -> Option<u64> {
-    let system = nix::sys::statvfs::fstatvfs(file).ok().filter(|system| system.blocks() > 0)?;
+    let system = fstatvfs(file).ok().filter(|system| system.blocks() > 0)?;
     let blocks = if nix::unistd::geteuid().is_root() { system.blocks_free() } else { system.blocks_available() };
     Some(blocks * system.fragment_size())
 }

@@ -5,7 +5,7 @@ use super::disk::{Disk, DiskFile, is_full, is_gone};
 use super::files::{BatchStart, Tail, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD, segment_head};
 use super::manifest::Manifest;
-use super::snapshot::reserve_space;
+use super::snapshot::{rename_on_full_disk, reserve_space};
 use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -383,7 +383,7 @@ impl Segment {
         segment.fill()?;
         segment.file.write_at(&segment_head(format, next), 0)?;
         segment.file.sync()?;
-        disk.rename(NEXT, &segment_name(next))?;
+        rename_on_full_disk(disk, NEXT, &segment_name(next), wanted)?;
         disk.sync_directory()?;
         Ok(Self { filled: segment.filled, ..Self::after(next, format, segment.file, reserved, SEGMENT_HEAD as u64, 0) })
     }

@@ -60,6 +60,22 @@ pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes:
     names.iter().any(|name| name.strip_suffix(PART).is_some_and(is_snapshot)) || disk.create(RESERVE, bytes).is_ok()
 }
 
+/// Renames a file. A longer name can need another block for the directory, for example on XFS. If the disk has none,
+/// frees a small part of the space that [`reserve_space`] has reserved.
+pub(super) fn rename_on_full_disk(disk: &dyn Disk, from: &str, to: &str, segment_bytes: u64) -> io::Result<()> {
+    let piece_bytes = segment_bytes / 128;
+    let mut renamed = disk.rename(from, to);
+    // Several times, because another program may take the freed space.
+    for piece in 1..=8 {
+        let free_piece = || disk.open(RESERVE)?.punch_hole(segment_bytes / 4 - piece * piece_bytes, piece_bytes);
+        if !renamed.as_ref().is_err_and(is_full) || free_piece().is_err() {
+            break;
+        }
+        renamed = disk.rename(from, to);
+    }
+    renamed
+}
+
 /// A snapshot without damage.
 #[derive(Debug, Clone)]
 pub(super) struct SoundSnapshot {
@@ -108,7 +124,7 @@ impl SnapshotWriter {
         anchor: Option<ClockAnchor>,
     ) -> io::Result<Self> {
         let part = snapshot_name(index) + PART;
-        let file = match disk.rename(RESERVE, &part) {
+        let file = match rename_on_full_disk(&*disk, RESERVE, &part, shared.segment_bytes()) {
             Ok(()) => disk.open(&part)?,
             // Nothing was reserved.
             Err(_) => disk.create(&part, 0)?,
