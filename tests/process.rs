@@ -97,6 +97,9 @@ fn log_has_files_left_when_maxclients_is_reached() {
         crowd.push(server.connect());
     }
     assert_eq!(client.ask("SAVE"), "+OK");
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", server.pid())).expect("it runs");
+    let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next());
+    assert!(files.and_then(|files| files.parse::<u32>().ok()) > Some(200), "{limits}");
 }
 
 #[test]

@@ -104,7 +104,12 @@ fn grow_file_table(files: u64) -> io::Result<()> {
 fn fit_file_limit(config: &mut Config) -> Result<(), StartError> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(io::Error::from)?;
     let wanted = config.files_needed();
-    if soft >= wanted {
+    // The reserve of Redis is small for the log, and for connections that are about to be closed.
+    const SPARE_FILES: u64 = 128;
+    if soft >= wanted + SPARE_FILES
+        || setrlimit(Resource::RLIMIT_NOFILE, wanted + SPARE_FILES, hard).is_ok()
+        || soft >= wanted
+    {
         return Ok(());
     }
     // Only root can raise the hard limit.
