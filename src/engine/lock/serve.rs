@@ -12,6 +12,7 @@ use crate::request::ClientId;
 use crate::resp::Encoder;
 use crate::session::SessionFlags;
 use crate::time::Millis;
+use indexmap::IndexSet;
 
 /// The longest time that a request waits while the engine deletes expired keys.
 const EXPIRY_BUDGET_US: i64 = 1000;
@@ -91,6 +92,8 @@ impl Engine {
         let lock = LockRequest::parse(&argv);
         match lock.and_then(|lock| {
             self.local.blocked_clients.leave_lock_queue(db, key, lock.owner);
+            // Each of the owner's calls causes an entry.
+            self.check_journal(WriteClass::Release)?;
             self.take_or_renew_lock(id, db, &lock, true)
         }) {
             Ok(Some(token)) => out.int(token as i64),
@@ -147,7 +150,9 @@ impl Engine {
     /// Notifies Redisson's clients of free locks for which no client waits in LOCK, except if a client has done so.
     pub(in crate::engine) fn report_freed_locks(&mut self) {
         let published = std::mem::take(&mut self.local.blocked_clients.published);
-        for (db, key) in std::mem::take(&mut self.local.blocked_clients.freed_locks) {
+        let freed: IndexSet<_, ahash::RandomState> =
+            std::mem::take(&mut self.local.blocked_clients.freed_locks).into_iter().collect();
+        for (db, key) in freed {
             if self.replica.db_handle(db).peek(&key).is_none() && !notifies_of(&published, &key) {
                 let channels = self.redisson_channels(db, &key);
                 self.notify_redisson(&channels);

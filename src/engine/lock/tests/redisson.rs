@@ -159,3 +159,17 @@ fn long_element_in_the_queue_of_a_fair_lock_is_no_name_of_a_channel() {
     stage.play(&format!("R: SUBSCRIBE redisson_lock__channel:{{k}}:{name}\nR~ [\nA: SET k 1\nA= +OK"));
     stage.play(&format!("A: RPUSH redisson_lock_queue:{{k}} {name}\nA= :1\nA: DEL k\nA= :1\nR! nothing"));
 }
+
+#[test]
+fn lock_that_a_script_frees_twice_causes_one_message() {
+    check(
+        r#"
+        R: SUBSCRIBE redisson_lock__channel:{k}
+        R~ [
+        A: EVAL "for n = 1, 2 do redis.call('set', 'k', 1) redis.call('del', 'k') end" 0
+        A= nil
+        R= ["message", "redisson_lock__channel:{k}", "0"]
+        R! nothing
+        "#,
+    );
+}
