@@ -378,12 +378,18 @@ impl Spec {
     /// Whether the request may add data. Other writes only delete, move, or change deadlines; when the disk is almost
     /// full, they are still allowed.
     pub fn may_grow(&self, argv: &[&[u8]]) -> bool {
-        let replaces =
-            |arg: &&[u8]| self.replaces_with.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()));
-        let options = argv.get(self.arity.unsigned_abs() as usize..).unwrap_or_default();
-        // IFNE creates keys, and the word after it is a value.
-        let mut options = options.iter().take_while(|arg| !arg.eq_ignore_ascii_case(b"IFNE"));
-        self.flags.contains(Flags::DENYOOM) && !options.any(replaces)
+        const WITH_OPERAND: &[&str] = &["EX", "PX", "EXAT", "PXAT", "IFEQ", "IFNE"];
+        let is_one_of = |word: &[u8], list: &[&str]| list.iter().any(|one| word.eq_ignore_ascii_case(one.as_bytes()));
+        let mut words = argv.iter().skip(self.arity.unsigned_abs() as usize);
+        while let Some(option) = words.next().filter(|_| !self.replaces_with.is_empty()) {
+            if is_one_of(option, self.replaces_with) {
+                return false;
+            }
+            if is_one_of(option, WITH_OPERAND) {
+                words.next();
+            }
+        }
+        self.flags.contains(Flags::DENYOOM)
     }
 
     /// All ACL categories, the implied ones included: Redis 7.0 derives @write, @read, @admin and @dangerous, @pubsub,

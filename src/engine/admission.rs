@@ -8,12 +8,12 @@ use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
-use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
+use crate::command::{CLIPPED_MAX, CommandError, Flags, Group, clip_word};
 use crate::journal::{Effects, WriteClass};
 use crate::reply::{Sink, quoting};
 use crate::request::{Argv, Owned};
 use crate::session::{Client, SessionFlags};
-use crate::value::Value;
+use crate::value::{IntBuffer, Set, Value};
 
 const NO_KEYSPACE: CommandError = CommandError::Text("ERR Replica can't interact with the keyspace");
 
@@ -160,8 +160,9 @@ impl Engine {
         argv: Argv<'_>,
         first_key: Option<&[u8]>,
     ) -> WriteClass {
-        // Many scripts that have nothing to do with locks begin with these commands.
-        let is_common = ["hset", "zadd"].contains(&row.spec.name);
+        // Many scripts that release no lock begin with these commands. The counter of a semaphore is the first key.
+        let is_counter = row.spec.counts_holds && row.spec.group == Group::String && first_key != Some(argv[1]);
+        let is_common = is_counter || ["hset", "zadd"].contains(&row.spec.name);
         if row.spec.logs_data {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {
@@ -218,8 +219,11 @@ impl Engine {
         let Some(key) = argv.get(1) else { return false };
         let is_set = !row.spec.replaces_with.is_empty();
         if is_set && !row.spec.may_grow(argv) {
-            // SET with IFEQ or XX.
-            return argv[2].len() <= TOKEN_BYTES_MAX;
+            // SET with IFEQ or XX. Without a limit, it could make each of a million small values long.
+            let is_limited = self.is_far_above_maxmemory(0);
+            let database = self.replica.db_handle(db);
+            let grows = || database.peek(key).is_some_and(|held| held.len() < argv[2].len());
+            return argv[2].len() <= TOKEN_BYTES_MAX && !(is_limited && grows());
         }
         let database = self.replica.db_handle(db);
         match (database.peek(key), row.spec.name, &argv[2..]) {
@@ -293,10 +297,12 @@ impl Engine {
         const TOKEN_BYTES: usize = 64;
         let all_bytes = self.used_memory() as usize;
         self.check_entry_size(all_bytes).or_else(|_| {
-            let data_bytes = if row.spec.keys.is_empty() {
+            let data_bytes: usize = if row.spec.keys.is_empty() {
                 self.replica.state.session_locks().iter().map(|(_, key, _)| key.len() + TOKEN_BYTES).sum()
             } else {
-                self.replica.db_handle(db).memory_usage(argv[1]).unwrap_or(0)
+                let database = self.replica.db_handle(db);
+                let members = database.peek_as::<Set>(argv[1]).ok().flatten().into_iter().flat_map(Set::iter);
+                members.map(|member| Effects::bytes_of(&[member.bytes(&mut IntBuffer::new())])).sum()
             };
             self.check_entry_size(self.entry_bytes_with(&[]) + data_bytes)
         })

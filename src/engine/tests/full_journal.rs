@@ -273,7 +273,8 @@ fn full_disk_allows_a_release_that_first_notifies_waiters() {
 #[test]
 fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
     let mut fixture = Fixture::new();
-    let fill = "redis.call('sadd', 'large', ('x'):rep(3e6)) redis.call('set', ('k'):rep(5e6), 1, 'px', 100)";
+    let fill = "for n = 1, 2000 do redis.call('sadd', 'large', 'm' .. n) end \
+        redis.call('sadd', 'large', ('x'):rep(3e6)) redis.call('set', ('k'):rep(5e6), 1, 'px', 100)";
     fixture.script(fill, &[], &[], "nil");
     fixture.play(&[("SADD small x", ":1")]);
     fixture.journal.limit_size(2 << 20);
@@ -335,7 +336,7 @@ fn value_that_looks_like_an_option_makes_no_request_a_renewal() {
     let mut fixture = Fixture::new();
     fixture.play(&[("SET held ifne", "+OK")]);
     fixture.journal.refuse(&[WriteClass::Growth]);
-    let requests = ["SET new 1 IFNE xx", "SET new 1 IFNE ifeq", "LOCK xx a PX 1000", "LOCK new xx PX 1000"];
+    let requests = ["SET new 1 IFNE xx", "SET new 1 EX ifeq EX 9", "LOCK xx a PX 1000", "LOCK new xx PX 1000"];
     fixture.play(&requests.map(|request| (request, FULL)));
     fixture.play(&[("SET held ifne IFEQ ifne PX 1000", "+OK")]);
 }
@@ -347,4 +348,33 @@ fn empty_arguments_count_for_the_size_of_an_entry() {
     let mut argv = vec![Vec::new(); 600_000];
     argv[0] = b"RPUSH".to_vec();
     fixture.run(argv, FULL);
+}
+
+#[test]
+fn only_the_counter_of_a_semaphore_uses_the_space_for_releases() {
+    let mut fixture = Fixture::new();
+    fixture.play(&[("SET counter 1", "+OK")]);
+    fixture.journal.refuse(&[WriteClass::Growth, WriteClass::Update]);
+    fixture.script("return redis.call('incr', KEYS[2])", &["lock", "counter"], &[], "-MISCONF *");
+    fixture.script("return redis.call('incr', KEYS[1])", &["counter"], &[], ":2");
+}
+
+#[test]
+fn restored_libraries_count_with_their_uncompressed_size() {
+    let mut fixture = Fixture::new();
+    let comments: String = (0..100_000).map(|nth| format!("\n-- this is line number {nth}")).collect();
+    let code = format!("#!lua name=l\nredis.register_function('f', function() end){comments}");
+    let mut payload = vec![crate::rdb::FUNCTION];
+    crate::rdb::push_string(&mut payload, code.as_bytes(), crate::rdb::Strings::Compressed);
+    fixture.journal.limit_size(2 << 20);
+    fixture.run(vec![b"FUNCTION".to_vec(), b"RESTORE".to_vec(), crate::rdb::seal(payload)], FULL);
+}
+
+#[test]
+fn blocked_request_that_is_too_large_for_the_disk_fails() {
+    let mut fixture = Fixture::new();
+    fixture.stage.play(&format!("W: BLMOVE list {} LEFT LEFT 0", "k".repeat(3 << 20)));
+    fixture.journal.limit_size(2 << 20);
+    fixture.play(&[("RPUSH list x", ":1"), ("LLEN list", ":1")]);
+    fixture.stage.play("W~ -MISCONF .*");
 }
