@@ -89,11 +89,17 @@ impl Engine {
         self.local.ready.extend(overrun);
         for PendingMessage { to: session, text, after_reply } in to.drain(..) {
             let text = &bytes[text];
+            let limit = session.message_limit(&self.local.config.client_output_buffer_limit);
             if let Some(own) = self.local.own_message_buffer(session.id, after_reply) {
-                own.extend_from_slice(text);
+                // One command can serve thousands of blocked clients, each of which causes messages.
+                if (own.len() as u64) < limit.hard_bytes {
+                    own.extend_from_slice(text);
+                } else if !session.has(SessionFlags::KILLED) {
+                    self.local.stats.output_buffer_kills += 1;
+                    session.set_flags(SessionFlags::KILLED);
+                }
                 continue;
             }
-            let limit = session.message_limit(&self.local.config.client_output_buffer_limit);
             let mut outbox = session.outbox.lock();
             if session.has(SessionFlags::KILLED) {
                 continue;

@@ -181,6 +181,19 @@ mod tests {
     }
 
     #[test]
+    fn messages_to_the_running_client_are_limited() {
+        let mut stage = Stage::with_options(&["--client-output-buffer-limit", "pubsub 1000 0 0"]);
+        stage.play("A: HELLO 3\nA~ {.*\nA: SUBSCRIBE c");
+        stage.engine.local.running = 1;
+        for _ in 0..100 {
+            stage.engine.local.publish(b"c", &[b'x'; 100]);
+            stage.engine.finish_changes();
+        }
+        assert!(stage.engine.local.own_messages.len() < 1200);
+        assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+    }
+
+    #[test]
     fn copies_for_many_receivers_are_limited() {
         let mut stage = Stage::new();
         (0..200).for_each(|nth| stage.play(&format!("S{nth}: SUBSCRIBE c")));
