@@ -90,7 +90,7 @@ impl Prefixes {
             let clients: BTreeSet<_> = self.by_prefix.values().flat_map(|prefix| &prefix.clients).collect();
             return clients.into_iter().map(|&client| Broadcast { client, keys: None }).collect();
         }
-        let mut broadcasts = Vec::new();
+        let (mut broadcasts, mut copied_bytes) = (Vec::new(), 0);
         for name in std::mem::take(&mut self.stale) {
             let Some(prefix) = self.by_prefix.get_mut(&name) else { continue };
             let stale = std::mem::take(&mut prefix.stale);
@@ -98,6 +98,11 @@ impl Prefixes {
             let authors: BTreeSet<_> = stale.values().flatten().collect();
             for &client in &prefix.clients {
                 let keys = if authors.contains(&client) && noloop(client) {
+                    copied_bytes += size_of_val(&*all);
+                    if copied_bytes > STALE_BYTES_MAX {
+                        broadcasts.push(Broadcast { client, keys: None });
+                        continue;
+                    }
                     let others = stale.iter().filter(|(_, author)| **author != Some(client));
                     others.map(|(key, _)| key.clone()).collect()
                 } else {
@@ -123,6 +128,18 @@ mod tests {
         prefixes.change(b"key", None);
         let all: Vec<_> = prefixes.take(|_| true).into_iter().filter_map(|broadcast| broadcast.keys).collect();
         assert!(Arc::ptr_eq(&all[0], &all[1]) && Arc::ptr_eq(&all[0][0], &all[2][0]));
+    }
+
+    #[test]
+    fn lists_for_many_authors_are_limited() {
+        let mut prefixes = Prefixes::default();
+        for client in 1..=1000 {
+            prefixes.listen(b"", client);
+            prefixes.change(client.to_string().as_bytes(), Some(client));
+        }
+        let broadcasts = prefixes.take(|_| true);
+        assert_eq!(broadcasts.len(), 1000);
+        assert!(broadcasts.iter().filter(|broadcast| broadcast.keys.is_some()).count() < 100);
     }
 
     #[test]
