@@ -306,8 +306,8 @@ impl Shared {
         if !is_known {
             log_warning(&format!(
                 "The log takes no new data: {text}. Locks can be released and renewed as long as {left} bytes last. If \
-                 the disk is full, it needs {} MB more",
-                self.segment_bytes >> 21
+                 the disk is full, it needs up to {} MB more",
+                (self.segment_bytes / 4 * 3) >> 20
             ));
         }
     }
