@@ -333,7 +333,7 @@ fn shutdown_waits_until_a_deleted_log_is_replaced() {
 fn sync_waits_for_the_first_snapshot_of_a_log() {
     let dir = Scratch::new();
     let mut stage = Stage::with_options(&["--dir", dir.text()]);
-    let access = stage.engine.local.directory_guard.log.lock_arc();
+    let access = stage.engine.local.directory_locks.lock(dir.path()).expect("it is free").log.lock_arc();
     stage.play("A: CONFIG SET appendonly yes\nF: SYNC");
     stage.advance(1);
     assert_eq!(stage.engine.running_snapshot(), None);
