@@ -482,13 +482,16 @@ pub(super) fn check_subscribed(client: &Client, row: &Row) -> Result<(), Command
     )))
 }
 
+/// Whether a transaction queues this command. The others run at once.
+#[inline]
+pub(super) fn is_queued_in_transaction(row: &Row) -> bool {
+    !row.is(Flags::ENDS_TRANSACTION | Flags::NOT_QUEUED)
+}
+
 /// Queues the request if the client has started a transaction. Returns false if the command must run at once instead.
 #[inline]
 pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dyn Sink) -> bool {
-    let Some(transaction) = &mut client.transaction else { return false };
-    if row.is(Flags::ENDS_TRANSACTION | Flags::NOT_QUEUED) {
-        return false;
-    }
+    let Some(transaction) = client.transaction.as_mut().filter(|_| is_queued_in_transaction(row)) else { return false };
     transaction.push(argv);
     out.status("QUEUED");
     true

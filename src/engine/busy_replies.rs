@@ -1,13 +1,13 @@
 //! Executes requests while a slow script holds the engine, as redis-server 7.0.15 does.
 
-use super::admission::{check_connection, check_subscribed, queue, refuse_http};
+use super::admission::{check_connection, check_subscribed, is_queued_in_transaction, queue, refuse_http};
 use super::busy_handler::{BusyHandler, RunningScript};
 use super::commands::{Context, Flow, Function, Row, ServerFunction};
 use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
 use super::deferred::Deferred;
 use super::memory::request_bytes;
 use super::rights::{self, Denial};
-use crate::command::{CommandError, Flags};
+use crate::command::CommandError;
 use crate::reply::Sink;
 use crate::request::Argv;
 use crate::resp::Encoder;
@@ -74,7 +74,7 @@ impl BusyHandler {
         }
         check_subscribed(cx.client, row)?;
         let Function::Server(ServerFunction::Connection(run)) = row.function else { return Err(cx.busy()) };
-        let is_queued = cx.client.transaction.is_some() && !row.is(Flags::NOT_QUEUED | Flags::ENDS_TRANSACTION);
+        let is_queued = cx.client.transaction.is_some() && is_queued_in_transaction(row);
         if (row.spec.keeps_arguments || is_queued)
             && let Runner::BusyHandler(_, running) = &mut cx.runner
         {
