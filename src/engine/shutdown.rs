@@ -112,7 +112,7 @@ impl Engine {
     }
 
     /// Starts a new log if someone has just deleted files of the present one.
-    fn check_log_files(&mut self) {
+    pub(super) fn check_log_files(&mut self) {
         if self.journal.records() {
             self.journal.check_files();
             self.replace_deleted_log();

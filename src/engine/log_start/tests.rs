@@ -351,8 +351,7 @@ fn waiters_and_watchers_end_no_lease_while_a_log_is_replaced() {
     stage.play("A: CONFIG SET appendonly yes");
     stage.finish_log_start();
     std::fs::remove_file(dir.path().join("appendonlydir/holdfast.manifest")).expect("a log");
-    stage.engine.journal.check_files();
-    stage.engine.replace_deleted_log();
+    stage.engine.check_log_files();
     stage.clock.advance_us(2_000_000);
     stage.play("D: WATCH lock");
     stage.tick_until(|stage| !stage.engine.local.log_is_deleted);
@@ -367,8 +366,7 @@ fn leases_are_extended_if_the_log_is_turned_off_while_it_is_replaced() {
     stage.play("A: SET lock a PX 1000\nA= +OK\nA: CONFIG SET appendonly yes");
     stage.finish_log_start();
     std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
-    stage.engine.journal.check_files();
-    stage.engine.replace_deleted_log();
+    stage.engine.check_log_files();
     stage.clock.advance_us(2_000_000);
     stage.play("B: CONFIG SET appendonly no\nB= +OK\nB: PTTL lock\nB= :1000");
 }
@@ -391,8 +389,7 @@ fn start_is_refused_after_a_crash_while_a_deleted_log_was_replaced() {
     stage.play("A: SET lock a\nA= +OK\nA: CONFIG SET appendonly yes");
     stage.finish_log_start();
     std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("a log");
-    stage.engine.journal.check_files();
-    stage.engine.replace_deleted_log();
+    stage.engine.check_log_files();
     // The log is open, but the scan for its snapshot has not begun.
     while !stage.engine.writes_first_snapshot() {
         assert!(stage.engine.local.log_start.is_some(), "the log cannot be opened");
