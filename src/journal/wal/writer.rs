@@ -298,7 +298,7 @@ impl Writer {
         member.step(&mut self.log, input, self.clock.now_us())?;
         if member.wants_space() {
             self.last_full_us = self.clock.now_us();
-            self.shared.refuse_writes("No space left on device".to_owned(), 0);
+            self.shared.refuse_writes(super::NO_SPACE.to_owned(), 0);
         }
         self.report_progress();
         self.prepare();
