@@ -32,6 +32,7 @@
 mod cluster;
 mod contents;
 mod disk;
+mod error;
 mod files;
 mod founding;
 mod frame;
@@ -53,6 +54,7 @@ mod stepper;
 mod tests;
 
 pub use cluster::PeerStatus;
+pub use error::WalError;
 pub use handle::NodeHandle;
 pub use member::{Membership, SendMessage};
 pub use reader::WalReader;
@@ -129,57 +131,6 @@ impl Default for WalOptions {
             replaces_deleted: false,
         }
     }
-}
-
-/// Why a log cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum WalError {
-    /// The disk reports an error.
-    #[error("{file}: {error}")]
-    Io {
-        /// Name of the file.
-        file: String,
-        /// The error of the operating system.
-        error: std::io::Error,
-    },
-    /// The directory cannot be made or opened.
-    #[error("{0}")]
-    Directory(std::io::Error),
-    /// Durable data are damaged.
-    #[error("{file} is damaged at byte {offset}: {text}. `--repair` removes everything after that")]
-    Corrupt {
-        /// Name of the file.
-        file: String,
-        /// Offset of the damage.
-        offset: u64,
-        /// Kind of the damage.
-        text: String,
-    },
-    /// A file that the log needs is missing, or is an older copy.
-    #[error("{file} {text}. Restore it, or start with `--repair` to continue without the lost records")]
-    Missing {
-        /// Name of the file.
-        file: String,
-        /// What is known about it.
-        text: String,
-    },
-    /// An undamaged record that this server cannot apply.
-    #[error("{file}: {text}. The file is not damaged. Use the version and the settings that have written it")]
-    Refused {
-        /// Name of the file.
-        file: String,
-        /// Why.
-        text: String,
-    },
-    /// A later version of the server has written the log.
-    #[error("{file} was written by a later version of holdfast. Start that version")]
-    LaterVersion {
-        /// Name of the file.
-        file: String,
-    },
-    /// This server must not use the log.
-    #[error("The log {0}")]
-    Membership(&'static str),
 }
 
 /// A log on a disk.
