@@ -130,20 +130,35 @@ fn files_of_limited_size_do_not_end_the_server() {
     assert_eq!(client.ask("DELIFEQ lock token"), ":1");
 }
 
+const SET_TOO_LARGE: &str = "EVAL \"return redis.call('set', 'large', ('x'):rep(2.1e7))\" 0";
+
+/// No estimate of the engine knows the limit for the size of a file.
 #[test]
-fn shutdown_fails_if_the_log_cannot_take_its_last_entries() {
+fn locks_are_renewed_after_a_change_that_the_log_cannot_take() {
     let dir = Scratch::new("unwritten");
-    let mut server = start_with_limits("ulimit -f 40000", &["--dir", dir.text(), "--appendonly", "yes"]);
-    let mut writer = server.connect();
-    writer.send("EVAL \"return redis.call('set', 'k', ('x'):rep(2.1e7))\" 0");
-    let mut client = server.connect();
-    let start = Instant::now();
-    while !client.ask("INFO persistence").contains("aof_last_write_status:err") {
-        assert!(start.elapsed() < SOON, "the log has written the entry");
-        std::thread::sleep(Duration::from_millis(10));
+    let args = ["--dir", dir.text(), "--appendonly", "yes", "--enable-debug-command", "yes"];
+    let server = start_with_limits("ulimit -f 40000", &args);
+    assert_eq!(server.connect().ask("SET lock A NX PX 60000"), "+OK");
+    for next in ["PING", "DEBUG LOADAOF", "BGREWRITEAOF", "QUIT"] {
+        let mut writer = server.connect();
+        writer.send_raw(format!("{SET_TOO_LARGE}\r\n{next}\r\n").as_bytes());
+        assert_eq!(writer.reply_within(SOON), None, "{next}");
+        assert!(writer.is_closed_within(SOON), "{next}");
+        let mut holder = server.connect();
+        assert_eq!(holder.ask("SET lock A IFEQ A PX 60000"), "+OK");
+        assert_eq!(holder.ask("EXISTS large"), ":0");
     }
-    client.send("SHUTDOWN");
-    assert_eq!(server.end_within(SOON).and_then(|status| status.code()), Some(1));
+    drop(server);
+    assert_eq!(Server::start(&args).connect().ask("EXISTS lock large"), ":1");
+}
+
+#[test]
+fn shutdown_sends_no_reply_for_a_change_that_the_log_cannot_take() {
+    let dir = Scratch::new("unwritten-at-end");
+    let server = start_with_limits("ulimit -f 40000", &["--dir", dir.text(), "--appendonly", "yes"]);
+    let mut writer = server.connect();
+    writer.send_raw(format!("{SET_TOO_LARGE}\r\nSHUTDOWN\r\n").as_bytes());
+    assert_eq!(writer.reply_within(SOON), None);
 }
 
 #[test]

@@ -408,6 +408,11 @@ impl Engine {
     /// # Errors
     /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.
     pub(crate) fn reload_log(&mut self) -> Result<(), String> {
+        self.journal.sync();
+        if self.journal.is_lost() {
+            // The end of the turn rebuilds State, after it has closed all connections.
+            return Ok(());
+        }
         self.finish_snapshot_scan();
         // The log lacks the changes of the running transaction.
         let is_incomplete = self.local.log_start.is_some() || !self.replica.recorder.effects.is_empty();

@@ -5,6 +5,8 @@
 //! closes all connections and rebuilds State from the committed entries. It keeps what is not in the journal: settings,
 //! users, cached scripts, CLIENT PAUSE, and scheduled saves and compactions.
 //!
+//! A single server loses entries only if its disk has no space for them.
+//!
 //! In a cluster the journal reports a loss when this server is no longer the leader. The server then follows: it
 //! applies the entries of the new leader, runs no command, and leads again when it is elected. The journal of a cluster
 //! also contains the scripts, and what ACL and CONFIG SET have changed for all nodes.
@@ -21,7 +23,7 @@ use crate::session::SessionFlags;
 use crate::tracking::Tracking;
 use std::sync::Arc;
 
-/// How often a node of a cluster reads its journal before an error ends it.
+/// How often the server reads its journal before an error ends it.
 const READINGS_MAX: usize = 5;
 
 impl Engine {
@@ -170,10 +172,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Builds State from the journal. A node of a cluster writes its log meanwhile, and removes files that a snapshot
-    /// has replaced. So a reading can fail although the log is sound, and another one succeeds.
+    /// Builds State from the journal. Another thread may remove files meanwhile that a snapshot has replaced. So a
+    /// reading can fail although the log is sound, and another one succeeds.
     fn read_journal(&mut self) -> Result<(), String> {
-        let mut left = if self.local.config.is_clustered() { READINGS_MAX } else { 1 };
+        let mut left = READINGS_MAX;
         loop {
             left -= 1;
             match self.replica.install(|take| self.journal.recover(take)) {

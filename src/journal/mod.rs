@@ -35,7 +35,7 @@ use std::sync::Arc;
 /// A place in the journal. Ordered: a later term wins, then a later index. The zero position precedes every entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
-    /// Rises when a new leader begins to lead; always 0 on a single server.
+    /// Rises when a new leader begins to lead, after a loss, and when a single server replaces its journal.
     pub term: u32,
     /// Counts entries from 1.
     pub index: u64,
@@ -200,6 +200,8 @@ pub trait Journal: Send {
     }
     /// Starts to sync all appended entries, whatever the [`FsyncPolicy`] is.
     fn sync_soon(&mut self) {}
+    /// On a single server, waits until all appended entries are durable or lost.
+    fn sync(&self) {}
     /// Stores how server time runs, so that a restart can [continue](crate::time::Clock::resume) it. Does nothing
     /// without a disk. Logs an error, and returns false then.
     fn keep_anchor(&mut self, _anchor: ClockAnchor) -> bool {

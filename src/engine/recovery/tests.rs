@@ -35,7 +35,7 @@ fn no_command_runs_between_the_loss_and_the_recovery() {
 
 #[test]
 fn a_log_that_changes_during_the_recovery_is_read_again() {
-    let (mut stage, journal) = with_uncommitted_change(config(&["--cluster-nodes", "a,b,c"]));
+    let (mut stage, journal) = with_uncommitted_change(Config::default());
     journal.fail_recoveries(READINGS_MAX - 1);
     journal.lose();
     stage.play("B: PING\nB! nothing\nN: GET k\nN= \"1\"");

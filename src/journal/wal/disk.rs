@@ -183,11 +183,16 @@ pub(super) fn is_gone(error: &io::Error) -> bool {
     [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind())
 }
 
-/// Whether an operation failed because the disk is full, or because too many files are open. It can succeed later.
+/// Whether an operation failed because the disk is full, or because of a quota or a limit for the size of files.
+pub(super) fn lacks_space(error: &io::Error) -> bool {
+    [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded, io::ErrorKind::FileTooLarge].contains(&error.kind())
+}
+
+/// Whether an operation failed because it [lacks space](lacks_space), or because too many files are open. It can
+/// succeed later.
 pub(super) fn is_full(error: &io::Error) -> bool {
-    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded, io::ErrorKind::FileTooLarge];
     let no_file = [Errno::EMFILE, Errno::ENFILE].map(|errno| Some(errno as i32));
-    full.contains(&error.kind()) || no_file.contains(&error.raw_os_error())
+    lacks_space(error) || no_file.contains(&error.raw_os_error())
 }
 
 /// Ignores the error if it only means that the disk is full.

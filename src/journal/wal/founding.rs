@@ -8,8 +8,8 @@ use super::manifest::{Ballot, Manifest, Parts};
 use super::shared::Shared;
 use super::snapshot::SnapshotWriter;
 use super::{WalError, WalOptions, log_warning};
-use crate::journal::Snapshot;
 use crate::journal::raft::{EntryId, NodeId};
+use crate::journal::{Position, Snapshot};
 use std::sync::Arc;
 
 /// The entry that the data of the single server count as.
@@ -42,7 +42,7 @@ pub(super) fn found_cluster(
     let index = last + u64::from(is_former);
     let io = |error| WalError::Io { file: snapshot_name(index), error };
     let manifest = Arc::new(Manifest::open(Arc::clone(disk), parts)?);
-    let shared = Arc::new(Shared::new(options, true, index, 0, 0));
+    let shared = Arc::new(Shared::new(options, true, Position { term: 0, index }, 0, 0));
     let (on_disk, named) = (Arc::clone(disk), Arc::clone(&manifest));
     let mut snapshot = SnapshotWriter::begin(on_disk, named, shared, index, true, parts.anchor).map_err(io)?;
     let mut failure = None;

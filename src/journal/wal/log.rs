@@ -140,6 +140,23 @@ impl Log {
         }
     }
 
+    /// Reserves space for a batch of `bytes`, if the log has none for it. Fails if that would leave the disk without
+    /// space for releases. An error changes no segment.
+    pub(super) fn reserve(&mut self, bytes: usize) -> io::Result<()> {
+        let needed = (bytes + BATCH_HEAD) as u64;
+        let (file_bytes, prepared_bytes) = (needed + SEGMENT_HEAD as u64, self.prepared_bytes());
+        if needed <= self.segment.free_bytes() || file_bytes <= prepared_bytes {
+            return Ok(());
+        }
+        if self.disk.free_bytes().is_some_and(|free| free + prepared_bytes < file_bytes + self.segment_bytes / 2) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        // The new file replaces it.
+        self.prepared = None;
+        self.prepared = Some(create_largest(&*self.disk, NEXT, self.segment_bytes, file_bytes)?);
+        Ok(())
+    }
+
     /// Writes a batch of `records` records; its head goes into the first [`BATCH_HEAD`] bytes. After an error the
     /// caller may write the same batch again.
     pub(super) fn write(&mut self, batch: &mut [u8], records: u32, place: Place) -> io::Result<()> {
@@ -277,7 +294,11 @@ impl Log {
 
     /// Bytes that can be written without asking the disk for space.
     pub(super) fn free_bytes(&self) -> u64 {
-        self.segment.free_bytes() + self.prepared.as_ref().map_or(0, |(_, reserved)| *reserved)
+        self.segment.free_bytes() + self.prepared_bytes()
+    }
+
+    fn prepared_bytes(&self) -> u64 {
+        self.prepared.as_ref().map_or(0, |(_, reserved)| *reserved)
     }
 
     /// Whether less than half a segment is left.

@@ -19,8 +19,11 @@
 //! The log reserves space ahead: when less than half a segment is left, it prepares the next one. If the disk has no
 //! space for it, that half is the reserve, which only releases and renewals of locks may use ([`WriteClass`]), and the
 //! writer asks for space every 50 ms. Compaction has a reserve of its own, so it can free space on a full disk. A start
-//! continues in the newest segment, whose space is reserved already. An entry that is larger than the reserve can still
-//! fill the log. Its command has run, so the entry waits for space, and all writes are refused meanwhile.
+//! continues in the newest segment, whose space is reserved already.
+//!
+//! The engine refuses a request whose entry would not fit, but it can only estimate the size. If a batch does not fit,
+//! the log discards it and all later records, and reports [`Progress::Lost`]: no reply has depended on them, and
+//! renewals must not wait for space. If the reserve is used up anyway, the batch waits for space instead.
 //!
 //! In a cluster (`member.rs`) each node compacts its log by itself, leader or follower. It also keeps the entries since
 //! the newest snapshot in memory, and some before them, for followers that lag. A follower that lags more gets the
@@ -262,7 +265,8 @@ impl Wal {
         let snapshot = contents.snapshot;
         manifest.expect_snapshot(snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes)));
         let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes);
-        let shared = Arc::new(Shared::new(options, membership.is_some(), last, log_bytes, snapshot_bytes));
+        let position = Position { term, index: last };
+        let shared = Arc::new(Shared::new(options, membership.is_some(), position, log_bytes, snapshot_bytes));
         let open_member = |membership| {
             Member::open(membership, Arc::clone(&shared), Arc::clone(&manifest), found, is_new, clock.now_us())
         };
@@ -362,12 +366,15 @@ impl Journal for Wal {
             return if cluster.is_lost() { Progress::Lost { after: committed } } else { good };
         }
         let at = |index| Position { term: self.term, index };
+        if self.shared.is_lost() {
+            return Progress::Lost { after: at(self.shared.durable()) };
+        }
         let durable = if self.shared.counts() { at(self.shared.durable()) } else { Position::default() };
         Progress::Good { committed: at(self.shared.committed(self.last)), durable }
     }
 
     fn is_lost(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.is_lost())
+        self.cluster.as_ref().map_or_else(|| self.shared.is_lost(), |cluster| cluster.is_lost())
     }
 
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
@@ -380,7 +387,11 @@ impl Journal for Wal {
             self.shared.restart(last);
             Some(number)
         } else {
-            self.shared.wait_until_durable(self.last).map_err(|error| error.to_string())?;
+            if self.shared.is_lost() {
+                (self.term, self.last) = (self.term + 1, self.shared.durable());
+                self.shared.restart(self.last());
+            }
+            self.shared.wait_until_durable(self.last()).map_err(|error| error.to_string())?;
             None
         };
         let contents = Contents::find(&*self.disk, self.checked.take()).map_err(|error| error.to_string())?;
@@ -428,8 +439,8 @@ impl Journal for Wal {
         if let Some(cluster) = self.cluster.clone() {
             return Some(Arc::new(move || cluster.ticket()));
         }
-        let (shared, term) = (Arc::clone(&self.shared), self.term);
-        let position = move || Position { term, index: shared.committed(u64::MAX) };
+        let shared = Arc::clone(&self.shared);
+        let position = move || Position { term: shared.term(), index: shared.committed(u64::MAX) };
         Some(Arc::new(move || Ticket { position: position(), question: 0 }))
     }
 
@@ -505,11 +516,18 @@ impl Journal for Wal {
             // A panic of the thread was reported when it happened.
             let _ = thread.join();
         }
-        self.failure().map_or(Ok(()), Err)
+        self.failure().or_else(|| self.shared.is_lost().then(|| NO_SPACE.to_owned())).map_or(Ok(()), Err)
     }
 
     fn sync_soon(&mut self) {
         self.shared.sync_soon();
+    }
+
+    fn sync(&self) {
+        if self.cluster.is_none() {
+            // `is_lost` or `failure` reports an error.
+            let _ = self.shared.wait_until_durable(self.last());
+        }
     }
 
     fn set_fsync(&mut self, policy: FsyncPolicy) {

@@ -6,13 +6,13 @@
 use super::cluster::PeerStatus;
 use super::frame::{BATCH_HEAD, push_record};
 use super::snapshot::SnapshotWriter;
-use super::{FsyncPolicy, WalOptions, log_warning};
+use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
 use crate::journal::raft::{MemberChange, NodeId};
 use crate::journal::{Callback, Entry, Full, Position, WriteClass};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 /// Bytes that may wait for the disk before new data are refused.
 pub(super) const QUEUED_BYTES_MAX: usize = if cfg!(test) { 8 << 20 } else { 256 << 20 };
@@ -25,8 +25,6 @@ const FLUSHED_BYTES: usize = 1 << 20;
 pub(super) struct Queue {
     /// A batch without its head.
     pub(super) batch: Vec<u8>,
-    /// In a cluster, the term of the positions in it.
-    pub(super) term: u32,
     /// Earlier records that must be a batch of their own, because a snapshot ends with them.
     pub(super) full_batches: Vec<Bytes>,
     pub(super) records: u32,
@@ -72,6 +70,10 @@ pub(super) struct Shared {
     /// Wakes those that wait until a record is durable.
     progress: Condvar,
     policy: AtomicU8,
+    /// The term of the queued records. Changes only while the queue is locked.
+    term: AtomicU32,
+    /// The thread has discarded records, and the engine has not recovered yet. Changes only while the queue is locked.
+    is_lost: AtomicBool,
     durable: AtomicU64,
     /// Index of the last record that was committed without a sync.
     committed_early: AtomicU64,
@@ -128,13 +130,22 @@ pub struct WalStatus {
 }
 
 impl Shared {
-    pub(super) fn new(options: &WalOptions, is_cluster: bool, last: u64, log_bytes: u64, snapshot_bytes: u64) -> Self {
+    pub(super) fn new(
+        options: &WalOptions,
+        is_cluster: bool,
+        last: Position,
+        log_bytes: u64,
+        snapshot_bytes: u64,
+    ) -> Self {
+        let Position { term, index: last } = last;
         Self {
             is_cluster,
             queue: Mutex::new(Queue { batch: vec![0; BATCH_HEAD], last, ..Queue::default() }),
             work: Condvar::new(),
             progress: Condvar::new(),
             policy: AtomicU8::new(options.fsync as u8),
+            term: AtomicU32::new(term),
+            is_lost: AtomicBool::new(false),
             durable: AtomicU64::new(last),
             committed_early: AtomicU64::new(last),
             on_progress: Mutex::new(None),
@@ -189,6 +200,10 @@ impl Shared {
     /// Queues a record and returns its index. The thread writes it after [`Shared::flush`], or when much is queued.
     pub(super) fn append(&self, entry: &Entry) -> u64 {
         let mut queue = self.queue.lock();
+        queue.last += 1;
+        if self.is_lost() {
+            return queue.last;
+        }
         let before = queue.batch.len();
         push_record(&mut queue.batch, entry);
         queue.records += 1;
@@ -198,7 +213,6 @@ impl Shared {
             queue.free_bytes = queue.free_bytes.saturating_sub(bytes);
             self.free_bytes.store(queue.free_bytes, Ordering::Relaxed);
         }
-        queue.last += 1;
         let (last, wake) = (queue.last, queue.batch.len() > FLUSHED_BYTES && std::mem::take(&mut queue.is_idle));
         let queued_bytes = queue.batch.len();
         drop(queue);
@@ -221,6 +235,29 @@ impl Shared {
         if wake {
             self.work.notify_one();
         }
+    }
+
+    /// The term of the next record.
+    pub(super) fn term(&self) -> u32 {
+        self.term.load(Ordering::Acquire)
+    }
+
+    /// Whether [`Shared::discard_records`] was called after the last [`Shared::restart`].
+    pub(super) fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Acquire)
+    }
+
+    /// Discards the queued records, and all that are appended before [`Shared::restart`]. Does nothing and returns
+    /// false if a record is committed but not durable.
+    pub(super) fn discard_records(&self) -> bool {
+        let mut queue = self.queue.lock();
+        let can_discard = self.committed(queue.last) <= self.durable();
+        if can_discard {
+            queue.batch.truncate(BATCH_HEAD);
+            queue.records = 0;
+            self.is_lost.store(true, Ordering::Release);
+        }
+        can_discard
     }
 
     /// Index of the last durable record.
@@ -266,14 +303,19 @@ impl Shared {
         let needed = match class {
             WriteClass::Growth => u64::MAX,
             WriteClass::Update | WriteClass::Expiry => self.segment_bytes / 4,
-            // The rest is for a script that writes more than others, and for the heads of batches.
-            WriteClass::Release => self.segment_bytes / 32,
+            WriteClass::Release => self.release_bytes_min(),
         };
         if own >= needed {
             let is_full = majority < needed;
             return if is_full { Err(Full("No space left on the disks of other nodes".to_owned())) } else { Ok(()) };
         }
         self.refusal.lock().clone().map_or(Ok(()), |text| Err(Full(text)))
+    }
+
+    /// With less free space the log refuses releases. This rest is for a script that writes more than others, and for
+    /// the heads of batches.
+    pub(super) fn release_bytes_min(&self) -> u64 {
+        self.segment_bytes / 32
     }
 
     /// How many bytes this log can still take; `u64::MAX` while it takes all writes.
@@ -336,9 +378,11 @@ impl Shared {
         self.report_progress();
     }
 
-    /// Waits until all records up to `index` are durable.
-    pub(super) fn wait_until_durable(&self, index: u64) -> io::Result<()> {
-        self.wait_until(|| self.durable() >= index)
+    /// Waits until all records up to `last` are durable. Fails if the log has discarded records of this term.
+    pub(super) fn wait_until_durable(&self, last: Position) -> io::Result<()> {
+        let has_discarded = || self.is_lost() || self.term() != last.term;
+        self.wait_until(|| self.durable() >= last.index || has_discarded())?;
+        if has_discarded() { Err(io::Error::other(NO_SPACE)) } else { Ok(()) }
     }
 
     /// Waits until `is_done`. The writer can change that with each step.
@@ -426,7 +470,7 @@ impl Shared {
         self.committed_early.store(last, Ordering::Relaxed);
         self.counts.store(true, Ordering::Release);
         drop(queue);
-        self.wait_until_durable(last)
+        self.wait_until(|| self.durable() >= last)
     }
 
     /// Whether a restart would use the records.
@@ -509,7 +553,9 @@ impl Shared {
         let mut queue = self.queue.lock();
         queue.batch.truncate(BATCH_HEAD);
         queue.full_batches.clear();
-        (queue.records, queue.last, queue.term) = (0, last.index, last.term);
+        (queue.records, queue.last) = (0, last.index);
+        self.term.store(last.term, Ordering::Release);
+        self.is_lost.store(false, Ordering::Release);
         // What was read before must not be confirmed by a later leadership.
         queue.question = None;
     }

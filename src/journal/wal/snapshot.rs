@@ -16,7 +16,7 @@ use super::manifest::{Manifest, Parts};
 use super::shared::Shared;
 use super::{WalError, log_warning};
 use crate::journal::raft::{EntryId, Members};
-use crate::journal::{Entry, Snapshot};
+use crate::journal::{Entry, Position, Snapshot};
 use crate::time::{ClockAnchor, Millis};
 use std::io::{self, BufRead, BufReader, Read};
 use std::sync::Arc;
@@ -96,6 +96,8 @@ pub(super) struct SnapshotWriter {
     shared: Arc<Shared>,
     file: Box<dyn DiskFile>,
     index: u64,
+    /// The term of the log when it began.
+    term: u32,
     /// Whether its data do not result from the records before it.
     is_base: bool,
     /// How server time runs.
@@ -129,7 +131,7 @@ impl SnapshotWriter {
             // Nothing was reserved.
             Err(_) => disk.create(&part, 0)?,
         };
-        let log_bytes = shared.log_bytes();
+        let (log_bytes, term) = (shared.log_bytes(), shared.term());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));
         let (written, synced, sum, frames, finished) = (0, 0, 0, 0, false);
@@ -139,6 +141,7 @@ impl SnapshotWriter {
             shared,
             file,
             index,
+            term,
             is_base,
             anchor,
             lock: None,
@@ -205,7 +208,7 @@ impl Snapshot for SnapshotWriter {
             return Ok(());
         }
         // Else a crash could leave a log that ends before the snapshot: the one before it would be of no use.
-        self.shared.wait_until_durable(self.index)?;
+        self.shared.wait_until_durable(Position { term: self.term, index: self.index })?;
         self.publish(|_| ())
     }
 }

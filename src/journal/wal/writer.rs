@@ -3,12 +3,12 @@
 //! A [`Writer`] decides what comes next and does it ([`Writer::perform`]); its clock is passed in. A thread of its own
 //! repeats the two ([`Writer::run`]). A simulator calls them itself, and lets virtual time pass between them.
 
-use super::disk::{is_full, is_gone, unless_full};
+use super::disk::{is_full, is_gone, lacks_space, unless_full};
 use super::frame::{BATCH_HEAD, Place};
 use super::log::Log;
 use super::member::{Input, Member};
 use super::shared::{Queue, Shared};
-use super::{FsyncPolicy, error_text};
+use super::{FsyncPolicy, error_text, log_warning};
 use crate::time::Clock;
 use bytes::Bytes;
 use std::io;
@@ -58,6 +58,8 @@ pub(crate) enum Task {
     Write {
         sync: bool,
     },
+    /// Writes the batch for which the disk had no space.
+    WriteAgain,
     /// The Raft node takes all input.
     Step,
     Sync,
@@ -121,11 +123,7 @@ impl Writer {
         }
         if self.unwritten > 0 {
             let left_us = self.left_us(self.last_full_us, RETRY_US);
-            return if left_us > 0 && !queue.is_closing {
-                wait_us(left_us)
-            } else {
-                Next::Perform(Task::Write { sync: true })
-            };
+            return if left_us > 0 && !queue.is_closing { wait_us(left_us) } else { Next::Perform(Task::WriteAgain) };
         }
         let policy = self.shared.policy();
         let is_sync_due =
@@ -209,7 +207,8 @@ impl Writer {
     /// Does the next task. Returns false when the log is closed or has failed.
     pub(super) fn perform(&mut self, task: Task) -> bool {
         let done = match task {
-            Task::Write { sync } => self.write(sync),
+            Task::Write { sync } => self.write_or_discard(sync),
+            Task::WriteAgain => self.write(true),
             Task::Step => self.step(),
             Task::Sync => self.sync(),
             Task::BeginBackgroundSync => self.begin_background_sync().or_else(|_| self.sync()),
@@ -240,9 +239,30 @@ impl Writer {
         self.log.end()
     }
 
-    /// Writes the batch. If the disk is full, it stays unwritten for now: its commands have run, so it must be written.
-    /// New writes are refused meanwhile. The same applies if the directory was deleted, until the engine begins a new
-    /// log. A log that is still being started fails instead.
+    /// Writes a new batch. If it does not fit although releases would, discards it with all later records.
+    fn write_or_discard(&mut self, sync: bool) -> io::Result<()> {
+        let free_bytes = self.log.free_bytes();
+        let fits = !self.log.reserve(self.batch.len()).is_err_and(|error| lacks_space(&error));
+        if fits || free_bytes < self.shared.release_bytes_min() {
+            return self.write(sync);
+        }
+        // Before the loss is reported, so that the engine recovers with all written records.
+        self.sync()?;
+        if !self.shared.discard_records() {
+            return self.write(sync);
+        }
+        log_warning(&format!(
+            "The disk has no space for changes of {} bytes. They are discarded; no client has got a reply for them",
+            self.batch.len() - BATCH_HEAD
+        ));
+        self.end_batch();
+        self.report_progress();
+        Ok(())
+    }
+
+    /// Writes the batch. If the disk is full, it stays unwritten for now, and new writes are refused meanwhile. The
+    /// same applies if the directory was deleted, until the engine begins a new log. A log that is still being started
+    /// fails instead.
     fn write(&mut self, sync: bool) -> io::Result<()> {
         let can_wait = |error: &io::Error| self.shared.counts() && (is_full(error) || is_gone(error));
         match self.log.write(&mut self.batch, self.unwritten, Place::default()) {
@@ -253,19 +273,24 @@ impl Writer {
             }
             written => written?,
         }
-        self.unwritten = 0;
         if !sync || self.shared.policy() != FsyncPolicy::Always {
             self.shared.commit_early(self.log.last());
         }
         self.shared.add_log_bytes(self.batch.len() - BATCH_HEAD);
-        self.batch.truncate(BATCH_HEAD);
-        self.batch.shrink_to(KEPT_BYTES);
         if sync {
             self.sync()?;
         }
+        self.end_batch();
+        Ok(())
+    }
+
+    /// Empties the buffer, and reserves space for the next batch.
+    fn end_batch(&mut self) {
+        self.unwritten = 0;
+        self.batch.truncate(BATCH_HEAD);
+        self.batch.shrink_to(KEPT_BYTES);
         self.prepare();
         self.shared.reset_backlog();
-        Ok(())
     }
 
     /// Passes all input to the Raft node.
@@ -280,7 +305,7 @@ impl Writer {
             input.successor = queue.successor.take();
             input.snapshot = queue.snapshot.take();
             input.changes = std::mem::take(&mut queue.changes);
-            (input.term, input.last) = (queue.term, queue.last);
+            (input.term, input.last) = (self.shared.term(), queue.last);
             input.batches = std::mem::take(&mut queue.full_batches);
             if queue.records > 0 {
                 queue.records = 0;
@@ -293,16 +318,13 @@ impl Writer {
                 input.batches.push(batch);
             }
         }
-        self.batch.truncate(BATCH_HEAD);
-        self.batch.shrink_to(KEPT_BYTES);
         member.step(&mut self.log, input, self.clock.now_us())?;
         if member.wants_space() {
             self.last_full_us = self.clock.now_us();
             self.shared.refuse_writes(super::NO_SPACE.to_owned(), 0);
         }
         self.report_progress();
-        self.prepare();
-        self.shared.reset_backlog();
+        self.end_batch();
         Ok(())
     }
 

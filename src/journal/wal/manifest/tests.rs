@@ -219,7 +219,7 @@ fn no_power_failure_looks_like_a_missing_file() {
                 while has_power && !random.random_ratio(1, 40) {
                     last += 1;
                     wal.append(&entry(last));
-                    has_power = wal.shared.wait_until_durable(last).is_ok();
+                    has_power = wal.shared.wait_until_durable(wal.last()).is_ok();
                     safe = if has_power { last } else { safe };
                     if random.random_ratio(1, 15) {
                         has_power &= try_snapshot(&mut wal).is_ok();

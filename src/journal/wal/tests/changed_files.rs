@@ -40,7 +40,7 @@ fn value_that_looks_like_a_batch_does_not_turn_an_unfinished_write_into_damage()
     let mut forged = entry(4);
     forged.effects.push(0, &[b"SET", b"key", &value]);
     wal.append(&forged);
-    wal.shared.wait_until_durable(4).expect("a sound disk");
+    wal.shared.wait_until_durable(wal.last()).expect("a sound disk");
     let torn = disk.copy();
     torn.open(&segment_name(1)).and_then(|mut file| file.write_at(&[0; 2048], 2048)).expect("a file");
     assert!(recovered(&mut open(&torn).expect("no damage")) == entries(1..=3));

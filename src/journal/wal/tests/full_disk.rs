@@ -8,7 +8,7 @@ use crate::journal::wal::shared::QUEUED_BYTES_MAX;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::writer::Next;
 use crate::journal::wal::{Wal, WalError, WalOptions};
-use crate::journal::{Journal, WriteClass};
+use crate::journal::{Entry, Journal, Position, Progress, WriteClass};
 use crate::time::{Clock, Millis};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,23 +63,92 @@ fn a_full_disk_refuses_new_data_first_then_expiries_then_releases() {
     assert!(recovered(&mut open_large(&disk).expect("sound")) == entries(1..=last + 50));
 }
 
-#[test]
-fn what_was_executed_on_a_disk_that_is_suddenly_full_waits_for_space() {
-    let disk = Simulated::default();
-    let mut wal = open(&disk).expect("an empty directory");
-    disk.set_capacity(Some(SEGMENT as usize));
+fn entry_of(bytes: u64) -> Entry {
     let mut large = entry(1);
-    large.effects.push(0, &[b"SET", b"large", &[7; 2 * SEGMENT as usize]]);
-    wal.append(&large);
-    wal.shared.flush();
-    while wal.check_space(WriteClass::Release).is_ok() {
-        std::thread::sleep(Duration::from_millis(1));
+    large.effects.push(0, &[b"SET", b"large", &vec![7; bytes as usize]]);
+    large
+}
+
+/// A log with the entries 1 to 3, on a disk that has `free` bytes left.
+fn open_on_full_disk(disk: &Simulated, free: u64) -> Wal {
+    let mut wal = open_large(disk).expect("an empty directory");
+    write(&mut wal, 1, 3);
+    disk.set_capacity(Some(disk.used() + free as usize));
+    wal
+}
+
+#[test]
+fn entry_that_does_not_fit_is_lost_and_releases_continue() {
+    // In the second case it would fit, but leave no space for releases.
+    for free in [0, 2 * LARGE + LARGE / 4] {
+        let disk = Simulated::default();
+        let mut wal = open_on_full_disk(&disk, free);
+        let read_committed = wal.read_committed().expect("replies wait");
+        wal.append(&entry_of(2 * LARGE));
+        wal.append(&entry(8));
+        wal.sync();
+        let lost = wal.append(&entry(9));
+        assert_eq!(wal.progress(), Progress::Lost { after: Position { term: 0, index: 3 } });
+        assert!(wal.is_lost());
+        assert_eq!(recovered(&mut wal), entries(1..=3));
+        assert!(!wal.is_lost());
+        write(&mut wal, 4, 5);
+        assert!(wal.last() > lost && read_committed().position == wal.last());
+        assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
+        assert_eq!(wal.close(), Ok(()));
+        assert_eq!(recovered(&mut open_large(&disk).expect("a sound log")), entries(1..=5));
     }
-    assert_eq!(wal.shared.durable(), 0);
+}
+
+#[test]
+fn snapshot_with_a_lost_entry_fails_even_if_its_index_is_used_again() {
+    for recovers_first in [false, true] {
+        let disk = Simulated::default();
+        let mut wal = open_on_full_disk(&disk, 0);
+        wal.append(&entry_of(2 * LARGE));
+        let snapshot = wal.begin_snapshot().expect("none is under way");
+        wal.sync();
+        if recovers_first {
+            recovered(&mut wal);
+            write(&mut wal, 4, 5);
+        }
+        snapshot.finish().expect_err("it contains a lost change");
+        assert!(Files::list(&disk).expect("a directory").snapshots.is_empty());
+    }
+}
+
+/// Otherwise the server would send the replies that wait for the entry.
+#[test]
+fn log_with_a_lost_entry_fails_to_close() {
+    let mut wal = open_on_full_disk(&Simulated::default(), 0);
+    wal.append(&entry_of(2 * LARGE));
+    assert!(wal.close().is_err());
+}
+
+/// A loss would not help then. And an entry that the server appends by itself would cause one loss after the other.
+#[test]
+fn entry_waits_for_space_if_the_reserve_is_used_up() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, 0);
+    let last = write_while_room(&mut wal, 4, WriteClass::Release);
+    wal.append(&entry_of(LARGE));
+    wal.shared.flush();
+    wal.shared.wait_until_idle();
+    assert_eq!(wal.shared.durable(), last);
     disk.set_capacity(None);
-    wal.shared.wait_until_durable(1).expect("there is space again");
-    wait_for_room(&wal);
-    assert!(recovered(&mut wal) == [large]);
+    wal.shared.wait_until_durable(wal.last()).expect("there is space again");
+    assert_eq!(recovered(&mut wal).last(), Some(&entry_of(LARGE)));
+}
+
+/// While a log is being started, replies do not wait for it.
+#[test]
+fn committed_entry_is_never_lost() {
+    let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..options() });
+    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &options, 1, None).expect("an empty directory");
+    disk.set_capacity(Some(disk.used()));
+    wal.append(&entry_of(LARGE));
+    wal.sync();
+    assert!(!wal.is_lost() && wal.failure().is_some());
 }
 
 #[test]
@@ -183,10 +252,8 @@ fn an_entry_that_does_not_fit_is_refused_before_it_runs() {
     let mut wal = open_large(&disk).expect("an empty directory");
     disk.set_capacity(Some(disk.used() + 5 * LARGE as usize));
     assert_eq!(wal.check_size(3 * LARGE as usize), Ok(()));
-    let mut large = entry(1);
-    large.effects.push(0, &[b"SET", b"large", &[7; 3 * LARGE as usize]]);
-    wal.append(&large);
-    wal.shared.wait_until_durable(1).expect("it fits");
+    wal.append(&entry_of(3 * LARGE));
+    wal.shared.wait_until_durable(wal.last()).expect("it fits");
     wal.shared.wait_until_idle();
     wal.check_size(3 * LARGE as usize).expect_err("no space for another one");
     assert_eq!(wal.check_size(100), Ok(()));
@@ -206,8 +273,7 @@ fn locks_are_renewed_and_released_while_the_disk_is_slow() {
     let disk = Arc::new(Simulated::default());
     let opened = Wal::without_thread(disk, &options(), 0, Clock::manual(Millis(0)), None);
     let (mut wal, mut writer) = opened.expect("an empty directory");
-    let mut large = entry(1);
-    large.effects.push(0, &[b"SET", b"large", &vec![7; QUEUED_BYTES_MAX]]);
+    let large = entry_of(QUEUED_BYTES_MAX as u64);
     for _ in 0..3 {
         wal.append(&large);
         for _ in 0..10 {
@@ -267,7 +333,7 @@ fn writes_during_a_slow_sync_leave_the_reserve() {
     }
     drop(slow);
     assert!((100..1000).contains(&last), "{last}");
-    wal.shared.wait_until_durable(last).expect("they fit");
+    wal.shared.wait_until_durable(wal.last()).expect("they fit");
     wal.shared.wait_until_idle();
     assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
 }
@@ -285,5 +351,5 @@ fn releases_during_a_slow_sync_fit_into_the_log() {
     }
     drop(slow);
     assert!(last < 5000);
-    wal.shared.wait_until_durable(last).expect("they fit");
+    wal.shared.wait_until_durable(wal.last()).expect("they fit");
 }

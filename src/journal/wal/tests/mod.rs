@@ -57,7 +57,7 @@ pub(super) fn entries(range: std::ops::RangeInclusive<u64>) -> Vec<Entry> {
 pub(super) fn write(wal: &mut Wal, from: u64, to: u64) {
     for index in from..=to {
         assert_eq!(wal.append(&entry(index)).index, index);
-        wal.shared.wait_until_durable(index).expect("the disk is sound");
+        wal.shared.wait_until_durable(wal.last()).expect("the disk is sound");
     }
 }
 
@@ -180,7 +180,7 @@ fn no_power_failure_loses_what_was_synced_or_leaves_half_of_it() {
             if let Ok(mut wal) = open(&again) {
                 for index in last + 1..=last + 4 {
                     wal.append(&entry(index));
-                    if wal.shared.wait_until_durable(index).is_ok() {
+                    if wal.shared.wait_until_durable(wal.last()).is_ok() {
                         safe = index;
                     }
                 }
@@ -247,7 +247,7 @@ fn with_failed_sync() -> (Simulated, Wal) {
     write(&mut wal, 1, 3);
     disk.set_sync_fails(true);
     wal.append(&entry(4));
-    wal.shared.wait_until_durable(4).expect_err("it never is");
+    wal.shared.wait_until_durable(wal.last()).expect_err("it never is");
     (disk, wal)
 }
 
@@ -319,18 +319,16 @@ fn a_writer_works_by_the_clock_that_it_is_given() {
     assert_eq!(writer.next(), Next::Perform(Task::Mark));
     assert!(writer.perform(Task::Mark));
     assert_eq!(writer.next(), Next::Wait(None));
-    disk.set_capacity(Some(0));
-    let mut large = entry(2);
-    large.effects.push(0, &[b"SET", b"large", &[7; 2 * SEGMENT as usize]]);
-    wal.append(&large);
+    disk.full_after(Some(0));
+    wal.append(&entry(2));
     wal.shared.flush();
     let Next::Perform(task) = writer.next() else { panic!("there is a record") };
     assert!(writer.perform(task));
     assert_eq!(writer.next(), Next::Wait(Some(Duration::from_millis(50))));
-    disk.set_capacity(None);
+    disk.full_after(None);
     machine.advance_us(50_000);
-    assert_eq!(writer.next(), Next::Perform(Task::Write { sync: true }));
-    assert!(writer.perform(Task::Write { sync: true }));
+    assert_eq!(writer.next(), Next::Perform(Task::WriteAgain));
+    assert!(writer.perform(Task::WriteAgain));
     assert_eq!(wal.shared.durable(), 2);
 }
 
