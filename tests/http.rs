@@ -2,6 +2,8 @@
 
 use crate::certificates::{Certificates, finish_handshake};
 use crate::harness::{Connection, Server, free_port, wait_for_listener};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -132,6 +134,23 @@ fn idle_connections_and_long_requests_keep_no_client_out() {
     }
     assert!(get(port, "/metrics").starts_with("HTTP/1.1 200"));
     assert_eq!(server.connect().ask("PING"), "+PONG");
+}
+
+#[test]
+fn flood_of_connections_takes_few_file_descriptors() {
+    let (server, port) = start(&[]);
+    let open_files = || std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").count();
+    let signal = |signal| kill(Pid::from_raw(server.pid() as i32), signal).expect("it runs");
+    assert!(get(port, "/healthz").starts_with("HTTP/1.1 200"));
+    let (before, mut most) = (open_files(), 0);
+    for _ in 0..5 {
+        // So the server finds all of them at once.
+        signal(Signal::SIGSTOP);
+        let _flood: Vec<_> = (0..120).map(|_| TcpStream::connect(("127.0.0.1", port)).expect("a backlog")).collect();
+        signal(Signal::SIGCONT);
+        most = (0..300).map(|_| open_files()).fold(most, usize::max);
+    }
+    assert!(most <= before + 40, "{before} files before, {most} during the flood");
 }
 
 #[test]

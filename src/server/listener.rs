@@ -373,9 +373,7 @@ impl ListeningSocket {
         loop {
             for _ in 0..ACCEPTED_PER_ROUND {
                 let accepted = match &self {
-                    Self::Tcp(socket, Protocol::Http) => {
-                        socket.accept().await.map(|(stream, peer)| acceptor.accept_http(stream, peer))
-                    }
+                    Self::Tcp(socket, Protocol::Http) => acceptor.accept_http(socket).await,
                     Self::Tcp(socket, Protocol::Cluster) => {
                         socket.accept().await.map(|(stream, peer)| acceptor.accept_node(stream, peer))
                     }
@@ -468,13 +466,19 @@ impl Acceptor {
         Ok(())
     }
 
-    fn accept_http(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr) {
+    async fn accept_http(self: &Arc<Self>, socket: &TcpListener) -> io::Result<()> {
+        let (stream, peer) = socket.accept().await?;
         if self.is_protected_from(peer) {
-            return self.count_refusal(&peer, "protected-mode is on, and the default user has no password");
+            self.count_refusal(&peer, "protected-mode is on, and the default user has no password");
+            return Ok(());
         }
-        if let Some(http) = &*self.http.lock() {
-            http.serve(stream, peer, self.tls.lock().clone(), Arc::clone(self));
+        let tls = self.tls.lock().clone();
+        let closing = self.http.lock().as_ref().and_then(|http| http.serve(stream, peer, tls, Arc::clone(self)));
+        if let Some(task) = closing {
+            // The error only says that the task was aborted.
+            let _ = task.await;
         }
+        Ok(())
     }
 
     fn accept_node(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr) {

@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// One more connection closes the oldest one. So clients that only occupy connections cannot keep a health check out.
@@ -45,7 +45,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct HttpThread {
     runtime: Handle,
     /// Oldest first.
-    connections: Mutex<VecDeque<AbortHandle>>,
+    connections: Mutex<VecDeque<JoinHandle<()>>>,
 }
 
 impl HttpThread {
@@ -54,15 +54,17 @@ impl HttpThread {
         Ok(Self { runtime, connections: Mutex::default() })
     }
 
-    /// Serves a new connection, with TLS if `tls` is given.
+    /// Serves a new connection, with TLS if `tls` is given. Returns the task of a connection that it closes for the new
+    /// one. The caller must await it before it accepts more, because its socket stays open until this thread runs.
+    /// Otherwise a flood could take the file descriptors of the log.
     pub(super) fn serve(
         &self,
         stream: TcpStream,
         peer: SocketAddr,
         tls: Option<Arc<ServerConfig>>,
         acceptor: Arc<Acceptor>,
-    ) {
-        let Ok(stream) = stream.into_std() else { return };
+    ) -> Option<JoinHandle<()>> {
+        let stream = stream.into_std().ok()?;
         let task = self.runtime.spawn(async move {
             if let Err(error) = serve_stream(stream, peer, tls, acceptor).await {
                 tracing::debug!("Lost an HTTP connection from {peer}: {error}");
@@ -70,16 +72,12 @@ impl HttpThread {
         });
         let mut connections = self.connections.lock();
         connections.retain(|connection| !connection.is_finished());
-        if connections.len() >= MAX_CONNECTIONS
-            && let Some(oldest) = connections.pop_front()
-        {
-            tracing::warn!(
-                limited = true,
-                "Closed the oldest of {MAX_CONNECTIONS} HTTP connections for one from {peer}"
-            );
-            oldest.abort();
+        connections.push_back(task);
+        if connections.len() <= MAX_CONNECTIONS {
+            return None;
         }
-        connections.push_back(task.abort_handle());
+        tracing::warn!(limited = true, "Closed the oldest of {MAX_CONNECTIONS} HTTP connections for one from {peer}");
+        connections.pop_front().inspect(JoinHandle::abort)
     }
 }
 
