@@ -402,7 +402,7 @@ impl Shared {
     /// Waits until the thread has nothing to do.
     #[cfg(test)]
     pub(super) fn wait_until_idle(&self) {
-        while !self.queue.lock().is_idle {
+        while !self.queue.lock().is_idle && self.failure().is_none() {
             std::thread::yield_now();
         }
     }

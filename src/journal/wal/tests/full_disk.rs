@@ -10,6 +10,8 @@ use crate::journal::wal::writer::Next;
 use crate::journal::wal::{Wal, WalError, WalOptions};
 use crate::journal::{Entry, Journal, Position, Progress, WriteClass};
 use crate::time::{Clock, Millis};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,6 +117,45 @@ fn snapshot_with_a_lost_entry_fails_even_if_its_index_is_used_again() {
         snapshot.finish().expect_err("it contains a lost change");
         assert!(Files::list(&disk).expect("a directory").snapshots.is_empty());
     }
+}
+
+#[test]
+fn losses_and_a_power_failure_keep_exactly_the_committed_entries() {
+    let mut losses = 0;
+    for seed in 0..200 {
+        let (random, disk) = (&mut SmallRng::seed_from_u64(seed), Simulated::default());
+        let mut wal = open_large(&disk).expect("an empty directory");
+        let (mut appended, mut committed) = (Vec::new(), 0);
+        disk.fail_after(random.random_range(20..300));
+        for _ in 0..30 {
+            wal.shared.wait_until_idle();
+            disk.set_capacity(Some(disk.used() + random.random_range(0..2 * LARGE as usize)));
+            if wal.check_space(WriteClass::Release).is_err() {
+                continue;
+            }
+            for _ in 0..random.random_range(1..4) {
+                let limit = if random.random_ratio(1, 4) { 2 * LARGE } else { 200 };
+                appended.push(entry_of(random.random_range(0..limit)));
+                wal.append(&appended[appended.len() - 1]);
+            }
+            wal.sync();
+            committed = wal.shared.durable() as usize;
+            if disk.has_failed() {
+                break;
+            }
+            if wal.is_lost() {
+                losses += 1;
+                appended.truncate(committed);
+                if wal.recover(&mut |_| Ok(())).is_err() {
+                    break;
+                }
+            }
+        }
+        drop(wal);
+        let found = recovered(&mut open_large(&disk.after_power_failure(random, 0.5)).expect("a sound log"));
+        assert!(found.len() >= committed && appended.starts_with(&found), "seed {seed}");
+    }
+    assert!(losses > 100, "{losses}");
 }
 
 /// Otherwise the server would send the replies that wait for the entry.
