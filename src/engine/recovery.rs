@@ -97,6 +97,7 @@ impl Engine {
         }
         tracing::warn!("The journal lost everything after {after:?}: closing all connections and rebuilding");
         self.replica.read_clock();
+        let start = self.replica.now;
         self.notify(|observer, engine| observer.journal_lost(engine));
         self.close_connections(false);
         self.restart_snapshot();
@@ -110,6 +111,8 @@ impl Engine {
         if !self.replica.leads() {
             return Ok(());
         }
+        // No holder could renew its lock meanwhile.
+        self.rewind_clock(start);
         self.apply_wall_clock_step();
         // The rebuilt State has a new timer wheel.
         self.local.request_timer(self.replica.now);

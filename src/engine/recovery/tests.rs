@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::{Config, Invocation};
-use crate::engine::{Environment, ShutdownResult};
+use crate::engine::{Environment, Observer, ShutdownResult};
 use crate::journal::{Entry, Flaky, Journal};
 use crate::transcript::{Scratch, Stage, WhenSlow};
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -31,6 +31,27 @@ fn no_command_runs_between_the_loss_and_the_recovery() {
         N= "1"
     "#,
     );
+}
+
+/// Makes a recovery take a minute.
+struct SlowRecovery;
+
+impl Observer for SlowRecovery {
+    fn journal_lost(&mut self, engine: &mut Engine) {
+        engine.replica.clock.advance_us(60_000_000);
+    }
+}
+
+#[test]
+fn time_of_the_recovery_counts_for_no_lease() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    stage.play("A: SET lock A PX 1000\nB: LOCK session B SESSION");
+    journal.commit_all();
+    stage.engine.local.observers.add(SlowRecovery);
+    journal.lose();
+    assert!(stage.engine.recover_if_lost());
+    journal.commit_all();
+    stage.play("N: PTTL lock\nN= :999\nN: EXISTS session\nN= :1");
 }
 
 #[test]
