@@ -79,17 +79,19 @@ impl Contents {
 
     /// Passes all committed entries to `take`: those of the snapshot, and those after it. In a cluster `committed` is
     /// the number of the last one. With `None` it is the last one of which the log itself knows this. The log of a
-    /// running node may know more than the caller, because its thread continues to write.
-    pub(super) fn read(&self, disk: &dyn Disk, committed: Option<u64>, take: Take<'_>) -> Result<(), WalError> {
+    /// running node may know more than the caller, because its thread continues to write. Returns the index of the last
+    /// record in the files.
+    pub(super) fn read(&self, disk: &dyn Disk, committed: Option<u64>, take: Take<'_>) -> Result<u64, WalError> {
         if let Some(snapshot) = &self.snapshot {
             read_snapshot(disk, snapshot.index, take)?;
         }
         let after = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         let last = committed.unwrap_or(u64::MAX);
         let mut entries = CommittedEntries { after, last, waiting: VecDeque::new(), take };
-        self.read_segments(disk, &mut |batch| entries.add(batch))?;
+        let end = self.read_segments(disk, &mut |batch| entries.add(batch))?;
         let name = segment_name(self.files.segments.last().copied().unwrap_or(0));
-        entries.commit(committed.unwrap_or(0)).map_err(|text| WalError::Refused { file: name, text })
+        entries.commit(committed.unwrap_or(0)).map_err(|text| WalError::Refused { file: name, text })?;
+        Ok(end.last)
     }
 
     /// Passes the batches of the records after the snapshot to `take`, and checks that the log has all of its parts.

@@ -140,15 +140,17 @@ impl Log {
         }
     }
 
-    /// Reserves space for a batch of `bytes`, if the log has none for it. Fails if that would leave the disk without
-    /// space for releases. An error changes no segment.
-    pub(super) fn reserve(&mut self, bytes: usize) -> io::Result<()> {
+    /// Reserves space for a batch of `bytes` and for `spare_bytes` after it, unless the log has that space. An error
+    /// changes no segment.
+    pub(super) fn reserve(&mut self, bytes: usize, spare_bytes: u64) -> io::Result<()> {
         let needed = (bytes + BATCH_HEAD) as u64;
-        let (file_bytes, prepared_bytes) = (needed + SEGMENT_HEAD as u64, self.prepared_bytes());
-        if needed <= self.segment.free_bytes() || file_bytes <= prepared_bytes {
+        let (file_bytes, prepared_bytes) = (needed + spare_bytes + SEGMENT_HEAD as u64, self.prepared_bytes());
+        let fits_segment = needed <= self.segment.free_bytes() && needed + spare_bytes <= self.free_bytes();
+        if fits_segment || file_bytes <= prepared_bytes {
             return Ok(());
         }
-        if self.disk.free_bytes().is_some_and(|free| free + prepared_bytes < file_bytes + self.segment_bytes / 2) {
+        // Checked first, because another program could take the space of the prepared file.
+        if self.disk.free_bytes().is_some_and(|free| free + prepared_bytes < file_bytes) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         // The new file replaces it.

@@ -315,7 +315,8 @@ impl Wal {
     fn check_disk(&self, bytes: u64) -> Result<(), Full> {
         // After large entries the log reserves another segment, which needs space, too.
         let needed = bytes + self.shared.segment_bytes();
-        let is_full = self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
+        let is_full = self.shared.refuses_large_entries()
+            || self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
         if is_full { Err(Full(NO_SPACE.to_owned())) } else { Ok(()) }
     }
 }
@@ -331,9 +332,10 @@ impl Journal for Wal {
             return Err(Full("this node does not lead its cluster".to_owned()));
         }
         self.shared.check_space(class)?;
-        // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve.
+        // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve,
+        // or so much of it that the writer discards them.
         let (backlog, segment) = (self.shared.backlog_bytes(), self.shared.segment_bytes());
-        let backlog_max = if class == WriteClass::Release { segment / 2 - segment / 32 } else { segment / 4 };
+        let backlog_max = if class == WriteClass::Release { segment / 3 } else { segment / 4 };
         if backlog < backlog_max { Ok(()) } else { self.check_disk(backlog) }
     }
 
@@ -395,7 +397,11 @@ impl Journal for Wal {
             None
         };
         let contents = Contents::find(&*self.disk, self.checked.take()).map_err(|error| error.to_string())?;
-        contents.read(&*self.disk, committed, take).map_err(|error| error.to_string())
+        let last = contents.read(&*self.disk, committed, take).map_err(|error| error.to_string())?;
+        if committed.is_none() && last != self.last {
+            return Err(format!("someone has changed the log: it ends with record {last}, not {}", self.last));
+        }
+        Ok(())
     }
 
     fn take_committed(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {

@@ -60,6 +60,6 @@ impl Journal for WalReader {
 
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
         let read = Contents::find(&self.disk, None).and_then(|contents| contents.read(&self.disk, None, take));
-        read.map_err(|error| error.to_string())
+        read.map(drop).map_err(|error| error.to_string())
     }
 }

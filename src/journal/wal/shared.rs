@@ -81,6 +81,7 @@ pub(super) struct Shared {
     /// Why writes are refused.
     refusal: Mutex<Option<String>>,
     refuses_writes: AtomicBool,
+    refuses_large_entries: AtomicBool,
     /// [`Queue::free_bytes`] while writes are refused.
     free_bytes: AtomicU64,
     /// See [`Shared::backlog_bytes`]. Changes only while the queue is locked.
@@ -151,6 +152,7 @@ impl Shared {
             on_progress: Mutex::new(None),
             refusal: Mutex::new(None),
             refuses_writes: AtomicBool::new(false),
+            refuses_large_entries: AtomicBool::new(false),
             free_bytes: AtomicU64::new(0),
             backlog_bytes: AtomicU64::new(0),
             majority_space: AtomicU64::new(u64::MAX),
@@ -255,9 +257,20 @@ impl Shared {
         if can_discard {
             queue.batch.truncate(BATCH_HEAD);
             queue.records = 0;
+            self.refuses_large_entries.store(true, Ordering::Relaxed);
             self.is_lost.store(true, Ordering::Release);
         }
         can_discard
+    }
+
+    /// Whether the log has discarded records recently. The operating system may report space that the log cannot get,
+    /// and a client that repeats its request must not cause one loss after the other.
+    pub(super) fn refuses_large_entries(&self) -> bool {
+        self.refuses_large_entries.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn admit_large_entries(&self) {
+        self.refuses_large_entries.store(false, Ordering::Relaxed);
     }
 
     /// Index of the last durable record.

@@ -19,6 +19,8 @@ use std::time::Duration;
 const MARK_AFTER_US: i64 = 5_000;
 /// Time between two attempts to get space on a full disk.
 const RETRY_US: i64 = 50_000;
+/// Time after a loss in which the log refuses large entries.
+const AFTER_LOSS_US: i64 = 60_000_000;
 /// Time between two syncs with `appendfsync everysec`.
 const SECOND_US: i64 = 1_000_000;
 /// With `appendfsync everysec`, the writer begins a sync early when more bytes than this are unsynced. Replies wait for
@@ -37,6 +39,8 @@ pub(super) struct Writer {
     synced_us: i64,
     /// When the disk last had no space; [`i64::MIN`] if it has space.
     last_full_us: i64,
+    /// When it last discarded a batch.
+    last_loss_us: i64,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
@@ -67,15 +71,16 @@ pub(crate) enum Task {
     FinishBackgroundSync,
     Mark,
     Prepare,
-    /// Looks for deleted files.
+    /// Looks for deleted files, and ends the refusal after a loss. The engine asks for it each second.
     Check,
     End,
 }
 
 impl Writer {
     pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Clock, member: Option<Member>) -> Self {
-        let (synced_us, last_full_us, clock) = (clock.now_us(), i64::MIN, Arc::new(clock));
-        Self { shared, log, clock, synced_us, last_full_us, batch: vec![0; BATCH_HEAD], unwritten: 0, member }
+        let (synced_us, last_full_us, last_loss_us) = (clock.now_us(), i64::MIN, i64::MIN);
+        let (clock, batch) = (Arc::new(clock), vec![0; BATCH_HEAD]);
+        Self { shared, log, clock, synced_us, last_full_us, last_loss_us, batch, unwritten: 0, member }
     }
 
     #[cfg(test)]
@@ -220,6 +225,9 @@ impl Writer {
             }
             Task::Check if self.member.is_some() => Member::fail_if_deleted(self.log.deleted_file()),
             Task::Check => {
+                if self.left_us(self.last_loss_us, AFTER_LOSS_US) <= 0 {
+                    self.shared.admit_large_entries();
+                }
                 self.shared.set_deleted_file(self.log.deleted_file().filter(|_| self.shared.counts()));
                 Ok(())
             }
@@ -239,11 +247,14 @@ impl Writer {
         self.log.end()
     }
 
-    /// Writes a new batch. If it does not fit although releases would, discards it with all later records.
+    /// Writes a new batch. If it would leave no space for releases, discards it with all later records.
     fn write_or_discard(&mut self, sync: bool) -> io::Result<()> {
-        let free_bytes = self.log.free_bytes();
-        let fits = !self.log.reserve(self.batch.len()).is_err_and(|error| lacks_space(&error));
-        if fits || free_bytes < self.shared.release_bytes_min() {
+        let has_reserve = self.log.free_bytes() >= self.shared.release_bytes_min();
+        // While the log refuses new data, the engine has admitted the batch for the reserve.
+        let spare_bytes = if self.shared.refuses_writes() { 0 } else { self.shared.segment_bytes() / 8 };
+        let fits = !self.log.reserve(self.batch.len(), spare_bytes).is_err_and(|error| lacks_space(&error));
+        // The engine cannot recover from deleted files. It writes its data to a new log instead.
+        if fits || !has_reserve || self.log.deleted_file().is_some() {
             return self.write(sync);
         }
         // Before the loss is reported, so that the engine recovers with all written records.
@@ -251,6 +262,7 @@ impl Writer {
         if !self.shared.discard_records() {
             return self.write(sync);
         }
+        self.last_loss_us = self.clock.now_us();
         log_warning(&format!(
             "The disk has no space for changes of {} bytes. They are discarded; no client has got a reply for them",
             self.batch.len() - BATCH_HEAD

@@ -6,10 +6,10 @@ use crate::journal::wal::files::Files;
 use crate::journal::wal::log::NEXT;
 use crate::journal::wal::shared::QUEUED_BYTES_MAX;
 use crate::journal::wal::simulated::Simulated;
-use crate::journal::wal::writer::Next;
+use crate::journal::wal::writer::{Next, Task};
 use crate::journal::wal::{Wal, WalError, WalOptions};
 use crate::journal::{Entry, Journal, Position, Progress, WriteClass};
-use crate::time::{Clock, Millis};
+use crate::time::{Clock, LoggedTime, Machine, Millis};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::sync::Arc;
@@ -82,7 +82,7 @@ fn open_on_full_disk(disk: &Simulated, free: u64) -> Wal {
 #[test]
 fn entry_that_does_not_fit_is_lost_and_releases_continue() {
     // In the second case it would fit, but leave no space for releases.
-    for free in [0, 2 * LARGE + LARGE / 4] {
+    for free in [0, 2 * LARGE + LARGE / 16] {
         let disk = Simulated::default();
         let mut wal = open_on_full_disk(&disk, free);
         let read_committed = wal.read_committed().expect("replies wait");
@@ -100,6 +100,57 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
         assert_eq!(wal.close(), Ok(()));
         assert_eq!(recovered(&mut open_large(&disk).expect("a sound log")), entries(1..=5));
     }
+}
+
+#[test]
+fn entry_that_would_take_the_whole_reserve_is_lost() {
+    let mut wal = open_on_full_disk(&Simulated::default(), 0);
+    wal.append(&entry_of(LARGE - LARGE / 16));
+    wal.sync();
+    assert!(wal.is_lost());
+}
+
+#[test]
+fn large_entries_are_refused_for_a_minute_after_a_loss() {
+    let (disk, machine) = (Simulated::default(), Machine::manual(Millis(0)));
+    let clock = Clock::resume(machine.clone(), LoggedTime::default());
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, clock, None);
+    let (mut wal, mut writer) = opened.expect("an empty directory");
+    disk.set_capacity(Some(disk.used()));
+    wal.append(&entry_of(LARGE));
+    wal.shared.flush();
+    while let Next::Perform(task) = writer.next() {
+        assert!(writer.perform(task));
+    }
+    assert_eq!(recovered(&mut wal), []);
+    // As with a quota, the disk reports space.
+    disk.set_capacity(None);
+    for is_admitted in [false, true] {
+        machine.advance_us(31_000_000);
+        writer.perform(Task::Check);
+        assert_eq!(wal.check_size(LARGE as usize).is_ok(), is_admitted);
+        assert_eq!(wal.check_space(WriteClass::Growth), Ok(()));
+    }
+}
+
+#[test]
+fn log_whose_files_were_deleted_recovers_no_empty_state() {
+    let delete_all = |disk: &Simulated| {
+        disk.list().and_then(|names| names.iter().try_for_each(|name| disk.remove(name))).expect("a sound disk");
+        disk.set_capacity(Some(0));
+    };
+    let (before, after) = (Simulated::default(), Simulated::default());
+    let mut wal = open_on_full_disk(&before, 0);
+    delete_all(&before);
+    wal.append(&entry_of(2 * LARGE));
+    wal.shared.flush();
+    wal.shared.wait_until_idle();
+    assert!(!wal.is_lost(), "the engine has the only copy of the data");
+    let mut wal = open_on_full_disk(&after, 0);
+    wal.append(&entry_of(2 * LARGE));
+    wal.sync();
+    delete_all(&after);
+    wal.recover(&mut |_| Ok(())).expect_err("committed entries are missing");
 }
 
 #[test]
