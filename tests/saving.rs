@@ -115,7 +115,7 @@ fn server_starts_with_the_users_that_config_rewrite_has_saved() {
     let first = start();
     let mut client = first.connect();
     assert_eq!(client.ask(r#"ACL SETUSER "o'neil" >secret '~a"b' "&it's" (+get)"#), "+OK");
-    for rule in ["+select|a b", "+select|a\\nb", "(+select|a) +get)"] {
+    for rule in ["+select|a b", "+select|a\\nb", "(+select|a) +get)", r#"('~a\"b')"#] {
         assert!(client.ask(&format!("ACL SETUSER other \"{rule}\"")).starts_with("-ERR"), "{rule}");
     }
     assert_eq!(client.ask("CONFIG REWRITE"), "+OK");

@@ -58,10 +58,11 @@ impl Selector {
         let (mut bytes, mut places) = (Vec::new(), Vec::new());
         if !crate::resp::split_quoted(rules, &mut bytes, &mut places) {
             // Redis 7.0.15 ignores all rules if a quote is not closed.
-            places.clear();
+            return Ok(selector);
         }
-        if places.iter().any(|place| bytes[place.clone()].ends_with(b")")) {
-            // A file with this user would be invalid: the selector ends there.
+        let has_quote = bytes.iter().any(|byte| b"\"'".contains(byte));
+        if has_quote || places.iter().any(|place| bytes[place.clone()].ends_with(b")")) {
+            // A file with this user would be invalid: a quoted word begins there, or the selector ends.
             return Err(RuleError::Syntax);
         }
         places.into_iter().try_for_each(|place| selector.apply(catalog, &bytes[place]))?;
