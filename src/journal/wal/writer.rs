@@ -273,10 +273,12 @@ impl Writer {
     }
 
     /// Writes the batch. If the disk is full, it stays unwritten for now, and new writes are refused meanwhile. The
-    /// same applies if the directory was deleted, until the engine begins a new log. A log that is still being started
-    /// fails instead.
+    /// same applies if the directory was deleted, until the engine begins a new log. The log fails instead if records
+    /// of the batch are committed, as they are while it is being started.
     fn write(&mut self, sync: bool) -> io::Result<()> {
-        let can_wait = |error: &io::Error| self.shared.counts() && (is_full(error) || is_gone(error));
+        let last = self.log.last();
+        let can_wait =
+            |error: &io::Error| self.shared.committed(u64::MAX) <= last && (is_full(error) || is_gone(error));
         match self.log.write(&mut self.batch, self.unwritten, Place::default()) {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
                 self.last_full_us = self.clock.now_us();

@@ -234,13 +234,19 @@ fn entry_waits_for_space_if_the_reserve_is_used_up() {
 
 /// While a log is being started, replies do not wait for it.
 #[test]
-fn committed_entry_is_never_lost() {
-    let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..options() });
-    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &options, 1, None).expect("an empty directory");
-    disk.set_capacity(Some(disk.used()));
-    wal.append(&entry_of(LARGE));
-    wal.sync();
-    assert!(!wal.is_lost() && wal.failure().is_some());
+fn log_fails_if_a_committed_entry_does_not_fit() {
+    for has_first_snapshot in [false, true] {
+        let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..options() });
+        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &options, 1, None).expect("an empty directory");
+        disk.set_capacity(Some(disk.used()));
+        wal.shared.wait_until_idle();
+        wal.append(&entry_of(LARGE));
+        if has_first_snapshot {
+            wal.shared.begin_to_count().expect_err("it cannot write the entry");
+        }
+        wal.sync();
+        assert!(!wal.is_lost() && wal.failure().is_some());
+    }
 }
 
 #[test]
