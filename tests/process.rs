@@ -130,26 +130,27 @@ fn files_of_limited_size_do_not_end_the_server() {
     assert_eq!(client.ask("DELIFEQ lock token"), ":1");
 }
 
-const SET_TOO_LARGE: &str = "EVAL \"return redis.call('set', 'large', ('x'):rep(2.1e7))\" 0";
+const SET_TOO_LARGE: &str = "EVAL \"return redis.call('set', 'large', ('x'):rep(4e7))\" 0";
 
 /// No estimate of the engine knows the limit for the size of a file.
 #[test]
 fn locks_are_renewed_after_a_change_that_the_log_cannot_take() {
     let dir = Scratch::new("unwritten");
     let args = ["--dir", dir.text(), "--appendonly", "yes", "--enable-debug-command", "yes"];
-    let server = start_with_limits("ulimit -f 40000", &args);
-    assert_eq!(server.connect().ask("SET lock A NX PX 60000"), "+OK");
+    assert_eq!(Server::start(&args).connect().ask("SET lock A NX PX 60000"), "+OK");
     for next in ["PING", "DEBUG LOADAOF", "BGREWRITEAOF", "QUIT"] {
+        let server = start_with_limits("ulimit -f 70000", &args);
         let mut writer = server.connect();
         writer.send_raw(format!("{SET_TOO_LARGE}\r\n{next}\r\n").as_bytes());
         assert_eq!(writer.reply_within(SOON), None, "{next}");
         assert!(writer.is_closed_within(SOON), "{next}");
-        let mut holder = server.connect();
-        assert_eq!(holder.ask("SET lock A IFEQ A PX 60000"), "+OK");
-        assert_eq!(holder.ask("EXISTS large"), ":0");
+        let mut client = server.connect();
+        assert_eq!(client.ask("SET lock A IFEQ A PX 60000"), "+OK");
+        assert_eq!(client.ask("EXISTS large"), ":0");
+        for repeated in [SET_TOO_LARGE, "SORT list BY key:*"] {
+            assert!(client.ask(repeated).starts_with("-MISCONF"), "{repeated} may cause another loss");
+        }
     }
-    drop(server);
-    assert_eq!(Server::start(&args).connect().ask("EXISTS lock large"), ":1");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
-use crate::command::{CLIPPED_MAX, CommandError, Flags, Group, clip_word};
+use crate::command::{CLIPPED_MAX, CommandError, Flags, Group, args, clip_word};
 use crate::journal::{Effects, WriteClass};
 use crate::reply::{Sink, quoting};
 use crate::request::{Argv, Owned};
@@ -291,18 +291,29 @@ impl Engine {
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
 
-    /// [`Engine::check_size`] for a command that logs stored data: SPOP a part of its value, and SWAPDB the keys of
-    /// session locks. O(size of these data) if the disk has less free space than all data need.
+    /// [`Engine::check_size`] for a command that logs stored data: SPOP a part of its value, SWAPDB the keys of session
+    /// locks, and SORT the expired keys that its patterns find. O(size of these data) if the disk has less free space
+    /// than all data need.
     pub(super) fn check_data_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         const TOKEN_BYTES: usize = 64;
+        /// The set is measured only if it has at most this many members for each one that SPOP removes.
+        const MEMBERS_PER_POP_MAX: usize = 16;
+        self.journal.check_unknown_size().map_err(|full| CommandError::Owned(full.to_string()))?;
         let all_bytes = self.used_memory() as usize;
         self.check_entry_size(all_bytes).or_else(|_| {
-            let data_bytes: usize = if row.spec.keys.is_empty() {
-                self.replica.state.session_locks().iter().map(|(_, key, _)| key.len() + TOKEN_BYTES).sum()
-            } else {
-                let database = self.replica.db_handle(db);
-                let members = database.peek_as::<Set>(argv[1]).ok().flatten().into_iter().flat_map(Set::iter);
-                members.map(|member| Effects::bytes_of(&[member.bytes(&mut IntBuffer::new())])).sum()
+            let data_bytes = match (row.spec.name, &argv[1..]) {
+                ("swapdb", _) => {
+                    self.replica.state.session_locks().iter().map(|(_, key, _)| key.len() + TOKEN_BYTES).sum()
+                }
+                ("spop", [key, count @ ..]) => {
+                    let count = count.first().map_or(1, |count| args::count(count).unwrap_or(0));
+                    let database = self.replica.db_handle(db);
+                    let set = database.peek_as::<Set>(key).ok().flatten();
+                    let members =
+                        set.filter(|set| set.len() / MEMBERS_PER_POP_MAX <= count).into_iter().flat_map(Set::iter);
+                    members.map(|member| Effects::bytes_of(&[member.bytes(&mut IntBuffer::new())])).sum()
+                }
+                _ => 0,
             };
             self.check_entry_size(self.entry_bytes_with(&[]) + data_bytes)
         })

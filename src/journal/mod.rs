@@ -129,6 +129,13 @@ pub trait Journal: Send {
     fn check_size(&self, _bytes: usize) -> Result<(), Full> {
         Ok(())
     }
+    /// Checks that the journal takes an entry whose size the caller cannot estimate well.
+    ///
+    /// # Errors
+    /// [`Full`] for some time after it has lost entries that did not fit.
+    fn check_unknown_size(&self) -> Result<(), Full> {
+        Ok(())
+    }
     /// Appends an entry and returns its position. Never waits for a disk. A journal may write the entry only after
     /// [`Journal::flush`], so that one write takes several entries.
     fn append(&mut self, entry: &Entry) -> Position;

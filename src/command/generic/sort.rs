@@ -34,6 +34,7 @@ pub(super) const SORT: DataCommand = Command::new(
         name: "sort",
         flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS),
         keys: &[SOURCE, OTHERS, DESTINATION],
+        logs_data: true,
         summary: "Sorts a list, set or sorted set, and returns or stores the result.",
         syntax: "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] \
                  order=[ASC | DESC] sorting=[ALPHA] [STORE destination]",

@@ -91,6 +91,15 @@ fn full_disk_refuses_new_locks_but_allows_releases_and_renewals() {
     ]);
 }
 
+/// A worker that takes one member after the other must not pay for the whole set each time.
+#[test]
+fn spop_of_few_members_does_not_measure_the_set() {
+    let mut fixture = Fixture::new();
+    fixture.script("for n = 1, 3000 do redis.call('sadd', 'set', ('x'):rep(1000) .. n) end", &[], &[], "nil");
+    fixture.journal.limit_size(2 << 20);
+    fixture.play(&[("SPOP set", "\"x*"), ("SPOP set 2", "[*"), ("SPOP set 2900", FULL)]);
+}
+
 #[test]
 fn spop_leaves_space_for_releases() {
     let mut fixture = Fixture::new();
@@ -278,7 +287,7 @@ fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
     fixture.script(fill, &[], &[], "nil");
     fixture.play(&[("SADD small x", ":1")]);
     fixture.journal.limit_size(2 << 20);
-    fixture.play(&[("SPOP large", FULL), ("SPOP small", "\"x\"")]);
+    fixture.play(&[("SPOP large 2000", FULL), ("SPOP small", "\"x\"")]);
     let entries = fixture.journal.len();
     fixture.stage.advance(200);
     assert_eq!(fixture.journal.len(), entries, "the long key is not deleted yet");

@@ -315,9 +315,8 @@ impl Wal {
     fn check_disk(&self, bytes: u64) -> Result<(), Full> {
         // After large entries the log reserves another segment, which needs space, too.
         let needed = bytes + self.shared.segment_bytes();
-        let is_full = self.shared.refuses_large_entries()
-            || self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
-        if is_full { Err(Full(NO_SPACE.to_owned())) } else { Ok(()) }
+        let is_full = self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
+        if is_full { Err(Full(NO_SPACE.to_owned())) } else { self.check_unknown_size() }
     }
 }
 
@@ -346,6 +345,10 @@ impl Journal for Wal {
         }
         // The log may get no space although the disk has some: there are quotas, and limits for the number of files.
         if space < u64::MAX { Err(Full(NO_SPACE.to_owned())) } else { self.check_disk(entries) }
+    }
+
+    fn check_unknown_size(&self) -> Result<(), Full> {
+        if self.shared.refuses_large_entries() { Err(Full(NO_SPACE.to_owned())) } else { Ok(()) }
     }
 
     fn append(&mut self, entry: &Entry) -> Position {
