@@ -43,6 +43,7 @@ mod handle;
 mod log;
 mod manifest;
 mod member;
+mod queue;
 mod reader;
 mod repair;
 mod shared;
@@ -264,9 +265,8 @@ impl Wal {
         repair::rename_snapshots_after(&*disk, end.last).map_err(io("a damaged snapshot"))?;
         let snapshot = contents.snapshot;
         manifest.expect_snapshot(snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes)));
-        let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes);
-        let position = Position { term, index: last };
-        let shared = Arc::new(Shared::new(options, membership.is_some(), position, log_bytes, snapshot_bytes));
+        let (at, snapshot_bytes) = (Position { term, index: last }, snapshot.as_ref().map_or(0, |found| found.bytes));
+        let shared = Arc::new(Shared::new(options, membership.is_some(), at, log_bytes, snapshot_bytes));
         let open_member = |membership| {
             Member::open(membership, Arc::clone(&shared), Arc::clone(&manifest), found, is_new, clock.now_us())
         };

@@ -1,10 +1,8 @@
 //! What the engine and the log's thread share: the queue of records, and how far they are written.
-//!
-//! The queue is a buffer in the form of a batch, and the two sides exchange buffers. So no record is copied twice, and
-//! none needs an allocation of its own.
 
 use super::cluster::PeerStatus;
 use super::frame::{BATCH_HEAD, push_record};
+use super::queue::{FLUSHED_BYTES, Queue};
 use super::snapshot::SnapshotWriter;
 use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
 use crate::journal::raft::{MemberChange, NodeId};
@@ -18,48 +16,6 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 pub(super) const QUEUED_BYTES_MAX: usize = if cfg!(test) { 8 << 20 } else { 256 << 20 };
 /// A Raft node keeps the entries since the newest snapshot in memory. With more than this, a snapshot is due.
 const CLUSTER_LOG_BYTES_MAX: u64 = 256 << 20;
-/// The thread writes a queue of this size without waiting for [`Shared::flush`].
-const FLUSHED_BYTES: usize = 1 << 20;
-
-#[derive(Default)]
-pub(super) struct Queue {
-    /// A batch without its head.
-    pub(super) batch: Vec<u8>,
-    /// Earlier records that must be a batch of their own, because a snapshot ends with them.
-    pub(super) full_batches: Vec<Bytes>,
-    pub(super) records: u32,
-    /// Index of the newest record.
-    pub(super) last: u64,
-    /// Free bytes of the log, without those that the queue needs. Kept up to date while writes are refused.
-    free_bytes: u64,
-    /// The records are to be written now. Until then they wait, so that one write takes more of them.
-    pub(super) flush_wanted: bool,
-    /// A caller waits until all records are durable.
-    pub(super) sync_wanted: bool,
-    /// The thread is to look for deleted files.
-    pub(super) check_wanted: bool,
-    /// The thread waits for work.
-    pub(super) is_idle: bool,
-    pub(super) is_closing: bool,
-    has_snapshot_under_way: bool,
-    /// The snapshot of a Raft node that only has to be committed.
-    pub(super) snapshot: Option<Box<SnapshotWriter>>,
-    /// Messages of other nodes.
-    pub(super) messages: Vec<(NodeId, Bytes)>,
-    /// The newest question whether this node still leads.
-    pub(super) question: Option<u64>,
-    /// The node to which this one transfers the leadership.
-    pub(super) successor: Option<NodeId>,
-    /// Changes of the cluster's members, for the leader.
-    pub(super) changes: Vec<MemberChange>,
-}
-
-impl Queue {
-    /// Whether its records are to be written now.
-    pub(super) fn is_due(&self) -> bool {
-        !self.full_batches.is_empty() || self.records > 0 && (self.flush_wanted || self.batch.len() > FLUSHED_BYTES)
-    }
-}
 
 /// The state that both sides see.
 pub(super) struct Shared {

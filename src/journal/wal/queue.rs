@@ -1,0 +1,52 @@
+//! The queue of records and other work for the log's thread.
+//!
+//! The records are in a buffer in the form of a batch, and the engine and the thread exchange buffers. So no record is
+//! copied twice, and none needs an allocation of its own.
+
+use super::snapshot::SnapshotWriter;
+use crate::journal::raft::{MemberChange, NodeId};
+use bytes::Bytes;
+
+/// The thread writes a queue of this size without waiting for [`Shared::flush`](super::shared::Shared::flush).
+pub(super) const FLUSHED_BYTES: usize = 1 << 20;
+
+/// The work that waits for the log's thread.
+#[derive(Default)]
+pub(super) struct Queue {
+    /// A batch without its head.
+    pub(super) batch: Vec<u8>,
+    /// Earlier records that must be a batch of their own, because a snapshot ends with them.
+    pub(super) full_batches: Vec<Bytes>,
+    pub(super) records: u32,
+    /// Index of the newest record.
+    pub(super) last: u64,
+    /// Free bytes of the log, without those that the queue needs. Kept up to date while writes are refused.
+    pub(super) free_bytes: u64,
+    /// The records are to be written now. Until then they wait, so that one write takes more of them.
+    pub(super) flush_wanted: bool,
+    /// A caller waits until all records are durable.
+    pub(super) sync_wanted: bool,
+    /// The thread is to look for deleted files.
+    pub(super) check_wanted: bool,
+    /// The thread waits for work.
+    pub(super) is_idle: bool,
+    pub(super) is_closing: bool,
+    pub(super) has_snapshot_under_way: bool,
+    /// The snapshot of a Raft node that only has to be committed.
+    pub(super) snapshot: Option<Box<SnapshotWriter>>,
+    /// Messages of other nodes.
+    pub(super) messages: Vec<(NodeId, Bytes)>,
+    /// The newest question whether this node still leads.
+    pub(super) question: Option<u64>,
+    /// The node to which this one transfers the leadership.
+    pub(super) successor: Option<NodeId>,
+    /// Changes of the cluster's members, for the leader.
+    pub(super) changes: Vec<MemberChange>,
+}
+
+impl Queue {
+    /// Whether its records are to be written now.
+    pub(super) fn is_due(&self) -> bool {
+        !self.full_batches.is_empty() || self.records > 0 && (self.flush_wanted || self.batch.len() > FLUSHED_BYTES)
+    }
+}
