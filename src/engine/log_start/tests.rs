@@ -414,3 +414,13 @@ fn cancelled_starts_leave_one_thread() {
     stage.pipeline("A", &[&["MULTI"][..], &toggle.repeat(10), &["EXEC"]].concat());
     assert_eq!(jobs.0.lock().len(), 1);
 }
+
+#[test]
+fn loss_right_after_the_first_snapshot_ends_the_start_of_the_log() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    let start = super::LogStart { phase: super::Phase::Snapshot, clients: Vec::new(), next_poll: BEGINNING };
+    stage.engine.local.log_start = Some(start);
+    journal.lose();
+    assert!(stage.engine.recover_if_lost());
+    assert!(stage.engine.local.log_start.is_none(), "the server would refuse to shut down");
+}
