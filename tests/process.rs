@@ -154,12 +154,18 @@ fn locks_are_renewed_after_a_change_that_the_log_cannot_take() {
 }
 
 #[test]
-fn shutdown_sends_no_reply_for_a_change_that_the_log_cannot_take() {
+fn shutdown_fails_and_sends_no_reply_if_the_log_cannot_take_its_last_entries() {
     let dir = Scratch::new("unwritten-at-end");
-    let server = start_with_limits("ulimit -f 40000", &["--dir", dir.text(), "--appendonly", "yes"]);
-    let mut writer = server.connect();
-    writer.send_raw(format!("{SET_TOO_LARGE}\r\nSHUTDOWN\r\n").as_bytes());
-    assert_eq!(writer.reply_within(SOON), None);
+    // If the log reports the loss before SHUTDOWN runs, the server only closes the connection.
+    let status = (0..60).find_map(|_| {
+        let mut server = start_with_limits("ulimit -f 70000", &["--dir", dir.text(), "--appendonly", "yes"]);
+        let mut writer = server.connect();
+        writer.send_raw(format!("{SET_TOO_LARGE}\r\nSHUTDOWN\r\n").as_bytes());
+        assert_eq!(writer.reply_within(SOON), None);
+        assert!(writer.is_closed_within(SOON));
+        server.end_within(Duration::from_secs(1))
+    });
+    assert_eq!(status.and_then(|status| status.code()), Some(1));
 }
 
 #[test]

@@ -249,7 +249,7 @@ impl Engine {
             let mut keys = self.replica.state.db_handle(&mut self.replica.recorder, db, Millis(i64::MIN));
             keys.set_deadline(&key, deadline);
             keys.changed_by(&key, None, 1);
-            if self.journal.check_space(WriteClass::Update).is_ok() {
+            if self.journal.check_space(WriteClass::Update).is_ok() && self.check_entry_size(key.len()).is_ok() {
                 // If this is not logged, the next start extends the lease again.
                 args::log_words(&[b"PEXPIREAT", &key], deadline, |words| self.replica.recorder.log(db, words));
             }
@@ -408,11 +408,6 @@ impl Engine {
     /// # Errors
     /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.
     pub(crate) fn reload_log(&mut self) -> Result<(), String> {
-        self.journal.sync();
-        if self.journal.is_lost() {
-            // The end of the turn rebuilds State, after it has closed all connections.
-            return Ok(());
-        }
         self.finish_snapshot_scan();
         // The log lacks the changes of the running transaction.
         let is_incomplete = self.local.log_start.is_some() || !self.replica.recorder.effects.is_empty();
@@ -420,7 +415,11 @@ impl Engine {
             self.replica.state = self.replica.copy_state()?;
             self.reload_functions();
         } else {
-            self.rebuild().inspect_err(|error| self.end_without_data(error))?;
+            self.journal.wait_until_durable();
+            // After a loss the end of the turn rebuilds State, when it has closed all connections.
+            if !self.journal.is_lost() {
+                self.rebuild().inspect_err(|error| self.end_without_data(error))?;
+            }
         }
         self.local.request_timer(self.replica.now);
         Ok(())

@@ -239,6 +239,16 @@ fn blocked_client_is_served_after_the_disk_has_space_again() {
 }
 
 #[test]
+fn extension_of_a_lease_is_not_logged_if_its_key_is_too_long_for_the_disk() {
+    let mut fixture = Fixture::new();
+    fixture.script("redis.call('set', ('k'):rep(3e6), 1, 'px', 100)", &[], &[], "nil");
+    fixture.journal.limit_size(2 << 20);
+    let entries = fixture.journal.len();
+    fixture.stage.engine.extend_leases(1000);
+    assert_eq!(fixture.journal.len(), entries);
+}
+
+#[test]
 fn restart_lease_grace_leaves_space_for_releases() {
     let mut fixture = Fixture::new();
     fixture.play(&[("CONFIG SET restart-lease-grace 60000", "+OK"), ("SET lock owner PX 1000", "+OK")]);

@@ -143,7 +143,7 @@ pub struct Wal {
     manifest: Arc<Manifest>,
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
-    /// The term of all positions.
+    /// The term of new positions.
     term: u32,
     /// Index of the newest record.
     last: u64,
@@ -532,7 +532,7 @@ impl Journal for Wal {
         self.shared.sync_soon();
     }
 
-    fn sync(&self) {
+    fn wait_until_durable(&self) {
         if self.cluster.is_none() {
             // `is_lost` or `failure` reports an error.
             let _ = self.shared.wait_until_durable(self.last());

@@ -205,14 +205,17 @@ impl Shared {
         self.is_lost.load(Ordering::Acquire)
     }
 
-    /// Discards the queued records, and all that are appended before [`Shared::restart`]. Does nothing and returns
-    /// false if a record is committed but not durable.
-    pub(super) fn discard_records(&self) -> bool {
+    /// Discards the queued records, and all that are appended before [`Shared::restart`]. The log has `free` bytes.
+    /// Does nothing and returns false if a record is committed but not durable.
+    pub(super) fn discard_records(&self, free: u64) -> bool {
         let mut queue = self.queue.lock();
         let can_discard = self.committed(queue.last) <= self.durable();
         if can_discard {
             queue.batch.truncate(BATCH_HEAD);
-            queue.records = 0;
+            // Before the loss is reported, because the engine may recover at once and must admit renewals then.
+            (queue.records, queue.free_bytes) = (0, free);
+            self.free_bytes.store(free, Ordering::Relaxed);
+            self.backlog_bytes.store(0, Ordering::Relaxed);
             self.refuses_large_entries.store(true, Ordering::Relaxed);
             self.is_lost.store(true, Ordering::Release);
         }
@@ -281,8 +284,8 @@ impl Shared {
         self.refusal.lock().clone().map_or(Ok(()), |text| Err(Full(text)))
     }
 
-    /// With less free space the log refuses releases. This rest is for a script that writes more than others, and for
-    /// the heads of batches.
+    /// With less free space the log refuses releases. The remaining space is for a script that writes more than others,
+    /// and for the heads of batches.
     pub(super) fn release_bytes_min(&self) -> u64 {
         self.segment_bytes / 32
     }

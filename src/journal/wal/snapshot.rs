@@ -96,7 +96,7 @@ pub(super) struct SnapshotWriter {
     shared: Arc<Shared>,
     file: Box<dyn DiskFile>,
     index: u64,
-    /// The term of the log when it began.
+    /// The term of the log when the snapshot began.
     term: u32,
     /// Whether its data do not result from the records before it.
     is_base: bool,

@@ -40,7 +40,7 @@ pub(super) struct Writer {
     synced_us: i64,
     /// When the disk last had no space; [`i64::MIN`] if it has space.
     last_full_us: i64,
-    /// When it last discarded a batch.
+    /// When the writer last discarded a batch.
     last_loss_us: i64,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
@@ -260,12 +260,12 @@ impl Writer {
         }
         // Before the loss is reported, so that the engine recovers with all written records.
         self.sync()?;
-        if !self.shared.discard_records() {
+        if !self.shared.discard_records(self.log.free_bytes()) {
             return self.write(sync);
         }
         self.last_loss_us = self.clock.now_us();
         log_warning(&format!(
-            "The disk has no space for changes of {} bytes. They are discarded; no client has got a reply for them",
+            "The disk has no space for changes of {} bytes. They are discarded; no client has a reply for them",
             self.batch.len() - BATCH_HEAD
         ));
         self.end_batch();

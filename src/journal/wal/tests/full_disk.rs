@@ -88,7 +88,7 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
         let read_committed = wal.read_committed().expect("replies wait");
         wal.append(&entry_of(2 * LARGE));
         wal.append(&entry(8));
-        wal.sync();
+        wal.wait_until_durable();
         let lost = wal.append(&entry(9));
         assert_eq!(wal.progress(), Progress::Lost { after: Position { term: 0, index: 3 } });
         assert!(wal.is_lost());
@@ -106,7 +106,7 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
 fn entry_that_would_take_the_whole_reserve_is_lost() {
     let mut wal = open_on_full_disk(&Simulated::default(), 0);
     wal.append(&entry_of(LARGE - LARGE / 16));
-    wal.sync();
+    wal.wait_until_durable();
     assert!(wal.is_lost());
 }
 
@@ -148,7 +148,7 @@ fn log_whose_files_were_deleted_recovers_no_empty_state() {
     assert!(!wal.is_lost(), "the engine has the only copy of the data");
     let mut wal = open_on_full_disk(&after, 0);
     wal.append(&entry_of(2 * LARGE));
-    wal.sync();
+    wal.wait_until_durable();
     delete_all(&after);
     wal.recover(&mut |_| Ok(())).expect_err("committed entries are missing");
 }
@@ -160,7 +160,7 @@ fn snapshot_with_a_lost_entry_fails_even_if_its_index_is_used_again() {
         let mut wal = open_on_full_disk(&disk, 0);
         wal.append(&entry_of(2 * LARGE));
         let snapshot = wal.begin_snapshot().expect("none is under way");
-        wal.sync();
+        wal.wait_until_durable();
         if recovers_first {
             recovered(&mut wal);
             write(&mut wal, 4, 5);
@@ -189,7 +189,7 @@ fn losses_and_a_power_failure_keep_exactly_the_committed_entries() {
                 appended.push(entry_of(random.random_range(0..limit)));
                 wal.append(&appended[appended.len() - 1]);
             }
-            wal.sync();
+            wal.wait_until_durable();
             committed = wal.shared.durable() as usize;
             if disk.has_failed() {
                 break;
@@ -244,7 +244,7 @@ fn log_fails_if_a_committed_entry_does_not_fit() {
         if has_first_snapshot {
             wal.shared.begin_to_count().expect_err("it cannot write the entry");
         }
-        wal.sync();
+        wal.wait_until_durable();
         assert!(!wal.is_lost() && wal.failure().is_some());
     }
 }
