@@ -93,8 +93,9 @@
 //! check this, and a timer deletes the key on time. The server that holds the key decides the deletion once and logs
 //! it.
 //!
-//! A single server sets its time back in one case: after it has extended all leases, by the time that this took. No
-//! command runs meanwhile, so no client and no entry sees the later time.
+//! A single server sets its time back in two cases, by the time that the work took: after it has extended all leases,
+//! and after it has rebuilt its data because the journal lost entries. No command runs meanwhile, so no client and no
+//! entry sees the later time.
 //!
 //! # Journal and tickets
 //!

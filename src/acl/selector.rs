@@ -62,7 +62,7 @@ impl Selector {
         }
         let has_quote = bytes.iter().any(|byte| b"\"'".contains(byte));
         if has_quote || places.iter().any(|place| bytes[place.clone()].ends_with(b")")) {
-            // A file with this user would be invalid: a quoted word begins there, or the selector ends.
+            // A file with this user would be invalid: a quote would begin a word, and `)` would end the selector.
             return Err(RuleError::Syntax);
         }
         places.into_iter().try_for_each(|place| selector.apply(catalog, &bytes[place]))?;

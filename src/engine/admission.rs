@@ -261,8 +261,8 @@ impl Engine {
         self.check_journal(class)
     }
 
-    /// Refuses a request if the disk has no space for its entry of `bytes`. Otherwise all later writes would wait for
-    /// it, even releases of locks. A long request may not use the space for releases.
+    /// Refuses a request if the disk has no space for its entry of `bytes`. Otherwise the journal would discard the
+    /// entry, and the server would close all connections. A long request may not use the space for releases.
     fn check_size(&self, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
         const LONG_BYTES: usize = 4096;
         if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
@@ -291,9 +291,9 @@ impl Engine {
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
 
-    /// [`Engine::check_size`] for a command that logs stored data: SPOP a part of its value, SWAPDB the keys of session
-    /// locks, and SORT the expired keys that its patterns find. O(size of these data) if the disk has less free space
-    /// than all data need.
+    /// [`Engine::check_size`] for a command that logs stored data: SPOP a part of its value, and SWAPDB the keys of
+    /// session locks. O(size of these data) if the disk has less free space than all data need. SORT logs the expired
+    /// keys that its patterns find, which this does not measure. After a loss it refuses all three for some time.
     pub(super) fn check_data_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         const TOKEN_BYTES: usize = 64;
         /// The set is measured only if it has at most this many members for each one that SPOP removes.

@@ -136,7 +136,7 @@ impl Engine {
         self.local.pause.replacing_log_since.is_none() && self.journal.check_space(class).is_ok()
     }
 
-    /// Stops the log, or cancels its start. All entries are on disk then.
+    /// Stops the log, or cancels its start. All entries for which the disk had space are on it then.
     pub(crate) fn stop_log(&mut self) {
         self.extend_delayed_leases();
         self.end_log_start(&Reply::Error("ERR appendonly was set to no while the log was being started".to_owned()));

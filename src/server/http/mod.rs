@@ -54,9 +54,9 @@ impl HttpThread {
         Ok(Self { runtime, connections: Mutex::default() })
     }
 
-    /// Serves a new connection, with TLS if `tls` is given. Returns the task of a connection that it closes for the new
-    /// one. The caller must await it before it accepts more, because its socket stays open until this thread runs.
-    /// Otherwise a flood could take the file descriptors of the log.
+    /// Serves a new connection, with TLS if `tls` is given. If this closes the oldest connection, returns the task of
+    /// that one. The caller must await the task before it accepts more, because the socket stays open until the task
+    /// has ended. Otherwise a flood could take the file descriptors of the log.
     pub(super) fn serve(
         &self,
         stream: TcpStream,
