@@ -108,11 +108,11 @@ fn maxclients_leaves_files_for_http() {
         // Not even root may open so many files.
         let args = ["--maxclients", "4000000000", "--http-port", &http_port.to_string()];
         let server = start_with_limits("ulimit -n 256", &args);
-        server.connect().ask("CONFIG SET maxclients 224");
+        server.connect().ask("CONFIG SET maxclients 192");
         server.connect().ask("CONFIG GET maxclients")
     };
-    assert_eq!(maxclients(0), r#"["maxclients", "224"]"#);
-    assert_eq!(maxclients(free_port()), r#"["maxclients", "128"]"#);
+    assert_eq!(maxclients(0), r#"["maxclients", "192"]"#);
+    assert_eq!(maxclients(free_port()), r#"["maxclients", "96"]"#);
 }
 
 /// The kernel sends a signal that ends most programs.

@@ -192,12 +192,13 @@ impl Settings {
         if self.is_clustered() { 2 } else { 1 }
     }
 
-    /// How many files the server may open besides those for clients. Redis reserves 32.
+    /// How many files the server may open besides those for clients. Redis reserves 32. That is too few for
+    /// the log and for the connections that the server closes to accept others.
     fn reserved_files(&self) -> u64 {
         const FILES_PER_THREAD: usize = 4;
         let http = if self.http_port == 0 { 0 } else { Self::HTTP_FILES };
         let cluster = if self.is_clustered() { Self::CLUSTER_FILES } else { 0 };
-        (32 + self.io_threads.saturating_sub(1) * FILES_PER_THREAD + http + cluster) as u64
+        (64 + self.io_threads.saturating_sub(1) * FILES_PER_THREAD + http + cluster) as u64
     }
 
     /// Whether the server runs in the background. Never under a service manager, which would take the exit of the first

@@ -104,7 +104,7 @@ fn grow_file_table(files: u64) -> io::Result<()> {
 fn fit_file_limit(config: &mut Config) -> Result<(), StartError> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(io::Error::from)?;
     let wanted = config.files_needed();
-    // The reserve of Redis is small for the log, and for connections that are about to be closed.
+    // For connections that are about to be closed, if the hard limit allows it.
     const SPARE_FILES: u64 = 128;
     if soft >= wanted + SPARE_FILES
         || setrlimit(Resource::RLIMIT_NOFILE, wanted + SPARE_FILES, hard).is_ok()
