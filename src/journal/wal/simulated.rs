@@ -36,6 +36,8 @@ struct Inner {
     /// Operations until the disk is full.
     left_until_full: Option<u64>,
     sync_fails: bool,
+    /// No file can be opened for writing.
+    lacks_descriptors: bool,
     /// A sync does not begin while this is locked.
     sync_lock: Arc<Mutex<()>>,
     capacity: Option<usize>,
@@ -70,6 +72,10 @@ impl Inner {
             *left -= 1;
         }
         Ok(())
+    }
+
+    fn check_descriptors(&self) -> io::Result<()> {
+        if self.lacks_descriptors { Err(nix::errno::Errno::EMFILE.into()) } else { Ok(()) }
     }
 
     fn rename(&mut self, renaming: Renaming) {
@@ -112,6 +118,10 @@ impl Simulated {
     /// The disk is full after so many operations, and stays so until this is called again.
     pub(super) fn full_after(&self, operations: Option<u64>) {
         self.0.lock().left_until_full = operations;
+    }
+
+    pub(super) fn set_lacks_descriptors(&self, lacks: bool) {
+        self.0.lock().lacks_descriptors = lacks;
     }
 
     pub(super) fn set_sync_fails(&self, fails: bool) {
@@ -194,6 +204,7 @@ impl Disk for Simulated {
 
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let mut inner = self.0.lock();
+        inner.check_descriptors()?;
         inner.operate()?;
         let used = inner.used() - inner.content(name).map_or(0, |old| inner.contents[old].now.len());
         if inner.capacity.is_some_and(|capacity| used + len as usize > capacity) {
@@ -207,6 +218,7 @@ impl Disk for Simulated {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.0.lock().check_descriptors()?;
         let content = self.0.lock().content(name)?;
         Ok(Box::new(Opened { disk: self.clone(), content }))
     }

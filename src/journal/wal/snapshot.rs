@@ -126,11 +126,12 @@ impl SnapshotWriter {
         anchor: Option<ClockAnchor>,
     ) -> io::Result<Self> {
         let part = snapshot_name(index) + PART;
-        let file = match rename_on_full_disk(&*disk, RESERVE, &part, shared.segment_bytes()) {
-            Ok(()) => disk.open(&part)?,
-            // Nothing was reserved.
-            Err(_) => disk.create(&part, 0)?,
-        };
+        // Opened first: after an error no file with this name may be left, because it would prevent a new reserve.
+        let reserve = disk.open(RESERVE);
+        let renamed =
+            reserve.and_then(|file| rename_on_full_disk(&*disk, RESERVE, &part, shared.segment_bytes()).map(|()| file));
+        // An error means that nothing was reserved.
+        let file = renamed.or_else(|_| disk.create(&part, 0))?;
         let (log_bytes, term) = (shared.log_bytes(), shared.term());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));

@@ -46,6 +46,8 @@ pub(super) struct Writer {
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
     unwritten: u32,
+    /// An attempt to write `batch` may have changed files of the log.
+    has_begun_batch: bool,
     /// In a cluster, the Raft node that decides what is written.
     member: Option<Member>,
 }
@@ -63,8 +65,6 @@ pub(crate) enum Task {
     Write {
         sync: bool,
     },
-    /// Writes the batch for which the disk had no space.
-    WriteAgain,
     /// The Raft node takes all input.
     Step,
     Sync,
@@ -81,7 +81,18 @@ impl Writer {
     pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Clock, member: Option<Member>) -> Self {
         let (synced_us, last_full_us, last_loss_us) = (clock.now_us(), i64::MIN, i64::MIN);
         let (clock, batch) = (Arc::new(clock), vec![0; BATCH_HEAD]);
-        Self { shared, log, clock, synced_us, last_full_us, last_loss_us, batch, unwritten: 0, member }
+        Self {
+            shared,
+            log,
+            clock,
+            synced_us,
+            last_full_us,
+            last_loss_us,
+            batch,
+            unwritten: 0,
+            has_begun_batch: false,
+            member,
+        }
     }
 
     #[cfg(test)]
@@ -129,7 +140,11 @@ impl Writer {
         }
         if self.unwritten > 0 {
             let left_us = self.left_us(self.last_full_us, RETRY_US);
-            return if left_us > 0 && !queue.is_closing { wait_us(left_us) } else { Next::Perform(Task::WriteAgain) };
+            return if left_us > 0 && !queue.is_closing {
+                wait_us(left_us)
+            } else {
+                Next::Perform(Task::Write { sync: true })
+            };
         }
         let policy = self.shared.policy();
         let is_sync_due =
@@ -213,8 +228,7 @@ impl Writer {
     /// Does the next task. Returns false when the log is closed or has failed.
     pub(super) fn perform(&mut self, task: Task) -> bool {
         let done = match task {
-            Task::Write { sync } => self.write_or_discard(sync),
-            Task::WriteAgain => self.write(true),
+            Task::Write { sync } => self.write(sync),
             Task::Step => self.step(),
             Task::Sync => self.sync(),
             Task::BeginBackgroundSync => self.begin_background_sync().or_else(|_| self.sync()),
@@ -248,20 +262,22 @@ impl Writer {
         self.log.end()
     }
 
-    /// Writes a new batch. If it would leave no space for releases, discards it with all later records.
-    fn write_or_discard(&mut self, sync: bool) -> io::Result<()> {
-        let has_reserve = self.log.free_bytes() >= self.shared.release_bytes_min();
+    /// Discards the batch with all later records if it would leave no space for releases. Returns whether it did.
+    fn discard_if_too_large(&mut self) -> io::Result<bool> {
+        if self.has_begun_batch || self.log.free_bytes() < self.shared.release_bytes_min() {
+            return Ok(false);
+        }
         // While the log refuses new data, the engine has admitted the batch for the reserve.
         let spare_bytes = if self.shared.refuses_writes() { 0 } else { self.shared.segment_bytes() / 8 };
         let fits = !self.log.reserve(self.batch.len(), spare_bytes).is_err_and(|error| lacks_space(&error));
         // The engine cannot recover from deleted files. It writes its data to a new log instead.
-        if fits || !has_reserve || self.log.deleted_file().is_some() {
-            return self.write(sync);
+        if fits || self.log.deleted_file().is_some() {
+            return Ok(false);
         }
         // Before the loss is reported, so that the engine recovers with all written records.
         self.sync()?;
         if !self.shared.discard_records(self.log.free_bytes()) {
-            return self.write(sync);
+            return Ok(false);
         }
         self.last_loss_us = self.clock.now_us();
         log_warning(&format!(
@@ -270,17 +286,24 @@ impl Writer {
         ));
         self.end_batch();
         self.report_progress();
-        Ok(())
+        Ok(true)
     }
 
-    /// Writes the batch. If the disk is full, it stays unwritten for now, and new writes are refused meanwhile. The
-    /// same applies if the directory was deleted, until the engine begins a new log. The log fails instead if records
-    /// of the batch are committed, as they are while it is being started.
+    /// Writes or discards the batch. If a full disk allows neither, the batch waits, and new writes are refused
+    /// meanwhile. The same applies if the directory was deleted, until the engine begins a new log. The log fails
+    /// instead if records of the batch are committed, as they are while it is being started.
     fn write(&mut self, sync: bool) -> io::Result<()> {
+        if self.discard_if_too_large()? {
+            return Ok(());
+        }
         let last = self.log.last();
+        let written = self.log.reserve(self.batch.len(), 0).and_then(|()| {
+            self.has_begun_batch = true;
+            self.log.write(&mut self.batch, self.unwritten, Place::default())
+        });
         let can_wait =
             |error: &io::Error| self.shared.committed(u64::MAX) <= last && (is_full(error) || is_gone(error));
-        match self.log.write(&mut self.batch, self.unwritten, Place::default()) {
+        match written {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
                 self.last_full_us = self.clock.now_us();
                 self.shared.refuse_writes(error_text(&error), 0);
@@ -301,7 +324,7 @@ impl Writer {
 
     /// Empties the buffer, and reserves space for the next batch.
     fn end_batch(&mut self) {
-        self.unwritten = 0;
+        (self.unwritten, self.has_begun_batch) = (0, false);
         self.batch.truncate(BATCH_HEAD);
         self.batch.shrink_to(KEPT_BYTES);
         self.prepare();

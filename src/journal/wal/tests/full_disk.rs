@@ -103,6 +103,32 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
 }
 
 #[test]
+fn entry_that_has_waited_for_a_file_descriptor_is_lost_if_it_does_not_fit() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, 4 * LARGE);
+    disk.set_lacks_descriptors(true);
+    wal.append(&entry_of(2 * LARGE));
+    wal.shared.flush();
+    wal.shared.wait_until_idle();
+    assert!(!wal.is_lost());
+    disk.set_capacity(Some(disk.used()));
+    disk.set_lacks_descriptors(false);
+    wal.wait_until_durable();
+    assert!(wal.is_lost());
+}
+
+#[test]
+fn snapshot_without_a_file_descriptor_keeps_the_space_for_the_next_one() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, 0);
+    disk.set_lacks_descriptors(true);
+    assert!(wal.begin_snapshot().is_none());
+    disk.set_lacks_descriptors(false);
+    write(&mut wal, 4, 4);
+    take_small_snapshot(&mut wal);
+}
+
+#[test]
 fn entry_that_would_take_the_whole_reserve_is_lost() {
     let mut wal = open_on_full_disk(&Simulated::default(), 0);
     wal.append(&entry_of(LARGE - LARGE / 16));

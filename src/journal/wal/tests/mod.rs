@@ -327,8 +327,8 @@ fn a_writer_works_by_the_clock_that_it_is_given() {
     assert_eq!(writer.next(), Next::Wait(Some(Duration::from_millis(50))));
     disk.full_after(None);
     machine.advance_us(50_000);
-    assert_eq!(writer.next(), Next::Perform(Task::WriteAgain));
-    assert!(writer.perform(Task::WriteAgain));
+    assert_eq!(writer.next(), Next::Perform(Task::Write { sync: true }));
+    assert!(writer.perform(Task::Write { sync: true }));
     assert_eq!(wal.shared.durable(), 2);
 }
 
