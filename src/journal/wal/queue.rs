@@ -20,6 +20,8 @@ pub(super) struct Queue {
     pub(super) records: u32,
     /// Index of the newest record.
     pub(super) last: u64,
+    /// Index of the newest record at the time when the log began to refuse writes.
+    pub(super) last_before_refusal: u64,
     /// Free bytes of the log, without those that the queue needs. Kept up to date while writes are refused.
     pub(super) free_bytes: u64,
     /// The records are to be written now. Until then they wait, so that one write takes more of them.

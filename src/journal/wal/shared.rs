@@ -318,12 +318,20 @@ impl Shared {
         let is_known = self.refusal.lock().replace(text.clone()).is_some();
         self.refuses_writes.store(true, Ordering::Release);
         if !is_known {
+            let mut queue = self.queue.lock();
+            queue.last_before_refusal = queue.last;
+            drop(queue);
             log_warning(&format!(
                 "The log takes no new data: {text}. Locks can be released and renewed as long as {left} bytes last. If \
                  the disk is full, it needs up to {} MB more",
                 (self.segment_bytes / 4 * 3) >> 20
             ));
         }
+    }
+
+    /// Whether the log refused new data when it admitted record `index`, and still does.
+    pub(super) fn is_admitted_for_reserve(&self, index: u64) -> bool {
+        self.refuses_writes() && index > self.queue.lock().last_before_refusal
     }
 
     /// Sets the free space of the log to `free` bytes. Returns how many of them the queued records leave.
@@ -526,6 +534,7 @@ impl Shared {
         queue.batch.truncate(BATCH_HEAD);
         queue.full_batches.clear();
         (queue.records, queue.last) = (0, last.index);
+        queue.last_before_refusal = queue.last_before_refusal.min(last.index);
         self.term.store(last.term, Ordering::Release);
         self.is_lost.store(false, Ordering::Release);
         // What was read before must not be confirmed by a later leadership.

@@ -267,8 +267,8 @@ impl Writer {
         if self.has_begun_batch || self.log.free_bytes() < self.shared.release_bytes_min() {
             return Ok(false);
         }
-        // While the log refuses new data, the engine has admitted the batch for the reserve.
-        let spare_bytes = if self.shared.refuses_writes() { 0 } else { self.shared.segment_bytes() / 8 };
+        let may_use_reserve = self.shared.is_admitted_for_reserve(self.log.last() + 1);
+        let spare_bytes = if may_use_reserve { 0 } else { self.shared.segment_bytes() / 8 };
         let fits = !self.log.reserve(self.batch.len(), spare_bytes).is_err_and(|error| lacks_space(&error));
         // The engine cannot recover from deleted files. It writes its data to a new log instead.
         if fits || self.log.deleted_file().is_some() {

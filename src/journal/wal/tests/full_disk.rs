@@ -137,6 +137,24 @@ fn entry_that_would_take_the_whole_reserve_is_lost() {
 }
 
 #[test]
+fn entry_that_was_admitted_just_before_the_refusal_leaves_the_reserve() {
+    let disk = Simulated::default();
+    let options = WalOptions { segment_bytes: LARGE, ..options() };
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 0, Clock::manual(Millis(0)), None);
+    let (mut wal, mut writer) = opened.expect("an empty directory");
+    disk.set_capacity(Some(disk.used()));
+    wal.append(&entry_of(LARGE / 16 * 9));
+    wal.shared.flush();
+    let Next::Perform(first) = writer.next() else { panic!("there is a record") };
+    wal.append(&entry_of(LARGE / 16 * 6));
+    wal.shared.flush();
+    assert!(writer.perform(first) && wal.check_space(WriteClass::Growth).is_err());
+    let Next::Perform(second) = writer.next() else { panic!("there is a record") };
+    assert!(writer.perform(second));
+    assert_eq!(wal.progress(), Progress::Lost { after: Position { term: 0, index: 1 } });
+}
+
+#[test]
 fn large_entries_are_refused_for_a_minute_after_a_loss() {
     let (disk, machine) = (Simulated::default(), Machine::manual(Millis(0)));
     let clock = Clock::resume(machine.clone(), LoggedTime::default());
