@@ -311,10 +311,8 @@ impl Wal {
         self.records
     }
 
-    /// Asks the operating system whether the disk has space for entries of `bytes`.
-    fn check_disk(&self, bytes: u64) -> Result<(), Full> {
-        // After large entries the log reserves another segment, which needs space, too.
-        let needed = bytes + self.shared.segment_bytes();
+    /// Asks the operating system whether the disk has `needed` free bytes.
+    fn check_disk(&self, needed: u64) -> Result<(), Full> {
         let is_full = self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
         if is_full { Err(Full(NO_SPACE.to_owned())) } else { self.check_unknown_size() }
     }
@@ -334,8 +332,11 @@ impl Journal for Wal {
         // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve,
         // or so much of it that the writer discards them.
         let (backlog, segment) = (self.shared.backlog_bytes(), self.shared.segment_bytes());
-        let backlog_max = if class == WriteClass::Release { segment / 3 } else { segment / 4 };
-        if backlog < backlog_max { Ok(()) } else { self.check_disk(backlog) }
+        if class != WriteClass::Release {
+            return if backlog < segment / 4 { Ok(()) } else { self.check_disk(backlog + segment) };
+        }
+        // The writer has reserved the space for the batch that it is writing. And releases need no further segment.
+        if backlog < segment / 3 { Ok(()) } else { self.check_disk(self.shared.queued_bytes() + segment / 4) }
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
@@ -344,7 +345,11 @@ impl Journal for Wal {
             return Ok(());
         }
         // The log may get no space although the disk has some: there are quotas, and limits for the number of files.
-        if space < u64::MAX { Err(Full(NO_SPACE.to_owned())) } else { self.check_disk(entries) }
+        if space < u64::MAX {
+            return Err(Full(NO_SPACE.to_owned()));
+        }
+        // After large entries the log reserves another segment, which needs space, too.
+        self.check_disk(entries + self.shared.segment_bytes())
     }
 
     fn check_unknown_size(&self) -> Result<(), Full> {

@@ -489,6 +489,11 @@ impl Shared {
         self.backlog_bytes.load(Ordering::Relaxed)
     }
 
+    /// The bytes of the records that the writer has not taken yet.
+    pub(super) fn queued_bytes(&self) -> u64 {
+        (self.queue.lock().batch.len() - BATCH_HEAD) as u64
+    }
+
     /// Must be called when the writer has written all records that it took, and has reserved space for more.
     pub(super) fn reset_backlog(&self) {
         let queue = self.queue.lock();

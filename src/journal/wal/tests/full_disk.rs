@@ -481,6 +481,22 @@ fn writes_during_a_slow_sync_leave_the_reserve() {
 }
 
 #[test]
+fn locks_are_renewed_while_a_large_entry_is_written() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, 4 * LARGE + LARGE / 2);
+    assert_eq!(wal.check_size(3 * LARGE as usize), Ok(()));
+    let (slow, used) = (disk.delay_syncs(), disk.used());
+    wal.append(&entry_of(3 * LARGE));
+    wal.shared.flush();
+    while disk.used() == used {
+        std::thread::yield_now();
+    }
+    let renewal = wal.check_space(WriteClass::Release);
+    drop(slow);
+    assert_eq!(renewal, Ok(()));
+}
+
+#[test]
 fn releases_during_a_slow_sync_fit_into_the_log() {
     let disk = Simulated::default();
     let mut wal = open_large(&disk).expect("an empty directory");
