@@ -113,15 +113,21 @@ impl<'a> LockView<'a> {
         })
     }
 
-    /// The number of owners that wait for a lock.
+    /// The number of owners that wait for a lock. Does not read the queue of a fair lock, and assumes that the owners
+    /// which try again and again are in it. O(number of these owners).
     pub(super) fn count_waiters(self, lock: HeldLock<'_>) -> usize {
-        match self.monitor.attempts.of(lock.db, lock.key).next() {
-            None => {
-                let queued = self.engine.local.blocked_clients.queued_owner_count(lock.db, lock.key);
-                queued + self.fair_queue(lock).map_or(0, List::len)
-            }
-            Some(_) => self.waits_by_owner(lock).len() + self.unread_waiters(lock),
-        }
+        let blocked_clients = &self.engine.local.blocked_clients;
+        let trying =
+            self.trying_owners(lock).filter(|(owner, _)| !blocked_clients.is_queued_owner(lock.db, lock.key, owner));
+        blocked_clients.queued_owner_count(lock.db, lock.key)
+            + trying.count().max(self.fair_queue(lock).map_or(0, List::len))
+    }
+
+    /// The owners that try to take a lock again and again.
+    fn trying_owners(self, lock: HeldLock<'_>) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
+        let mut owners = self.monitor.attempts.of(lock.db, lock.key).peekable();
+        let subscribed = owners.peek().is_some() && self.has_subscribers(lock.key);
+        owners.filter(move |(_, attempts)| attempts.is_trying(self.engine.replica.now, subscribed))
     }
 
     /// The number of owners in the queue of a fair lock that [`LockView::waiters`] leaves out.
@@ -151,9 +157,7 @@ impl<'a> LockView<'a> {
             let known = monitor.attempts.get(lock.db, lock.key, &owner).map(seen);
             owners.entry(owner).or_insert(known);
         }
-        let mut others = monitor.attempts.of(lock.db, lock.key).peekable();
-        let subscribed = others.peek().is_some() && self.has_subscribers(lock.key);
-        for (owner, attempts) in others.filter(|(_, attempts)| attempts.is_trying(engine.replica.now, subscribed)) {
+        for (owner, attempts) in self.trying_owners(lock) {
             owners.entry(owner.to_vec()).or_insert_with(|| Some(seen(attempts)));
         }
         owners
