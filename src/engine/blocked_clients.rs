@@ -77,7 +77,7 @@ pub(crate) struct BlockedClients {
     /// Channels to which clients have published since a key was added to `freed_locks`.
     pub(super) published: BTreeSet<Box<[u8]>>,
     /// Free locks that no client can get now, because the disk is full or clients are paused.
-    pub(super) postponed_locks: Vec<(usize, Box<[u8]>)>,
+    pub(super) postponed_locks: BTreeSet<(usize, Box<[u8]>)>,
 }
 
 /// A client that waits in WAITAOF until an entry is on disk.

@@ -206,6 +206,9 @@ impl BlockedClients {
             if queue.waiting.is_empty() {
                 self.by_key[db].remove(key);
             }
+            if !self.postponed_locks.is_empty() {
+                self.postponed_locks.remove(&(db, key.into()));
+            }
         }
     }
 

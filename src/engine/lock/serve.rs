@@ -67,7 +67,7 @@ impl Engine {
                         self.local.blocked_clients.signal(db, key);
                     }
                 } else {
-                    self.local.blocked_clients.postponed_locks.push((db, key.into()));
+                    self.local.blocked_clients.postponed_locks.insert((db, key.into()));
                 }
                 return true;
             }

@@ -477,3 +477,25 @@ fn killed_waiter_does_not_end_a_later_call_of_its_owner() {
     stage.play("B: LOCK k o PX 9000 BLOCK 300\nA.close\nadvance 2000\nB= nil\nadvance 2000");
     assert_eq!(stage.engine.local.blocked_clients.queued_owner_count(0, b"k"), 0);
 }
+
+#[test]
+fn postponed_grant_takes_memory_only_once_and_only_while_an_owner_waits() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    stage.play("A: LOCK lock a PX 60000\nB: LOCK lock b PX 1000 BLOCK 0");
+    journal.refuse(&[WriteClass::Growth]);
+    stage.play("A: MOVE lock 1\nC: SELECT 1\nC: MOVE lock 0\nA: MOVE lock 1");
+    assert_eq!(stage.engine.local.blocked_clients.postponed_locks.len(), 1);
+    stage.play("B.close");
+    stage.advance(2000);
+    assert!(stage.engine.local.blocked_clients.postponed_locks.is_empty());
+}
+
+#[test]
+fn place_of_a_closed_connection_gets_a_timer() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a PX 60000\nB: LOCK lock b PX 1000 BLOCK 0");
+    stage.engine.take_next_wakeup();
+    stage.play("B.close");
+    stage.engine.tick();
+    assert_eq!(stage.engine.take_next_wakeup().map(|at| at.since(stage.engine.replica.now)), Some(1000));
+}
