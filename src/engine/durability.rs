@@ -232,7 +232,20 @@ impl Engine {
     /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now. Never
     /// shortens a lease. Then sets the clock back by the duration of this call: a million leases take seconds.
     pub(super) fn extend_leases(&mut self, grace_ms: i64) {
-        let (now, start) = (self.replica.now, self.replica.clock.now());
+        self.extend_leases_at(self.replica.now, grace_ms);
+    }
+
+    /// Repeats the last [`Engine::extend_leases`] unless its time has ended. Must be called after a loss, because the
+    /// journal may lack the extensions.
+    pub(super) fn repeat_lease_extension(&mut self) {
+        if let Some((at, grace_ms)) = self.local.lease_extension.filter(|(at, ms)| self.replica.now.since(*at) < *ms) {
+            self.extend_leases_at(at, grace_ms);
+        }
+    }
+
+    fn extend_leases_at(&mut self, now: Millis, grace_ms: i64) {
+        let start = self.replica.clock.now();
+        self.local.lease_extension = Some((now, grace_ms));
         let extended = |deadline: Deadline| {
             let at = Millis(deadline.at.0.min(now.0).saturating_add(grace_ms));
             (at > deadline.at).then_some(Deadline { at, ..deadline })

@@ -99,6 +99,8 @@ pub(crate) struct Local {
     pub(super) log_opener: Arc<parking_lot::Mutex<()>>,
     /// Someone has deleted files of the log, and the server still tries to write a new log with all data.
     pub(crate) log_is_deleted: bool,
+    /// When the engine last extended all leases, and by how many milliseconds.
+    pub(super) lease_extension: Option<(Millis, i64)>,
     /// The locks on directories that the server uses.
     pub(crate) directory_locks: DirectoryLocks,
     /// Keeps the directories of the settings locked.
@@ -175,6 +177,7 @@ impl Local {
             log_start: None,
             log_opener: Arc::default(),
             log_is_deleted: false,
+            lease_extension: None,
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),
             on_progress: None,

@@ -114,6 +114,7 @@ impl Engine {
         // No holder could renew its lock meanwhile.
         self.rewind_clock(start);
         self.apply_wall_clock_step();
+        self.repeat_lease_extension();
         // A log loses no entry before its first snapshot is complete. The engine may not have seen that result.
         self.first_snapshot_ended(&Ok(()));
         // The rebuilt State has a new timer wheel.

@@ -67,7 +67,12 @@ impl Engine {
     pub(super) fn defers_expiry(&self) -> bool {
         self.local.pause.runs(self.replica.now)
             || self.journal.check_space(WriteClass::Expiry).is_err()
-            || self.check_entry_size(self.replica.state.long_expiring_key_bytes()).is_err()
+            || !self.can_log_long_keys()
+    }
+
+    /// Whether the disk has space for the expiry of all very long keys.
+    pub(super) fn can_log_long_keys(&self) -> bool {
+        self.check_entry_size(self.replica.state.long_expiring_key_bytes()).is_ok()
     }
 
     /// Continues what had to wait because the disk was full or the log was replaced.
@@ -127,6 +132,10 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         self.resume_deferred();
+        // An owner keeps its place in a queue for a second after a disconnect, which requests no timer.
+        if let Some(at) = self.local.blocked_clients.next_timeout() {
+            self.local.request_timer(at);
+        }
         self.local.directory_locks.release_unused();
         if !self.local.tick_paused {
             self.sample_rates();

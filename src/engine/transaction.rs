@@ -180,7 +180,11 @@ impl Engine {
 
     /// What happens to watched keys whose deadline has passed.
     fn expired_watched_keys(&self) -> ExpiredKeys {
-        if self.can_log(WriteClass::Expiry) { ExpiredKeys::Delete } else { ExpiredKeys::Keep }
+        if self.can_log(WriteClass::Expiry) && self.can_log_long_keys() {
+            ExpiredKeys::Delete
+        } else {
+            ExpiredKeys::Keep
+        }
     }
 
     /// Deletes watched keys whose deadline has passed, because their expiry counts as a change.

@@ -300,6 +300,7 @@ fn short_request_or_expiry_causes_no_entry_that_is_too_large_for_the_disk() {
     fixture.play(&[("SPOP large 2000", FULL), ("SPOP small", "\"x\"")]);
     let entries = fixture.journal.len();
     fixture.stage.advance(200);
+    fixture.run(vec![b"WATCH".to_vec(), vec![b'k'; 5_000_000]], "+OK");
     assert_eq!(fixture.journal.len(), entries, "the long key is not deleted yet");
     fixture.journal.limit_size(usize::MAX);
     fixture.stage.engine.tick();
