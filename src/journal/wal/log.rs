@@ -17,6 +17,9 @@ const FILLED_BYTES: u64 = 256 << 10;
 /// The file that is prepared for the next segment.
 pub(super) const NEXT: &str = "holdfast.next.part";
 
+/// A file that replaces [`NEXT`] for a large batch.
+const LARGER: &str = "holdfast.larger.part";
+
 /// Bytes that [`Log::write_in_pieces`] writes at once. Even a slow disk needs less than 0.2 seconds for them.
 pub(super) const PIECE_BYTES: usize = 2 << 20;
 
@@ -141,22 +144,24 @@ impl Log {
     }
 
     /// Reserves space for a batch of `bytes` and for `spare_bytes` after it, unless the log has that space. An error
-    /// changes no segment.
+    /// changes no segment, and frees no reserved space.
     pub(super) fn reserve(&mut self, bytes: usize, spare_bytes: u64) -> io::Result<()> {
         let needed = (bytes + BATCH_HEAD) as u64;
-        let (file_bytes, prepared_bytes) = (needed + spare_bytes + SEGMENT_HEAD as u64, self.prepared_bytes());
+        let file_bytes = needed + spare_bytes + SEGMENT_HEAD as u64;
         let fits_segment = needed <= self.segment.free_bytes() && needed + spare_bytes <= self.free_bytes();
-        if fits_segment || file_bytes <= prepared_bytes {
+        if fits_segment || file_bytes <= self.prepared_bytes() {
             return Ok(());
         }
-        // Checked first, because another program could take the space of the prepared file.
-        if self.disk.free_bytes().is_some_and(|free| free + prepared_bytes < file_bytes) {
-            return Err(io::ErrorKind::StorageFull.into());
+        let wanted = self.segment_bytes.max(needed + self.segment_bytes / 2);
+        let larger = create_largest(&*self.disk, LARGER, wanted, file_bytes)?;
+        // The prepared file stays until here, because the log may not get its space a second time.
+        if let Err(error) = self.disk.rename(LARGER, NEXT) {
+            // If this fails too, the next start removes the file.
+            let _ = self.disk.remove(LARGER);
+            return Err(error);
         }
-        // The new file replaces it.
-        self.prepared = None;
-        self.prepared = Some(create_largest(&*self.disk, NEXT, self.segment_bytes, file_bytes)?);
-        Ok(())
+        self.prepared = Some(larger);
+        self.disk.sync_directory().map_err(without_retry)
     }
 
     /// Writes a batch of `records` records; its head goes into the first [`BATCH_HEAD`] bytes. After an error the

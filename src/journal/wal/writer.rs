@@ -269,10 +269,11 @@ impl Writer {
         }
         let may_use_reserve = self.shared.is_admitted_for_reserve(self.log.last() + 1);
         let spare_bytes = if may_use_reserve { 0 } else { self.shared.segment_bytes() / 8 };
-        let fits = !self.log.reserve(self.batch.len(), spare_bytes).is_err_and(|error| lacks_space(&error));
-        // The engine cannot recover from deleted files. It writes its data to a new log instead.
-        if fits || self.log.deleted_file().is_some() {
-            return Ok(false);
+        match self.log.reserve(self.batch.len(), spare_bytes) {
+            // The engine cannot recover from deleted files. It writes its data to a new log instead.
+            Err(error) if lacks_space(&error) && self.log.deleted_file().is_none() => {}
+            Err(error) if !is_full(&error) && !is_gone(&error) => return Err(error),
+            _ => return Ok(false),
         }
         // Before the loss is reported, so that the engine recovers with all written records.
         self.sync()?;

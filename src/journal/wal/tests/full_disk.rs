@@ -320,15 +320,21 @@ fn a_start_on_a_full_disk_keeps_the_reserve() {
     assert!(wal.check_space(WriteClass::Release).is_err());
 }
 
-#[test]
-fn a_start_on_a_full_disk_keeps_the_prepared_segment() {
-    let disk = Simulated::default();
-    let (mut wal, mut last) = (open_large(&disk).expect("an empty directory"), 0);
-    while Files::list(&disk).expect("a directory").parts.is_empty() {
+/// Also returns the index of the last entry.
+fn open_with_prepared_segment(disk: &Simulated) -> (Wal, u64) {
+    let (mut wal, mut last) = (open_large(disk).expect("an empty directory"), 0);
+    while Files::list(disk).expect("a directory").parts.is_empty() {
         last += 1;
         write(&mut wal, last, last);
         wal.shared.wait_until_idle();
     }
+    (wal, last)
+}
+
+#[test]
+fn a_start_on_a_full_disk_keeps_the_prepared_segment() {
+    let disk = Simulated::default();
+    let (wal, mut last) = open_with_prepared_segment(&disk);
     drop(wal);
     let prepared = disk.open(NEXT).expect("a file");
     disk.set_capacity(Some(disk.used()));
@@ -337,6 +343,28 @@ fn a_start_on_a_full_disk_keeps_the_prepared_segment() {
     last = write_while_room(&mut wal, last + 1, WriteClass::Growth);
     drop(wal);
     assert!(recovered(&mut open_large(&disk).expect("a sound log")) == entries(1..=last));
+}
+
+#[test]
+fn entry_that_does_not_fit_leaves_the_prepared_segment() {
+    let disk = Simulated::default();
+    let (mut wal, _) = open_with_prepared_segment(&disk);
+    let prepared = disk.open(NEXT).expect("a file");
+    // With the space of the prepared file it would fit.
+    disk.set_capacity(Some(disk.used() + 2 * LARGE as usize));
+    wal.append(&entry_of(2 * LARGE));
+    wal.wait_until_durable();
+    assert!(wal.is_lost() && disk.has(NEXT, &*prepared).expect("a directory"));
+}
+
+#[test]
+fn segment_for_a_large_entry_has_the_whole_reserve() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, 2 * LARGE + LARGE / 2 + LARGE / 16);
+    wal.append(&entry_of(2 * LARGE));
+    wal.wait_until_durable();
+    wal.shared.wait_until_idle();
+    assert_eq!(wal.check_space(WriteClass::Update), Ok(()));
 }
 
 #[test]
