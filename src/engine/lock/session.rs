@@ -16,11 +16,14 @@ use crate::shrink::Shrink;
 use crate::time::{Deadline, Millis};
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// The engine extends a lock when this fraction of its lease has passed: one third.
 const EXTENSIONS_PER_LEASE: i64 = 3;
 /// The number of locks that the engine extends or releases at once. Other clients wait meanwhile.
 const LOCKS_AT_ONCE: usize = 1000;
+/// For each new lock, the engine checks whether this many older ones still exist.
+const LOCKS_CHECKED: usize = 3;
 /// The bytes of the keys that the engine releases at once. Their entry must fit into the reserve of a full disk.
 const RELEASED_KEY_BYTES_MAX: usize = 256 << 10;
 /// Extensions that are late by more than this do not wait for the next time: leases may have ended already. The
@@ -44,6 +47,8 @@ pub(crate) struct SessionLocks {
     by_client: BTreeSet<(ClientId, u64)>,
     /// The time of the next extension and the token of each lock.
     extensions: BTreeSet<(Millis, u64)>,
+    /// The item of `by_client` that [`Engine::forget_deleted_locks`] has checked last.
+    checked: (ClientId, u64),
     /// Locks to release, because their connection has ended: database and key by token.
     ended: BTreeMap<u64, (usize, Box<[u8]>)>,
 }
@@ -135,9 +140,25 @@ impl Engine {
     pub(super) fn add_session_lock(&mut self, client: ClientId, token: u64, db: usize, key: &[u8]) {
         if !self.local.session_locks.add_client(token, client) {
             let lock = SessionLock { clients: vec![client], db, key: key.into(), extend_at: self.replica.now };
+            self.forget_deleted_locks();
             self.local.session_locks.add(token, lock);
         }
         self.postpone_extension(token);
+    }
+
+    /// Checks the next few locks, and forgets those that another command than UNLOCK has deleted. Their extension does
+    /// that too, but a client can take new locks faster.
+    fn forget_deleted_locks(&mut self) {
+        let locks = &mut self.local.session_locks;
+        for _ in 0..LOCKS_CHECKED {
+            let later = locks.by_client.range((Bound::Excluded(locks.checked), Bound::Unbounded));
+            let Some(&(client, token)) = later.chain(locks.by_client.first()).next() else { return };
+            locks.checked = (client, token);
+            let SessionLock { db, key, .. } = &locks.by_token[&token];
+            if self.replica.state.token(*db, key).is_none_or(|held| held.number != token) {
+                locks.remove(token);
+            }
+        }
     }
 
     /// The lease of a lock that lasts as long as a connection. With many of these locks it is one millisecond for each,

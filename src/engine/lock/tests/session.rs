@@ -336,3 +336,15 @@ fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
     (0..10).for_each(|_| stage.advance(1));
     stage.play("B: DBSIZE\nB= :0");
 }
+
+#[test]
+fn deleted_session_locks_do_not_accumulate() {
+    let mut stage = crate::transcript::Stage::new();
+    stage.play("A: LOCK held a SESSION");
+    for _ in 0..12_000 {
+        stage.play("B: LOCK key b SESSION\nB~ :\nB: DEL key\nB= :1");
+    }
+    assert_eq!(stage.engine.session_lease_ms(), 10_000, "the lease grows with the number of locks");
+    stage.advance(60_000);
+    stage.play("C: EXISTS held\nC= :1");
+}
