@@ -282,6 +282,8 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, task: u32) {
 /// Moves all other connections of this thread to a new thread; a slow script calls this. Returns when the new thread
 /// has taken them, because tokio would give them back if the blocking section ended earlier.
 pub(super) fn hand_over_connections() {
+    /// Many short waits, so that a pause of the whole process ends only one of them.
+    const WAITS_MAX: usize = 50;
     const TIMEOUT: Duration = Duration::from_millis(100);
     let Some((shared, thread)) = SERVED_LOOP.with(|served| served.get().cloned()) else { return };
     let task = shared.event_loop(thread).replace_task();
@@ -292,7 +294,7 @@ pub(super) fn hand_over_connections() {
             let _ = started.send(());
             serve(shared, thread, task).await;
         });
-        if wait.recv_timeout(TIMEOUT).is_err() {
+        if (0..WAITS_MAX).all(|_| wait.recv_timeout(TIMEOUT).is_err()) {
             tracing::warn!("No thread took over the connections while a slow script runs");
         }
     });
