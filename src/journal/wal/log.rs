@@ -336,7 +336,10 @@ impl Log {
             // A follower cannot refuse writes. Without space for a snapshot, it could never free the disk again.
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, needed, self.next, format)?;
+        let prepared_bytes = prepared.as_ref().map(|(_, reserved)| *reserved);
+        let begun = Segment::begin(&*self.disk, prepared, self.segment_bytes, needed, self.next, format);
+        // On a full disk, the next attempt has no other space.
+        let segment = begun.inspect_err(|_| self.prepared = self.disk.open(NEXT).ok().zip(prepared_bytes))?;
         self.manifest.name_segment(self.next, segment.reserved, self.next - 1)?;
         let old = std::mem::replace(&mut self.segment, segment);
         if old.first < self.next {

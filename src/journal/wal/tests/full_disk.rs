@@ -358,6 +358,22 @@ fn entry_that_does_not_fit_leaves_the_prepared_segment() {
 }
 
 #[test]
+fn prepared_segment_is_used_after_it_could_not_be_begun() {
+    let disk = Simulated::default();
+    drop(open_with_prepared_segment(&disk));
+    // After a start the writer has nothing left to sync.
+    let mut wal = open_large(&disk).expect("a sound log");
+    disk.set_capacity(Some(disk.used()));
+    disk.full_after(Some(0));
+    wal.append(&entry_of(LARGE / 2));
+    wal.shared.flush();
+    wal.shared.wait_until_idle();
+    assert!(wal.shared.durable() < wal.last().index);
+    disk.full_after(None);
+    wal.shared.wait_until_durable(wal.last()).expect("it fits");
+}
+
+#[test]
 fn segment_for_a_large_entry_has_the_whole_reserve() {
     let disk = Simulated::default();
     let mut wal = open_on_full_disk(&disk, 2 * LARGE + LARGE / 2 + LARGE / 16);
