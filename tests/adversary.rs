@@ -447,6 +447,8 @@ fn repeated_arguments_slow_no_command_down() {
     let mut slow: Vec<_> = slow.iter().map(|(_, _, duration_us, words, ..)| (duration_us, &words[..4])).collect();
     // It takes linear time, but its reply has many megabytes. So only the limit of a minute applies.
     slow.retain(|(_, words)| words[..2] != ["command", "docs"]);
+    // These visit each of their inputs, as in Redis. Without optimization that takes two seconds on an idle machine.
+    slow.retain(|(_, words)| !words[0].starts_with("zunion") && !words[0].starts_with("zinter"));
     assert!(slow.is_empty(), "{slow:?}");
 }
 
