@@ -15,7 +15,7 @@ use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::{Deadline, Millis};
 use ahash::AHashMap;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 /// The engine extends a lock when this fraction of its lease has passed: one third.
@@ -30,10 +30,13 @@ const RELEASED_KEY_BYTES_MAX: usize = 256 << 10;
 /// shortest lease is one second, of which two thirds are left when its extension is due.
 const EXTENSION_DELAY_MAX_MS: i64 = 300;
 
+/// Identifies a client from its first session lock until its connection ends or it sends RESET.
+type SessionId = u64;
+
 /// A lock that lasts as long as a connection.
 pub(super) struct SessionLock {
-    /// The clients that took or renewed it.
-    clients: Vec<ClientId>,
+    /// The sessions that took or renewed it.
+    sessions: Vec<SessionId>,
     db: usize,
     key: Box<[u8]>,
     /// When the engine extends the lease next.
@@ -44,13 +47,16 @@ pub(super) struct SessionLock {
 #[derive(Default)]
 pub(crate) struct SessionLocks {
     by_token: AHashMap<u64, SessionLock>,
-    by_client: BTreeSet<(ClientId, u64)>,
+    by_session: BTreeSet<(SessionId, u64)>,
     /// The time of the next extension and the token of each lock.
     extensions: BTreeSet<(Millis, u64)>,
-    /// The item of `by_client` that [`Engine::forget_deleted_locks`] has checked last.
-    checked: (ClientId, u64),
-    /// Locks to release, because their connection has ended: database and key by token.
-    ended: BTreeMap<u64, (usize, Box<[u8]>)>,
+    /// The item of `by_session` that [`Engine::forget_deleted_locks`] has checked last.
+    checked: (SessionId, u64),
+    /// The current session of each client that has one.
+    open: AHashMap<ClientId, SessionId>,
+    /// Sessions that have ended, until the engine has released their locks.
+    ended: BTreeSet<SessionId>,
+    last_session: SessionId,
 }
 
 impl SessionLocks {
@@ -62,13 +68,17 @@ impl SessionLocks {
 
     /// Whether this client has such locks.
     pub(crate) fn any_held_by(&self, client: ClientId) -> bool {
-        self.by_client.range((client, 0)..=(client, u64::MAX)).next().is_some()
+        self.open.get(&client).is_some_and(|session| self.first_token(*session).is_some())
+    }
+
+    fn first_token(&self, session: SessionId) -> Option<u64> {
+        self.by_session.range((session, 0)..=(session, u64::MAX)).next().map(|(_, token)| *token)
     }
 
     /// Whether several connections hold the lock with this token, and that of `client` is none of them.
     pub(super) fn is_shared_without(&self, token: u64, client: ClientId) -> bool {
-        self.by_token.get(&token).is_some_and(|lock| lock.clients.len() > 1)
-            && !self.by_client.contains(&(client, token))
+        self.by_token.get(&token).is_some_and(|lock| lock.sessions.len() > 1)
+            && self.open.get(&client).is_none_or(|session| !self.by_session.contains(&(*session, token)))
     }
 
     /// Whether locks must be released because their connection has ended.
@@ -83,18 +93,25 @@ impl SessionLocks {
     }
 
     fn add(&mut self, token: u64, lock: SessionLock) {
-        self.by_client.extend(lock.clients.iter().map(|client| (*client, token)));
+        self.by_session.extend(lock.sessions.iter().map(|session| (*session, token)));
         self.extensions.insert((lock.extend_at, token));
         self.by_token.insert(token, lock);
         debug_assert!(self.by_token.len() == self.extensions.len(), "both contain each lock");
     }
 
-    /// The lock with this token lasts at least as long as the connection of `client`. Returns false if it is unknown.
-    fn add_client(&mut self, token: u64, client: ClientId) -> bool {
-        self.ended.remove(&token);
+    /// The session of `client`. Begins one if it has none.
+    fn session_of(&mut self, client: ClientId) -> SessionId {
+        *self.open.entry(client).or_insert_with(|| {
+            self.last_session += 1;
+            self.last_session
+        })
+    }
+
+    /// The lock with this token lasts at least as long as `session`. Returns false if the lock is unknown.
+    fn add_session(&mut self, token: u64, session: SessionId) -> bool {
         let Some(lock) = self.by_token.get_mut(&token) else { return false };
-        if self.by_client.insert((client, token)) {
-            lock.clients.push(client);
+        if self.by_session.insert((session, token)) {
+            lock.sessions.push(session);
         }
         true
     }
@@ -110,10 +127,9 @@ impl SessionLocks {
     /// The engine no longer extends the lock with this token. Nor does it release the lock: its owner may have renewed
     /// it with a lease of its own.
     pub(super) fn remove(&mut self, token: u64) -> Option<SessionLock> {
-        self.ended.remove(&token);
         let lock = self.by_token.remove(&token)?;
-        for client in &lock.clients {
-            self.by_client.remove(&(*client, token));
+        for session in &lock.sessions {
+            self.by_session.remove(&(*session, token));
         }
         self.extensions.remove(&(lock.extend_at, token));
         self.by_token.shrink_if_sparse();
@@ -121,25 +137,40 @@ impl SessionLocks {
     }
 
     /// Must be called after a connection has ended, or RESET. The engine then releases the locks that have no other
-    /// connection.
+    /// connection. Does not visit them, because a client may have millions.
     pub(in crate::engine) fn end_client(&mut self, client: ClientId) {
-        while let Some(&(_, token)) = self.by_client.range((client, 0)..=(client, u64::MAX)).next() {
-            self.by_client.remove(&(client, token));
-            let clients = &mut self.by_token.get_mut(&token).expect("a client has only known locks").clients;
-            clients.retain(|other| *other != client);
-            if clients.is_empty() {
-                let lock = self.remove(token);
-                self.ended.extend(lock.map(|lock| (token, (lock.db, lock.key))));
+        let session = self.open.remove(&client).filter(|session| self.first_token(*session).is_some());
+        self.ended.extend(session);
+        self.open.shrink_if_sparse();
+    }
+
+    /// Removes and returns some of the locks whose last session has ended, each with its token.
+    fn take_ended(&mut self) -> Vec<(u64, SessionLock)> {
+        let (mut locks, mut key_bytes) = (Vec::new(), 0);
+        for _ in 0..LOCKS_AT_ONCE {
+            let Some(&session) = self.ended.first().filter(|_| key_bytes < RELEASED_KEY_BYTES_MAX) else { break };
+            let Some(token) = self.first_token(session) else {
+                self.ended.remove(&session);
+                continue;
+            };
+            self.by_session.remove(&(session, token));
+            let lock = self.by_token.get_mut(&token).expect("a session has only known locks");
+            lock.sessions.retain(|other| *other != session);
+            if lock.sessions.is_empty() {
+                key_bytes += lock.key.len();
+                locks.extend(self.remove(token).map(|lock| (token, lock)));
             }
         }
+        locks
     }
 }
 
 impl Engine {
     /// Must be called after `client` has taken or renewed a lock for as long as its connection is open.
     pub(super) fn add_session_lock(&mut self, client: ClientId, token: u64, db: usize, key: &[u8]) {
-        if !self.local.session_locks.add_client(token, client) {
-            let lock = SessionLock { clients: vec![client], db, key: key.into(), extend_at: self.replica.now };
+        let session = self.local.session_locks.session_of(client);
+        if !self.local.session_locks.add_session(token, session) {
+            let lock = SessionLock { sessions: vec![session], db, key: key.into(), extend_at: self.replica.now };
             self.forget_deleted_locks();
             self.local.session_locks.add(token, lock);
         }
@@ -151,9 +182,9 @@ impl Engine {
     fn forget_deleted_locks(&mut self) {
         let locks = &mut self.local.session_locks;
         for _ in 0..LOCKS_CHECKED {
-            let later = locks.by_client.range((Bound::Excluded(locks.checked), Bound::Unbounded));
-            let Some(&(client, token)) = later.chain(locks.by_client.first()).next() else { return };
-            locks.checked = (client, token);
+            let later = locks.by_session.range((Bound::Excluded(locks.checked), Bound::Unbounded));
+            let Some(&(session, token)) = later.chain(locks.by_session.first()).next() else { return };
+            locks.checked = (session, token);
             let SessionLock { db, key, .. } = &locks.by_token[&token];
             if self.replica.state.token(*db, key).is_none_or(|held| held.number != token) {
                 locks.remove(token);
@@ -183,10 +214,13 @@ impl Engine {
             if extended >= LOCKS_AT_ONCE && self.replica.now.since(at) <= EXTENSION_DELAY_MAX_MS {
                 return;
             }
-            let SessionLock { db, key, .. } = &locks.by_token[&token];
+            let SessionLock { sessions, db, key, .. } = &locks.by_token[&token];
             let (db, key) = (*db, key.clone());
             if self.replica.state.token(db, &key).is_some_and(|held| held.number == token) {
-                self.start_session_lease(db, &key);
+                // A full disk can delay the release for longer than a lease.
+                if !sessions.iter().all(|session| locks.ended.contains(session)) {
+                    self.start_session_lease(db, &key);
+                }
                 self.postpone_extension(token);
             } else {
                 self.local.session_locks.remove(token);
@@ -230,20 +264,12 @@ impl Engine {
         if self.is_stale() || self.local.pause.may_delay() || self.journal.check_space(WriteClass::Release).is_err() {
             return;
         }
-        let ended = &mut self.local.session_locks.ended;
-        let (mut batch, mut key_bytes) = (Vec::new(), 0);
-        while batch.len() < LOCKS_AT_ONCE
-            && key_bytes < RELEASED_KEY_BYTES_MAX
-            && let Some((token, (db, key))) = ended.pop_first()
-        {
-            key_bytes += key.len();
-            batch.push((token, (db, key)));
-        }
-        if !ended.is_empty() {
+        let locks = self.local.session_locks.take_ended();
+        if self.local.session_locks.any_ended() {
             self.local.request_timer(self.replica.now);
         }
         self.replica.recorder.has_listeners = self.local.has_listeners();
-        for (token, (db, key)) in batch {
+        for (token, SessionLock { db, key, .. }) in locks {
             if self.replica.state.token(db, &key).is_some_and(|held| held.number == token) {
                 self.release_lock(db, &key);
             }

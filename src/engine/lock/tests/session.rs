@@ -348,3 +348,27 @@ fn deleted_session_locks_do_not_accumulate() {
     stage.advance(60_000);
     stage.play("C: EXISTS held\nC= :1");
 }
+
+#[test]
+fn disconnect_visits_only_some_of_many_session_locks() {
+    let mut stage = Stage::new();
+    stage.play("A: EVAL \"for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil\nA.close");
+    assert!(stage.engine.session_lease_ms() > 20_000, "the lease shows how many locks the engine still knows");
+    (0..40).for_each(|_| stage.advance(1));
+    stage.play("B: DBSIZE\nB= :0");
+}
+
+#[test]
+fn lock_that_is_renewed_after_reset_is_not_released_with_the_others() {
+    let mut stage = Stage::new();
+    stage.play("A: EVAL \"for i = 1, 9000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil");
+    stage.pipeline("A", &["RESET", "LOCK 9000 a SESSION XX"]);
+    stage.play("A= +RESET\nA~ :\nadvance 60000\nB: KEYS *\nB= [\"9000\"]\nA.close\nB: DBSIZE\nB= :0");
+}
+
+#[test]
+fn lock_of_an_ended_connection_expires_while_its_release_is_delayed() {
+    check(
+        "A: LOCK lock a SESSION\nA~ :\nB: CLIENT PAUSE 60000 WRITE\nB= +OK\nA.close\nadvance 11000\nB: EXISTS lock\nB= :0",
+    );
+}
