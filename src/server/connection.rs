@@ -3,7 +3,7 @@
 //! A hand-written state machine that the [event loop](super::event_loop) of its thread polls. An idle connection takes
 //! the memory of this struct and no saved stack. All connections of a thread share one read buffer.
 
-use super::shared::Shared;
+use super::shared::{ClientPermit, Shared};
 use super::stream::{Reader, Writer};
 use crate::engine::Flow;
 use crate::reply::Sink;
@@ -48,6 +48,8 @@ pub(super) struct Link {
     /// The send buffer of the socket was full, and the connection does not wait for space yet.
     full: AtomicBool,
     waker: OnceLock<Waker>,
+    /// Dropped after `writer`, because the socket takes a file descriptor until then.
+    _permit: ClientPermit,
 }
 
 /// The result of a flush.
@@ -62,8 +64,8 @@ pub(super) enum Flushed {
 }
 
 impl Link {
-    pub(super) fn new(session: Arc<Session>, writer: Writer) -> Self {
-        Self { session, writer, full: AtomicBool::new(false), waker: OnceLock::new() }
+    pub(super) fn new(session: Arc<Session>, writer: Writer, permit: ClientPermit) -> Self {
+        Self { session, writer, full: AtomicBool::new(false), waker: OnceLock::new(), _permit: permit }
     }
 
     /// Sends the output that does not wait for the journal, as far as the socket accepts it. Schedules another flush
@@ -149,8 +151,9 @@ impl Link {
 /// The half of a connection that only its I/O thread uses.
 pub(super) struct Connection {
     shared: Arc<Shared>,
-    link: Arc<Link>,
+    /// Dropped before `link`, which has the permit for the socket.
     reader: Reader,
+    link: Arc<Link>,
     client: Client,
     parser: Parser,
     /// Bytes of requests that have not run.
@@ -183,8 +186,8 @@ impl Connection {
         let parser = Parser::new();
         Self {
             shared,
-            link,
             reader,
+            link,
             client,
             parser,
             input: Vec::new(),

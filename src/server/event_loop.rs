@@ -10,7 +10,7 @@
 //! others.
 
 use super::connection::{Connection, Link};
-use super::shared::{ClientPermit, Shared};
+use super::shared::Shared;
 use crate::session::Session;
 use parking_lot::Mutex;
 use std::cell::OnceCell;
@@ -104,7 +104,6 @@ struct OpenConnection {
     connection: Connection,
     /// Refers to the [`RegisteredConnection`] that contains it. Closing the connection breaks this cycle.
     waker: Waker,
-    _permit: ClientPermit,
 }
 
 impl Wake for RegisteredConnection {
@@ -131,7 +130,7 @@ impl RegisteredConnection {
         self.is_runnable.store(false, Ordering::Release);
         // Locked while another thread runs a slow script of this connection; that thread wakes it afterwards.
         let Some(mut open) = self.open.try_lock() else { return };
-        let Some(OpenConnection { connection, waker, .. }) = &mut *open else { return };
+        let Some(OpenConnection { connection, waker }) = &mut *open else { return };
         if connection.poll(&mut Context::from_waker(waker)).is_ready() {
             connection.close();
             *open = None;
@@ -142,7 +141,7 @@ impl RegisteredConnection {
 }
 
 /// Adds `connection` to the event loop of its I/O thread, which serves it until it is closed.
-pub(super) fn register(shared: &Arc<Shared>, connection: Connection, permit: ClientPermit) {
+pub(super) fn register(shared: &Arc<Shared>, connection: Connection) {
     let link = Arc::clone(connection.link());
     let (shared, thread) = (Arc::clone(shared), link.session.thread);
     let registered = Arc::new(RegisteredConnection {
@@ -153,7 +152,7 @@ pub(super) fn register(shared: &Arc<Shared>, connection: Connection, permit: Cli
         open: Mutex::new(None),
     });
     let waker = Waker::from(Arc::clone(&registered));
-    *registered.open.lock() = Some(OpenConnection { connection, waker: waker.clone(), _permit: permit });
+    *registered.open.lock() = Some(OpenConnection { connection, waker: waker.clone() });
     link.set_waker(waker);
     registered.wake();
 }

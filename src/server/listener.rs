@@ -568,11 +568,11 @@ impl Acceptor {
                 Ok(halves) => halves,
                 Err(error) => return tracing::debug!("Lost a connection: {error}"),
             };
-            let link = Arc::new(Link::new(session, writer));
+            let link = Arc::new(Link::new(session, writer, permit));
             shared.add(&link);
             shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
             let connection = Connection::new(Arc::clone(&shared), link, reader, client);
-            event_loop::register(&shared, connection, permit);
+            event_loop::register(&shared, connection);
         });
     }
 }
