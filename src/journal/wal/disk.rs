@@ -9,6 +9,12 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+/// Whether this process may use the blocks that a file system reserves for root.
+static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {
+    nix::unistd::geteuid().is_root() && fs::read_to_string("/proc/self/uid_map").map_or(true, |map| maps_root(&map))
+});
 
 /// A directory. Written data are durable after [`DiskFile::sync`]; created, renamed and removed files after
 /// [`Disk::sync_directory`].
@@ -152,15 +158,15 @@ impl Disk for Directory {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        let has_no_inode = |system: Statvfs| system.files() > 0 && system.files_free() == 0;
+        let system = fstatvfs(&self.handle).ok()?;
         // The log needs a new file for more space.
-        if fstatvfs(&self.handle).is_ok_and(has_no_inode) { Some(0) } else { free_bytes(&self.handle) }
+        if system.files() > 0 && system.files_free() == 0 { Some(0) } else { free_bytes(&system) }
     }
 }
 
 /// Reserves space for `len` bytes in an empty file, so that writing them cannot fail because the disk is full.
 fn reserve(file: &File, len: u64) -> io::Result<()> {
-    if free_bytes(file).is_some_and(|free| free < len) {
+    if is_known_to_lack(file, len) {
         return Err(Errno::ENOSPC.into());
     }
     // Without this flag, btrfs needs new space for each write to a block, also to a reserved one. Other file systems
@@ -170,12 +176,22 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
     Ok(posix_fallocate(file, 0, len)?)
 }
 
-/// Free bytes of the file system; `None` if it does not report them. Checked before space is reserved, because ext4
-/// allocates all free space before it reports that this is too little. Other programs would find the disk full then.
-fn free_bytes(file: &File) -> Option<u64> {
-    let system = fstatvfs(file).ok().filter(|system| system.blocks() > 0)?;
-    let blocks = if nix::unistd::geteuid().is_root() { system.blocks_free() } else { system.blocks_available() };
-    Some(blocks * system.fragment_size())
+/// Whether the file system of `file` reports less than `bytes` free bytes. Checked before space is reserved, because
+/// ext4 allocates all free space before it reports that this is too little. Other programs would find the disk full.
+fn is_known_to_lack(file: &File, bytes: u64) -> bool {
+    fstatvfs(file).is_ok_and(|system| free_bytes(&system).is_some_and(|free| free < bytes))
+}
+
+/// Free bytes of a file system; `None` if it does not report them.
+fn free_bytes(system: &Statvfs) -> Option<u64> {
+    let blocks = if *MAY_USE_RESERVED_BLOCKS { system.blocks_free() } else { system.blocks_available() };
+    (system.blocks() > 0).then(|| blocks * system.fragment_size())
+}
+
+/// Whether the `uid_map` of a user namespace says that its root is the root of the machine. In a rootless container it
+/// is another user.
+fn maps_root(uid_map: &str) -> bool {
+    uid_map.lines().any(|line| line.split_whitespace().take(2).eq(["0", "0"]))
 }
 
 /// Whether a file or its directory does not exist. Another file may be where the directory was.
@@ -214,7 +230,7 @@ impl DiskFile for File {
         let found = self.metadata()?;
         match found.len().saturating_sub(found.blocks() * 512) {
             0 => Ok(()),
-            missing if free_bytes(self).is_some_and(|free| free < missing) => Err(Errno::ENOSPC.into()),
+            missing if is_known_to_lack(self, missing) => Err(Errno::ENOSPC.into()),
             _ => match fallocate(self, FallocateFlags::empty(), 0, found.len().cast_signed()) {
                 // Such a file system cannot reserve space.
                 Err(Errno::EOPNOTSUPP) => Ok(()),
@@ -247,6 +263,12 @@ mod tests {
         let mut file = disk.create("file", 0).expect("a file");
         file.write_at(b"abcde", 0).and_then(|()| file.punch_hole(2, 3)).expect("a sound disk");
         assert_eq!(disk.read_at("file", 0, 9).expect("a file"), b"ab\0\0\0");
+    }
+
+    #[test]
+    fn root_of_a_rootless_container_is_another_user() {
+        assert!(maps_root("         0          0 4294967295\n"));
+        assert!(!maps_root("         0       1000          1\n         1     100000      65536\n"));
     }
 
     /// Otherwise clients that occupy all file descriptors end the server when the log begins a new segment.
