@@ -336,7 +336,11 @@ impl Journal for Wal {
             return if backlog < segment / 4 { Ok(()) } else { self.check_disk(backlog + segment) };
         }
         // The writer has reserved the space for the batch that it is writing. And releases need no further segment.
-        if backlog < segment / 3 { Ok(()) } else { self.check_disk(self.shared.queued_bytes() + segment / 4) }
+        if backlog < segment / 3 {
+            return Ok(());
+        }
+        let queued_bytes = self.shared.queue().record_bytes() as u64;
+        self.check_disk(queued_bytes + segment / 4)
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {

@@ -3,6 +3,7 @@
 //! The records are in a buffer in the form of a batch, and the engine and the thread exchange buffers. So no record is
 //! copied twice, and none needs an allocation of its own.
 
+use super::frame::BATCH_HEAD;
 use super::snapshot::SnapshotWriter;
 use crate::journal::raft::{MemberChange, NodeId};
 use bytes::Bytes;
@@ -47,6 +48,11 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// The bytes of the records in `batch`.
+    pub(super) fn record_bytes(&self) -> usize {
+        self.batch.len() - BATCH_HEAD
+    }
+
     /// Whether its records are to be written now.
     pub(super) fn is_due(&self) -> bool {
         !self.full_batches.is_empty() || self.records > 0 && (self.flush_wanted || self.batch.len() > FLUSHED_BYTES)

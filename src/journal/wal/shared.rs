@@ -489,15 +489,10 @@ impl Shared {
         self.backlog_bytes.load(Ordering::Relaxed)
     }
 
-    /// The bytes of the records that the writer has not taken yet.
-    pub(super) fn queued_bytes(&self) -> u64 {
-        (self.queue.lock().batch.len() - BATCH_HEAD) as u64
-    }
-
     /// Must be called when the writer has written all records that it took, and has reserved space for more.
     pub(super) fn reset_backlog(&self) {
         let queue = self.queue.lock();
-        self.backlog_bytes.store((queue.batch.len() - BATCH_HEAD) as u64, Ordering::Relaxed);
+        self.backlog_bytes.store(queue.record_bytes() as u64, Ordering::Relaxed);
     }
 
     pub(super) fn segment_bytes(&self) -> u64 {
@@ -526,7 +521,7 @@ impl Shared {
             syncs: self.syncs.load(Ordering::Relaxed),
             sync_us: self.sync_us.load(Ordering::Relaxed),
             unsynced: queue.last > self.durable(),
-            queued_bytes: queue.batch.len() - BATCH_HEAD,
+            queued_bytes: queue.record_bytes(),
             write_error: self.refusal.lock().clone(),
             peers: Vec::new(),
         }
