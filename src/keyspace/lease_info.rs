@@ -59,10 +59,11 @@ impl LeaseInfo {
 
     /// The time since the key got its first deadline; of a lock, the time since its owner took it.
     pub fn age_ms(self, now: Millis) -> i64 {
+        /// A request can run at a slightly earlier time than the grant of a lock before it.
+        const STEPS_AHEAD_MAX: i64 = 1024;
         let since = (self.bits() >> SINCE_SHIFT) as i64;
-        let start = (((now.0 >> STEP_MS.ilog2()) - since) & (STEPS - 1)) * STEP_MS;
-        // Both times may be in the same step.
-        start + if start == 0 { 0 } else { now.0 & (STEP_MS - 1) }
+        let steps = ((now.0 >> STEP_MS.ilog2()) - since) & (STEPS - 1);
+        if steps == 0 || steps >= STEPS - STEPS_AHEAD_MAX { 0 } else { steps * STEP_MS + (now.0 & (STEP_MS - 1)) }
     }
 
     /// The time since the deadline was set last. Up to 1.6 % of the lease too long, but never longer than the age.
@@ -145,6 +146,7 @@ mod tests {
     fn a_long_lease_changes_no_other_field() {
         let info = LeaseInfo::begin(u64::MAX, Millis(0), at(i64::MAX), false);
         assert_eq!((info.client(), info.is_lock(), info.age_ms(Millis(160))), ((1 << 24) - 1, false, 160));
+        assert_eq!(info.age_ms(Millis(-1)), 0, "before its begin");
     }
 
     #[test]
