@@ -87,6 +87,13 @@ fn exceptions_for_locks_cannot_exceed_maxmemory_without_end() {
     assert!(third.ask("LOCK lock a SESSION").starts_with("-OOM"));
     assert_eq!(first.ask("LOCK lock a SESSION"), token);
     assert!(first.ask("EVAL \"redis.call('EXPIRE', 'a', 999) redis.call('SET', 'new', 1)\" 0").starts_with("-OOM"));
+    third.send_raw(format!("LOCK lock {} SESSION BLOCK 0\r\n", "c".repeat(6000)).as_bytes());
+    second.send_raw(b"LOCK lock b SESSION BLOCK 0\r\n");
+    while !first.ask("INFO clients").contains("blocked_clients:2") {}
+    assert_eq!(first.ask("UNLOCK lock a"), ":1");
+    assert!(second.reply().starts_with(':'));
+    assert_eq!(second.ask("UNLOCK lock b"), ":1");
+    assert!(third.reply().starts_with("-OOM"));
 }
 
 #[test]

@@ -26,6 +26,9 @@ pub(super) const OUT_OF_MEMORY: CommandError =
 /// Redis 7.0 lets some requests exceed `maxmemory` without a limit. holdfast allows this many bytes.
 const EXCESS_BYTES_MAX: u64 = 512 << 20;
 
+/// The tokens and owners of usual lock libraries are not longer than this.
+pub(super) const SHORT_TOKEN_BYTES: usize = 128;
+
 /// The results of earlier measurements.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Memory {
@@ -66,7 +69,6 @@ impl Engine {
     pub(super) fn check_hard_memory_limit(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
         const FEW_CHANGES: u64 = 16;
         const SHORT_BYTES: usize = 1024;
-        const SHORT_TOKEN_BYTES: usize = 128;
         const GROWTH_BYTES_MAX: u64 = 64 << 20;
         let adds_data = row.is(Flags::DENYOOM) || row.spec.keeps_arguments;
         if !(adds_data || row.is(Flags::WRITE)) || !self.is_far_above_maxmemory(0) {

@@ -18,7 +18,7 @@ use super::Engine;
 use super::blocked_clients::{MISSING, Wait};
 use super::blocking::timeout_ms;
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use super::memory::OUT_OF_MEMORY;
+use super::memory::{OUT_OF_MEMORY, SHORT_TOKEN_BYTES};
 use crate::command::args::{self, is};
 use crate::command::lock::{self, Holder};
 use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};
@@ -214,6 +214,10 @@ impl Engine {
             self.check_write(|_| WriteClass::Growth)?;
             // If the owner waits for this lock again, its place is the last one.
             self.local.blocked_clients.leave_lock_queue(db, key, owner);
+        }
+        // A waiter gets the lock above `maxmemory`, but not with an owner that takes much more memory than others.
+        if is_next && holder == Holder::None && owner.len() > SHORT_TOKEN_BYTES && self.is_far_above_maxmemory(0) {
+            return Err(OUT_OF_MEMORY);
         }
         // Each further connection takes memory.
         if is_session
