@@ -12,13 +12,13 @@ use std::sync::Arc;
 pub const DEFAULT: &[u8] = b"default";
 
 /// The name of a changed user, and the rules that create it; `None` for a removed one.
-pub type UserChange = (Box<[u8]>, Option<Vec<u8>>);
+pub type UserChange = (Arc<[u8]>, Option<Vec<u8>>);
 
-/// All users. Copying copies only the names.
+/// All users. A copy shares the names and the rules.
 #[derive(Clone)]
 pub struct Users {
     catalog: Arc<Catalog>,
-    by_name: BTreeMap<Box<[u8]>, Arc<User>>,
+    by_name: BTreeMap<Arc<[u8]>, Arc<User>>,
     default: Arc<User>,
     default_allows_all: bool,
 }

@@ -26,21 +26,14 @@ impl ServerContext<'_> {
     }
 
     fn close_forbidden_subscribers(&mut self, before: &Users, now: &Users) -> Flow {
-        let changed: Vec<&[u8]> = before
-            .names()
-            .filter(|name| match (before.find(name), now.find(name)) {
-                (Some(old), Some(new)) => !Arc::ptr_eq(old, new) && !new.keeps_channels_of(old),
-                _ => false,
-            })
-            .collect();
-        if changed.is_empty() {
-            return Flow::Next;
-        }
         let pubsub = &self.engine.local.pubsub;
         let is_forbidden = |session: &Session| {
             let name = session.info.lock().user.clone();
             let name = name.as_deref().unwrap_or(DEFAULT);
-            let Some(user) = now.find(name).filter(|_| changed.contains(&name)) else { return false };
+            let (Some(old), Some(user)) = (before.find(name), now.find(name)) else { return false };
+            if Arc::ptr_eq(old, user) || user.keeps_channels_of(old) {
+                return false;
+            }
             [Kind::Channel, Kind::Pattern, Kind::Shard].into_iter().any(|kind| {
                 let is_pattern = kind == Kind::Pattern;
                 pubsub.names(kind, session.id).iter().any(|channel| !user.allows_channel(channel, is_pattern))
