@@ -173,6 +173,14 @@ impl Core {
         self.promote_learner();
     }
 
+    /// Ends the leadership of this node, unless no other node votes.
+    pub(in crate::journal) fn step_down(&mut self) {
+        if self.status().leads && self.members().voters.len() > 1 {
+            self.node.raft.become_follower(self.node.raft.term, 0);
+            self.draw_election_timeout();
+        }
+    }
+
     /// Takes a message of another node. Ignores one that is invalid, or not for this node. Returns one about a
     /// snapshot: the caller sends and receives those.
     ///

@@ -24,6 +24,9 @@ mod transfer;
 
 /// Time between two ticks of the core.
 const TICK_US: i64 = 10_000;
+/// A leader steps down after a longer pause, even if no other node could be elected meanwhile. No client could renew a
+/// lock during the pause, and only a new term does not count it for the leases.
+const PAUSE_US_MAX: i64 = 2_000_000;
 
 /// Sends a message to another node. Must not wait, and may lose the message.
 pub type SendMessage = Arc<dyn Fn(NodeId, Vec<u8>) + Send + Sync>;
@@ -69,6 +72,8 @@ pub(super) struct Member {
     /// Messages that wait until the work of this number is durable.
     unsent: VecDeque<(u64, Vec<Outgoing>)>,
     ticked_us: i64,
+    /// The node has written a long entry since the last tick. It has sent heartbeats meanwhile, so that was no pause.
+    has_written_long_entry: bool,
     /// A snapshot that the engine has taken. It waits until its State is committed.
     taken: Option<Box<SnapshotWriter>>,
     /// The snapshots that this node can send to followers, newest first.
@@ -116,6 +121,7 @@ impl Member {
             unwritten: VecDeque::new(),
             unsent: VecDeque::new(),
             ticked_us: now_us,
+            has_written_long_entry: false,
             taken: None,
             snapshots: found.snapshot.into_iter().collect(),
             download: None,
@@ -141,6 +147,9 @@ impl Member {
     /// Takes all input, and does the work that follows from it.
     pub(super) fn step(&mut self, log: &mut Log, input: Input, now_us: i64) -> io::Result<()> {
         if now_us >= self.next_tick_us() {
+            if !std::mem::take(&mut self.has_written_long_entry) && now_us - self.ticked_us > PAUSE_US_MAX {
+                self.core.step_down();
+            }
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
             self.ticked_us = now_us;
             self.core.tick();
@@ -274,8 +283,10 @@ impl Member {
     /// Writes entries to the log. Returns false if the disk is full.
     fn write(&mut self, log: &mut Log) -> io::Result<bool> {
         while let Some(entry) = self.unwritten.front() {
+            let is_long = entry.body.len() > PIECE_BYTES;
+            self.has_written_long_entry |= is_long;
             let progress = || self.send_all(self.core.signs_of_life());
-            if entry.body.len() > PIECE_BYTES {
+            if is_long {
                 progress();
             }
             let mut batch = Vec::with_capacity(BATCH_HEAD + entry.body.len());
