@@ -14,7 +14,7 @@ use crate::command::{apply, snapshot};
 use crate::journal::Entry;
 use crate::journal::mistake::{Mistake, is_made};
 use crate::keyspace::{DbHandle, LockCursor, Recorder, State};
-use crate::time::{Clock, Millis};
+use crate::time::{Clock, ClockAnchor, Millis};
 use crate::value::EncodingLimits;
 use std::sync::Arc;
 
@@ -124,6 +124,15 @@ impl Replica {
     /// continues from there, and time must not go back.
     pub fn snapshot_time(&self) -> Millis {
         if self.leads() && self.term > 0 { self.newest_entry } else { self.now }
+    }
+
+    /// How server time runs. A follower does not know the clock of the leader, and continues from the newest entry.
+    pub fn clock_anchor(&self) -> ClockAnchor {
+        let mut anchor = self.clock.anchor();
+        if !self.leads() {
+            anchor.ahead_us += self.now.0 * 1000 - self.clock.now_us();
+        }
+        anchor
     }
 
     /// Reads the clock. `now` does not change until the next call.

@@ -71,3 +71,12 @@ fn snapshot_does_not_change_lexicographic_ranges_of_members_with_different_score
     });
     assert_eq!(before, after);
 }
+
+#[test]
+fn image_of_a_follower_has_the_time_of_the_leader() {
+    let mut replica = follower(9_000_000);
+    replica.apply(&entry(5_000_000, &[&[b"SET", b"lock", b"a", b"PXAT", b"5001000"]])).expect("valid");
+    let anchor = replica.clock_anchor();
+    replica.promote(1);
+    assert_eq!(anchor, replica.clock.anchor());
+}

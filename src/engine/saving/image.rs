@@ -219,7 +219,7 @@ impl Engine {
         let (config, offset_ms) = (&self.local.config, self.replica.state.wall_offset_ms());
         let temporary = config.dir.join(unfinished_image());
         let mut image = ImageFile::create(&image_path(config), temporary, image_options(config), offset_ms)?;
-        image.clock(self.replica.clock.anchor())?;
+        image.clock(self.replica.clock_anchor())?;
         image.last_token(self.replica.state.last_token())?;
         self.replica.state.libraries().values().try_for_each(|code| image.library(code))?;
         let mut delay = self.local.save_delay();
@@ -244,10 +244,10 @@ impl Engine {
         let offset_ms = self.replica.state.wall_offset_ms();
         let image =
             ImageFile::create(&image_path(config), saves.temporary_file.clone(), image_options(config), offset_ms);
-        let (mut delay, clock) = (self.local.save_delay(), self.clock());
+        let (mut delay, clock, anchor) = (self.local.save_delay(), self.clock(), self.replica.clock_anchor());
         let write = move |stream: SnapshotStream| {
             let mut image = image?;
-            image.clock(clock.anchor())?;
+            image.clock(anchor)?;
             image.last_token(stream.last_token)?;
             stream.libraries.iter().try_for_each(|code| image.library(code))?;
             stream.keys(|key| {

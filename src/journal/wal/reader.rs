@@ -3,6 +3,7 @@
 use super::WalError;
 use super::contents::Contents;
 use super::disk::Directory;
+use super::manifest::Ballot;
 use crate::journal::{Entry, Full, Journal, Position, Progress, WriteClass};
 use crate::time::LoggedTime;
 use std::path::Path;
@@ -30,9 +31,13 @@ impl WalReader {
     /// [`WalError`]
     pub fn logged_time(&self) -> Result<Option<LoggedTime>, WalError> {
         let contents = Contents::find(&self.disk, None)?;
-        contents.parts.unwrap_or_default().check_complete()?;
+        let parts = contents.parts.unwrap_or_default();
+        parts.check_complete()?;
         let end = contents.read_segments(&self.disk, &mut |_| Ok(()))?;
-        Ok((end.last > 0 || contents.snapshot.is_some()).then(|| contents.logged_time(&end)))
+        let mut time = contents.logged_time(&end);
+        // A cluster uses the clock of its leader, which continues from the newest entry.
+        time.anchor = time.anchor.filter(|_| parts.ballot == Ballot::default());
+        Ok((end.last > 0 || contents.snapshot.is_some()).then_some(time))
     }
 }
 
@@ -59,7 +64,9 @@ impl Journal for WalReader {
     }
 
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
-        let read = Contents::find(&self.disk, None).and_then(|contents| contents.read(&self.disk, None, take));
+        // All entries: the log of a node does not say whether its newest ones are committed.
+        let read =
+            Contents::find(&self.disk, None).and_then(|contents| contents.read(&self.disk, Some(u64::MAX), take));
         read.map(drop).map_err(|error| error.to_string())
     }
 }
