@@ -4,7 +4,7 @@ use crate::harness::{Scratch, Server, command};
 use std::process::Stdio;
 
 /// Runs `export-aof` into the directory `to` within `dir`. Returns whether it succeeded, and its output.
-fn export(dir: &Scratch, to: &str, options: &[&str]) -> (bool, String) {
+pub(crate) fn export(dir: &Scratch, to: &str, options: &[&str]) -> (bool, String) {
     let mut command = command();
     command.arg("export-aof").arg(dir.path().join(to)).args(["--dir", dir.text()]).args(options);
     let done = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output().expect("it runs");

@@ -18,6 +18,7 @@ mod log;
 mod members;
 mod memory;
 mod migration;
+mod node_failures;
 mod process;
 mod recipes;
 mod saving;

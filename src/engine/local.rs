@@ -1,6 +1,6 @@
 //! The state of this process: clients, Lua VMs, settings and statistics. The journal does not contain it.
 
-use super::blocked_clients::{BlockedClients, Served};
+use super::blocked_clients::{BlockedClient, BlockedClients, Served};
 use super::busy_handler::BusyHandler;
 use super::clock::NewestEntry;
 use super::cluster_settings::NodeSettings;
@@ -26,7 +26,7 @@ use crate::lock;
 use crate::pubsub::{Delivery, Kind, PubSub};
 use crate::request::ClientId;
 use crate::script::{self, Functions, Vm};
-use crate::session::{Registry, Session};
+use crate::session::{Registry, Session, SessionFlags};
 use crate::time::{Clock, Millis};
 use crate::tracking::Tracking;
 use crate::value::EncodingLimits;
@@ -306,23 +306,37 @@ impl Local {
         count
     }
 
-    /// Sends a message to the subscribers of a shard channel. Returns their number.
-    pub(crate) fn publish_to_shard(&mut self, channel: &[u8], message: &[u8]) -> usize {
+    /// Sends a message only to the subscribers of this channel or shard channel. Returns their number.
+    pub(crate) fn publish_without_patterns(&mut self, kind: Kind, channel: &[u8], message: &[u8]) -> usize {
         let mut texts = EncodedMessage::default();
         self.pending_messages.drop_excess(&self.config.client_output_buffer_limit);
-        let receivers = self.pubsub.receivers(Kind::Shard, channel);
-        let words: &[&[u8]] = &[b"smessage", channel, message];
-        receivers.filter(|to| self.pending_messages.send(to, &mut texts, words)).count()
+        let words: &[&[u8]] = &[if kind == Kind::Shard { b"smessage" } else { b"message" }, channel, message];
+        self.pubsub.receivers(kind, channel).filter(|to| self.pending_messages.send(to, &mut texts, words)).count()
     }
 
     /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
     pub(crate) fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
         self.pubsub.drop_client(session.id);
         self.tracking.stop(session.id);
-        self.blocked_clients.remove(session.id, now);
-        self.session_locks.end_client(session.id);
+        self.remove_blocked_client(session.id, now);
+        let is_interrupted = session.has(SessionFlags::INTERRUPTED);
+        let kept_until = now.checked_add(self.config.lock_session_timeout_ms).filter(|_| is_interrupted);
+        self.session_locks.end_client(session.id, kept_until);
+        if let Some(at) = kept_until {
+            self.request_timer(at);
+        }
         self.observers.iter_mut().for_each(|observer| observer.client_left(session));
         self.pause.drop_client(session.id);
+    }
+
+    /// Ends the wait of a client, without a reply; `None` if it does not wait.
+    pub(super) fn remove_blocked_client(&mut self, id: ClientId, now: Millis) -> Option<BlockedClient> {
+        let blocked = self.blocked_clients.remove(id, now)?;
+        // An owner keeps its place in the queue of a lock for a moment.
+        if let Some((at, ..)) = self.blocked_clients.lock_timers.first() {
+            self.request_timer(*at);
+        }
+        Some(blocked)
     }
 
     /// The buffer for messages to a client that gets a reply at the end of the command: because its request runs, or

@@ -191,7 +191,7 @@ impl Engine {
 
     /// Ends a wait and sends `reply`, which waits for `ticket`.
     fn end_wait(&mut self, id: ClientId, reply: &[u8], ticket: Position) {
-        let Some(blocked) = self.local.blocked_clients.remove(id, self.replica.now) else {
+        let Some(blocked) = self.local.remove_blocked_client(id, self.replica.now) else {
             return;
         };
         if !blocked.silent {

@@ -127,7 +127,7 @@ const SPUBLISH: ServerCommand = ServerCommand::engine(
 
 fn spublish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.local.client_publishes(cx.args[1]);
-    let receivers = cx.engine.local.publish_to_shard(cx.args[1], cx.args[2]);
+    let receivers = cx.engine.local.publish_without_patterns(Kind::Shard, cx.args[1], cx.args[2]);
     cx.engine.publish_to_observers(cx.client.db, cx.args);
     out.int(receivers as i64);
     Ok(Flow::Next)

@@ -132,10 +132,6 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         self.resume_deferred();
-        // An owner keeps its place in a queue for a second after a disconnect, which requests no timer.
-        if let Some(at) = self.local.blocked_clients.next_timeout() {
-            self.local.request_timer(at);
-        }
         self.local.directory_locks.release_unused();
         if !self.local.tick_paused {
             self.sample_rates();

@@ -103,11 +103,20 @@ impl Link {
                     return Flushed::Full;
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => {
+                Err(error) => {
+                    self.note_error(&error);
                     outbox.drop_all();
                     return Flushed::Closed;
                 }
             }
+        }
+    }
+
+    /// Must be called after an error of the socket. A node that forwards a client closes the connection normally only
+    /// if that client has left. A broken pipe follows such a close.
+    fn note_error(&self, error: &io::Error) {
+        if error.kind() != io::ErrorKind::BrokenPipe && self.session.info.lock().forwarded_by.is_some() {
+            self.session.set_flags(SessionFlags::INTERRUPTED);
         }
     }
 
@@ -346,7 +355,10 @@ impl Connection {
                     return Poll::Ready(self.closing);
                 }
                 Poll::Ready(Ok(count)) => count,
-                Poll::Ready(Err(_)) => return Poll::Ready(false),
+                Poll::Ready(Err(error)) => {
+                    self.link.note_error(&error);
+                    return Poll::Ready(false);
+                }
             };
             self.shared.count_input(count);
             let bytes = &buffer[..count];

@@ -81,7 +81,7 @@ async fn check_connections(shared: Arc<Shared>) {
         shared.for_each_link(|link| {
             let session = &link.session;
             if must_leave {
-                session.set_flags(SessionFlags::KILLED);
+                session.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED);
                 return link.wake();
             }
             // As in Redis 7.0, `timeout` does not apply to subscribers and blocked clients. Paused clients are blocked.

@@ -420,6 +420,9 @@ impl Shared {
     pub(super) fn disconnect(&self, client: &mut Client) {
         // Set first, so that the engine does not serve a blocked client whose reply would be lost.
         client.session.set_flags(SessionFlags::KILLED);
+        if self.cluster.as_ref().is_some_and(|cluster| cluster.is_forwarded_by_stopping_node(&client.session)) {
+            client.session.set_flags(SessionFlags::INTERRUPTED);
+        }
         self.registry.remove(&client.session.id);
         self.links.remove(&client.session.id);
         // Tried in turn, because a slow script may begin or end between the two calls.

@@ -24,6 +24,8 @@ pub struct ClientInfo {
     pub prefixes: usize,
     /// The address of this server, if the client is connected to another node, which forwards the connection.
     pub forwarded_to: Option<IpAddr>,
+    /// The id of the node that forwards the connection.
+    pub forwarded_by: Option<u64>,
 }
 
 /// The [`Activity`] of a connection as atomic values: the engine stores it after each batch of requests without a lock.

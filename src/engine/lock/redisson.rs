@@ -33,10 +33,12 @@ impl Engine {
     }
 
     /// Publishes the messages that [`Engine::redisson_channels`] has returned, also to subscribers of shard channels.
+    /// Redisson subscribes to no pattern, and one command can free a million locks, so this tries no patterns.
     pub(super) fn notify_redisson(&mut self, channels: &[(Vec<u8>, &'static [u8])]) {
         for (channel, message) in channels {
-            self.local.publish(channel, message);
-            self.local.publish_to_shard(channel, message);
+            for kind in [Kind::Channel, Kind::Shard] {
+                self.local.publish_without_patterns(kind, channel, message);
+            }
         }
     }
 }

@@ -4,6 +4,9 @@
 //! no journal entry for that: after a restart, each of these locks gets a whole new lease, in which its owner can take
 //! it again. When a connection ends, the engine releases its locks as soon as no command runs.
 //!
+//! If a node of the cluster has ended the connection, the client may still work. Then the engine releases the locks
+//! after `lock-session-timeout`.
+//!
 //! A lock that its owner has renewed on other connections lasts until the last of them ends. So it does not matter in
 //! which order the server reads a repeated request and notices that the first connection is broken.
 
@@ -54,6 +57,8 @@ pub(crate) struct SessionLocks {
     checked: (SessionId, u64),
     /// The current session of each client that has one.
     open: AHashMap<ClientId, SessionId>,
+    /// Sessions whose connection was interrupted, each with the time at which it ends.
+    interrupted: BTreeSet<(Millis, SessionId)>,
     /// Sessions that have ended, until the engine has released their locks.
     ended: BTreeSet<SessionId>,
     last_session: SessionId,
@@ -87,9 +92,9 @@ impl SessionLocks {
         !self.ended.is_empty()
     }
 
-    /// When [`Engine::extend_session_locks`] has work.
+    /// When the next lease must be extended, or the next interrupted session ends.
     pub(in crate::engine) fn next_timer(&self) -> Option<Millis> {
-        self.extensions.first().map(|(at, _)| *at)
+        self.extensions.first().into_iter().chain(self.interrupted.first()).map(|(at, _)| *at).min()
     }
 
     fn add(&mut self, token: u64, lock: SessionLock) {
@@ -137,11 +142,22 @@ impl SessionLocks {
     }
 
     /// Must be called after a connection has ended, or RESET. The engine then releases the locks that have no other
-    /// connection. Does not visit them, because a client may have millions.
-    pub(in crate::engine) fn end_client(&mut self, client: ClientId) {
+    /// connection: at `kept_until`, or at once with `None`. Does not visit them, because a client may have millions.
+    pub(in crate::engine) fn end_client(&mut self, client: ClientId, kept_until: Option<Millis>) {
         let session = self.open.remove(&client).filter(|session| self.first_token(*session).is_some());
-        self.ended.extend(session);
+        match kept_until {
+            Some(at) => self.interrupted.extend(session.map(|session| (at, session))),
+            None => self.ended.extend(session),
+        }
         self.open.shrink_if_sparse();
+    }
+
+    /// Ends the interrupted sessions whose time has passed.
+    pub(super) fn end_interrupted(&mut self, now: Millis) {
+        while let Some(&(at, session)) = self.interrupted.first().filter(|(at, _)| *at <= now) {
+            self.interrupted.remove(&(at, session));
+            self.ended.insert(session);
+        }
     }
 
     /// Removes and returns some of the locks whose last session has ended, each with its token.

@@ -168,7 +168,7 @@ impl Cluster {
                 let written = write_frame(&mut stream, statement.as_bytes()).await;
                 written.and(stream.shutdown().await)
             }
-            Purpose::Client(origin) => forwarding::accept(stream, origin, acceptor, self).await,
+            Purpose::Client(origin) => forwarding::accept(stream, node, origin, acceptor, self).await,
             Purpose::Readiness => {
                 let written = stream.write_u8(self.readiness() as u8).await;
                 written.and(stream.shutdown().await)

@@ -6,6 +6,10 @@
 //! The first byte that the leader sends is [`SERVING`]: it serves clients now. The follower sends no request before
 //! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
 //! whose request may have run gets no reply: its connection closes.
+//!
+//! The leader must know whether a client has left, because it then releases the session locks of that client. So only
+//! that ends the connection normally; after all failures of the follower, its kernel resets the connection. A follower
+//! that stops also ends it normally, to get the last replies, but tells the leader before (`stopping.rs`).
 
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
@@ -103,6 +107,7 @@ async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Cluster, replac
         Some(Leader::Peer(node, leader)) => {
             let silence = session_timeout(acceptor);
             close_after_silence(&leader, silence)?;
+            SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
             let stream = open(client.socket, silence).await?;
             relay(stream, leader, closes, || has_ended(leadership.clone(), node)).await?;
         }
@@ -122,9 +127,10 @@ pub(super) async fn connect(cluster: &Cluster, node: NodeId, purpose: Purpose) -
     }
 }
 
-/// Serves a client that another node forwards. Closes the connection if this node does not lead.
+/// Serves a client that `node` forwards. Closes the connection if this node does not lead.
 pub(in crate::server) async fn accept(
     mut stream: PeerStream,
+    node: NodeId,
     origin: ClientOrigin,
     acceptor: &Acceptor,
     cluster: &Cluster,
@@ -145,6 +151,7 @@ pub(in crate::server) async fn accept(
         laddr: origin.laddr,
         fd: stream.as_fd().as_raw_fd(),
         forwarded_to: own_address.map(|address| address.ip().to_canonical()),
+        forwarded_by: Some(node),
         ..ClientInfo::default()
     };
     acceptor.start(NewClient { permit, info, flags: SessionFlags::empty(), socket: NewSocket::Peer(stream) });
@@ -304,10 +311,15 @@ async fn relay<F: Future<Output = ()>>(
         }
         pending().await
     };
-    select! {
+    let ended = select! {
         ended = copy(&mut replies, &mut client, give_up) => ended,
         () = requests => Ok(()),
+    };
+    if ended.is_err() {
+        // The client has left, or the connection to the leader is broken already.
+        let _ = timeout(CLOSE_TIMEOUT, leader.shutdown()).await;
     }
+    ended
 }
 
 /// Copies bytes until the end of the stream, which it passes on. Reads nothing more while `to` accepts nothing.

@@ -30,9 +30,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long this node waits for the new leader. The core gives up earlier, so this matters only if no node leads.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long clients may take to get their last reply before this process ends.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// How often the leader checks whether its disk is full.
 const DISK_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
@@ -97,7 +94,7 @@ const NO_REPLICA: CommandError =
     CommandError::Text("ERR FAILOVER target HOST and PORT is not a replica. CLUSTER NODES lists all nodes");
 
 /// Reads the id of a node as CLUSTER NODES shows it.
-fn parse_id(word: &[u8]) -> Option<NodeId> {
+pub(super) fn parse_id(word: &[u8]) -> Option<NodeId> {
     str::from_utf8(word).ok().filter(|word| word.len() == 16).and_then(read_id)
 }
 
@@ -256,16 +253,6 @@ impl Cluster {
         }
         if let Err(why) = self.transfer_leadership(shared, None, LIMIT).await {
             tracing::warn!("Cannot transfer the leadership before this node stops: {why}");
-        }
-    }
-
-    /// Closes the connections that this node forwards, before its process ends. A client whose request runs on the
-    /// leader gets its reply first. So does a client whose request has run on this node while it led.
-    pub(in crate::server) async fn close_clients(&self, shared: &Shared) {
-        self.closes_clients.send_replace(true);
-        let deadline = after(shared, CLOSE_TIMEOUT);
-        while (shared.forwards_clients() || shared.sends_last_replies()) && shared.clock.now() < deadline {
-            sleep(Duration::from_millis(1)).await;
         }
     }
 

@@ -8,6 +8,7 @@
 //! - `members.rs` follows the members of the cluster, which can change while it runs. `member_operations.rs` changes
 //!   them for an administrator.
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
+//!   `stopping.rs` closes the forwarded connections when the node stops.
 //! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
 //!   because its disk is full.
 //! - `certificates.rs` uses renewed certificates.
@@ -32,6 +33,7 @@ mod operations;
 mod peers;
 mod restored_users;
 pub(in crate::server) mod sentinel;
+mod stopping;
 mod stream;
 
 pub(in crate::server) use certificates::follow_certificates;
@@ -43,7 +45,7 @@ use crate::engine::{DirectoryGuard, Engine, open_member_log};
 use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal};
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;
-use crate::time::LoggedTime;
+use crate::time::{LoggedTime, Millis};
 use admission::{Handshakes, KnownAddresses};
 use bytes::Bytes;
 use founding::Statement;
@@ -55,6 +57,7 @@ use peers::Queues;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use sentinel::NamedLeader;
+use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -138,6 +141,8 @@ pub(in crate::server) struct Cluster {
     transfer: Transfer,
     /// Becomes true when clients must leave, because the process ends.
     closes_clients: watch::Sender<bool>,
+    /// When each node last told this one, as the leader, that it stops.
+    announced_stops: Mutex<HashMap<NodeId, Millis>>,
     /// The thread of the cluster.
     runtime: Handle,
     /// The thread of the Sentinel port. It serves clients and administrators while a slow script blocks I/O threads.
@@ -197,6 +202,7 @@ impl Cluster {
             known_addresses: KnownAddresses::default(),
             transfer: Transfer::default(),
             closes_clients: watch::Sender::default(),
+            announced_stops: Mutex::default(),
             runtime: start("cluster")?,
             sentinel_runtime: start("sentinel")?,
             forwarding_runtime: start("forwarding")?,

@@ -11,6 +11,7 @@ use super::leader_transfer::{failover, sentinel_failover};
 use super::member_operations::{forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
 use super::restored_users::restore_users;
+use super::stopping::note_stop;
 use super::{Cluster, PeerStream, Purpose};
 use crate::command::CommandError;
 use crate::reply::Sink;
@@ -52,7 +53,12 @@ const OPERATIONS: &[Operation] = &[
     Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", place: Place::Here, run: shut_down },
 ];
 
-/// Another node sends this, on a connection that proves that it belongs to the cluster. No administrator can.
+/// Another node sends these, on a connection that proves that it belongs to the cluster. No administrator can.
+const NODE_OPERATIONS: [&Operation; 2] = [RESTORE_USERS, NODE_STOPS];
+
+pub(super) const NODE_STOPS: &Operation =
+    &Operation { name: &["NODE", "STOPS"], args: 1..=1, right: "shutdown", place: Place::Leader, run: note_stop };
+
 pub(super) const RESTORE_USERS: &Operation = &Operation {
     name: &["ACL", "RESTORE"],
     args: 1..=1,
@@ -102,7 +108,14 @@ impl Operation {
     /// # Errors
     /// The number of arguments is wrong.
     pub(super) fn find(argv: &[&[u8]]) -> Option<Result<&'static Self, CommandError>> {
-        OPERATIONS.iter().find(|operation| operation.is_named(argv)).map(|operation| {
+        Self::find_among(OPERATIONS, argv)
+    }
+
+    fn find_among(
+        operations: impl IntoIterator<Item = &'static Self>,
+        argv: &[&[u8]],
+    ) -> Option<Result<&'static Self, CommandError>> {
+        operations.into_iter().find(|operation| operation.is_named(argv)).map(|operation| {
             let has_args = operation.args.contains(&(argv.len() - operation.name.len()));
             if has_args { Ok(operation) } else { Err(CommandError::Arity(operation.right)) }
         })
@@ -191,10 +204,7 @@ pub(super) async fn accept(mut stream: PeerStream, cluster: &Arc<Cluster>, share
     };
     let source = parser.source(&request);
     let argv: Vec<&[u8]> = parser.args().iter().map(|at| &source[at.clone()]).collect();
-    let reply = match Operation::find(&argv) {
-        None if argv.len() == 3 && RESTORE_USERS.is_named(&argv) => {
-            RESTORE_USERS.run_here(&argv, cluster, shared).await
-        }
+    let reply = match Operation::find_among(OPERATIONS.iter().chain(NODE_OPERATIONS), &argv) {
         Some(Ok(operation)) => operation.run_here(&argv, cluster, shared).await,
         Some(Err(error)) => encode_error(&error),
         None => encode_error(&CommandError::Text("ERR The leader runs another version, which lacks this command")),

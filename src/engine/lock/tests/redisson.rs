@@ -173,3 +173,21 @@ fn lock_that_a_script_frees_twice_causes_one_message() {
         "#,
     );
 }
+
+#[test]
+fn notification_of_a_free_lock_matches_no_patterns() {
+    check(
+        r#"
+        R: SUBSCRIBE redisson_lock__channel:{lock}
+        R~ .*
+        P: PSUBSCRIBE *
+        P~ .*
+        A: LOCK lock a PX 1000
+        A~ :
+        A: FLUSHDB
+        A= +OK
+        R= ["message", "redisson_lock__channel:{lock}", "0"]
+        P! nothing
+        "#,
+    );
+}

@@ -330,7 +330,7 @@ fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
 fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
     let mut stage = Stage::new();
     (0..500).for_each(|nth| stage.play(&format!("A: LOCK {nth}{} a SESSION\nA~ :", "k".repeat(4000))));
-    stage.engine.local.session_locks.end_client(1);
+    stage.engine.local.session_locks.end_client(1, None);
     stage.engine.finish_command();
     assert!((400..500).contains(&stage.engine.replica.state.key_count()));
     (0..10).for_each(|_| stage.advance(1));
@@ -368,7 +368,16 @@ fn lock_that_is_renewed_after_reset_is_not_released_with_the_others() {
 
 #[test]
 fn lock_of_an_ended_connection_expires_while_its_release_is_delayed() {
-    check(
-        "A: LOCK lock a SESSION\nA~ :\nB: CLIENT PAUSE 60000 WRITE\nB= +OK\nA.close\nadvance 11000\nB: EXISTS lock\nB= :0",
-    );
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a SESSION\nA~ :\nB: CLIENT PAUSE 60000 WRITE\nB= +OK\nA.close");
+    stage.play("advance 11000\nB: EXISTS lock\nB= :0");
+}
+
+#[test]
+fn owner_of_an_interrupted_connection_can_connect_again() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK kept a SESSION\nA~ :\nA: LOCK left a SESSION\nA~ :\nadvance 3000");
+    stage.engine.open_sessions()[0].set_flags(crate::session::SessionFlags::INTERRUPTED);
+    stage.play("A.close\nB: LOCK left b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nC: LOCK kept a SESSION XX\nC~ :");
+    stage.play("advance 1\nB~ :\nadvance 60000\nB: EXISTS kept\nB= :1\nC.close\nB: EXISTS kept\nB= :0");
 }
