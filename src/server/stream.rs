@@ -74,8 +74,9 @@ impl NewSocket {
 
 /// Makes the kernel close a TCP connection if the peer has not answered for `timeout`.
 pub(super) fn close_after_silence(socket: &impl AsFd, timeout: Duration) -> io::Result<()> {
-    // The kernel takes whole seconds.
-    let probe = (timeout / 3).max(Duration::from_secs(1));
+    // The kernel refuses other values.
+    let probe = (timeout / 3).clamp(Duration::from_secs(1), Duration::from_secs(i16::MAX as u64));
+    let timeout = timeout.min(Duration::from_millis(i32::MAX as u64));
     let socket = SockRef::from(socket);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(probe).with_interval(probe))?;
     socket.set_tcp_user_timeout(Some(timeout))
@@ -152,6 +153,20 @@ impl Writer {
         match self {
             Self::Tcp(_) | Self::Unix(_) => false,
             Self::Tls(half) => half.is_handshaking(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise followers and Sentinel ports close each connection after `CONFIG SET lock-session-timeout 100000`.
+    #[test]
+    fn kernel_accepts_each_session_timeout() {
+        let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        for seconds in [1, 100_000, u32::MAX.into()] {
+            close_after_silence(&socket, Duration::from_secs(seconds)).expect("options in the range");
         }
     }
 }
