@@ -74,3 +74,23 @@ impl Stepper {
         self.cluster.take_ledger()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::RaftOptions;
+    use crate::time::Millis;
+
+    /// On a slow disk, new messages arrive during each sync.
+    #[test]
+    fn a_node_closes_its_log_although_messages_wait() {
+        let options_of_node = RaftOptions::new(7, Members::voting([7, 8, 9]), 1);
+        let membership = Membership { options: options_of_node, send: Arc::new(|_, _| ()) };
+        let clock = Clock::manual(Millis(0));
+        let (wal, mut writer) =
+            Stepper::open(&Simulated::default(), &WalOptions::default(), clock, membership).expect("no log");
+        wal.shared.close();
+        writer.receive(8, vec![0]);
+        assert_eq!(writer.next(), Next::Perform(Task::End));
+    }
+}

@@ -181,6 +181,10 @@ impl Writer {
             return Next::Perform(Task::Sync);
         }
         let has_records = queue.is_due() || queue.records > 0 && (queue.sync_wanted || queue.is_closing);
+        // Before the messages and the ticks, because on a slow disk there are always new ones.
+        if queue.is_closing && !has_records && queue.snapshot.is_none() {
+            return Next::Perform(Task::End);
+        }
         let has_input = has_records
             || !queue.messages.is_empty()
             || queue.question.is_some()
@@ -191,9 +195,6 @@ impl Writer {
         let tick_us = member.next_tick_us() - self.clock.now_us();
         if has_input || wants_space || tick_us <= 0 {
             return Next::Perform(Task::Step);
-        }
-        if queue.is_closing {
-            return Next::Perform(Task::End);
         }
         match self.next_idle_task(FsyncPolicy::Always, queue.records > 0) {
             Next::Wait(Some(time)) if time.as_micros() < tick_us as u128 => Next::Wait(Some(time)),
