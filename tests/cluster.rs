@@ -35,7 +35,7 @@ impl Cluster {
     }
 
     /// No node runs yet.
-    fn new(name: &str, options: Vec<String>) -> Self {
+    pub(crate) fn new(name: &str, options: Vec<String>) -> Self {
         let ports = (0..3).map(|_| (free_port(), free_port())).collect();
         let [tls_ports, sentinel_ports] = [(); 2].map(|()| (0..3).map(|_| free_port()).collect());
         Self { dir: Scratch::new(name), ports, tls_ports, sentinel_ports, nodes: vec![None, None, None], options }
@@ -116,7 +116,7 @@ impl Cluster {
         panic!("no node leads");
     }
 
-    fn make_leader(&self, node: usize) {
+    pub(crate) fn make_leader(&self, node: usize) {
         let (failover, deadline) = (format!("FAILOVER TO 127.0.0.1 {}", self.ports[node].0), Instant::now() + SOON);
         while self.leader() != node {
             // On a busy machine the node may not take over in time.
@@ -435,32 +435,6 @@ fn a_leader_with_a_full_disk_is_replaced() {
     }
     assert_eq!(cluster.connect_to_leader().ask("SET lock b NX"), "nil");
     assert_eq!(cluster.connect_to_leader().ask("SET new b NX"), "+OK");
-}
-
-#[test]
-fn full_disks_of_both_followers_prevent_only_new_data() {
-    let disks = ["cluster-full-0", "cluster-full-1"].map(SmallDisk::new);
-    let [Some(first), Some(second)] = &disks else { return };
-    let mut cluster = Cluster::new("cluster-full-followers", Vec::new());
-    for (disk, node) in [(first, "0"), (second, "1")] {
-        std::os::unix::fs::symlink(disk.0.path(), cluster.dir.path().join(node)).expect("a link");
-    }
-    (0..3).for_each(|node| cluster.start_node(node));
-    cluster.make_leader(2);
-    assert_eq!(cluster.connect_to_leader().ask("SET lock a"), "+OK");
-    first.fill();
-    second.fill();
-    let mut client = cluster.connect_to_leader();
-    // A script may use the space for releases, because it could release a lock.
-    let write = "EVAL \"return redis.call('set', 'filler', string.rep('x', 1000000))\" 0";
-    let refused = (0..40).find_map(|_| {
-        assert_eq!(client.ask(write), "+OK");
-        Some(client.ask("SET new b")).filter(|reply| reply != "+OK")
-    });
-    assert!(refused.as_ref().is_some_and(|reply| reply.starts_with("-MISCONF")), "{refused:?}");
-    assert_eq!(client.ask("GET lock"), "\"a\"");
-    assert_eq!(client.ask("DEL lock"), ":1");
-    assert_eq!(cluster.leader(), 2);
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! Session locks, leases and backups when a node of a cluster stops, fails or hangs.
+//! Session locks, leases and backups when a node of a cluster stops, fails, hangs, or has a full disk.
 
 use crate::cluster::{Cluster, SOON};
+use crate::full_disk::SmallDisk;
 use crate::harness::{Connection, Server};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -59,4 +60,49 @@ fn export_of_a_node_has_the_newest_lock_with_its_lease_after_an_outage() {
     let server = Server::start(&["--appendonly", "yes", "--dir", cluster.dir.text()]);
     let ttl_ms: i64 = server.connect().ask("PTTL lock")[1..].parse().expect("a number");
     assert!((596_000..=600_100).contains(&ttl_ms), "{ttl_ms}");
+}
+
+/// A cluster with a lock, in which node 2 leads and another program has just filled the disks of the others.
+fn with_full_followers(name: &str) -> Option<(Cluster, [SmallDisk; 2])> {
+    let disks = [SmallDisk::new(&format!("{name}-0"))?, SmallDisk::new(&format!("{name}-1"))?];
+    let mut cluster = Cluster::new(name, Vec::new());
+    for (node, disk) in disks.iter().enumerate() {
+        std::os::unix::fs::symlink(disk.0.path(), cluster.dir.path().join(node.to_string())).expect("a link");
+    }
+    (0..3).for_each(|node| cluster.start_node(node));
+    cluster.make_leader(2);
+    assert_eq!(cluster.connect_to_leader().ask("SET lock a"), "+OK");
+    disks.iter().for_each(|disk| drop(disk.fill()));
+    Some((cluster, disks))
+}
+
+#[test]
+fn full_disks_of_both_followers_prevent_only_new_data() {
+    let Some((cluster, _disks)) = with_full_followers("full-followers") else { return };
+    let mut client = cluster.connect_to_leader();
+    // A script may use the space for releases, because it could release a lock.
+    let write = "EVAL \"return redis.call('set', 'filler', string.rep('x', 1000000))\" 0";
+    let refused = (0..40).find_map(|_| {
+        assert_eq!(client.ask(write), "+OK");
+        Some(client.ask("SET new b")).filter(|reply| reply != "+OK")
+    });
+    assert!(refused.as_ref().is_some_and(|reply| reply.starts_with("-MISCONF")), "{refused:?}");
+    assert_eq!(client.ask("GET lock"), "\"a\"");
+    assert_eq!(client.ask("DEL lock"), ":1");
+    assert_eq!(cluster.leader(), 2);
+}
+
+#[test]
+fn writes_in_flight_leave_the_reserve_of_the_followers() {
+    let Some((cluster, _disks)) = with_full_followers("flooded-followers") else { return };
+    let mut client = cluster.connect_to_leader();
+    // The followers report their space with each answer to a heartbeat.
+    std::thread::sleep(Duration::from_secs(1));
+    let write = |bytes| redis::cmd("SET").arg("filler").arg("x".repeat(bytes)).get_packed_command();
+    client.send_raw(&write(40_000_000));
+    assert!(client.reply_within(SOON).is_some_and(|reply| reply.starts_with("-MISCONF")));
+    client.send_raw(&write(100_000).repeat(400));
+    let refused = (0..400).filter(|_| client.reply_within(SOON).expect("a reply") != "+OK").count();
+    assert!(refused > 0);
+    assert_eq!(client.ask("SET lock a IFEQ a PX 60000"), "+OK");
 }

@@ -3,8 +3,8 @@
 use super::message::decode;
 use super::store::Store;
 use super::{
-    EntryId, HardState, MemberChange, Members, NodeId, Outgoing, RaftEntry, SnapshotMessage, Status, Work,
-    changes_members, has_free_bytes,
+    EntryId, HardState, MemberChange, Members, NodeId, Outgoing, RaftEntry, SnapshotMessage, Space, Status, Work,
+    changes_members,
 };
 use crate::journal::mistake::{Mistake, is_made};
 use bytes::Bytes;
@@ -81,9 +81,9 @@ pub(in crate::journal) struct Core {
     ticks: u32,
     /// The last entry at the last multiple of [`LEARNER_LAG_TICKS`]. A learner that has it may vote.
     earlier_last: u64,
-    /// What [`Outgoing::set_free_bytes`] has told this leader, and at which tick. A new leader assumes that all other
+    /// What [`Outgoing::set_space`] has told this leader, and at which tick. A new leader assumes that all other
     /// nodes have space.
-    free_bytes: BTreeMap<NodeId, (u64, u32)>,
+    space: BTreeMap<NodeId, (Space, u32)>,
 }
 
 impl Core {
@@ -130,7 +130,7 @@ impl Core {
             members,
             ticks: 0,
             earlier_last: u64::MAX,
-            free_bytes: BTreeMap::new(),
+            space: BTreeMap::new(),
         };
         if is_alone {
             // No other node can object, so it need not wait for the election timeout.
@@ -165,7 +165,7 @@ impl Core {
         self.ticks += 1;
         if !self.status().leads {
             let others = self.members().voters.keys().copied().filter(|node| *node != self.options.node);
-            self.free_bytes = others.map(|node| (node, (u64::MAX, self.ticks))).collect();
+            self.space = others.map(|node| (node, (Space::UNLIMITED, self.ticks))).collect();
         }
         if self.ticks.is_multiple_of(LEARNER_LAG_TICKS) {
             self.earlier_last = self.node.raft.raft_log.last_index();
@@ -202,8 +202,8 @@ impl Core {
         if is_heartbeat && message.commit > self.node.raft.raft_log.last_index() {
             return Err("entries are missing that this node had stored. Were its files restored from an older copy?");
         }
-        if has_free_bytes(&message) {
-            self.free_bytes.insert(from, (!message.reject_hint, self.ticks));
+        if let Some(space) = Space::of(&message) {
+            self.space.insert(from, (space, self.ticks));
         }
         // An error says that the message is outdated.
         let _ = self.node.step(message);
@@ -359,16 +359,23 @@ impl Core {
         peers.map(move |(node, progress)| (*node, last.saturating_sub(progress.matched), progress.recent_active))
     }
 
-    /// How many bytes of entries a majority of the members can still write; `u64::MAX` while it has space. Correct on
-    /// the leader only. Its own disk counts as one with space, a node that does not answer as a full one.
-    pub(in crate::journal) fn majority_free_bytes(&self) -> u64 {
-        let of = |node| match self.free_bytes.get(node) {
-            Some((_, reported_at)) if self.ticks - reported_at > SILENT_TICKS => 0,
-            known => known.map_or(u64::MAX, |(bytes, _)| *bytes),
+    /// How much a majority of the members can still write, after the entries that are not committed yet. Correct on the
+    /// leader only. Its own disk counts as one with space, a node that does not answer as a full one.
+    pub(in crate::journal) fn majority_space(&self) -> Space {
+        let of = |node| match self.space.get(node) {
+            Some((_, reported_at)) if self.ticks - reported_at > SILENT_TICKS => Space::NONE,
+            known => known.map_or(Space::UNLIMITED, |(space, _)| *space),
         };
-        let mut free_bytes: Vec<u64> = self.members().voters.keys().map(of).collect();
-        free_bytes.sort_unstable();
-        free_bytes.get(free_bytes.len().saturating_sub(1) / 2).copied().unwrap_or(u64::MAX)
+        let of_majority = |field: fn(Space) -> u64| {
+            let mut bytes: Vec<u64> = self.members().voters.keys().map(of).map(field).collect();
+            bytes.sort_unstable();
+            bytes.get(bytes.len().saturating_sub(1) / 2).copied().unwrap_or(u64::MAX)
+        };
+        let uncommitted_bytes = self.node.store().bytes_after(self.node.raft.raft_log.committed);
+        Space {
+            reserve_bytes: of_majority(|space| space.reserve_bytes),
+            total_bytes: of_majority(|space| space.total_bytes).saturating_sub(uncommitted_bytes),
+        }
     }
 
     /// Transfers the leadership to another node. Until that leads, or until the shortest election timeout has passed,

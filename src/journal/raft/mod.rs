@@ -58,17 +58,36 @@ impl Outgoing {
         self.0.get_msg_type() == raft::eraftpb::MessageType::MsgHeartbeatResponse
     }
 
-    /// Tells the leader how many bytes of entries this node can still write; `u64::MAX` while it has space.
-    pub(in crate::journal) fn set_free_bytes(&mut self, bytes: u64) {
-        if has_free_bytes(&self.0) {
-            self.0.reject_hint = !bytes;
+    /// Tells the leader how much this node can still write.
+    pub(in crate::journal) fn set_space(&mut self, space: Space) {
+        if has_space(&self.0) {
+            (self.0.reject_hint, self.0.commit_term) = (!space.reserve_bytes, !space.total_bytes);
         }
     }
 }
 
-/// Whether the field `reject_hint` contains the bitwise complement of the free bytes ([`Outgoing::set_free_bytes`]).
-/// Older versions send 0, which means `u64::MAX`, and ignore the field.
-fn has_free_bytes(message: &raft::eraftpb::Message) -> bool {
+/// How many bytes of entries a node can still write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::journal) struct Space {
+    /// What is left of the reserve of a full disk; `u64::MAX` while the node takes new data.
+    pub(in crate::journal) reserve_bytes: u64,
+    /// What the log has reserved, and what it can get from its disk.
+    pub(in crate::journal) total_bytes: u64,
+}
+
+impl Space {
+    pub(in crate::journal) const UNLIMITED: Self = Self { reserve_bytes: u64::MAX, total_bytes: u64::MAX };
+    const NONE: Self = Self { reserve_bytes: 0, total_bytes: 0 };
+
+    /// What [`Outgoing::set_space`] has stored in a message.
+    fn of(message: &raft::eraftpb::Message) -> Option<Self> {
+        has_space(message).then_some(Self { reserve_bytes: !message.reject_hint, total_bytes: !message.commit_term })
+    }
+}
+
+/// Whether the fields `reject_hint` and `commit_term` contain the bitwise complements of a [`Space`]. Older versions
+/// send 0, which means `u64::MAX`, and ignore the fields.
+fn has_space(message: &raft::eraftpb::Message) -> bool {
     use raft::eraftpb::MessageType::{MsgAppendResponse, MsgHeartbeatResponse};
     matches!(message.get_msg_type(), MsgAppendResponse | MsgHeartbeatResponse) && !message.reject
 }

@@ -33,6 +33,11 @@ impl Store {
         self.base.1 + self.entries.len() as u64
     }
 
+    /// The size of the entries after `number`.
+    pub(super) fn bytes_after(&self, number: u64) -> u64 {
+        self.entries.iter().rev().take_while(|entry| entry.index > number).map(|entry| entry.data.len() as u64).sum()
+    }
+
     /// Adds entries; the first one replaces all with its number and later ones.
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let mut entries = entries.into_iter().peekable();

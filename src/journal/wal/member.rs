@@ -12,7 +12,7 @@ use super::shared::Shared;
 use super::snapshot::{SnapshotWriter, SoundSnapshot};
 use crate::journal::mistake::{Mistake, is_made};
 use crate::journal::raft::{
-    Core, HardState, MemberChange, Members, NodeId, Options, Outgoing, RaftEntry, Saved, Work, changes_members,
+    Core, HardState, MemberChange, Members, NodeId, Options, Outgoing, RaftEntry, Saved, Space, Work, changes_members,
 };
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -74,6 +74,9 @@ pub(super) struct Member {
     ticked_us: i64,
     /// The node has written a long entry since the last tick. It has sent heartbeats meanwhile, so that was no pause.
     has_written_long_entry: bool,
+    /// The free space of the disk at the last tick, and that of the log after the last write.
+    disk_free_bytes: u64,
+    log_free_bytes: u64,
     /// A snapshot that the engine has taken. It waits until its State is committed.
     taken: Option<Box<SnapshotWriter>>,
     /// The snapshots that this node can send to followers, newest first.
@@ -122,6 +125,8 @@ impl Member {
             unsent: VecDeque::new(),
             ticked_us: now_us,
             has_written_long_entry: false,
+            disk_free_bytes: u64::MAX,
+            log_free_bytes: 0,
             taken: None,
             snapshots: found.snapshot.into_iter().collect(),
             download: None,
@@ -155,14 +160,12 @@ impl Member {
             self.core.tick();
             self.cluster.set_peers(self.core.peers());
             self.offer_snapshots();
+            self.disk_free_bytes = log.disk().free_bytes().unwrap_or(u64::MAX);
         }
         let mut about_snapshots = Vec::new();
         for (from, bytes) in input.messages {
             let about_snapshot = self.core.receive(from, bytes).map_err(io::Error::other)?;
             about_snapshots.extend(about_snapshot.map(|message| (from, message)));
-        }
-        if self.core.status().leads {
-            self.shared.set_majority_space(self.core.majority_free_bytes());
         }
         let mut is_proposed = false;
         for body in input.batches {
@@ -191,6 +194,9 @@ impl Member {
             self.changes.pop_front();
         }
         self.work(log)?;
+        if self.core.status().leads {
+            self.shared.majority.set(self.core.majority_space());
+        }
         // Else replies would be sent before their entries are committed.
         assert!(!is_proposed || self.wants_space() || log.last() == input.last, "engine and log count records alike");
         for (from, message) in about_snapshots {
@@ -232,6 +238,7 @@ impl Member {
                 self.take(work)?;
             }
             let is_written = self.write(log)?;
+            self.log_free_bytes = log.free_bytes();
             let is_durable = is_written && (!log.wants_sync() || is_made(Mistake::ConfirmBeforeSync));
             if !is_durable || !self.report_durable() {
                 break;
@@ -346,9 +353,12 @@ impl Member {
     }
 
     fn send_all(&self, messages: Vec<Outgoing>) {
-        let free_bytes = self.shared.space();
+        // The log gets space only in large pieces, and may have taken one since the last tick.
+        let usable_bytes = self.disk_free_bytes.saturating_sub(self.shared.segment_bytes());
+        let total_bytes = self.log_free_bytes.saturating_add(usable_bytes);
+        let space = Space { reserve_bytes: self.shared.space(), total_bytes };
         let messages = messages.into_iter().filter_map(|mut message| {
-            message.set_free_bytes(free_bytes);
+            message.set_space(space);
             message.encode()
         });
         for (to, bytes) in messages {

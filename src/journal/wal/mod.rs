@@ -41,6 +41,7 @@ mod founding;
 mod frame;
 mod handle;
 mod log;
+mod majority;
 mod manifest;
 mod member;
 mod queue;
@@ -345,6 +346,7 @@ impl Journal for Wal {
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
         let (entries, space) = (bytes as u64 + self.shared.backlog_bytes(), self.shared.space());
+        self.shared.majority.check(self.shared.segment_bytes() / 4, entries)?;
         if entries < self.shared.segment_bytes().min(space) / 4 {
             return Ok(());
         }

@@ -2,6 +2,7 @@
 
 use super::cluster::PeerStatus;
 use super::frame::{BATCH_HEAD, push_record};
+use super::majority::MajoritySpace;
 use super::queue::{FLUSHED_BYTES, Queue};
 use super::snapshot::SnapshotWriter;
 use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
@@ -42,8 +43,7 @@ pub(super) struct Shared {
     free_bytes: AtomicU64,
     /// See [`Shared::backlog_bytes`]. Changes only while the queue is locked.
     backlog_bytes: AtomicU64,
-    /// How many bytes a majority of the nodes can still write; `u64::MAX` while it has space.
-    majority_space: AtomicU64,
+    pub(super) majority: MajoritySpace,
     segment_bytes: u64,
     /// There are files besides the newest snapshot and the log since then.
     has_spare_files: AtomicBool,
@@ -111,7 +111,7 @@ impl Shared {
             refuses_large_entries: AtomicBool::new(false),
             free_bytes: AtomicU64::new(0),
             backlog_bytes: AtomicU64::new(0),
-            majority_space: AtomicU64::new(u64::MAX),
+            majority: MajoritySpace::new(options.segment_bytes),
             segment_bytes: options.segment_bytes,
             has_spare_files: AtomicBool::new(false),
             deleted_file: Mutex::new(None),
@@ -271,15 +271,13 @@ impl Shared {
     /// log is reserved for releases; updates and expiries may use half of it. The same applies when the disks of so
     /// many nodes are full that the others are no majority.
     pub(super) fn check_space(&self, class: WriteClass) -> Result<(), Full> {
-        let (own, majority) = (self.space(), self.majority_space.load(Ordering::Relaxed));
         let needed = match class {
             WriteClass::Growth => u64::MAX,
             WriteClass::Update | WriteClass::Expiry => self.segment_bytes / 4,
             WriteClass::Release => self.release_bytes_min(),
         };
-        if own >= needed {
-            let is_full = majority < needed;
-            return if is_full { Err(Full("No space left on the disks of other nodes".to_owned())) } else { Ok(()) };
+        if self.space() >= needed {
+            return if self.is_cluster { self.majority.check(needed, self.backlog_bytes()) } else { Ok(()) };
         }
         self.refusal.lock().clone().map_or(Ok(()), |text| Err(Full(text)))
     }
@@ -294,16 +292,6 @@ impl Shared {
     pub(super) fn space(&self) -> u64 {
         let is_limited = self.refuses_writes.load(Ordering::Acquire) && self.counts();
         if is_limited { self.free_bytes.load(Ordering::Relaxed) } else { u64::MAX }
-    }
-
-    /// Must be called with what the leader knows about the other nodes.
-    pub(super) fn set_majority_space(&self, bytes: u64) {
-        let before = self.majority_space.swap(bytes, Ordering::Relaxed);
-        if before == u64::MAX && bytes < u64::MAX {
-            log_warning("The disks of other nodes are full, so the cluster takes no new data. Locks can be released");
-        } else if before < u64::MAX && bytes == u64::MAX {
-            log_warning("Enough nodes have space for new data again");
-        }
     }
 
     /// Why the log ended.
