@@ -1,5 +1,5 @@
 //! Compiled scripts, by SHA-1 and by source. Those of EVAL are evicted when there are too many; those of SCRIPT LOAD
-//! stay.
+//! only when they take too much memory.
 
 use std::rc::Rc;
 
@@ -77,9 +77,18 @@ impl Cache {
         self.remove(&sha)
     }
 
-    /// Removes the least recently used half of all scripts, whether of EVAL or of SCRIPT LOAD; none if there is only
-    /// one.
-    pub(super) fn evict_older_half(&mut self) -> Vec<Script> {
+    /// Removes the scripts of EVAL, except the one that was used last. If there are none, removes the least recently used
+    /// half of all scripts; none if there is only one.
+    pub(super) fn evict_many(&mut self) -> Vec<Script> {
+        let mut old: Vec<Sha> =
+            self.evictable.iter().copied().filter(|sha| self.by_sha[sha].used_at < self.clock).collect();
+        if old.is_empty() {
+            old = self.older_half();
+        }
+        old.iter().filter_map(|sha| self.remove(sha)).collect()
+    }
+
+    fn older_half(&self) -> Vec<Sha> {
         let mut uses: Vec<u64> = self.by_sha.values().map(|cached| cached.used_at).collect();
         let half = uses.len() / 2;
         if half == 0 {
@@ -87,8 +96,7 @@ impl Cache {
         }
         let (_, &mut newer_from, _) = uses.select_nth_unstable(half);
         let old = self.by_sha.values().filter(|cached| cached.used_at < newer_from).map(|cached| cached.script.sha);
-        let old: Vec<Sha> = old.collect();
-        old.iter().filter_map(|sha| self.remove(sha)).collect()
+        old.collect()
     }
 
     fn remove(&mut self, sha: &Sha) -> Option<Script> {

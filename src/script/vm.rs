@@ -154,7 +154,7 @@ impl Vm {
     ///
     /// With `keep`, later scripts of EVAL do not evict it, as SCRIPT LOAD promises. But all cached scripts together
     /// take at most half of the memory limit, so that each client can always compile and run its own. Beyond that the
-    /// least recently used scripts are evicted, and their clients get NOSCRIPT, as after a restart.
+    /// scripts of EVAL are evicted, then the least recently used ones. Their clients get NOSCRIPT, as after a restart.
     pub fn load(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
         let script = match self.cache.find_source(source) {
             Some(script) => script,
@@ -181,16 +181,17 @@ impl Vm {
     /// more.
     fn limit_cache_memory(&mut self) -> bool {
         let limit = self.limits.memory_bytes / 2;
-        let is_over = |vm: &Self| vm.state().meter.used_bytes.get() + vm.cache.overhead_bytes() > limit;
-        if !is_over(self) {
+        let used_bytes = |vm: &Self| vm.state().meter.used_bytes.get() + vm.cache.overhead_bytes();
+        if used_bytes(self) <= limit {
             return true;
         }
         self.drop_arguments();
         self.collect();
-        while is_over(self) {
-            let evicted = self.cache.evict_older_half();
+        // Without a margin, each new script could cause a full collection.
+        while used_bytes(self) > limit - limit / 8 {
+            let evicted = self.cache.evict_many();
             if evicted.is_empty() {
-                return false;
+                return used_bytes(self) <= limit;
             }
             evicted.into_iter().for_each(|script| self.drop_script(script));
             self.collect();

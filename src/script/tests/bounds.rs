@@ -198,6 +198,26 @@ fn cached_scripts_take_at_most_half_of_the_memory() {
 }
 
 #[test]
+fn large_scripts_of_eval_do_not_evict_a_loaded_script() {
+    let mut vm = Vm::new(Limits { memory_bytes: 4 << 20, ..Limits::default() });
+    let loaded = vm.load(b"return 'renewed'", true).expect("compiles").sha;
+    (0..100).for_each(|number| _ = vm.load(&big_script(number), false).expect("compiles"));
+    assert!(vm.contains(&loaded) && !vm.contains(&Sha::of(&big_script(0))));
+}
+
+#[test]
+fn collection_for_a_new_script_leaves_a_margin_below_the_limit() {
+    let mut vm = Vm::new(Limits::default());
+    (0..20).for_each(|number| _ = vm.load(&big_script(number), true).expect("compiles"));
+    vm.free_garbage();
+    let live_bytes = vm.memory().vm_bytes + vm.memory().scripts_bytes;
+    vm.set_memory_limit(2 * (live_bytes + 20_000));
+    (0..10).for_each(|_| _ = vm.load(&[&big_script(0)[..], b" syntax error"].concat(), false).expect_err("invalid"));
+    vm.load(b"return 1", false).expect("compiles");
+    assert!(vm.memory().cached_scripts < 20);
+}
+
+#[test]
 fn random_input_never_crashes_a_library() {
     let mut vm = Vm::new(Limits { memory_bytes: 4 << 20, ..Limits::default() });
     let source = b"local f = ({cjson.decode, cmsgpack.unpack, struct.unpack, cmsgpack.unpack_limit, loadstring, \
