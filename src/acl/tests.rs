@@ -122,13 +122,13 @@ fn invalid_file_changes_nothing_and_reports_all_errors() {
 #[test]
 fn duplicate_declaration_is_refused() {
     let mut users = fresh();
-    assert_eq!(users.declare(b"a", &[b"on"], &[], false), Ok(()));
+    assert_eq!(users.declare(b"a", &[b"on"], &[].into(), false), Ok(()));
     let error = |result: Result<(), String>| result.expect_err("a refusal");
     assert_eq!(
-        error(users.declare(b"a", &[], &[b"a"], false)),
+        error(users.declare(b"a", &[], &[&b"a"[..]].into(), false)),
         "Error in user declaration 'a': Duplicate user found. A user can only be defined once in config files"
     );
-    assert_eq!(error(users.declare(b"b", &[b"x"], &[], false)), "Error in user declaration 'x': Syntax error");
-    assert!(users.declare(b"default", &[b"on", b"+@all"], &[], false).is_ok());
+    assert_eq!(error(users.declare(b"b", &[b"x"], &[].into(), false)), "Error in user declaration 'x': Syntax error");
+    assert!(users.declare(b"default", &[b"on", b"+@all"], &[].into(), false).is_ok());
     assert!(users.asks_for_password() && !users.default_is_unrestricted());
 }

@@ -5,7 +5,7 @@ use super::error::RuleError;
 use super::selector::has_spaces;
 use super::user::User;
 use crate::reply::quoting;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The user of connections that have not logged in. It cannot be removed.
@@ -183,7 +183,7 @@ impl Users {
         &mut self,
         name: &[u8],
         rules: &[&[u8]],
-        earlier: &[&[u8]],
+        earlier: &BTreeSet<&[u8]>,
         all_channels: bool,
     ) -> Result<(), String> {
         let describe_error =
@@ -214,7 +214,7 @@ impl Users {
     /// All errors of the file, with the texts of redis-server 7.0.15.
     pub fn loaded(&self, path: &str, text: &[u8], all_channels: bool) -> Result<Self, Vec<u8>> {
         let mut users = Self::with_default_user(Arc::clone(&self.catalog));
-        let mut seen: Vec<&[u8]> = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut errors = Vec::new();
         for (at, line) in text.split(|byte| *byte == b'\n').enumerate() {
             let line = line.trim_ascii();
@@ -237,7 +237,7 @@ impl Users {
         number: &[u8],
         line: &'a [u8],
         all_channels: bool,
-        seen: &mut Vec<&'a [u8]>,
+        seen: &mut BTreeSet<&'a [u8]>,
         errors: &mut Vec<u8>,
     ) {
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
@@ -247,10 +247,9 @@ impl Users {
         if has_spaces(name) {
             return errors.extend(quoting(&[b"'", place, b"': username '", name, b"' contains invalid characters. "]));
         }
-        if seen.contains(name) {
+        if !seen.insert(name) {
             return errors.extend(quoting(&[b"WARNING: Duplicate user '", name, b"' found on line ", number, b". "]));
         }
-        seen.push(name);
         let Ok(rules) = merge_selectors(rules) else {
             return errors.extend(quoting(&[place, b": Unmatched parenthesis in selector definition."]));
         };

@@ -7,6 +7,7 @@ use crate::command::{CommandError, Flags, clip_word};
 use crate::config::{Config, Permission};
 use crate::request::Argv;
 use crate::session::{Client, Session, SessionFlags};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -227,13 +228,13 @@ fn initial_users(commands: &Commands, config: &Config) -> Result<Users, String> 
             .map_err(|why| format!("Aborting Redis startup because of ACL errors: {}", String::from_utf8_lossy(&why)));
     }
     users.set_default_password(&config.requirepass);
-    let mut declared: Vec<&[u8]> = Vec::new();
+    let mut declared = BTreeSet::new();
     for user in config.user_lines() {
         let rules: Vec<&[u8]> = user.rules.iter().map(Vec::as_slice).collect();
         users
             .declare(&user.name, &rules, &declared, config.acl_pubsub_default_all_channels)
             .map_err(|why| user.line.refused(&why).to_string())?;
-        declared.push(&user.name);
+        declared.insert(&user.name[..]);
     }
     Ok(users)
 }
