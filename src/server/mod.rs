@@ -44,6 +44,10 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc::unbounded_channel;
 
+/// The stack of a thread that may use the engine, and so run Lua. Lua can nest 200 C calls, each with a few kilobytes of
+/// state for pattern matching.
+const STACK_BYTES: usize = 16 << 20;
+
 /// Serves clients until SHUTDOWN, SIGTERM or SIGINT. Returns the exit status.
 ///
 /// # Errors
@@ -113,8 +117,8 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
 /// Starts a thread that runs tasks which take no time from the I/O threads. It runs until the process ends.
 fn run_thread(name: &str) -> io::Result<Handle> {
     let (sender, receiver) = channel();
-    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+    std::thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
+        let runtime = Builder::new_current_thread().thread_stack_size(STACK_BYTES).enable_all().build()?;
         // The caller waits for this handle, so the receiver exists.
         let _ = sender.send(runtime.handle().clone());
         runtime.block_on(std::future::pending::<io::Result<()>>())
@@ -126,8 +130,7 @@ fn io_thread(number: usize) -> io::Result<Runtime> {
     let runtime = Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name(format!("io-{number}"))
-        // Lua can nest 200 C calls, each with a few kilobytes of state for pattern matching.
-        .thread_stack_size(16 << 20)
+        .thread_stack_size(STACK_BYTES)
         // For `block_in_place`. Only one slow script can run at a time.
         .max_blocking_threads(8)
         .thread_keep_alive(Duration::from_secs(u32::MAX.into()))
