@@ -66,9 +66,9 @@ fn sigabrt_ends_a_server_with_an_endless_script() {
 }
 
 #[test]
-fn signals_that_reopen_files_do_not_end_the_server() {
+fn signals_for_other_purposes_do_not_end_the_server() {
     let server = Server::start(&[]);
-    for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2] {
+    for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGALRM] {
         kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), signal).expect("it runs");
         assert_eq!(server.connect().ask("PING"), "+PONG");
     }

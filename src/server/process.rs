@@ -47,8 +47,9 @@ impl StartError {
 
 /// Signals that end a process unless it handles them, and that must not end the server. A terminal sends SIGHUP when it
 /// closes. Scripts for log rotation send SIGHUP, SIGUSR1 or SIGUSR2 to have files reopened. The kernel sends SIGXFSZ if
-/// a file would exceed `ulimit -f`; the write fails, too, as on a full disk.
-const BLOCKED_SIGNALS: [Signal; 4] = [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGXFSZ];
+/// a file would exceed `ulimit -f`; the write fails, too, as on a full disk. Redis survives SIGALRM.
+const BLOCKED_SIGNALS: [Signal; 5] =
+    [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGXFSZ, Signal::SIGALRM];
 
 /// Changes to the directory `dir`, and continues in the background if `daemonize` is on. Must be called before threads
 /// start, because `daemonize` forks.
