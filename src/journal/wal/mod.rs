@@ -255,7 +255,8 @@ impl Wal {
         // `Log::resume` examines the file for the next segment.
         let is_removed = |part: &&String| tail.is_none() || options.other_data || *part != log::NEXT;
         contents.files.parts.iter().filter(is_removed).try_for_each(|part| disk.remove(part).map_err(io(part)))?;
-        let manifest = Arc::new(Manifest::open(Arc::clone(&disk), Parts::of(&contents.files))?);
+        let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
+        let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
         let is_new = last == 0 && contents.snapshot.is_none();
         if options.other_data {
             manifest.begin_other_data(last, options.replaces_deleted).map_err(io(MANIFEST))?;

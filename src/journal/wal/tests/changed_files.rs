@@ -197,3 +197,16 @@ fn open_log_notices_the_manifest_of_a_longer_log() {
     disk.open(MANIFEST).and_then(|mut file| file.write_at(&manifest, 0)).expect("a manifest");
     assert_eq!(wal.manifest.deleted_file().as_deref(), Some(MANIFEST));
 }
+
+/// The disk fails after each operation in turn.
+#[test]
+fn first_manifest_after_a_deletion_says_that_records_are_missing() {
+    let replacing = WalOptions { other_data: true, replaces_deleted: true, ..options() };
+    for operations in 0..20 {
+        let disk = Simulated::default();
+        disk.fail_after(operations);
+        drop(Wal::on_disk(Arc::new(disk.clone()), &replacing, 1, None));
+        let parts = Parts::read(&disk.copy()).expect("a sound manifest");
+        assert!(parts.is_none_or(|parts| parts.lacks_records), "{operations} operations");
+    }
+}
