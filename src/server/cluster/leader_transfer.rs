@@ -171,7 +171,7 @@ pub(in crate::server) async fn leave_full_disks(cluster: Arc<Cluster>, shared: A
             continue;
         }
         let Some(successor) = cluster.find_ready(None, &[], Readiness::Ready).await else { continue };
-        tracing::warn!("The disk is full, but another node has space");
+        tracing::warn!("The disk is full or too slow, but another node takes new data");
         if let Err(why) = cluster.transfer_leadership(&shared, Some(successor), LIMIT).await {
             tracing::warn!("Cannot transfer the leadership to a node with space: {why}");
             sleep(LIMIT).await;
