@@ -77,8 +77,8 @@ impl Cache {
         self.remove(&sha)
     }
 
-    /// Removes the scripts of EVAL, except the one that was used last. If there are none, removes the least recently used
-    /// half of all scripts; none if there is only one.
+    /// Removes the scripts of EVAL, except the one that was used last. If there are none, removes the least recently
+    /// used half of all scripts; none if there is only one.
     pub(super) fn evict_many(&mut self) -> Vec<Script> {
         let mut old: Vec<Sha> =
             self.evictable.iter().copied().filter(|sha| self.by_sha[sha].used_at < self.clock).collect();

@@ -44,8 +44,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc::unbounded_channel;
 
-/// The stack of a thread that may use the engine, and so run Lua. Lua can nest 200 C calls, each with a few kilobytes of
-/// state for pattern matching.
+/// The stack of a thread that may use the engine, and so run Lua. Lua can nest 200 C calls, each with a few kilobytes
+/// of state for pattern matching.
 const STACK_BYTES: usize = 16 << 20;
 
 /// Serves clients until SHUTDOWN, SIGTERM or SIGINT. Returns the exit status.

@@ -71,6 +71,11 @@ impl Contents {
         manifest.update(|parts| parts.snapshot = used).or_else(unless_full)
     }
 
+    /// The last record that the snapshot replaces; 0 without a snapshot.
+    pub(super) fn snapshot_index(&self) -> u64 {
+        self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index)
+    }
+
     /// The server time in a log that ends at `end`.
     pub(super) fn logged_time(&self, end: &End) -> LoggedTime {
         let last = end.time.or(self.snapshot.as_ref().map(|snapshot| snapshot.time));
@@ -85,7 +90,7 @@ impl Contents {
         if let Some(snapshot) = &self.snapshot {
             read_snapshot(disk, snapshot.index, take)?;
         }
-        let after = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
+        let after = self.snapshot_index();
         let last = committed.unwrap_or(u64::MAX);
         let mut entries = CommittedEntries { after, last, waiting: VecDeque::new(), take };
         let end = self.read_segments(disk, &mut |batch| entries.add(batch))?;
@@ -96,7 +101,7 @@ impl Contents {
 
     /// Passes the batches of the records after the snapshot to `take`, and checks that the log has all of its parts.
     pub(super) fn read_segments(&self, disk: &dyn Disk, take: TakeBatch<'_>) -> Result<End, WalError> {
-        let after = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
+        let after = self.snapshot_index();
         let end = read_log(disk, &self.files.segments, self.parts.as_ref(), after, take)?;
         self.check_manifest(disk, &end)?;
         self.check_end(&end)?;

@@ -242,8 +242,7 @@ impl Wal {
         }
         let contents = Contents::find(&*disk, None)?;
         let mut found = FoundEntries::after(contents.snapshot.clone());
-        let (mut records, mut log_bytes) = (0, 0);
-        let after = contents.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
+        let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
         let end = contents.read_segments(&*disk, &mut |batch| {
             let newer = (batch.next_index() - 1).saturating_sub(after).min(batch.head.records.into());
             records += newer;
