@@ -383,15 +383,12 @@ impl Engine {
             let limits = script_limits(&self.local.config);
             let memory_bytes = limits.memory_bytes.saturating_add(EXTRA_MEMORY_BYTES);
             let mut functions = Box::new(Functions::new(Limits { memory_bytes, ..limits }));
-            let host = |count: usize| {
-                let timeout_us = TIMEOUT_US + count as i64 * LOAD_TIMEOUT_US;
-                LoadingHost::new(clock, clock.now_us() + timeout_us, "FUNCTION LOAD timeout")
-            };
+            let host = || LoadingHost::new(clock, clock.now_us() + TIMEOUT_US, "FUNCTION LOAD timeout");
             // One at a time, many libraries take much longer.
             let codes: Vec<_> = libraries.values().collect();
-            if functions.restore(&codes, RestorePolicy::Flush, &mut host(codes.len())).is_err() {
+            if functions.restore(&codes, RestorePolicy::Flush, &mut host()).is_err() {
                 for (name, code) in libraries {
-                    if let Err(error) = functions.load(code, false, &mut host(1)) {
+                    if let Err(error) = functions.load(code, false, &mut host()) {
                         let (name, error) = (name.escape_ascii(), error.escape_ascii());
                         tracing::error!("The functions of library {name} are missing: {error}. Load it again");
                     }
