@@ -7,9 +7,9 @@
 //! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
 //! whose request may have run gets no reply: its connection closes.
 //!
-//! The leader must know whether a client has left, because it then releases the session locks of that client. So only
-//! that ends the connection normally; after all failures of the follower, its kernel resets the connection. A follower
-//! that stops also ends it normally, to get the last replies, but tells the leader before (`stopping.rs`).
+//! The leader releases the session locks of a client that has left. So the follower closes the connection normally only
+//! if the client has left. If the follower fails, its kernel resets the connection. A follower that stops also closes
+//! normally, to get the last replies, but tells the leader before (`stopping.rs`).
 
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;

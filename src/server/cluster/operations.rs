@@ -70,6 +70,9 @@ pub(super) const RESTORE_USERS: &Operation = &Operation {
 /// The reply that says only that the work is done.
 pub(super) const OK: &[u8] = b"+OK\r\n";
 
+pub(super) const OTHER_VERSION: CommandError =
+    CommandError::Text("ERR The leader runs another version, which lacks this command");
+
 /// A request that an administrator can send to any node.
 pub(super) struct Operation {
     /// The words of its name, in upper case.
@@ -207,7 +210,7 @@ pub(super) async fn accept(mut stream: PeerStream, cluster: &Arc<Cluster>, share
     let reply = match Operation::find_among(OPERATIONS.iter().chain(NODE_OPERATIONS), &argv) {
         Some(Ok(operation)) => operation.run_here(&argv, cluster, shared).await,
         Some(Err(error)) => encode_error(&error),
-        None => encode_error(&CommandError::Text("ERR The leader runs another version, which lacks this command")),
+        None => encode_error(&OTHER_VERSION),
     };
     write_frame(&mut stream, &reply).await?;
     stream.shutdown().await

@@ -3,7 +3,7 @@
 
 use super::Cluster;
 use super::leader_transfer::parse_id;
-use super::operations::{NODE_STOPS, OK, Request, Running};
+use super::operations::{NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
 use crate::command::CommandError;
 use crate::server::shared::Shared;
 use crate::session::Session;
@@ -20,19 +20,24 @@ impl Cluster {
     /// Closes the connections that this node forwards. A client whose request runs on the leader gets its reply first.
     /// So does a client whose request has run on this node while it led.
     pub(in crate::server) async fn close_clients(self: &Arc<Self>, shared: &Arc<Shared>) {
-        if shared.forwards_clients() {
-            let id = format!("{:016x}", self.node);
-            // The node stops anyway. There may be no leader, or one of a version that lacks the operation.
-            let _ =
-                timeout(ANNOUNCEMENT_TIMEOUT, NODE_STOPS.run(&[b"NODE", b"STOPS", id.as_bytes()], self, shared)).await;
-        }
-        self.closes_clients.send_replace(true);
+        // Otherwise the end of the process resets the connections, and the leader keeps their session locks.
+        let closes = !shared.forwards_clients() || self.announce_stop(shared).await;
+        self.closes_clients.send_replace(closes);
         let all_closed = async {
-            while shared.forwards_clients() || shared.sends_last_replies() {
+            while closes && shared.forwards_clients() || shared.sends_last_replies() {
                 sleep(Duration::from_millis(1)).await;
             }
         };
         let _ = timeout(CLOSE_TIMEOUT, all_closed).await;
+    }
+
+    /// Tells the leader that this node stops. Returns whether it has answered. An older version releases session locks
+    /// however their connection ends, so its refusal counts as an answer.
+    async fn announce_stop(self: &Arc<Self>, shared: &Arc<Shared>) -> bool {
+        let id = format!("{:016x}", self.node);
+        let reply =
+            timeout(ANNOUNCEMENT_TIMEOUT, NODE_STOPS.run(&[b"NODE", b"STOPS", id.as_bytes()], self, shared)).await;
+        reply.is_ok_and(|reply| reply == OK || reply == encode_error(&OTHER_VERSION))
     }
 
     /// Whether another node forwards this connection, and has announced that it stops.
