@@ -173,9 +173,9 @@ impl Core {
         self.promote_learner();
     }
 
-    /// Ends the leadership of this node, unless no other node votes.
+    /// Ends the leadership of this node, unless no other node votes, or it has served no client yet.
     pub(in crate::journal) fn step_down(&mut self) {
-        if self.status().leads && self.members().voters.len() > 1 {
+        if self.status().leads && self.node.raft.commit_to_current_term() && self.members().voters.len() > 1 {
             self.node.raft.become_follower(self.node.raft.term, 0);
             self.draw_election_timeout();
         }

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) struct MajoritySpace {
     reserve_bytes: AtomicU64,
     total_bytes: AtomicU64,
-    /// New data must leave so much. It is less than the reserve, so that followers notice their full disks, and compact
-    /// their logs.
+    /// New data must leave this many bytes free. That is less than the reserve, so that followers notice their full
+    /// disks, and compact their logs.
     left_bytes_min: u64,
 }
 

@@ -14,7 +14,9 @@ use crate::journal::mistake::{Mistake, is_made};
 use crate::journal::raft::{
     Core, HardState, MemberChange, Members, NodeId, Options, Outgoing, RaftEntry, Saved, Space, Work, changes_members,
 };
+use crate::time::Clock;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ mod transfer;
 /// Time between two ticks of the core.
 const TICK_US: i64 = 10_000;
 /// A leader steps down after a longer pause, even if no other node could be elected meanwhile. No client could renew a
-/// lock during the pause, and only a new term does not count it for the leases.
+/// lock during the pause. A new term continues from the newest entry, so the pause shortens no lease.
 const PAUSE_US_MAX: i64 = 2_000_000;
 
 /// Sends a message to another node. Must not wait, and may lose the message.
@@ -72,8 +74,11 @@ pub(super) struct Member {
     /// Messages that wait until the work of this number is durable.
     unsent: VecDeque<(u64, Vec<Outgoing>)>,
     ticked_us: i64,
-    /// The node has written a long entry since the last tick. It has sent heartbeats meanwhile, so that was no pause.
-    has_written_long_entry: bool,
+    clock: Arc<Clock>,
+    /// When the node last ticked or sent signs of life.
+    active_us: Cell<i64>,
+    /// Since the last tick, the node has done neither for more than [`PAUSE_US_MAX`].
+    has_paused: Cell<bool>,
     /// The free space of the disk at the last tick, and that of the log after the last write.
     disk_free_bytes: u64,
     log_free_bytes: u64,
@@ -100,9 +105,9 @@ impl Member {
         manifest: Arc<Manifest>,
         mut found: FoundEntries,
         is_new: bool,
-        now_us: i64,
+        clock: Arc<Clock>,
     ) -> Result<Self, &'static str> {
-        let Membership { options, send } = membership;
+        let (Membership { options, send }, now_us) = (membership, clock.now_us());
         let ballot = found.check(manifest.parts().ballot, options.node, is_new)?;
         let committed = found.committed();
         let members = found.members(committed.number);
@@ -124,7 +129,9 @@ impl Member {
             unwritten: VecDeque::new(),
             unsent: VecDeque::new(),
             ticked_us: now_us,
-            has_written_long_entry: false,
+            clock,
+            active_us: Cell::new(now_us),
+            has_paused: Cell::new(false),
             disk_free_bytes: u64::MAX,
             log_free_bytes: 0,
             taken: None,
@@ -152,7 +159,8 @@ impl Member {
     /// Takes all input, and does the work that follows from it.
     pub(super) fn step(&mut self, log: &mut Log, input: Input, now_us: i64) -> io::Result<()> {
         if now_us >= self.next_tick_us() {
-            if !std::mem::take(&mut self.has_written_long_entry) && now_us - self.ticked_us > PAUSE_US_MAX {
+            self.note_activity();
+            if self.has_paused.take() {
                 self.core.step_down();
             }
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
@@ -290,10 +298,8 @@ impl Member {
     /// Writes entries to the log. Returns false if the disk is full.
     fn write(&mut self, log: &mut Log) -> io::Result<bool> {
         while let Some(entry) = self.unwritten.front() {
-            let is_long = entry.body.len() > PIECE_BYTES;
-            self.has_written_long_entry |= is_long;
-            let progress = || self.send_all(self.core.signs_of_life());
-            if is_long {
+            let progress = || self.send_signs_of_life();
+            if entry.body.len() > PIECE_BYTES {
                 progress();
             }
             let mut batch = Vec::with_capacity(BATCH_HEAD + entry.body.len());
@@ -352,6 +358,18 @@ impl Member {
         true
     }
 
+    fn note_activity(&self) {
+        let now_us = self.clock.now_us();
+        if now_us - self.active_us.replace(now_us) > PAUSE_US_MAX {
+            self.has_paused.set(true);
+        }
+    }
+
+    fn send_signs_of_life(&self) {
+        self.note_activity();
+        self.send_all(self.core.signs_of_life());
+    }
+
     fn send_all(&self, messages: Vec<Outgoing>) {
         // The log gets space only in large pieces, and may have taken one since the last tick.
         let usable_bytes = self.disk_free_bytes.saturating_sub(self.shared.segment_bytes());
@@ -366,7 +384,7 @@ impl Member {
             (self.send)(to, bytes);
             if is_long {
                 // To encode another one can take as long.
-                self.send_all(self.core.signs_of_life());
+                self.send_signs_of_life();
             }
         }
     }

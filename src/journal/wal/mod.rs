@@ -240,7 +240,7 @@ impl Wal {
         if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = &membership {
             founding::found_cluster(&disk, options, *node, *former)?;
         }
-        let contents = Contents::find(&*disk, None)?;
+        let (contents, clock) = (Contents::find(&*disk, None)?, Arc::new(clock));
         let mut found = FoundEntries::after(contents.snapshot.clone());
         let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
         let end = contents.read_segments(&*disk, &mut |batch| {
@@ -269,7 +269,7 @@ impl Wal {
         let (at, snapshot_bytes) = (Position { term, index: last }, snapshot.as_ref().map_or(0, |found| found.bytes));
         let shared = Arc::new(Shared::new(options, membership.is_some(), at, log_bytes, snapshot_bytes));
         let open_member = |membership| {
-            Member::open(membership, Arc::clone(&shared), Arc::clone(&manifest), found, is_new, clock.now_us())
+            Member::open(membership, Arc::clone(&shared), Arc::clone(&manifest), found, is_new, Arc::clone(&clock))
         };
         let member = membership.map(open_member).transpose().map_err(WalError::Membership)?;
         let (on_disk, named, bytes) = (Arc::clone(&disk), Arc::clone(&manifest), options.segment_bytes);

@@ -24,8 +24,8 @@ impl WalReader {
         Ok(Self { disk, last: Position::default() })
     }
 
-    /// The server time that a restart would continue; `None` if the log has no entry and no snapshot. Reads all of the
-    /// log.
+    /// The server time that a restart, or in a cluster a new leader, would continue; `None` if the log has no entry and
+    /// no snapshot. Reads all of the log.
     ///
     /// # Errors
     /// [`WalError`]

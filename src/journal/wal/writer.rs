@@ -78,9 +78,8 @@ pub(crate) enum Task {
 }
 
 impl Writer {
-    pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Clock, member: Option<Member>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, member: Option<Member>) -> Self {
         let (synced_us, last_full_us, last_loss_us) = (clock.now_us(), i64::MIN, i64::MIN);
-        let (clock, batch) = (Arc::new(clock), vec![0; BATCH_HEAD]);
         Self {
             shared,
             log,
@@ -88,7 +87,7 @@ impl Writer {
             synced_us,
             last_full_us,
             last_loss_us,
-            batch,
+            batch: vec![0; BATCH_HEAD],
             unwritten: 0,
             has_begun_batch: false,
             member,
