@@ -4,6 +4,7 @@ use crate::acl::{DEFAULT, Users};
 use crate::engine::{Flow, ServerContext};
 use crate::pubsub::Kind;
 use crate::session::{Session, SessionFlags};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ServerContext<'_> {
@@ -27,11 +28,15 @@ impl ServerContext<'_> {
 
     fn close_forbidden_subscribers(&mut self, before: &Users, now: &Users) -> Flow {
         let pubsub = &self.engine.local.pubsub;
-        let is_forbidden = |session: &Session| {
+        let mut keeps_channels = BTreeMap::new();
+        let mut is_forbidden = |session: &Session| {
             let name = session.info.lock().user.clone();
             let name = name.as_deref().unwrap_or(DEFAULT);
             let (Some(old), Some(user)) = (before.find(name), now.find(name)) else { return false };
-            if Arc::ptr_eq(old, user) || user.keeps_channels_of(old) {
+            // Once for each user, because the comparison is quadratic in its patterns.
+            if Arc::ptr_eq(old, user)
+                || *keeps_channels.entry(name.to_vec()).or_insert_with(|| user.keeps_channels_of(old))
+            {
                 return false;
             }
             [Kind::Channel, Kind::Pattern, Kind::Shard].into_iter().any(|kind| {
