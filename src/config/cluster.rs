@@ -138,7 +138,8 @@ impl Config {
         }
         if self.repair {
             return Err(ConfigError::Other(
-                "A node of a cluster cannot start with --repair: the other nodes count on the records that this removes"
+                "A node of a cluster cannot start with --repair: the other nodes count on the records that this \
+                 removes. Empty its `dir`, start it, and send the command CLUSTER MEET that it logs"
                     .to_owned(),
             ));
         }

@@ -332,7 +332,7 @@ impl Local {
     /// Ends the wait of a client, without a reply; `None` if it does not wait.
     pub(super) fn remove_blocked_client(&mut self, id: ClientId, now: Millis) -> Option<BlockedClient> {
         let blocked = self.blocked_clients.remove(id, now)?;
-        // An owner keeps its place in the queue of a lock for a moment.
+        // The owner keeps its place in the queue of a lock, until a timer ends it.
         if let Some((at, ..)) = self.blocked_clients.lock_timers.first() {
             self.request_timer(*at);
         }

@@ -146,7 +146,7 @@ mod tests {
     fn a_long_lease_changes_no_other_field() {
         let info = LeaseInfo::begin(u64::MAX, Millis(0), at(i64::MAX), false);
         assert_eq!((info.client(), info.is_lock(), info.age_ms(Millis(160))), ((1 << 24) - 1, false, 160));
-        assert_eq!(info.age_ms(Millis(-1)), 0, "before its begin");
+        assert_eq!(info.age_ms(Millis(-1)), 0, "before its start");
     }
 
     #[test]

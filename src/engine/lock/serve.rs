@@ -111,11 +111,9 @@ impl Engine {
         }
     }
 
-    /// Ends the places in queues, the turns of Redisson's clients and the interrupted sessions whose time has passed.
-    /// Then serves the next owners.
+    /// Ends the places in queues and the turns of Redisson's clients whose time has passed, and serves the next owners.
     pub(in crate::engine) fn end_lock_turns(&mut self) {
         self.resume_postponed_locks();
-        self.local.session_locks.end_interrupted(self.replica.now);
         while let Some((db, key)) = self.local.blocked_clients.end_lock_timer(self.replica.now) {
             if self.replica.db_handle(db).peek(&key).is_some() {
                 continue;

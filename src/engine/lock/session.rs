@@ -34,12 +34,12 @@ const RELEASED_KEY_BYTES_MAX: usize = 256 << 10;
 const EXTENSION_DELAY_MAX_MS: i64 = 300;
 
 /// Identifies a client from its first session lock until its connection ends or it sends RESET.
-type SessionId = u64;
+type LockSessionId = u64;
 
 /// A lock that lasts as long as a connection.
 pub(super) struct SessionLock {
     /// The sessions that took or renewed it.
-    sessions: Vec<SessionId>,
+    sessions: Vec<LockSessionId>,
     db: usize,
     key: Box<[u8]>,
     /// When the engine extends the lease next.
@@ -50,18 +50,18 @@ pub(super) struct SessionLock {
 #[derive(Default)]
 pub(crate) struct SessionLocks {
     by_token: AHashMap<u64, SessionLock>,
-    by_session: BTreeSet<(SessionId, u64)>,
+    by_session: BTreeSet<(LockSessionId, u64)>,
     /// The time of the next extension and the token of each lock.
     extensions: BTreeSet<(Millis, u64)>,
     /// The item of `by_session` that [`Engine::forget_deleted_locks`] has checked last.
-    checked: (SessionId, u64),
+    checked: (LockSessionId, u64),
     /// The current session of each client that has one.
-    open: AHashMap<ClientId, SessionId>,
+    open: AHashMap<ClientId, LockSessionId>,
     /// Sessions whose connection was interrupted, each with the time at which it ends.
-    interrupted: BTreeSet<(Millis, SessionId)>,
+    interrupted: BTreeSet<(Millis, LockSessionId)>,
     /// Sessions that have ended, until the engine has released their locks.
-    ended: BTreeSet<SessionId>,
-    last_session: SessionId,
+    ended: BTreeSet<LockSessionId>,
+    last_session: LockSessionId,
 }
 
 impl SessionLocks {
@@ -76,7 +76,7 @@ impl SessionLocks {
         self.open.get(&client).is_some_and(|session| self.first_token(*session).is_some())
     }
 
-    fn first_token(&self, session: SessionId) -> Option<u64> {
+    fn first_token(&self, session: LockSessionId) -> Option<u64> {
         self.by_session.range((session, 0)..=(session, u64::MAX)).next().map(|(_, token)| *token)
     }
 
@@ -105,7 +105,7 @@ impl SessionLocks {
     }
 
     /// The session of `client`. Begins one if it has none.
-    fn session_of(&mut self, client: ClientId) -> SessionId {
+    fn session_of(&mut self, client: ClientId) -> LockSessionId {
         *self.open.entry(client).or_insert_with(|| {
             self.last_session += 1;
             self.last_session
@@ -113,7 +113,7 @@ impl SessionLocks {
     }
 
     /// The lock with this token lasts at least as long as `session`. Returns false if the lock is unknown.
-    fn add_session(&mut self, token: u64, session: SessionId) -> bool {
+    fn add_session(&mut self, token: u64, session: LockSessionId) -> bool {
         let Some(lock) = self.by_token.get_mut(&token) else { return false };
         if self.by_session.insert((session, token)) {
             lock.sessions.push(session);
@@ -153,7 +153,7 @@ impl SessionLocks {
     }
 
     /// Ends the interrupted sessions whose time has passed.
-    pub(super) fn end_interrupted(&mut self, now: Millis) {
+    pub(in crate::engine) fn end_interrupted(&mut self, now: Millis) {
         while let Some(&(at, session)) = self.interrupted.first().filter(|(at, _)| *at <= now) {
             self.interrupted.remove(&(at, session));
             self.ended.insert(session);
@@ -233,7 +233,7 @@ impl Engine {
             let SessionLock { sessions, db, key, .. } = &locks.by_token[&token];
             let (db, key) = (*db, key.clone());
             if self.replica.state.token(db, &key).is_some_and(|held| held.number == token) {
-                // A full disk can delay the release for longer than a lease.
+                // The lease of an ended session expires, because a full disk can delay its release.
                 if !sessions.iter().all(|session| locks.ended.contains(session)) {
                     self.start_session_lease(db, &key);
                 }
