@@ -17,7 +17,7 @@ use super::sandbox::SandboxKind;
 use super::shebang::{self, Flags};
 use super::stack::bytes;
 use super::vm::{self, RunStatus, Vm};
-use super::{Host, Interrupt, Limits, bytecode};
+use super::{Host, Interrupt, Limits, bytecode, compile};
 use crate::reply::Sink;
 
 /// A registered function. Valid for [`Functions::run`] until its library is replaced or deleted.
@@ -184,10 +184,10 @@ impl Functions {
         let outcome = unsafe {
             library::push_globals(l);
             self.vm.state().meter.infallible.set(false);
-            let status = vm::compile_text(l, body, c"@user_function".as_ptr());
+            let status = compile::compile_text(l, body, c"@user_function".as_ptr());
             self.vm.state().meter.infallible.set(true);
             if status != 0 {
-                Err([b"ERR Error compiling function: ", vm::compile_error(l)].concat())
+                Err([b"ERR Error compiling function: ", compile::compile_error(l)].concat())
             } else {
                 // With the deprecated API, a function can read its environment and change it.
                 let assigns = self.vm.limits.deprecated_api || bytecode::inspect(l).assigns_global;

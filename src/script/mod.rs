@@ -3,11 +3,11 @@
 //! [`Vm`] compiles, caches and runs scripts. A script reaches the server only through [`Host`]. This module uses no
 //! other module but [`crate::reply`] and the parser of quoted words. Only here is `unsafe` allowed.
 //!
-//! Reading order: `vm.rs` (one run from start to end), `call.rs` and `sink.rs` (`redis.call` and its reply),
-//! `return_value.rs` (from the script's return value to the client's reply), `sandbox.rs` (the globals that scripts
-//! see), `string_library.rs` and `pattern.rs` (pattern matching), `environment.rs` (fewer lookups and copies for short
-//! scripts), `string_table.rs` (each string once), `lib/` (cjson, cmsgpack, struct, bit); then `functions.rs` and
-//! `library.rs` (libraries of functions, which have a VM of their own).
+//! Reading order: `vm.rs` (one run from start to end), `compile.rs`, `call.rs` and `sink.rs` (`redis.call` and its
+//! reply), `return_value.rs` (from the script's return value to the client's reply), `sandbox.rs` (the globals that
+//! scripts see), `string_library.rs` and `pattern.rs` (pattern matching), `environment.rs` (fewer lookups and copies
+//! for short scripts), `string_table.rs` (each string once), `lib/` (cjson, cmsgpack, struct, bit); then `functions.rs`
+//! and `library.rs` (libraries of functions, which have a VM of their own).
 //!
 //! Invariant: a Lua error leaves a C function by `longjmp`, which runs no destructors. So no frame between the raise
 //! and the `lua_pcall` that catches it may own memory. While Rust code with destructors runs (the host, the sinks), the
@@ -19,6 +19,7 @@ mod brackets;
 mod bytecode;
 mod cache;
 mod call;
+mod compile;
 mod deprecated;
 mod environment;
 mod error;

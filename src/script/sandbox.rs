@@ -9,12 +9,9 @@ use std::ffi::c_int;
 use mlua::ffi::{self, lua_CFunction, lua_State};
 
 use super::proxy::{is_proxy, push_for_proxy, unwrap_proxy};
-use super::stack::{
-    add_function, add_text, bytes, check_bytes, is, push, push_field, raise_text, raise_with_position, set_field,
-};
+use super::stack::{add_function, add_text, bytes, is, push, push_field, raise_text, raise_with_position, set_field};
 use super::state::{STEPS_MAX, state};
-use super::vm::PIECE_BYTES;
-use super::{Limits, deprecated, error, lib, library, random, redis, string_library, variadic};
+use super::{Limits, compile, deprecated, error, lib, library, random, redis, string_library, variadic};
 
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 
@@ -124,8 +121,8 @@ unsafe fn replace_base(l: *mut lua_State) {
         add_function(l, b"setmetatable", setmetatable);
         add_function(l, b"pcall", error::pcall);
         add_function(l, b"xpcall", error::xpcall);
-        add_function(l, b"load", load);
-        add_function(l, b"loadstring", loadstring);
+        add_function(l, b"load", compile::load);
+        add_function(l, b"loadstring", compile::loadstring);
         replace_function(l, b"collectgarbage", Original::Collect, collectgarbage);
         replace_function(l, b"unpack", Original::Unpack, unpack);
     }
@@ -510,82 +507,5 @@ unsafe extern "C-unwind" fn collectgarbage(l: *mut lua_State) -> c_int {
         }
         error::count_steps(l, STEPS_MAX);
         original(l, Original::Collect)
-    }
-}
-
-unsafe extern "C-unwind" fn loadstring(l: *mut lua_State) -> c_int {
-    // SAFETY: as above.
-    unsafe {
-        let source = check_bytes(l, 1);
-        let name = ffi::luaL_optlstring(l, 2, source.as_ptr().cast(), std::ptr::null_mut());
-        let status = super::vm::compile_text(l, source, name);
-        return_compiled(l, status)
-    }
-}
-
-unsafe fn return_compiled(l: *mut lua_State, status: c_int) -> c_int {
-    // SAFETY: a function or an error text is on top.
-    unsafe {
-        if status == 0 {
-            return 1;
-        }
-        ffi::lua_pushnil(l);
-        ffi::lua_insert(l, -2);
-    }
-    2
-}
-
-unsafe extern "C-unwind" fn load(l: *mut lua_State) -> c_int {
-    // SAFETY: as above; the reader keeps its string in slot 3, and `progress` is plain data.
-    unsafe {
-        let name = ffi::luaL_optlstring(l, 2, c"=(load)".as_ptr(), std::ptr::null_mut());
-        ffi::luaL_checktype(l, 1, ffi::LUA_TFUNCTION);
-        ffi::lua_settop(l, 2);
-        push(l, b"");
-        let mut progress = LoadProgress { started: false, given: 0 };
-        let status = ffi::lua_load(l, read_piece, (&raw mut progress).cast(), name);
-        return_compiled(l, status)
-    }
-}
-
-/// What `load` has given to Lua.
-struct LoadProgress {
-    started: bool,
-    /// The number of bytes of the string in slot 3.
-    given: usize,
-}
-
-/// The reader function of `load`. It returns a space first, so Lua does not take the rest for bytecode.
-unsafe extern "C-unwind" fn read_piece(
-    l: *mut lua_State,
-    ud: *mut std::ffi::c_void,
-    len: *mut usize,
-) -> *const std::ffi::c_char {
-    // SAFETY: `ud` is the progress of `load`, whose frame is below; slots 1 and 3 are those of that frame.
-    unsafe {
-        let progress = &mut *ud.cast::<LoadProgress>();
-        if !std::mem::replace(&mut progress.started, true) {
-            *len = 1;
-            return c" ".as_ptr();
-        }
-        error::count_steps(l, progress.given.min(PIECE_BYTES));
-        if progress.given == bytes(l, 3).len() {
-            ffi::luaL_checkstack_(l, 2, c"too many nested functions".as_ptr());
-            ffi::lua_pushvalue(l, 1);
-            ffi::lua_call(l, 0, 1);
-            if is(l, -1, ffi::LUA_TNIL) {
-                *len = 0;
-                return std::ptr::null();
-            }
-            if ffi::lua_isstring(l, -1) == 0 {
-                raise_with_position(l, c"reader function must return a string");
-            }
-            ffi::lua_replace(l, 3);
-            progress.given = 0;
-        }
-        let rest = &bytes(l, 3)[progress.given..];
-        *len = rest.len().min(PIECE_BYTES);
-        progress.given += *len;
-        rest.as_ptr().cast()
     }
 }

@@ -1,7 +1,6 @@
 //! The VM: compiles a script once, runs it often.
 
-use std::cell::Cell;
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::c_int;
 use std::fmt;
 use std::panic::resume_unwind;
 use std::ptr::NonNull;
@@ -9,13 +8,14 @@ use std::ptr::NonNull;
 use mlua::ffi::{self, lua_State};
 
 use super::cache::Cache;
+use super::compile::{compile_error, compile_text};
 use super::environment::Environment;
 use super::proxy::unwrap_proxy;
 use super::sandbox::SandboxKind;
 use super::shebang::{self, Flags};
-use super::stack::{add_text, array_capacity, bytes, is, push, push_field, set_field};
-use super::state::{State, state};
-use super::{Host, Limits, brackets, bytecode, error, memory, return_value, sandbox};
+use super::stack::{add_text, array_capacity, push, push_field, set_field};
+use super::state::State;
+use super::{Host, Limits, bytecode, error, memory, return_value, sandbox};
 use crate::reply::Sink;
 
 /// The name of a script: the SHA-1 of its text in 40 lower-case hexadecimal digits.
@@ -506,74 +506,6 @@ pub(super) unsafe fn push_list(l: *mut lua_State, items: &[&[u8]]) {
             push(l, item);
             ffi::lua_rawseti_(l, -2, index);
         }
-    }
-}
-
-/// Compiles text, never bytecode: the first byte that Lua gets is a space. Returns Lua's status and pushes the function
-/// or the error. If Lua refuses nested brackets, tries again with other bracket levels.
-///
-/// # Safety
-/// `name` is a C string; the stack has two free slots.
-pub(super) unsafe fn compile_text(l: *mut lua_State, source: &[u8], name: *const c_char) -> c_int {
-    // SAFETY: by contract. `lua_load` catches every error, so this frame may own the changed text.
-    unsafe {
-        let status = load_source(l, source, name);
-        if status != ffi::LUA_ERRSYNTAX || !bytes(l, -1).ends_with(brackets::NESTING_ERROR) {
-            return status;
-        }
-        ffi::lua_pop(l, 1);
-        load_source(l, &brackets::change_levels(source), name)
-    }
-}
-
-/// The text of the error that [`compile_text`] has left on top.
-///
-/// # Safety
-/// The error is on top, and stays there while the text is in use.
-pub(super) unsafe fn compile_error<'a>(l: *mut lua_State) -> &'a [u8] {
-    // SAFETY: by contract.
-    unsafe {
-        match state(l).killed.get() {
-            true => state(l).kill_message.get().as_bytes(),
-            false if is(l, -1, ffi::LUA_TSTRING) => bytes(l, -1),
-            false => b"unknown",
-        }
-    }
-}
-
-/// Lua gets a source in pieces of this size. Between them it can be interrupted.
-pub(super) const PIECE_BYTES: usize = 16 << 10;
-
-unsafe fn load_source(l: *mut lua_State, source: &[u8], name: *const c_char) -> c_int {
-    // SAFETY: the reader hands out pieces of the source, which outlives the call; its cells are plain data.
-    unsafe {
-        let reader = SourceReader { started: Cell::new(false), rest: Cell::new(source), piece_len: Cell::new(0) };
-        ffi::lua_load(l, read_piece, (&raw const reader).cast_mut().cast(), name)
-    }
-}
-
-struct SourceReader<'a> {
-    started: Cell<bool>,
-    rest: Cell<&'a [u8]>,
-    /// The length of the piece that Lua compiles.
-    piece_len: Cell<usize>,
-}
-
-unsafe extern "C-unwind" fn read_piece(l: *mut lua_State, ud: *mut c_void, len: *mut usize) -> *const c_char {
-    // SAFETY: `ud` is the `SourceReader` of `load_source`. This frame owns nothing, and `lua_load` catches errors.
-    unsafe {
-        let reader = &*ud.cast::<SourceReader<'_>>();
-        if !reader.started.replace(true) {
-            *len = 1;
-            return c" ".as_ptr();
-        }
-        error::count_steps(l, reader.piece_len.get());
-        let rest = reader.rest.get();
-        let (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES));
-        reader.rest.set(rest);
-        reader.piece_len.set(piece.len());
-        *len = piece.len();
-        piece.as_ptr().cast()
     }
 }
 

@@ -172,3 +172,10 @@ fn deeply_nested_reply_ends_at_the_stack_limit() {
         }
     });
 }
+
+#[test]
+fn source_with_too_many_lines_fails_to_compile() {
+    let source = "local lines = string.rep('\\n', 2^20) return select(2, load(function() return lines end))";
+    let reply = eval(&mut Vm::new(Limits::default()), &mut Stub::default(), source);
+    assert_eq!(error(reply), "ERR chunk is longer than 1 GB");
+}
