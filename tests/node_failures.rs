@@ -106,3 +106,14 @@ fn writes_in_flight_leave_the_reserve_of_the_followers() {
     assert!(refused > 0);
     assert_eq!(client.ask("SET lock a IFEQ a PX 60000"), "+OK");
 }
+
+#[test]
+fn long_script_is_not_sent_to_full_followers() {
+    let Some((cluster, _disks)) = with_full_followers("script-followers") else { return };
+    let mut client = cluster.connect_to_leader();
+    std::thread::sleep(Duration::from_secs(1));
+    let script = format!("return 1 --{}", "x".repeat(36_000_000));
+    client.send_raw(&redis::cmd("EVAL_RO").arg(script).arg(0).get_packed_command());
+    assert_eq!(client.reply_within(SOON).as_deref(), Some(":1"));
+    assert_eq!(client.ask("SET lock a IFEQ a PX 60000"), "+OK");
+}

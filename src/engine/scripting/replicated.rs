@@ -18,7 +18,7 @@ impl Engine {
     pub(super) fn replicate_script(&mut self, sha: &Sha, text: &[u8], source: ScriptSource) {
         if self.replicates_scripts() {
             self.replica.recorder.touch_libraries();
-            if self.check_journal(WriteClass::Growth).is_ok() {
+            if self.check_journal(WriteClass::Growth).is_ok() && self.check_entry_size(text.len()).is_ok() {
                 self.replica.state.scripts.add(&mut self.replica.recorder, &sha.0, text, source);
             }
         }
