@@ -12,6 +12,7 @@ use crate::command::CommandError;
 use crate::config::Config;
 use crate::journal::{Position, WriteClass};
 use crate::keyspace::SettingChange;
+use crate::session::SessionFlags;
 use std::sync::Arc;
 
 /// The settings and users of this node's own files.
@@ -90,6 +91,7 @@ impl Engine {
         self.set_users(users);
         self.finish_command();
         for session in self.open_sessions() {
+            session.set_flags(SessionFlags::INTERRUPTED);
             self.kill(&session);
         }
         Ok(self.journal.last())

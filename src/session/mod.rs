@@ -66,8 +66,8 @@ bitflags::bitflags! {
         const SESSION_LOCK = 1 << 17;
         /// The client has got a message since it last sent RESET.
         const HAD_MESSAGES = 1 << 18;
-        /// The connection ends because a node of the cluster hangs, has failed or stops. Its client keeps its session
-        /// locks for `lock-session-timeout`, so that it can connect again.
+        /// The connection ends because of the cluster, for example because a node has failed. Its client keeps its
+        /// session locks for `lock-session-timeout`, so that it can connect again.
         const INTERRUPTED = 1 << 19;
     }
 }
