@@ -15,7 +15,7 @@ pub(crate) enum Mistake {
     ReadByLease,
     /// A node runs a command without checking that it leads.
     ExecuteUnasked,
-    /// A leader proposes entries that it executed in an earlier term.
+    /// A node is elected before it has rebuilt its State, and proposes entries that it executed in an earlier term.
     ProposeLater,
     /// A node confirms entries before they are durable.
     ConfirmBeforeSync,

@@ -9,7 +9,7 @@ use super::{
 use crate::journal::mistake::{Mistake, is_made};
 use bytes::Bytes;
 use raft::eraftpb::{self, Entry, EntryType, Message, MessageType};
-use raft::{Config, RawNode, ReadOnlyOption, StateRole};
+use raft::{Config, Progress, ProgressState, RawNode, ReadOnlyOption, StateRole};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +68,12 @@ pub(in crate::journal) struct Saved {
 
 /// A node that has not answered the leader for so many ticks can store no entries.
 const SILENT_TICKS: u32 = 100;
+/// A leader steps down if it can commit nothing for so many ticks, because no client can renew a lock meanwhile.
+const STALLED_TICKS_MAX: u64 = 200;
+/// The least time between two attempts to send a long entry to a follower whose log is unknown.
+const RESEND_TICKS: u64 = 100;
+/// Both times are longer by one tick for so many bytes of entries.
+const BYTES_PER_TICK: u64 = 100_000;
 
 /// A Raft node without I/O, clock or threads.
 pub(in crate::journal) struct Core {
@@ -84,6 +90,10 @@ pub(in crate::journal) struct Core {
     /// What [`Outgoing::set_space`] has told this leader, and at which tick. A new leader assumes that all other
     /// nodes have space.
     space: BTreeMap<NodeId, (Space, u32)>,
+    /// The last committed entry, and for how many ticks this leader has waited to commit the next one.
+    stall: (u64, u64),
+    /// For each follower: the term and the index of the last long probe, and the tick at which it was sent.
+    long_probes: BTreeMap<NodeId, ((u64, u64), u32)>,
 }
 
 impl Core {
@@ -131,6 +141,8 @@ impl Core {
             ticks: 0,
             earlier_last: u64::MAX,
             space: BTreeMap::new(),
+            stall: (0, 0),
+            long_probes: BTreeMap::new(),
         };
         if is_alone {
             // No other node can object, so it need not wait for the election timeout.
@@ -149,9 +161,10 @@ impl Core {
         }
     }
 
-    /// Time has passed.
-    pub(in crate::journal) fn tick(&mut self) {
-        if self.options.is_founder || self.status().last > 0 {
+    /// Time has passed. While `is_loading`, this node could serve no client, so it lets others be elected.
+    pub(in crate::journal) fn tick(&mut self, is_loading: bool) {
+        self.step_down_if_stalled();
+        if self.status().leads || !is_loading && (self.options.is_founder || self.status().last > 0) {
             self.node.tick();
         } else {
             // It votes, but does not stand for election.
@@ -171,6 +184,35 @@ impl Core {
             self.earlier_last = self.node.raft.raft_log.last_index();
         }
         self.promote_learner();
+    }
+
+    /// A follower that lags or has a full disk answers heartbeats, so the crate does not notice that no majority stores
+    /// entries. If a majority has no space at all, the engine appends none.
+    fn step_down_if_stalled(&mut self) {
+        let Status { leads, last, committed, .. } = self.status();
+        let waits =
+            leads && committed == self.stall.0 && (last > committed || self.majority_space().reserve_bytes == 0);
+        self.stall = (committed, if waits { self.stall.1 + 1 } else { 0 });
+        if waits && self.stall.1 > STALLED_TICKS_MAX + self.node.store().bytes_after(committed) / BYTES_PER_TICK {
+            self.step_down();
+        }
+    }
+
+    /// Whether `message` repeats a long entry that is probably still on its way. While the crate probes the log of a
+    /// follower, it repeats its message after each answer to a heartbeat.
+    fn is_early_repeat(&mut self, message: &Message) -> bool {
+        let bytes: u64 = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        let is_probe = |progress: &Progress| progress.state == ProgressState::Probe;
+        if bytes <= MESSAGE_BYTES || !self.node.raft.prs().get(message.to).is_some_and(is_probe) {
+            return false;
+        }
+        let probe = (message.term, message.index);
+        let is_recent = |at: u32| u64::from(self.ticks - at) < RESEND_TICKS + bytes / BYTES_PER_TICK;
+        let is_repeat = self.long_probes.get(&message.to).is_some_and(|(last, at)| *last == probe && is_recent(*at));
+        if !is_repeat {
+            self.long_probes.insert(message.to, (probe, self.ticks));
+        }
+        is_repeat
     }
 
     /// Ends the leadership of this node, unless no other node votes, or it has served no client yet.
@@ -401,7 +443,8 @@ impl Core {
         let mut work = Work { number: ready.number(), ..Work::default() };
         let number = |context: &[u8]| u64::from_le_bytes(context.try_into().expect("a question has eight bytes"));
         work.confirmed = ready.take_read_states().iter().map(|state| number(&state.request_ctx)).max();
-        work.messages = ready.take_messages().into_iter().map(Outgoing).collect();
+        let messages = ready.take_messages().into_iter().filter(|message| !self.is_early_repeat(message));
+        work.messages = messages.map(Outgoing).collect();
         let store = self.node.mut_store();
         if let Some(hard_state) = ready.hs() {
             store.set_hard_state(hard_state.clone());
@@ -454,15 +497,4 @@ fn from_entry(entry: &Entry) -> RaftEntry {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn node_with_an_older_copy_of_its_log_stops() {
-        let mut core = Core::new(Options::new(1, Members::voting([1, 2, 3]), 0), Saved::default());
-        let mut heartbeat = Message { to: 1, from: 2, term: 5, commit: 7, ..Message::default() };
-        heartbeat.set_msg_type(MessageType::MsgHeartbeat);
-        let (_, bytes) = Outgoing(heartbeat).encode().expect("a type that is sent");
-        assert!(core.receive(2, bytes.into()).is_err());
-    }
-}
+mod tests;

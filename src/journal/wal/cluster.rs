@@ -108,13 +108,15 @@ pub(super) struct Cluster {
     state: Mutex<State>,
     /// The engine has executed entries that may be replaced.
     is_lost: AtomicBool,
+    /// The engine reads the log to rebuild its State.
+    is_reading: AtomicBool,
 }
 
 impl Cluster {
     /// A node that starts with these committed entries.
     pub(super) fn new(term: u32, committed: Committed) -> Self {
         let state = State { term, committed, applied: committed, revealed: committed.index, ..State::default() };
-        Self { state: Mutex::new(state), is_lost: AtomicBool::new(false) }
+        Self { state: Mutex::new(state), ..Self::default() }
     }
 
     // The log's thread.
@@ -253,6 +255,19 @@ impl Cluster {
 
     pub(super) fn is_lost(&self) -> bool {
         self.is_lost.load(Ordering::Acquire)
+    }
+
+    /// Whether the engine rebuilds its State, or must do so. That can take seconds.
+    pub(super) fn is_loading(&self) -> bool {
+        self.is_lost() || self.is_reading.load(Ordering::Acquire)
+    }
+
+    /// Calls `read`, which rebuilds State from the log.
+    pub(super) fn while_reading<T>(&self, read: impl FnOnce() -> T) -> T {
+        self.is_reading.store(true, Ordering::Release);
+        let result = read();
+        self.is_reading.store(false, Ordering::Release);
+        result
     }
 
     #[cfg(test)]

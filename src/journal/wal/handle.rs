@@ -39,9 +39,14 @@ impl NodeHandle {
         !self.shared.refuses_writes()
     }
 
+    /// Whether the engine rebuilds its State, or must do so. No other thread can use the engine meanwhile.
+    pub fn is_loading(&self) -> bool {
+        self.cluster.is_loading()
+    }
+
     /// Whether the engine has applied all committed entries, except a few that need less than a millisecond.
     pub fn has_applied_entries(&self) -> bool {
-        self.cluster.waiting_bytes() < 1 << 16
+        !self.is_loading() && self.cluster.waiting_bytes() < 1 << 16
     }
 
     /// The number of the last committed entry.

@@ -410,8 +410,9 @@ impl Journal for Wal {
             self.shared.wait_until_durable(self.last()).map_err(|error| error.to_string())?;
             None
         };
-        let contents = Contents::find(&*self.disk, self.checked.take()).map_err(|error| error.to_string())?;
-        let last = contents.read(&*self.disk, committed, take).map_err(|error| error.to_string())?;
+        let mut read = || Contents::find(&*self.disk, self.checked.take())?.read(&*self.disk, committed, take);
+        let last = if let Some(cluster) = &self.cluster { cluster.while_reading(read) } else { read() };
+        let last = last.map_err(|error| error.to_string())?;
         if committed.is_none() && last != self.last {
             return Err(format!("someone has changed the log: it ends with record {last}, not {}", self.last));
         }

@@ -308,6 +308,10 @@ impl Cluster {
     fn receive(&self, from: NodeId, message: Bytes) {
         if let Some(log) = self.log.get() {
             log.receive(from, message);
+            // Until the engine has loaded its data, no thread calls `follow`. Clients must not wait for that.
+            if log.is_loading() && log.leader().node != self.node {
+                self.set_leadership(false);
+            }
         }
     }
 
@@ -344,8 +348,12 @@ impl Cluster {
 
     /// Must be called after each change of the journal.
     pub(in crate::server) fn follow(&self, engine: &Engine) {
+        self.set_leadership(engine.leads());
+    }
+
+    fn set_leadership(&self, engine_leads: bool) {
         let leadership = match self.follow_leader().node {
-            _ if engine.leads() && !self.is_silent() => Leadership::Own,
+            _ if engine_leads && !self.is_silent() => Leadership::Own,
             leader if leader == 0 || leader == self.node => Leadership::Unknown,
             leader => Leadership::Peer(leader),
         };

@@ -1,0 +1,89 @@
+//! One node, whose messages the test writes.
+
+use super::*;
+
+#[test]
+fn node_with_an_older_copy_of_its_log_stops() {
+    let mut core = Core::new(Options::new(1, Members::voting([1, 2, 3]), 0), Saved::default());
+    let mut heartbeat = Message { to: 1, from: 2, term: 5, commit: 7, ..Message::default() };
+    heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+    let (_, bytes) = Outgoing(heartbeat).encode().expect("a type that is sent");
+    assert!(core.receive(2, bytes.into()).is_err());
+}
+
+fn receive(core: &mut Core, kind: MessageType, message: Message) {
+    let mut message = Message { to: 1, from: 2, ..message };
+    message.set_msg_type(kind);
+    let (_, bytes) = Outgoing(message).encode().expect("a type that is sent");
+    core.receive(2, bytes.into()).expect("a sound log");
+}
+
+/// Does all work at once, and returns the messages.
+fn work(core: &mut Core) -> Vec<Message> {
+    let mut messages = Vec::new();
+    while let Some(work) = core.poll() {
+        core.persisted(work.number);
+        messages.extend(work.messages.into_iter().chain(work.messages_when_durable).map(|message| message.0));
+    }
+    messages
+}
+
+fn founder() -> Core {
+    Core::new(Options { is_founder: true, ..Options::new(1, Members::voting([1, 2, 3]), 0) }, Saved::default())
+}
+
+/// Node 1 after node 2 has elected it, and has stored its first entry. Node 3 does not answer.
+fn leader() -> Core {
+    let mut core = founder();
+    (0..50).for_each(|_| core.tick(false));
+    for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
+        receive(&mut core, kind, Message { term: 1, ..Message::default() });
+        work(&mut core);
+    }
+    receive(&mut core, MessageType::MsgAppendResponse, Message { term: 1, index: 1, ..Message::default() });
+    work(&mut core);
+    assert!(core.status().accepts);
+    core
+}
+
+/// Node 2 answers heartbeats during these ticks, but stores no entry. Returns the messages of the leader.
+fn pass(core: &mut Core, ticks: u64) -> Vec<Message> {
+    let tick = |_| {
+        core.tick(false);
+        receive(core, MessageType::MsgHeartbeatResponse, Message { term: 1, ..Message::default() });
+        work(core)
+    };
+    (0..ticks).flat_map(tick).collect()
+}
+
+#[test]
+fn loading_node_does_not_stand_for_election() {
+    let mut core = founder();
+    (0..200).for_each(|_| core.tick(true));
+    assert!(work(&mut core).is_empty());
+    core.tick(false);
+    assert!(!work(&mut core).is_empty());
+}
+
+#[test]
+fn leader_steps_down_if_no_majority_stores_its_entry() {
+    let mut core = leader();
+    pass(&mut core, 2 * STALLED_TICKS_MAX);
+    assert!(core.status().leads, "it has nothing to commit");
+    core.propose(Bytes::from_static(b"entry"));
+    pass(&mut core, STALLED_TICKS_MAX);
+    assert!(core.status().leads);
+    pass(&mut core, 2);
+    assert!(!core.status().leads);
+}
+
+#[test]
+fn leader_does_not_repeat_a_long_probe_after_each_heartbeat() {
+    let mut core = leader();
+    core.propose(vec![0; 2 * MESSAGE_BYTES as usize].into());
+    work(&mut core);
+    core.node.report_unreachable(2);
+    let long = |messages: Vec<Message>| messages.iter().filter(|it| it.to == 2 && !it.entries.is_empty()).count();
+    assert_eq!(long(pass(&mut core, RESEND_TICKS)), 1);
+    assert_eq!(long(pass(&mut core, RESEND_TICKS / 2)), 1, "the first one may be lost");
+}
