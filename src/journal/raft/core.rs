@@ -163,7 +163,6 @@ impl Core {
 
     /// Time has passed. While `is_loading`, this node could serve no client, so it lets others be elected.
     pub(in crate::journal) fn tick(&mut self, is_loading: bool) {
-        self.step_down_if_stalled();
         if self.status().leads || !is_loading && (self.options.is_founder || self.status().last > 0) {
             self.node.tick();
         } else {
@@ -186,13 +185,16 @@ impl Core {
         self.promote_learner();
     }
 
+    /// Must be called with each tick, and with the number of ticks that were due: a slow disk makes the caller skip
+    /// some.
+    ///
     /// A follower that lags or has a full disk answers heartbeats, so the crate does not notice that no majority stores
     /// entries. If a majority has no space at all, the engine appends none.
-    fn step_down_if_stalled(&mut self) {
+    pub(in crate::journal) fn step_down_if_stalled(&mut self, due_ticks: u64) {
         let Status { leads, last, committed, .. } = self.status();
         let waits =
             leads && committed == self.stall.0 && (last > committed || self.majority_space().reserve_bytes == 0);
-        self.stall = (committed, if waits { self.stall.1 + 1 } else { 0 });
+        self.stall = (committed, if waits { self.stall.1 + due_ticks } else { 0 });
         if waits && self.stall.1 > STALLED_TICKS_MAX + self.node.store().bytes_after(committed) / BYTES_PER_TICK {
             self.step_down();
         }

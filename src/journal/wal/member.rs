@@ -3,7 +3,7 @@
 //! Term and vote go into the manifest, entries into the log. Messages that promise something leave when it is durable.
 
 use super::cluster::{Cluster, Committed, Snapshot};
-use super::disk::is_full;
+use super::disk::{is_full, unless_full};
 use super::frame::{BATCH_HEAD, Batch, Place, count_records};
 use super::log::{Log, PIECE_BYTES};
 use super::log_warning;
@@ -163,6 +163,7 @@ impl Member {
             if self.has_paused.take() {
                 self.core.step_down();
             }
+            self.core.step_down_if_stalled(((now_us - self.ticked_us) / TICK_US).unsigned_abs());
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
             self.ticked_us = now_us;
             self.core.tick(self.cluster.is_loading() && !is_made(Mistake::ProposeLater));
@@ -331,6 +332,12 @@ impl Member {
             self.report_durable();
         }
         self.work(log)
+    }
+
+    /// Writes to the disk if this node leads. If the disk hangs, the node then sends no heartbeats, and another one
+    /// leads.
+    pub(super) fn probe_disk(&self) -> io::Result<()> {
+        if self.core.status().leads { self.manifest.update(|_| ()).or_else(unless_full) } else { Ok(()) }
     }
 
     /// Fails if someone has deleted a file that a restart needs. Writes to such a file succeed, but the node must not

@@ -79,7 +79,29 @@ impl Stepper {
 mod tests {
     use super::*;
     use crate::journal::RaftOptions;
-    use crate::time::Millis;
+    use crate::time::{LoggedTime, Machine, Millis};
+
+    /// The engine opens files, too. If it hangs on the disk first, it appends no entry that the writer would hang on.
+    #[test]
+    fn a_leader_writes_to_its_disk_while_its_engine_is_silent() {
+        let options = RaftOptions { is_founder: true, ..RaftOptions::new(7, Members::voting([7]), 1) };
+        let (disk, machine) = (Simulated::default(), Machine::manual(Millis(0)));
+        let clock = Clock::resume(machine.clone(), LoggedTime::default());
+        let membership = Membership { options, send: Arc::new(|_, _| ()) };
+        let (_wal, mut writer) = Stepper::open(&disk, &WalOptions::default(), clock, membership).expect("no log");
+        let mut works_after = |us| {
+            machine.advance_us(us);
+            while let Next::Perform(task) = writer.next() {
+                if !writer.perform(task) {
+                    return false;
+                }
+            }
+            true
+        };
+        assert!(works_after(100_000) && works_after(100_000));
+        disk.fail_after(0);
+        assert!(works_after(1_000_000) && !works_after(1_000_000));
+    }
 
     /// On a slow disk, new messages arrive during each sync.
     #[test]

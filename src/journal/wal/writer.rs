@@ -29,6 +29,8 @@ const SECOND_US: i64 = 1_000_000;
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 /// Time between two checks whether a background sync has ended.
 const POLL_US: i64 = 5_000;
+/// If the engine of a Raft node has asked for no [`Task::Check`] for so long, it may be waiting for a disk that hangs.
+const ENGINE_SILENCE_US: i64 = 1_500_000;
 /// Larger buffers are freed after use.
 const KEPT_BYTES: usize = 4 << 20;
 
@@ -42,6 +44,8 @@ pub(super) struct Writer {
     last_full_us: i64,
     /// When the writer last discarded a batch.
     last_loss_us: i64,
+    /// When the engine last asked for a [`Task::Check`], or the writer probed the disk instead.
+    last_check_us: i64,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
@@ -87,6 +91,7 @@ impl Writer {
             synced_us,
             last_full_us,
             last_loss_us,
+            last_check_us: synced_us,
             batch: vec![0; BATCH_HEAD],
             unwritten: 0,
             has_begun_batch: false,
@@ -238,7 +243,10 @@ impl Writer {
                 self.prepare();
                 Ok(())
             }
-            Task::Check if self.member.is_some() => Member::fail_if_deleted(self.log.deleted_file()),
+            Task::Check if self.member.is_some() => {
+                self.last_check_us = self.clock.now_us();
+                Member::fail_if_deleted(self.log.deleted_file())
+            }
             Task::Check => {
                 if self.left_us(self.last_loss_us, AFTER_LOSS_US) <= 0 {
                     self.shared.admit_large_entries();
@@ -335,6 +343,10 @@ impl Writer {
     /// Passes all input to the Raft node.
     fn step(&mut self) -> io::Result<()> {
         let member = self.member.as_mut().expect("only a node of a cluster takes steps");
+        if self.clock.now_us() - self.last_check_us > ENGINE_SILENCE_US {
+            self.last_check_us = self.clock.now_us();
+            member.probe_disk()?;
+        }
         let mut input = Input::default();
         {
             let mut queue = self.shared.queue();
