@@ -157,7 +157,15 @@ class Cluster:
         # More than nodes keep for others.
         for _ in range(20):
             connection.ask("SET", "large", chance.randbytes(1_000_000))
-        connection.ask("BGREWRITEAOF")
+        end = time.monotonic() + 20
+        while True:
+            try:
+                return connection.ask("BGREWRITEAOF")
+            except RuntimeError as error:
+                # The leader also compacts by itself.
+                if "already in progress" not in str(error) or time.monotonic() > end:
+                    raise
+                time.sleep(0.05)
 
     def change_clocks(self, chance):
         for each in self.clocks:
