@@ -1,8 +1,7 @@
 //! Hostile, slow and interrupted clients must not affect others.
 
-use crate::harness::{Connection, Scratch, Server};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Connection, Scratch, Server, send_signal};
+use nix::sys::signal::Signal;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::process::ExitStatusExt;
@@ -271,21 +270,16 @@ fn timeout_spares_waiting_and_slow_clients() {
     assert_eq!(holder.ask("LOCK lock holder SESSION"), token);
 }
 
-/// Sends a signal to the server.
-fn signal(server: &Server, signal: Signal) {
-    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), signal).expect("it runs");
-}
-
 /// A client whose connection closes loses its locks of `LOCK .. SESSION`.
 #[test]
 fn timeout_spares_clients_that_sent_requests_to_a_stopped_server() {
     let server = Server::start(&["--timeout", "1"]);
     let mut clients: Vec<_> = (0..300).map(|_| server.connect()).collect();
     clients.iter_mut().for_each(|client| assert_eq!(client.ask("PING"), "+PONG"));
-    signal(&server, Signal::SIGSTOP);
+    send_signal(server.pid(), Signal::SIGSTOP);
     clients.iter_mut().for_each(|client| client.send("PING"));
     std::thread::sleep(Duration::from_millis(2500));
-    signal(&server, Signal::SIGCONT);
+    send_signal(server.pid(), Signal::SIGCONT);
     clients.iter_mut().for_each(|client| assert_eq!(client.reply(), "+PONG"));
 }
 

@@ -1,8 +1,7 @@
 //! Two servers cannot use one directory.
 
-use crate::harness::{Connection, Scratch, Server, command, free_port};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal};
+use nix::sys::signal::Signal;
 use std::os::unix::fs::symlink;
 use std::process::Stdio;
 use std::time::Duration;
@@ -27,10 +26,6 @@ fn refusal(options: &[&str]) -> String {
     String::from_utf8(output.stderr).expect("text")
 }
 
-fn terminate(pid: u32, signal: Signal) {
-    kill(Pid::from_raw(i32::try_from(pid).expect("a pid")), signal).expect("it runs");
-}
-
 #[test]
 fn second_server_in_a_directory_does_not_start() {
     let dir = Scratch::new("two-servers");
@@ -49,7 +44,7 @@ fn second_server_in_a_directory_does_not_start() {
         }
     }
     assert_eq!(first.connect().ask("GET lock"), "\"owner\"");
-    terminate(first.pid(), Signal::SIGKILL);
+    send_signal(first.pid(), Signal::SIGKILL);
     assert!(first.end_within(SOON).is_some());
     let next = Server::start(&["--dir", other, "--appendonly", "yes"]);
     assert_eq!(next.connect().ask("GET lock"), "\"owner\"");
@@ -79,11 +74,11 @@ fn server_does_not_write_to_the_directory_that_replaced_its_own() {
     let first = Server::start(&options);
     let mut client = first.connect();
     assert_eq!(client.ask("SET lock first"), "+OK");
-    terminate(first.pid(), Signal::SIGSTOP);
+    send_signal(first.pid(), Signal::SIGSTOP);
     std::fs::rename(&data, dir.path().join("old")).and_then(|()| std::fs::create_dir(&data)).expect("a directory");
     let second = Server::start(&options);
     assert_eq!(second.connect().ask("SET lock second"), "+OK");
-    terminate(first.pid(), Signal::SIGCONT);
+    send_signal(first.pid(), Signal::SIGCONT);
     client.ask("BGREWRITEAOF");
     let deadline = std::time::Instant::now() + SOON;
     while !client.ask("SET lock first").contains("is in use by another holdfast server") {
@@ -128,7 +123,7 @@ fn server_in_the_background_locks_its_directory() {
     let text = refusal(&[&options[..], &pid_option].concat());
     assert!(text.contains(&format!("pid {pid} on host ")), "{text}");
     let kept = std::fs::read_to_string(&pid_file).expect("a pid file");
-    terminate(pid, Signal::SIGKILL);
+    send_signal(pid, Signal::SIGKILL);
     assert_eq!(kept.trim(), pid.to_string(), "a refused server leaves the pid file alone");
 }
 

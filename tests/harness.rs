@@ -1,6 +1,8 @@
 //! Starts the binary under test and sends requests to it.
 
 use crate::text;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -242,4 +244,9 @@ impl Connection {
             }
         }
     }
+}
+
+/// Sends a signal to a process that runs.
+pub(crate) fn send_signal(pid: u32, signal: Signal) {
+    kill(Pid::from_raw(i32::try_from(pid).expect("a pid")), signal).expect("it runs");
 }

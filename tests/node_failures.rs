@@ -2,14 +2,9 @@
 
 use crate::cluster::{Cluster, SOON};
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, Server};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Connection, Server, send_signal};
+use nix::sys::signal::Signal;
 use std::time::Duration;
-
-fn signal(cluster: &Cluster, node: usize, signal: Signal) {
-    kill(Pid::from_raw(cluster.pid(node).cast_signed()), signal).expect("it runs");
-}
 
 #[test]
 fn session_lock_outlives_the_follower_that_forwards_its_connection() {
@@ -22,7 +17,7 @@ fn session_lock_outlives_the_follower_that_forwards_its_connection() {
         drop(leaving);
         let mut other = cluster.connect_to_leader();
         assert!(other.ask_within("LOCK left b PX 1 BLOCK 0", SOON).is_some_and(|reply| reply.starts_with(':')));
-        signal(&cluster, follower, stop);
+        send_signal(cluster.pid(follower), stop);
         cluster.wait_for_exit(follower);
         assert_eq!(other.ask(&format!("LOCK {stop} b PX 1000 BLOCK 500")), "nil");
         assert_eq!(other.ask(&format!("LOCK {stop} a SESSION XX")), token);
@@ -37,9 +32,9 @@ fn leases_do_not_run_while_the_leader_hangs_and_no_other_node_can_lead() {
     let leader = cluster.leader();
     cluster.kill((leader + 1) % 3);
     assert_eq!(cluster.connect_to_leader().ask("SET lock a NX PX 4000"), "+OK");
-    signal(&cluster, leader, Signal::SIGSTOP);
+    send_signal(cluster.pid(leader), Signal::SIGSTOP);
     std::thread::sleep(Duration::from_millis(4500));
-    signal(&cluster, leader, Signal::SIGCONT);
+    send_signal(cluster.pid(leader), Signal::SIGCONT);
     assert_eq!(cluster.connect_to_leader().ask("GET lock"), "\"a\"");
 }
 
