@@ -59,11 +59,11 @@ unsafe extern "C-unwind" fn read_source(l: *mut lua_State, ud: *mut c_void, len:
     }
 }
 
-/// What Lua has got of a source, which consists of one or more strings.
+/// The number of bytes that Lua has read of a source. A source consists of one or more strings.
 #[derive(Default)]
 struct Progress {
     total_bytes: usize,
-    /// The bytes of the current string.
+    /// The bytes that Lua has read of the current string.
     string_bytes: usize,
     /// The bytes of the last piece.
     piece_bytes: usize,

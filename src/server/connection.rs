@@ -294,7 +294,7 @@ impl Connection {
         if self.session().has(SessionFlags::CLOSE_AFTER_REPLY) || self.closing {
             self.link.flush(&self.shared);
         }
-        // The socket reports an error only once. A flush on another thread may have got it, and must note it first.
+        // The socket reports an error only once. A flush on another thread may have got it, so wait for that flush.
         drop(self.session().outbox.lock());
         self.shared.disconnect(&mut self.client);
     }

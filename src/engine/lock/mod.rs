@@ -215,7 +215,7 @@ impl Engine {
             // If the owner waits for this lock again, its place is the last one.
             self.local.blocked_clients.leave_lock_queue(db, key, owner);
         }
-        // A waiter gets the lock above `maxmemory`, but not with an owner that takes much more memory than others.
+        // A waiter gets the lock above `maxmemory`, but gets OOM far above it if the name of its owner is long.
         if is_next && holder == Holder::None && owner.len() > SHORT_TOKEN_BYTES && self.is_far_above_maxmemory(0) {
             return Err(OUT_OF_MEMORY);
         }

@@ -33,7 +33,7 @@ impl Engine {
     }
 
     /// Publishes the messages that [`Engine::redisson_channels`] has returned, also to subscribers of shard channels.
-    /// Redisson subscribes to no pattern, and one command can free a million locks, so this tries no patterns.
+    /// Subscribers of patterns get none: Redisson uses no patterns, and matching a million freed locks takes too long.
     pub(super) fn notify_redisson(&mut self, channels: &[(Vec<u8>, &'static [u8])]) {
         for (channel, message) in channels {
             for kind in [Kind::Channel, Kind::Shard] {

@@ -72,7 +72,7 @@ const SILENT_TICKS: u32 = 100;
 const STALLED_TICKS_MAX: u64 = 200;
 /// The least time between two attempts to send a long entry to a follower whose log is unknown.
 const RESEND_TICKS: u64 = 100;
-/// Both times are longer by one tick for so many bytes of entries.
+/// [`STALLED_TICKS_MAX`] and [`RESEND_TICKS`] grow by one tick for this many bytes of the entries that wait.
 const BYTES_PER_TICK: u64 = 100_000;
 
 /// A Raft node without I/O, clock or threads.
@@ -161,7 +161,7 @@ impl Core {
         }
     }
 
-    /// Time has passed. While `is_loading`, this node could serve no client, so it lets others be elected.
+    /// Time has passed. While `is_loading`, this node can serve no client, so it does not stand for election.
     pub(in crate::journal) fn tick(&mut self, is_loading: bool) {
         if self.status().leads || !is_loading && (self.options.is_founder || self.status().last > 0) {
             self.node.tick();
@@ -189,7 +189,7 @@ impl Core {
     /// some.
     ///
     /// A follower that lags or has a full disk answers heartbeats, so the crate does not notice that no majority stores
-    /// entries. If a majority has no space at all, the engine appends none.
+    /// entries. A majority without any space also counts as stalled, because the engine then appends no entry.
     pub(in crate::journal) fn step_down_if_stalled(&mut self, due_ticks: u64) {
         let Status { leads, last, committed, .. } = self.status();
         let waits =
@@ -403,8 +403,8 @@ impl Core {
         peers.map(move |(node, progress)| (*node, last.saturating_sub(progress.matched), progress.recent_active))
     }
 
-    /// How much a majority of the members can still write, after the entries that are not committed yet. Correct on the
-    /// leader only. Its own disk counts as one with space, a node that does not answer as a full one.
+    /// How many bytes a majority of the members can still write, minus the uncommitted entries. Correct on the leader
+    /// only. The leader's own disk counts as one with space, a node that does not answer as a full one.
     pub(in crate::journal) fn majority_space(&self) -> Space {
         let of = |node| match self.space.get(node) {
             Some((_, reported_at)) if self.ticks - reported_at > SILENT_TICKS => Space::NONE,

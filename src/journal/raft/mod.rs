@@ -58,7 +58,7 @@ impl Outgoing {
         self.0.get_msg_type() == raft::eraftpb::MessageType::MsgHeartbeatResponse
     }
 
-    /// Tells the leader how much this node can still write.
+    /// Tells the leader how many bytes this node can still write.
     pub(in crate::journal) fn set_space(&mut self, space: Space) {
         if has_space(&self.0) {
             (self.0.reject_hint, self.0.commit_term) = (!space.reserve_bytes, !space.total_bytes);
@@ -69,9 +69,9 @@ impl Outgoing {
 /// How many bytes of entries a node can still write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::journal) struct Space {
-    /// What is left of the reserve of a full disk; `u64::MAX` while the node takes new data.
+    /// The free bytes of the log while the node refuses new data because its disk is full; otherwise `u64::MAX`.
     pub(in crate::journal) reserve_bytes: u64,
-    /// What the log has reserved, and what it can get from its disk.
+    /// The free bytes of the log, plus the bytes that the log can still get from the disk.
     pub(in crate::journal) total_bytes: u64,
 }
 
@@ -79,7 +79,7 @@ impl Space {
     pub(in crate::journal) const UNLIMITED: Self = Self { reserve_bytes: u64::MAX, total_bytes: u64::MAX };
     const NONE: Self = Self { reserve_bytes: 0, total_bytes: 0 };
 
-    /// What [`Outgoing::set_space`] has stored in a message.
+    /// The space that [`Outgoing::set_space`] has stored in a message; `None` for other types of messages.
     fn of(message: &raft::eraftpb::Message) -> Option<Self> {
         has_space(message).then_some(Self { reserve_bytes: !message.reject_hint, total_bytes: !message.commit_term })
     }

@@ -1,5 +1,5 @@
-//! What the leader of a cluster knows about the disks of the other nodes. A follower cannot refuse an entry, and no
-//! later entry is committed before it. So the leader refuses the writes for which a majority has no space.
+//! The free space of the other nodes, as the leader of a cluster knows it. A follower cannot refuse an entry, and an
+//! entry that waits for space delays all later ones. So the leader refuses writes for which a majority has no space.
 
 use super::log_warning;
 use crate::journal::Full;
@@ -31,8 +31,8 @@ impl MajoritySpace {
         }
     }
 
-    /// Whether `needed_bytes` of the reserve are left after `queued_bytes` that the other nodes do not know yet. New
-    /// data need `u64::MAX`.
+    /// Whether a majority still has `needed_bytes` after it has written `queued_bytes`, which the leader has not sent
+    /// yet. For new data, the caller passes `u64::MAX` as `needed_bytes`.
     pub(super) fn check(&self, needed_bytes: u64, queued_bytes: u64) -> Result<(), Full> {
         let left_bytes = self.total_bytes.load(Ordering::Relaxed).saturating_sub(queued_bytes);
         let is_full = self.reserve_bytes.load(Ordering::Relaxed) < needed_bytes

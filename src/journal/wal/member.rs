@@ -77,7 +77,7 @@ pub(super) struct Member {
     clock: Arc<Clock>,
     /// When the node last ticked or sent signs of life.
     active_us: Cell<i64>,
-    /// Since the last tick, the node has done neither for more than [`PAUSE_US_MAX`].
+    /// Whether `active_us` has been older than [`PAUSE_US_MAX`] at some time since the last tick.
     has_paused: Cell<bool>,
     /// The free space of the disk at the last tick, and that of the log after the last write.
     disk_free_bytes: u64,

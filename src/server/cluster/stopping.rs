@@ -20,7 +20,8 @@ impl Cluster {
     /// Closes the connections that this node forwards. A client whose request runs on the leader gets its reply first.
     /// So does a client whose request has run on this node while it led.
     pub(in crate::server) async fn close_clients(self: &Arc<Self>, shared: &Arc<Shared>) {
-        // Otherwise the end of the process resets the connections, and the leader keeps their session locks.
+        // If the leader does not answer, this node leaves the forwarded connections open. The kernel resets them when
+        // the process ends, so the leader keeps their session locks.
         let closes = !shared.forwards_clients() || self.announce_stop(shared).await;
         self.closes_clients.send_replace(closes);
         let all_closed = async {
@@ -31,8 +32,8 @@ impl Cluster {
         let _ = timeout(CLOSE_TIMEOUT, all_closed).await;
     }
 
-    /// Tells the leader that this node stops. Returns whether it has answered. An older version releases session locks
-    /// however their connection ends, so its refusal counts as an answer.
+    /// Tells the leader that this node stops. Returns whether the leader has answered. The refusal of an older version
+    /// counts as an answer, because that version also releases session locks after a reset.
     async fn announce_stop(self: &Arc<Self>, shared: &Arc<Shared>) -> bool {
         let id = format!("{:016x}", self.node);
         let reply =
@@ -44,7 +45,7 @@ impl Cluster {
     pub(in crate::server) fn is_forwarded_by_stopping_node(&self, session: &Session) -> bool {
         let node = session.info.lock().forwarded_by;
         let announced = node.and_then(|node| self.announced_stops.lock().get(&node).copied());
-        // The node forwards new clients until it has the reply. Later ones belong to its next process.
+        // The node forwards new clients until it has the reply. Later clients belong to the node's next process.
         announced.is_some_and(|at| session.created.since(at) <= ANNOUNCEMENT_TIMEOUT.as_millis() as i64)
     }
 }
