@@ -1,8 +1,8 @@
 //! Converts text to numbers and back, by the rules of Redis 7.0.15 on x86-64 Linux.
 
-mod big;
 mod double;
 mod long_double;
+mod rounding;
 
 pub use double::{Bound, DoubleText, format_double, parse_bound, parse_double};
 pub use long_double::LongDouble;

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use super::big::shift_rounded;
+use super::rounding::shift_rounded;
 use super::{is_space, split_sign, until_nul};
 
 /// Parses a floating point argument as Redis 7.0.15 does: everything that C's `strtod` accepts completely, without

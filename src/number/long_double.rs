@@ -3,9 +3,10 @@
 //! Redis 7.0.15 on x86-64 uses the processor's 80-bit format with a precision of 64 bits, and the rounding is visible
 //! in replies (1.1 + 2.2 ends with ..9999 or not). So this module emulates the format with integers.
 
-use super::big::{Big, shift_rounded};
 use super::double::{Hex, read_exponent};
+use super::rounding::shift_rounded;
 use super::split_sign;
+use num_bigint::BigUint;
 
 /// Longer texts are refused, as in Redis 7.0.15.
 const MAX_LEN: usize = 5 * 1024;
@@ -97,9 +98,7 @@ impl LongDouble {
         match self.magnitude {
             Infinite => text.extend_from_slice(b"inf"),
             Finite { mantissa, exponent: exponent @ 0.. } => {
-                let mut big = Big::from(mantissa);
-                big.shift_left(exponent as usize);
-                text.extend(big.into_digits());
+                text.extend_from_slice((BigUint::from(mantissa) << exponent).to_string().as_bytes());
             }
             Finite { mantissa, exponent } => {
                 let scale = 10u128.pow(DECIMAL_PLACES);
@@ -195,9 +194,8 @@ impl<'a> Decimal<'a> {
     }
 
     fn to_magnitude(&self) -> Option<Magnitude> {
-        let digits = self.whole.iter().chain(self.fraction).copied();
-        let mut big = Big::from_digits(digits);
-        if big.is_zero() {
+        let big = BigUint::parse_bytes(&[self.whole, self.fraction].concat(), 10)?;
+        if big == BigUint::ZERO {
             return Some(Finite { mantissa: 0, exponent: 0 });
         }
         let power = self.exponent - self.fraction.len() as i64;
@@ -206,18 +204,14 @@ impl<'a> Decimal<'a> {
         if !(-4960..=4940).contains(&power.saturating_add(digits)) {
             return None;
         }
-        if power >= 0 {
-            big.multiply_by_power_of_ten(power as u32);
-            let (top, below, lost) = big.top();
-            return Magnitude::in_range(top, below as i64, lost);
-        }
-        // Shifted so far that the quotient has at least 66 bits: a division by ten removes less than 10/3 bits.
-        let power = power.unsigned_abs() as u32;
-        let extra = power as usize * 10 / 3 + 68;
-        big.shift_left(extra);
-        let inexact = big.divide_by_power_of_ten(power);
-        let (top, below, lost) = big.top();
-        Magnitude::in_range(top, below as i64 - extra as i64, lost || inexact)
+        let scale = BigUint::from(10u8).pow(power.unsigned_abs() as u32);
+        let (dividend, divisor) = if power >= 0 { (big * scale, BigUint::from(1u8)) } else { (big, scale) };
+        // The quotient gets 100 or 101 bits.
+        let exponent = dividend.bits() as i64 - divisor.bits() as i64 - 100;
+        let (dividend, divisor) = (dividend << (-exponent).max(0), divisor << exponent.max(0));
+        let quotient = &dividend / &divisor;
+        let is_inexact = &quotient * divisor != dividend;
+        Magnitude::in_range(u128::try_from(quotient).expect("at most 101 bits"), exponent, is_inexact)
     }
 }
 
