@@ -70,15 +70,14 @@ fn main() -> ExitCode {
 }
 
 fn serve(config: Config) -> ExitCode {
-    if let Err(error) = server::prepare(&config) {
+    if let Err(error) = server::prepare(&config).and_then(|()| server::start_log(&config)) {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
-    server::start_log(&config);
     let log_shows_errors = config.logfile.is_none() && server::has_one_output();
     server::crash_on_panic();
     log_start(&config);
-    match server::run(config) {
+    let status = match server::run(config) {
         Ok(status) => ExitCode::from(u8::try_from(status).unwrap_or(1)),
         Err(error) => {
             tracing::error!("{error}");
@@ -87,7 +86,9 @@ fn serve(config: Config) -> ExitCode {
             }
             ExitCode::FAILURE
         }
-    }
+    };
+    server::flush_log();
+    status
 }
 
 /// Logs the lines of redis-server, because some programs that start a server wait for them.

@@ -2,8 +2,11 @@
 
 use crate::certificates::Certificates;
 use crate::harness::{Connection, Scratch, Server, command, free_port, wait_for_listener};
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
 use socket2::{Domain, Socket, Type};
-use std::io::Read;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -131,24 +134,36 @@ fn replies_that_do_not_wait_for_the_disk_are_logged() {
     assert!(!log_of_a_lock("memory", &weak[2..]).contains(warning));
 }
 
+/// Logs more than a pipe holds, and reads `output` only afterwards.
+fn log_before_reading(server: &Server, output: impl Read) {
+    let mut client = server.connect();
+    let script = "for n = 1, 3000 do redis.log(redis.LOG_WARNING, ('x'):rep(100)) end";
+    assert_eq!(client.ask(&format!("EVAL \"{script}\" 0")), "nil");
+    assert_eq!(client.ask("PING"), "+PONG");
+    let mut lines = BufReader::new(output).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.ends_with(" lines are missing here")));
+    assert_eq!(client.ask("EVAL \"redis.log(redis.LOG_WARNING, 'after')\" 0"), "nil");
+    assert!(lines.any(|line| line.ends_with("# after")));
+}
+
 /// A terminal or a container runtime can stop reading.
 #[test]
 fn clients_do_not_wait_for_a_reader_of_the_log() {
     let port = free_port();
     let mut server = Server::spawn(port, command().args(["--port", &port.to_string()]).stdout(Stdio::piped()));
-    let mut client = server.connect();
-    let log =
-        |text: &str, times: u32| format!("EVAL \"for n = 1, {times} do redis.log(redis.LOG_WARNING, '{text}') end\" 0");
-    assert_eq!(client.ask(&log(&"x".repeat(100), 3000)), "nil");
-    assert_eq!(client.ask("PING"), "+PONG");
-    let mut output = server.take_output();
-    output.read_exact(&mut [0; 60_000]).expect("the first lines");
-    assert_eq!(client.ask(&log("after", 1)), "nil");
-    drop(server);
-    let mut rest = String::new();
-    output.read_to_string(&mut rest).expect("text");
-    let missing = rest.find(" lines are missing here\n").expect("a notice");
-    assert!(rest[missing..].contains("# after\n"), "{rest}");
+    let output = server.take_output();
+    log_before_reading(&server, output);
+}
+
+/// Writes to a full named pipe hang like those to a broken disk.
+#[test]
+fn clients_do_not_wait_for_the_disk_of_the_log_file() {
+    let dir = Scratch::new("hanging-log");
+    let file = dir.path().join("log");
+    mkfifo(&file, Mode::S_IRWXU).expect("a named pipe");
+    // With a writer of its own, the pipe opens at once and never ends.
+    let output = File::options().read(true).write(true).open(file).expect("it exists");
+    log_before_reading(&Server::start(&["--dir", dir.text(), "--logfile", "log"]), output);
 }
 
 #[test]

@@ -27,6 +27,7 @@ pub(super) fn report_on_signal(shared: &Arc<Shared>) -> io::Result<()> {
     let wait = move || {
         if runtime.block_on(aborts.recv()).is_some() {
             report(&shared);
+            super::flush_log();
             std::process::abort();
         }
     };

@@ -4,18 +4,15 @@
 //! The field `limited` marks events that clients can cause without a password. Only [`LINES_PER_MINUTE`] of each such
 //! event are logged, so that an unauthenticated client cannot fill the disk.
 
+use super::StartError;
+use super::log_output::LogOutput;
 use crate::config::{Config, LogLevel};
 use crate::time::{Clock, Millis};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
-use std::fs::OpenOptions;
-use std::io::{self, Write};
-use std::os::fd::AsFd;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -24,19 +21,26 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 /// Limit for each `limited` event.
 const LINES_PER_MINUTE: u32 = 10;
 
-/// How long a line waits for a slow reader of standard output.
-const SLOW_READER_MS: u8 = 100;
-
 /// The [`severity`] of the least severe level that is logged. One process has one log.
 static LEVEL: AtomicU8 = AtomicU8::new(0);
+static OUTPUT: OnceLock<Arc<LogOutput>> = OnceLock::new();
 
 /// Starts logging all events of this process.
-pub fn start_log(config: &Config) {
+///
+/// # Errors
+/// The thread that writes the log does not start.
+pub fn start_log(config: &Config) -> Result<(), StartError> {
     set_level(config.loglevel);
-    let file = config.logfile.as_ref().map(|path| config.dir.join(path));
-    let log = Log::new(file, Arc::new(Clock::system()));
+    let output = LogOutput::start(config.logfile.as_ref().map(|path| config.dir.join(path)))?;
+    let log = Log::new(Arc::clone(OUTPUT.get_or_init(|| output)), Arc::new(Clock::system()));
     // Fails if there is a log already: a second server in the same process uses the log of the first.
     let _ = tracing::subscriber::set_global_default(tracing_subscriber::registry().with(log));
+    Ok(())
+}
+
+/// Must be called before the process ends. Waits up to two seconds until all lines are written.
+pub fn flush_log() {
+    OUTPUT.get().inspect(|output| output.flush());
 }
 
 /// CONFIG SET loglevel.
@@ -66,62 +70,21 @@ fn redis_level(level: &Level) -> (u8, char) {
 }
 
 struct Log {
-    /// `None` for standard output.
-    file: Option<PathBuf>,
+    output: Arc<LogOutput>,
     clock: Arc<Clock>,
     quotas: Mutex<HashMap<Identifier, Quota>>,
-    /// The number of lines since standard output has been blocked.
-    omitted: Mutex<u64>,
 }
 
 impl Log {
-    fn new(file: Option<PathBuf>, clock: Arc<Clock>) -> Self {
-        Self { file, clock, quotas: Mutex::default(), omitted: Mutex::default() }
+    fn new(output: Arc<LogOutput>, clock: Arc<Clock>) -> Self {
+        Self { output, clock, quotas: Mutex::default() }
     }
 
     /// Writes one entry. Further lines of its text are indented, so that no text of a client looks like an entry.
     fn write(&self, mark: char, text: &str) {
         let text = text.replace(['\n', '\r'], "\n  ");
-        let line = format!("{}:M {} {mark} {text}\n", std::process::id(), crate::time::log_stamp());
-        if self.append(line.as_bytes()).is_err() {
-            self.write_to_stdout(line.as_bytes());
-        }
+        self.output.add(&format!("{}:M {} {mark} {text}\n", std::process::id(), crate::time::log_stamp()));
     }
-
-    /// Writes to standard output, unless nothing reads it, such as a stopped terminal or a container runtime whose disk
-    /// is full. The writing thread may hold the engine, and all clients would wait.
-    fn write_to_stdout(&self, line: &[u8]) {
-        let mut omitted = self.omitted.lock();
-        if *omitted > 0 && write_unless_blocked(format!("{omitted} lines are missing here\n").as_bytes(), 0) {
-            *omitted = 0;
-        }
-        if *omitted > 0 || !write_unless_blocked(line, SLOW_READER_MS) {
-            *omitted += 1;
-        }
-    }
-
-    /// Opens the file for each line, as redis-server does. After log rotation has renamed the file, the next line
-    /// creates a new one. Checking whether the file was renamed would cost as much as opening it.
-    fn append(&self, line: &[u8]) -> io::Result<()> {
-        let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        OpenOptions::new().create(true).append(true).open(file)?.write_all(line)
-    }
-}
-
-/// Writes to standard output. Returns false if that is blocked for `timeout_ms`; a part of `bytes` may be written then.
-/// Other errors are ignored, because they cannot be reported anywhere.
-fn write_unless_blocked(bytes: &[u8], timeout_ms: u8) -> bool {
-    /// A pipe that is ready takes at least so much.
-    const PIECE_BYTES: usize = 4096;
-    let stdout = io::stdout();
-    bytes.chunks(PIECE_BYTES).all(|piece| {
-        let output = PollFd::new(stdout.as_fd(), PollFlags::POLLOUT);
-        let is_ready = poll(&mut [output], PollTimeout::from(timeout_ms)) != Ok(0);
-        if is_ready {
-            let _ = nix::unistd::write(&stdout, piece);
-        }
-        is_ready
-    })
 }
 
 impl<S: Subscriber> Layer<S> for Log {
@@ -190,8 +153,10 @@ mod tests {
         let dir = Scratch::new();
         let file = dir.path().join("log");
         let clock = Arc::new(Clock::manual(Millis(1)));
-        let log = Log::new(Some(file.clone()), Arc::clone(&clock));
+        let output = LogOutput::start(Some(file.clone())).expect("a thread");
+        let log = Log::new(Arc::clone(&output), Arc::clone(&clock));
         let lines = || {
+            output.flush();
             let text = fs::read_to_string(&file).unwrap_or_default();
             text.lines().map(|line| line.splitn(6, ' ').nth(5).unwrap_or_default().to_owned()).collect()
         };
@@ -203,6 +168,7 @@ mod tests {
     fn first_line_after_log_rotation_creates_a_new_file() {
         with_log(|_, file, lines| {
             tracing::info!("first");
+            assert_eq!(lines(), ["* first"]);
             fs::rename(file, file.with_extension("1")).expect("it exists");
             tracing::warn!("second");
             assert_eq!(lines(), ["# second"]);
@@ -215,6 +181,7 @@ mod tests {
             let dir = file.parent().expect("a directory");
             fs::remove_dir_all(dir).expect("it exists");
             tracing::info!("lost");
+            assert!(lines().is_empty());
             fs::create_dir(dir).expect("it is gone");
             tracing::info!("found");
             assert_eq!(lines(), ["* found"]);
@@ -223,8 +190,9 @@ mod tests {
 
     #[test]
     fn text_with_several_lines_is_one_entry() {
-        with_log(|_, file, _| {
+        with_log(|_, file, lines| {
             tracing::info!("first\n1:M 24 Dec 2026 10:00:00.000 # second\r3");
+            assert_eq!(lines().len(), 3);
             let text = fs::read_to_string(file).expect("the log");
             assert!(text.ends_with(" * first\n  1:M 24 Dec 2026 10:00:00.000 # second\n  3\n"), "{text}");
         });

@@ -12,6 +12,7 @@ mod export;
 mod housekeeping;
 mod http;
 mod listener;
+mod log_output;
 mod logging;
 mod migrate_client;
 mod process;
@@ -24,7 +25,7 @@ mod title;
 mod tls;
 
 pub use export::export_aof;
-pub use logging::start_log;
+pub use logging::{flush_log, start_log};
 pub use process::{StartError, crash_on_panic, has_one_output, prepare};
 
 use crate::config::Config;

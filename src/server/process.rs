@@ -153,6 +153,7 @@ pub fn crash_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let trace = std::backtrace::Backtrace::force_capture();
         tracing::error!("holdfast crashed by a bug: {panic}\n------ STACK TRACE ------\n{trace}");
+        super::flush_log();
         std::process::abort();
     }));
 }
