@@ -12,7 +12,6 @@ use crate::lock;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use rand::rngs::SmallRng;
-use rand::seq::IteratorRandom;
 
 /// The deadline of a key after its value is replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -453,15 +452,15 @@ impl DbHandle<'_> {
         next
     }
 
-    /// A random key that is not expired, each equally likely. Expired keys that it finds are deleted; O(number of keys)
-    /// if they must stay and nearly all keys are expired.
+    /// A random key that is not expired, each equally likely. Expired keys that it finds are deleted. If they must stay,
+    /// it returns the hundredth one, as a replica of Redis does: a search for another key would be O(number of keys).
     pub fn random_key(&mut self, random: &mut SmallRng) -> Option<Vec<u8>> {
         self.recorder.touch_all();
         let mut tries_left = 100;
-        while tries_left > 0 {
+        loop {
             let handle = self.state.dbs[self.db].random(random)?;
             let item = &self.state.dbs[self.db].items[handle];
-            if !item.deadline().is_some_and(|deadline| deadline.passed(self.now)) {
+            if tries_left == 1 || !item.deadline().is_some_and(|deadline| deadline.passed(self.now)) {
                 return Some(item.key.as_bytes().to_vec());
             }
             if self.recorder.keeps_expired() {
@@ -470,9 +469,6 @@ impl DbHandle<'_> {
                 self.expire(handle);
             }
         }
-        let mut live = Vec::new();
-        self.for_each(|key, _| live.push(key.to_vec()));
-        live.into_iter().choose(random)
     }
 
     /// Empties database `db`. Returns the number of deleted keys, each of which counts as a change. Watches of existing
