@@ -344,13 +344,9 @@ impl Engine {
     ) -> Result<T, CommandError> {
         let Local { functions, config, .. } = &mut self.local;
         let clock = &self.replica.clock;
-        let is_new = functions.is_none();
         let vm = functions.get_or_insert_with(|| Box::new(Functions::new(script_limits(config))));
-        let loaded = load(vm, &mut LoadingHost::new(clock, clock.now_us() + LOAD_TIMEOUT_US, "FUNCTION LOAD timeout"));
-        if is_new && loaded.is_err() {
-            *functions = None;
-        }
-        loaded.map_err(CommandError::from)
+        load(vm, &mut LoadingHost::new(clock, clock.now_us() + LOAD_TIMEOUT_US, "FUNCTION LOAD timeout"))
+            .map_err(CommandError::from)
     }
 
     fn change_libraries<'a>(&mut self, changes: impl IntoIterator<Item = LibraryChange<'a>>) {
