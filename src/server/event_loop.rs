@@ -15,6 +15,7 @@ use crate::session::Session;
 use parking_lot::Mutex;
 use std::cell::OnceCell;
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -25,6 +26,8 @@ use std::time::Duration;
 /// first replies of a thousand requests do not wait for the last one.
 const CONNECTIONS_PER_ROUND: usize = 64;
 const ROUND_US: i64 = 1_000;
+/// A round starts no further step of a TLS handshake after it has spent this time on them.
+const HANDSHAKES_US_MAX: i64 = 5_000;
 /// Connections served between two reads of the clock.
 const CONNECTIONS_PER_CLOCK_READ: usize = 8;
 /// Sessions that are sent their messages in one round.
@@ -55,8 +58,8 @@ pub(super) struct EventLoop {
 struct Queues {
     /// Connections to serve, in order of arrival.
     runnable: VecDeque<Arc<RegisteredConnection>>,
-    /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond, so each
-    /// round does only one. Otherwise a thousand clients that reconnect at once would delay all others for seconds.
+    /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond. So they
+    /// have their own queue, or a thousand clients that reconnect at once would delay all others for seconds.
     handshakes: Vec<Arc<RegisteredConnection>>,
     /// Connections served in this round that have output.
     replies: Vec<Arc<Link>>,
@@ -187,13 +190,6 @@ impl EventLoop {
         unwritten.appended_this_round = true;
     }
 
-    /// The next connection to serve in a round that has served `served` connections.
-    fn next_runnable(&self, served: usize) -> Option<Arc<RegisteredConnection>> {
-        let mut queues = self.queues.lock();
-        let handshake = if served == 0 { queues.handshakes.pop() } else { None };
-        handshake.or_else(|| queues.runnable.pop_front())
-    }
-
     /// Returns the number of the task that must serve this loop from now on, and wakes the current one, which then
     /// ends.
     fn replace_task(&self) -> u32 {
@@ -209,20 +205,8 @@ impl EventLoop {
             self.update(|_| ());
             return Poll::Ready(());
         }
-        let start_us = shared.clock.now_us();
-        for served in 1..=CONNECTIONS_PER_ROUND {
-            let Some(connection) = self.next_runnable(served - 1) else { break };
-            connection.serve();
-            if self.current_task.load(Ordering::Relaxed) != task {
-                // The connection has run a slow script. The new task could not serve what arrived for it meanwhile.
-                connection.wake();
-                return Poll::Ready(());
-            }
-            // A connection that used up its time is runnable again, and its time is as long as a round.
-            let used_up = connection.is_runnable.load(Ordering::Relaxed);
-            if used_up || served % CONNECTIONS_PER_CLOCK_READ == 0 && shared.clock.now_us() - start_us > ROUND_US {
-                break;
-            }
+        if self.serve_connections(shared, task).is_break() {
+            return Poll::Ready(());
         }
         self.send(shared);
         let mut queues = self.queues.lock();
@@ -241,6 +225,46 @@ impl EventLoop {
             shared.flush_journal();
         }
         Poll::Pending
+    }
+
+    /// Serves the connections of one round. Breaks if another task has replaced this one.
+    fn serve_connections(&self, shared: &Shared, task: u32) -> ControlFlow<()> {
+        let start_us = shared.clock.now_us();
+        for served in 1..=CONNECTIONS_PER_ROUND {
+            let Some(connection) = self.queues.lock().runnable.pop_front() else { break };
+            self.serve_connection(&connection, task)?;
+            // A connection that used up its time is runnable again, and its time is as long as a round.
+            let used_up = connection.is_runnable.load(Ordering::Relaxed);
+            if used_up || served % CONNECTIONS_PER_CLOCK_READ == 0 && shared.clock.now_us() - start_us > ROUND_US {
+                break;
+            }
+        }
+        // Handshakes get one step, or as much time as the other connections have taken. With less, busy clients would
+        // keep new ones out, and closed connections would stay in the queue and count for `maxclients`.
+        let mut end_us = None;
+        loop {
+            let Some(connection) = self.queues.lock().handshakes.pop() else { break };
+            let end_us = *end_us.get_or_insert_with(|| {
+                let now_us = shared.clock.now_us();
+                now_us + (now_us - start_us).min(HANDSHAKES_US_MAX)
+            });
+            self.serve_connection(&connection, task)?;
+            if shared.clock.now_us() >= end_us {
+                break;
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Breaks if the connection has run a slow script, so that another task serves this loop.
+    fn serve_connection(&self, connection: &Arc<RegisteredConnection>, task: u32) -> ControlFlow<()> {
+        connection.serve();
+        if self.current_task.load(Ordering::Relaxed) == task {
+            return ControlFlow::Continue(());
+        }
+        // The new task could not serve what arrived for this connection meanwhile.
+        connection.wake_by_ref();
+        ControlFlow::Break(())
     }
 
     /// Sends messages, then replies. As in Redis, a message leaves before the reply of the command that published it,
