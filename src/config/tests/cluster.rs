@@ -38,7 +38,9 @@ fn node_of_a_cluster_always_waits_for_its_disk() {
     let error = |config: &mut Config, name, value| set(config, &[(name, value)]).expect_err("it is fixed");
     assert!(error(&mut config, "appendonly", "no").ends_with("a node of a cluster needs the value 'yes'"));
     assert!(error(&mut config, "appendfsync", "no").ends_with("a node of a cluster needs the value 'always'"));
-    assert!(error(&mut config, "port", "1").ends_with("it can't be changed on a node of a cluster"));
+    for (name, value) in [("port", "1"), ("bind", "")] {
+        assert!(error(&mut config, name, value).ends_with("it can't be changed on a node of a cluster"));
+    }
     assert_eq!(set(&mut config, &[("appendonly", "yes"), ("timeout", "7")]), Ok(vec!["timeout"]));
 }
 
