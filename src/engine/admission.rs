@@ -379,10 +379,16 @@ impl Engine {
         self.replica.recorder.effects.as_bytes().len() + Effects::bytes_of(argv)
     }
 
-    /// Refuses writes if `min-replicas-to-write` requires replicas. Clients of SYNC do not count, because they do not
-    /// acknowledge what they get.
+    /// The other nodes of the cluster that answer. Clients of SYNC do not count, because they do not acknowledge what
+    /// they get.
+    pub(crate) fn good_replicas(&self) -> usize {
+        self.journal.status().map_or(0, |status| status.peers.iter().filter(|peer| peer.is_online()).count())
+    }
+
+    /// Refuses writes if `min-replicas-to-write` requires more replicas.
     pub(crate) fn check_replicas(&self) -> Result<(), CommandError> {
-        if self.local.config.requires_replicas() {
+        let config = &self.local.config;
+        if config.requires_replicas() && self.good_replicas() < config.min_replicas_to_write as usize {
             return Err(CommandError::Text("NOREPLICAS Not enough good replicas to write."));
         }
         Ok(())

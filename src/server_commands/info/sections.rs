@@ -226,7 +226,7 @@ pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
         }
     }
     if engine.local.config.requires_replicas() {
-        page.line("min_slaves_good_slaves", 0);
+        page.line("min_slaves_good_slaves", engine.good_replicas());
     }
     let offset = engine.journal_offset();
     for (n, ip) in replicas.iter().enumerate() {
