@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, SOON};
 use crate::full_disk::SmallDisk;
 use crate::harness::{Connection, Server, send_signal};
 use nix::sys::signal::Signal;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[test]
 fn session_lock_outlives_the_follower_that_forwards_its_connection() {
@@ -57,6 +57,9 @@ fn export_of_a_node_has_the_newest_lock_with_its_lease_after_an_outage() {
     assert!((596_000..=600_100).contains(&ttl_ms), "{ttl_ms}");
 }
 
+/// A script may use the space for releases, because it could release a lock.
+const WRITE_MEGABYTE: &str = "EVAL \"return redis.call('set', 'filler', string.rep('x', 1000000))\" 0";
+
 /// A cluster with a lock, in which node 2 leads and another program has just filled the disks of the others.
 fn with_full_followers(name: &str) -> Option<(Cluster, [SmallDisk; 2])> {
     let disks = [SmallDisk::new(&format!("{name}-0"))?, SmallDisk::new(&format!("{name}-1"))?];
@@ -75,16 +78,31 @@ fn with_full_followers(name: &str) -> Option<(Cluster, [SmallDisk; 2])> {
 fn full_disks_of_both_followers_prevent_only_new_data() {
     let Some((cluster, _disks)) = with_full_followers("full-followers") else { return };
     let mut client = cluster.connect_to_leader();
-    // A script may use the space for releases, because it could release a lock.
-    let write = "EVAL \"return redis.call('set', 'filler', string.rep('x', 1000000))\" 0";
     let refused = (0..40).find_map(|_| {
-        assert_eq!(client.ask(write), "+OK");
+        assert_eq!(client.ask(WRITE_MEGABYTE), "+OK");
         Some(client.ask("SET new b")).filter(|reply| reply != "+OK")
     });
     assert!(refused.as_ref().is_some_and(|reply| reply.starts_with("-MISCONF")), "{refused:?}");
     assert_eq!(client.ask("GET lock"), "\"a\"");
     assert_eq!(client.ask("DEL lock"), ":1");
     assert_eq!(cluster.leader(), 2);
+}
+
+/// Otherwise leases would run while no client can renew one.
+#[test]
+fn leader_steps_down_when_the_followers_have_no_space_for_renewals() {
+    let Some((cluster, _disks)) = with_full_followers("exhausted-followers") else { return };
+    let (mut client, token) = (cluster.connect_to_leader(), "x".repeat(1000));
+    assert_eq!(client.ask(&format!("SET lock {token}")), "+OK");
+    // Large values fill most of the space faster.
+    assert!((0..40).any(|_| client.ask(WRITE_MEGABYTE).starts_with("-MISCONF")));
+    let renewals = format!("SET lock {token} IFEQ {token} PX 600000\r\n").repeat(100);
+    let is_refused = |_| {
+        client.send_raw(renewals.as_bytes());
+        (0..100).filter(|_| client.reply().contains("No space left on the disks of other nodes")).count() == 100
+    };
+    assert!((0..1000).any(is_refused));
+    assert!(client.is_closed_within(SOON));
 }
 
 #[test]
@@ -111,4 +129,19 @@ fn long_script_is_not_sent_to_full_followers() {
     client.send_raw(&redis::cmd("EVAL_RO").arg(script).arg(0).get_packed_command());
     assert_eq!(client.reply_within(SOON).as_deref(), Some(":1"));
     assert_eq!(client.ask("SET lock a IFEQ a PX 60000"), "+OK");
+}
+
+/// Config files from Redis Sentinel often have this option.
+#[test]
+fn min_replicas_to_write_counts_the_nodes_that_answer() {
+    let mut cluster = Cluster::start("min-replicas", vec!["--min-replicas-to-write".to_owned(), "2".to_owned()]);
+    let wait_for_reply = |cluster: &Cluster, reply: &str| {
+        let deadline = Instant::now() + SOON;
+        while !cluster.connect_to_leader().ask_within("SET lock a", SOON).is_some_and(|got| got.starts_with(reply)) {
+            assert!(Instant::now() < deadline, "no {reply}");
+        }
+    };
+    wait_for_reply(&cluster, "+OK");
+    cluster.kill((cluster.leader() + 1) % 3);
+    wait_for_reply(&cluster, "-NOREPLICAS");
 }

@@ -90,10 +90,23 @@ pub(in crate::journal) struct Core {
     /// What [`Outgoing::set_space`] has told this leader, and at which tick. A new leader assumes that all other
     /// nodes have space.
     space: BTreeMap<NodeId, (Space, u32)>,
-    /// The last committed entry, and for how many ticks this leader has waited to commit the next one.
-    stall: (u64, u64),
-    /// For each follower: the term and the index of the last long probe, and the tick at which it was sent.
-    long_probes: BTreeMap<NodeId, ((u64, u64), u32)>,
+    stall: Stall,
+    /// The last long probe that each follower was sent.
+    long_probes: BTreeMap<NodeId, LongProbe>,
+}
+
+/// How long the leader has waited to commit the entry after `committed`.
+#[derive(Default)]
+struct Stall {
+    committed: u64,
+    ticks: u64,
+}
+
+/// A message with a long entry for a follower whose log is unknown.
+struct LongProbe {
+    term: u64,
+    index: u64,
+    sent_tick: u32,
 }
 
 impl Core {
@@ -141,7 +154,7 @@ impl Core {
             ticks: 0,
             earlier_last: u64::MAX,
             space: BTreeMap::new(),
-            stall: (0, 0),
+            stall: Stall::default(),
             long_probes: BTreeMap::new(),
         };
         if is_alone {
@@ -189,13 +202,13 @@ impl Core {
     /// some.
     ///
     /// A follower that lags or has a full disk answers heartbeats, so the crate does not notice that no majority stores
-    /// entries. A majority without any space also counts as stalled, because the engine then appends no entry.
-    pub(in crate::journal) fn step_down_if_stalled(&mut self, due_ticks: u64) {
+    /// entries. If the majority `is_full`, the engine refuses even renewals, so no entry waits. That also counts as
+    /// stalled.
+    pub(in crate::journal) fn step_down_if_stalled(&mut self, due_ticks: u64, is_full: bool) {
         let Status { leads, last, committed, .. } = self.status();
-        let waits =
-            leads && committed == self.stall.0 && (last > committed || self.majority_space().reserve_bytes == 0);
-        self.stall = (committed, if waits { self.stall.1 + due_ticks } else { 0 });
-        if waits && self.stall.1 > STALLED_TICKS_MAX + self.node.store().bytes_after(committed) / BYTES_PER_TICK {
+        let waits = leads && committed == self.stall.committed && (last > committed || is_full);
+        self.stall = Stall { committed, ticks: if waits { self.stall.ticks + due_ticks } else { 0 } };
+        if waits && self.stall.ticks > STALLED_TICKS_MAX + self.node.store().bytes_after(committed) / BYTES_PER_TICK {
             self.step_down();
         }
     }
@@ -208,11 +221,13 @@ impl Core {
         if bytes <= MESSAGE_BYTES || !self.node.raft.prs().get(message.to).is_some_and(is_probe) {
             return false;
         }
-        let probe = (message.term, message.index);
-        let is_recent = |at: u32| u64::from(self.ticks - at) < RESEND_TICKS + bytes / BYTES_PER_TICK;
-        let is_repeat = self.long_probes.get(&message.to).is_some_and(|(last, at)| *last == probe && is_recent(*at));
+        let (term, index) = (message.term, message.index);
+        let is_repeat = self.long_probes.get(&message.to).is_some_and(|last| {
+            (last.term, last.index) == (term, index)
+                && u64::from(self.ticks - last.sent_tick) < RESEND_TICKS + bytes / BYTES_PER_TICK
+        });
         if !is_repeat {
-            self.long_probes.insert(message.to, (probe, self.ticks));
+            self.long_probes.insert(message.to, LongProbe { term, index, sent_tick: self.ticks });
         }
         is_repeat
     }

@@ -163,7 +163,8 @@ impl Member {
             if self.has_paused.take() {
                 self.core.step_down();
             }
-            self.core.step_down_if_stalled(((now_us - self.ticked_us) / TICK_US).unsigned_abs());
+            let is_full = self.shared.majority.check(self.shared.release_bytes_min(), 0).is_err();
+            self.core.step_down_if_stalled(((now_us - self.ticked_us) / TICK_US).unsigned_abs(), is_full);
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
             self.ticked_us = now_us;
             self.core.tick(self.cluster.is_loading() && !is_made(Mistake::ProposeLater));

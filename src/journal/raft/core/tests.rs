@@ -49,7 +49,7 @@ fn leader() -> Core {
 /// Node 2 answers heartbeats during these ticks, but stores no entry. Returns the messages of the leader.
 fn pass(core: &mut Core, ticks: u64) -> Vec<Message> {
     let tick = |_| {
-        core.step_down_if_stalled(1);
+        core.step_down_if_stalled(1, false);
         core.tick(false);
         receive(core, MessageType::MsgHeartbeatResponse, Message { term: 1, ..Message::default() });
         work(core)
@@ -72,7 +72,7 @@ fn leader_steps_down_if_no_majority_stores_its_entry() {
     pass(&mut core, 2 * STALLED_TICKS_MAX);
     assert!(core.status().leads, "it has nothing to commit");
     core.propose(Bytes::from_static(b"entry"));
-    core.step_down_if_stalled(STALLED_TICKS_MAX);
+    core.step_down_if_stalled(STALLED_TICKS_MAX, false);
     assert!(core.status().leads);
     pass(&mut core, 2);
     assert!(!core.status().leads);
