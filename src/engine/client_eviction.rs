@@ -49,6 +49,7 @@ impl Engine {
             total -= bytes;
             tracing::info!(limited = true, "Evicting client {}, which takes {bytes} bytes", session.id);
             self.local.stats.evicted_clients += 1;
+            session.interrupt();
             self.kill(&session);
             session.outbox.lock().drop_all();
             session.account(&self.local.atomics.client_bytes);

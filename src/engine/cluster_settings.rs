@@ -12,7 +12,6 @@ use crate::command::CommandError;
 use crate::config::Config;
 use crate::journal::{Position, WriteClass};
 use crate::keyspace::SettingChange;
-use crate::session::SessionFlags;
 use std::sync::Arc;
 
 /// The settings and users of this node's own files.
@@ -91,7 +90,7 @@ impl Engine {
         self.set_users(users);
         self.finish_command();
         for session in self.open_sessions() {
-            session.set_flags(SessionFlags::INTERRUPTED);
+            session.interrupt();
             self.kill(&session);
         }
         Ok(self.journal.last())

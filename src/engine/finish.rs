@@ -96,7 +96,7 @@ impl Engine {
                     own.extend_from_slice(text);
                 } else if !session.has(SessionFlags::KILLED) {
                     self.local.stats.output_buffer_kills += 1;
-                    session.set_flags(SessionFlags::KILLED);
+                    session.interrupt();
                 }
                 continue;
             }
@@ -109,7 +109,7 @@ impl Engine {
             if outbox.verdict(limit, self.replica.now) == Verdict::Overrun {
                 self.local.stats.output_buffer_kills += 1;
                 outbox.drop_all();
-                session.set_flags(SessionFlags::KILLED);
+                session.interrupt();
                 // The scheduled flush may wait for the journal, but the connection must close now.
                 scheduled = false;
             }

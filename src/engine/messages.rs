@@ -151,7 +151,7 @@ impl PendingMessages {
 /// Marks a receiver that has missed a message, and adds it to [`PendingMessages::overrun`].
 fn close_receiver(session: &Arc<Session>, overrun: &mut Vec<Arc<Session>>) {
     if !session.has(SessionFlags::KILLED) {
-        session.set_flags(SessionFlags::KILLED);
+        session.interrupt();
         overrun.push(Arc::clone(session));
     }
 }

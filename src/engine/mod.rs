@@ -244,7 +244,7 @@ impl Engine {
         }
         if out.has_overflown() {
             self.local.stats.output_buffer_kills += 1;
-            client.session.set_flags(SessionFlags::KILLED);
+            client.session.interrupt();
         }
         if flow != Flow::Paused {
             client.end_request();
@@ -300,7 +300,7 @@ impl Engine {
                 || outbox.verdict(limit, self.replica.now) == crate::session::Verdict::Overrun
             {
                 self.local.stats.output_buffer_kills += 1;
-                client.session.set_flags(SessionFlags::KILLED);
+                client.session.interrupt();
             }
         }
         if client.reply.capacity() > IDLE_REPLY_BYTES_MAX {

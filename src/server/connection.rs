@@ -382,6 +382,7 @@ impl Connection {
                 if self.must_log_in() { MAX_UNAUTHENTICATED_INPUT_BYTES } else { self.shared.query_buffer_limit() };
             if self.input.len() - self.consumed > limit {
                 self.shared.report_query_buffer_overrun(self.session());
+                self.session().interrupt();
                 return Poll::Ready(false);
             }
             Poll::Ready(true)

@@ -81,7 +81,7 @@ async fn check_connections(shared: Arc<Shared>) {
         shared.for_each_link(|link| {
             let session = &link.session;
             if must_leave {
-                session.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED);
+                session.interrupt();
                 return link.wake();
             }
             // As in Redis 7.0, `timeout` does not apply to subscribers and blocked clients. Paused clients are blocked.
@@ -109,7 +109,7 @@ async fn check_connections(shared: Arc<Shared>) {
                 } else {
                     tracing::debug!("Closing idle client {addr}");
                 }
-                session.set_flags(SessionFlags::KILLED);
+                session.interrupt();
                 link.wake();
             }
         });

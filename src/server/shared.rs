@@ -195,7 +195,7 @@ impl Shared {
             let limit_bytes = self.atomics.client_limit_bytes.load(Ordering::Relaxed) as usize;
             let bytes_max = if session.has(SessionFlags::SESSION_LOCK) { limit_bytes } else { LARGE_BYTES };
             if is_busy && bytes > bytes_max && !session.has(SessionFlags::NO_EVICT) {
-                session.set_flags(SessionFlags::KILLED);
+                session.interrupt();
             }
         }
     }

@@ -66,8 +66,8 @@ bitflags::bitflags! {
         const SESSION_LOCK = 1 << 17;
         /// The client has got a message since it last sent RESET.
         const HAD_MESSAGES = 1 << 18;
-        /// The connection ends because of the cluster, for example because a node has failed. Its client keeps its
-        /// session locks for `lock-session-timeout`, so that it can connect again.
+        /// The connection ends because a node has failed, or because it exceeds a limit. Its client may still work, so
+        /// it keeps its session locks for `lock-session-timeout`, and can connect again.
         const INTERRUPTED = 1 << 19;
     }
 }
@@ -156,6 +156,11 @@ impl Session {
     /// Sets flags.
     pub fn set_flags(&self, flags: SessionFlags) {
         self.flags.fetch_or(flags.bits(), Ordering::AcqRel);
+    }
+
+    /// Marks the connection to be closed, although its client has not left: see [`SessionFlags::INTERRUPTED`].
+    pub fn interrupt(&self) {
+        self.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED);
     }
 
     /// Clears flags.

@@ -381,3 +381,11 @@ fn owner_of_an_interrupted_connection_can_connect_again() {
     stage.play("A.close\nB: LOCK left b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nC: LOCK kept a SESSION XX\nC~ :");
     stage.play("advance 1\nB~ :\nadvance 60000\nB: EXISTS kept\nB= :1\nC.close\nB: EXISTS kept\nB= :0");
 }
+
+#[test]
+fn owner_keeps_its_lock_when_messages_exceed_its_output_limit() {
+    let mut stage = Stage::with_options(&["--client-output-buffer-limit", "pubsub", "100", "0", "0"]);
+    stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE news\nA~ [");
+    stage.play(&format!("B: PUBLISH news {}\nB~ :\nA.close", "x".repeat(200)));
+    stage.play("B: LOCK lock b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nadvance 1\nB~ :");
+}
