@@ -196,8 +196,9 @@ impl Engine {
     fn needs_memory(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
         const SHORT_BYTES: usize = 4096;
         if let Some(transaction) = client.transaction.as_ref().filter(|_| !row.is(Flags::ENDS_TRANSACTION)) {
-            // Queueing any request takes memory. But some clients renew and release a lock with a short transaction.
-            let may_write = row.is(Flags::WRITE | Flags::MAY_REPLICATE);
+            // Queueing any request takes memory. But some clients renew and release a lock with a short transaction,
+            // which may read after its first request.
+            let may_write = row.is(Flags::WRITE | Flags::MAY_REPLICATE) || !transaction.queue.is_empty();
             if !may_write || transaction.bytes + request_bytes(argv) > SHORT_BYTES {
                 return true;
             }

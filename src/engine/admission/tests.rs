@@ -82,8 +82,10 @@ fn locks_can_be_renewed_and_released_above_maxmemory() {
         A= +OK
         A: PEXPIRE lock 60000
         A= +QUEUED
+        A: PTTL lock
+        A= +QUEUED
         A: EXEC
-        A= [:1]
+        A= [:1, :60000]
         A: MULTI
         A= +OK
         A: SET lock token XX PX 60000
