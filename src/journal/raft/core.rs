@@ -90,16 +90,15 @@ pub(in crate::journal) struct Core {
     /// What [`Outgoing::set_space`] has told this leader, and at which tick. A new leader assumes that all other
     /// nodes have space.
     space: BTreeMap<NodeId, (Space, u32)>,
-    stall: Stall,
+    stall: Option<Stall>,
     /// The last long probe that each follower was sent.
     long_probes: BTreeMap<NodeId, LongProbe>,
 }
 
-/// How long the leader has waited to commit the entry after `committed`.
-#[derive(Default)]
+/// How long the leader still waits to commit the entry after `committed`.
 struct Stall {
     committed: u64,
-    ticks: u64,
+    ticks_left: u64,
 }
 
 /// A message with a long entry for a follower whose log is unknown.
@@ -154,7 +153,7 @@ impl Core {
             ticks: 0,
             earlier_last: u64::MAX,
             space: BTreeMap::new(),
-            stall: Stall::default(),
+            stall: None,
             long_probes: BTreeMap::new(),
         };
         if is_alone {
@@ -206,9 +205,17 @@ impl Core {
     /// stalled.
     pub(in crate::journal) fn step_down_if_stalled(&mut self, due_ticks: u64, is_full: bool) {
         let Status { leads, last, committed, .. } = self.status();
-        let waits = leads && committed == self.stall.committed && (last > committed || is_full);
-        self.stall = Stall { committed, ticks: if waits { self.stall.ticks + due_ticks } else { 0 } };
-        if waits && self.stall.ticks > STALLED_TICKS_MAX + self.node.store().bytes_after(committed) / BYTES_PER_TICK {
+        let earlier = self.stall.take().filter(|stall| stall.committed == committed);
+        if !leads || last == committed && !is_full {
+            return;
+        }
+        // Later entries add no time, or a client that writes all the time could extend the wait forever.
+        let ticks_left = match earlier {
+            Some(stall) => stall.ticks_left.saturating_sub(due_ticks),
+            None => STALLED_TICKS_MAX + self.node.store().bytes_after(committed) / BYTES_PER_TICK,
+        };
+        self.stall = Some(Stall { committed, ticks_left });
+        if ticks_left == 0 {
             self.step_down();
         }
     }

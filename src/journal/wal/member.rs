@@ -157,7 +157,8 @@ impl Member {
     }
 
     /// Takes all input, and does the work that follows from it.
-    pub(super) fn step(&mut self, log: &mut Log, input: Input, now_us: i64) -> io::Result<()> {
+    pub(super) fn step(&mut self, log: &mut Log, input: Input) -> io::Result<()> {
+        let now_us = self.clock.now_us();
         if now_us >= self.next_tick_us() {
             self.note_activity();
             if self.has_paused.take() {

@@ -369,7 +369,7 @@ impl Writer {
                 input.batches.push(batch);
             }
         }
-        member.step(&mut self.log, input, self.clock.now_us())?;
+        member.step(&mut self.log, input)?;
         if member.wants_space() {
             self.last_full_us = self.clock.now_us();
             self.shared.refuse_writes(super::NO_SPACE.to_owned(), 0);

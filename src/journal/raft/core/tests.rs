@@ -72,10 +72,12 @@ fn leader_steps_down_if_no_majority_stores_its_entry() {
     pass(&mut core, 2 * STALLED_TICKS_MAX);
     assert!(core.status().leads, "it has nothing to commit");
     core.propose(Bytes::from_static(b"entry"));
-    core.step_down_if_stalled(STALLED_TICKS_MAX, false);
+    pass(&mut core, 1);
+    core.propose(vec![0; 10 * BYTES_PER_TICK as usize].into());
+    core.step_down_if_stalled(STALLED_TICKS_MAX - 1, false);
     assert!(core.status().leads);
-    pass(&mut core, 2);
-    assert!(!core.status().leads);
+    pass(&mut core, 1);
+    assert!(!core.status().leads, "the later entry adds no time");
 }
 
 #[test]
