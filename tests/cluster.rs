@@ -2,10 +2,9 @@
 
 use crate::certificates::Certificates;
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, Scratch, Server, free_port, wait_for_listener};
+use crate::harness::{Connection, Scratch, Server, free_port, send_signal, wait_for_listener};
 use crate::http::request;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -298,8 +297,8 @@ fn planned_changes_leave_no_outcome_unknown() {
         }
         let node = if round % 3 == 1 { leader } else { (leader + 1) % 3 };
         let mut server = cluster.nodes[node].take().expect("it runs");
-        let pid = Pid::from_raw(server.pid().cast_signed());
-        kill(pid, Signal::SIGTERM).expect("it runs");
+        let pid = server.pid();
+        send_signal(pid, Signal::SIGTERM);
         assert!(server.end_within(SOON).expect("it ends").success());
         cluster.start_node(node);
         // From then on it receives signals.
@@ -395,7 +394,7 @@ fn a_leader_that_must_stop_now_does_not_wait_for_a_script() {
     script.send("EVAL 'while true do end' 0");
     while !Connection::to(cluster.ports[leader].0).ask("PING").contains("BUSY") {}
     let mut server = cluster.nodes[leader].take().expect("it runs");
-    kill(Pid::from_raw(server.pid().cast_signed()), Signal::SIGTERM).expect("it runs");
+    send_signal(server.pid(), Signal::SIGTERM);
     // A transfer of the leadership would wait for ten seconds.
     assert!(server.end_within(Duration::from_secs(9)).is_some());
 }

@@ -1,8 +1,7 @@
 //! Acknowledged writes survive a shutdown and SIGKILL.
 
-use crate::harness::{Connection, Scratch, Server};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Connection, Scratch, Server, send_signal};
+use nix::sys::signal::Signal;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -14,7 +13,7 @@ fn start(dir: &Scratch, options: &[&str]) -> Server {
 }
 
 fn crash(mut server: Server) {
-    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGKILL).expect("it runs");
+    send_signal(server.pid(), Signal::SIGKILL);
     assert!(server.end_within(SOON).is_some());
 }
 
@@ -162,7 +161,7 @@ fn log_that_is_deleted_during_a_slow_script_is_replaced_before_a_shutdown() {
     client.send("EVAL 'while true do end' 0");
     crate::adversary::wait_until_busy(&mut other);
     std::fs::remove_dir_all(dir.path().join("appendonlydir")).expect("it is there");
-    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+    send_signal(server.pid(), Signal::SIGTERM);
     assert!(server.end_within(SOON).is_some());
     assert_eq!(start(&dir, &[]).connect().ask("GET lock"), "\"owner\"");
 }
@@ -174,7 +173,7 @@ fn shutdown_commits_no_part_of_a_transaction_with_a_slow_script() {
     let mut client = server.connect();
     client.send_raw(b"MULTI\r\nSET a 1\r\nEVAL 'while true do end' 0\r\nEXEC\r\n");
     crate::adversary::wait_until_busy(&mut server.connect());
-    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+    send_signal(server.pid(), Signal::SIGTERM);
     assert!(server.end_within(SOON).is_some());
     assert_eq!(start(&dir, &[]).connect().ask("GET a"), "nil");
 }
@@ -190,7 +189,7 @@ fn shutdown_that_must_save_waits_for_a_slow_script() {
                  while at > 0 + redis.call('TIME')[1] do end\" 0",
     );
     crate::adversary::wait_until_busy(&mut server.connect());
-    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+    send_signal(server.pid(), Signal::SIGTERM);
     assert!(server.end_within(SOON).is_some());
     assert_eq!(Server::start(&options).connect().ask("GET lock"), "\"a\"");
 }
@@ -333,7 +332,7 @@ fn sigterm_under_load_loses_no_acknowledged_write() {
                 })
                 .collect();
             number(&mut before, "INCR own");
-            kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+            send_signal(server.pid(), Signal::SIGTERM);
             assert!(server.end_within(SOON).expect("it ends").success());
             let server = Server::start(&options);
             for (writer, thread) in writers.into_iter().enumerate() {

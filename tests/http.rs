@@ -1,9 +1,8 @@
 //! The HTTP port over real sockets: health checks, metrics, the data of the page, passwords, TLS and hostile clients.
 
 use crate::certificates::{Certificates, finish_handshake};
-use crate::harness::{Connection, Server, free_port, wait_for_listener};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Connection, Server, free_port, send_signal, wait_for_listener};
+use nix::sys::signal::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -140,7 +139,7 @@ fn idle_connections_and_long_requests_keep_no_client_out() {
 fn flood_of_connections_takes_few_file_descriptors() {
     let (server, port) = start(&[]);
     let open_files = || std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").count();
-    let signal = |signal| kill(Pid::from_raw(server.pid() as i32), signal).expect("it runs");
+    let signal = |signal| send_signal(server.pid(), signal);
     assert!(get(port, "/healthz").starts_with("HTTP/1.1 200"));
     let (before, mut most) = (open_files(), 0);
     for _ in 0..5 {

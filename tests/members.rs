@@ -2,9 +2,8 @@
 
 use crate::cluster::{Cluster, SOON, ask};
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, free_port, wait_for_listener};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Connection, free_port, send_signal, wait_for_listener};
+use nix::sys::signal::Signal;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
@@ -137,8 +136,8 @@ fn one_node_continues_after_the_others_are_lost_for_good() {
 fn a_leader_that_was_stopped_follows_a_member_that_it_does_not_know() {
     let mut cluster = Cluster::start("members-stopped", Vec::new());
     let old = cluster.leader();
-    let pid = Pid::from_raw(cluster.pid(old).cast_signed());
-    kill(pid, Signal::SIGSTOP).expect("it runs");
+    let pid = cluster.pid(old);
+    send_signal(pid, Signal::SIGSTOP);
     cluster.leader();
     let asked = (old + 1) % 3;
     let new = cluster.add_node();
@@ -147,7 +146,7 @@ fn a_leader_that_was_stopped_follows_a_member_that_it_does_not_know() {
     cluster.wait_for_voters(asked, 4);
     let failover = format!("FAILOVER TO 127.0.0.1 {}", cluster.ports[new].0);
     assert_eq!(cluster.administer(asked, &failover), "+OK");
-    kill(pid, Signal::SIGCONT).expect("it runs");
+    send_signal(pid, Signal::SIGCONT);
     cluster.wait_for_members(old, 4, "learner");
     let mut client = Connection::to(cluster.ports[new].0);
     assert_eq!(client.ask_within("SET lock a", SOON).as_deref(), Some("+OK"));

@@ -1,8 +1,7 @@
 //! The process of the server: its title, signals, service manager, open files.
 
-use crate::harness::{Scratch, Server, command, free_port};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Scratch, Server, command, free_port, send_signal};
+use nix::sys::signal::Signal;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::ExitStatusExt;
@@ -36,7 +35,7 @@ fn log_after_sigabrt(name: &str, before: impl FnOnce(&Server)) -> String {
     let dir = Scratch::new(name);
     let mut server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
     before(&server);
-    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGABRT).expect("it runs");
+    send_signal(server.pid(), Signal::SIGABRT);
     let status = server.end_within(SOON).expect("it ends");
     assert_eq!(status.signal(), Some(Signal::SIGABRT as i32));
     std::fs::read_to_string(dir.path().join("log")).expect("a log")
@@ -69,7 +68,7 @@ fn sigabrt_ends_a_server_with_an_endless_script() {
 fn signals_for_other_purposes_do_not_end_the_server() {
     let server = Server::start(&[]);
     for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGALRM] {
-        kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), signal).expect("it runs");
+        send_signal(server.pid(), signal);
         assert_eq!(server.connect().ask("PING"), "+PONG");
     }
 }
@@ -213,7 +212,7 @@ fn systemd_is_notified_of_start_and_stop() {
         assert_eq!(next_state(&socket), "STATUS=Loading the data");
         assert!(next_state(&socket).starts_with("READY=1\n"));
         assert!(server.connect().ask("INFO server").contains("process_supervised:systemd"));
-        kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), Signal::SIGTERM).expect("it runs");
+        send_signal(server.pid(), Signal::SIGTERM);
         assert_eq!(next_state(&socket), "STOPPING=1");
         assert!(server.end_within(SOON).expect("it ends").success());
     }

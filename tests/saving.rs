@@ -1,14 +1,13 @@
 //! Saving `dump.rdb` by SHUTDOWN, signals and BGSAVE.
 
-use crate::harness::{Connection, Scratch, Server, command, free_port};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal};
+use nix::sys::signal::Signal;
 use std::time::{Duration, Instant};
 
 const SOON: Duration = Duration::from_secs(20);
 
 fn signal(server: &Server, signal: Signal) {
-    kill(Pid::from_raw(i32::try_from(server.pid()).expect("a pid")), signal).expect("it runs");
+    send_signal(server.pid(), signal);
 }
 
 /// Waits until `done`.
