@@ -450,7 +450,7 @@ impl Engine {
         self.log_time();
         self.local.log_start = None;
         self.journal.close()?;
-        self.journal = Box::new(Memory::of_term(self.journal.last().term));
+        self.journal = Box::new(Memory::refusing(self.journal.last().term, "the server ends".to_owned()));
         self.local.directory_guard = DirectoryGuard::default();
         self.local.directory_locks.release_unused();
         Ok(())

@@ -130,10 +130,10 @@ impl Engine {
         }
     }
 
-    /// Whether the engine may make a change that no write command has asked for: the disk has space for it, and no
-    /// deleted log is being replaced.
+    /// Whether the engine may make a change that no write command has asked for: the server has not begun to end,
+    /// the disk has space for the change, and no deleted log is being replaced.
     pub(super) fn can_log(&self, class: WriteClass) -> bool {
-        self.local.pause.replacing_log_since.is_none() && self.journal.check_space(class).is_ok()
+        !self.halted && self.local.pause.replacing_log_since.is_none() && self.journal.check_space(class).is_ok()
     }
 
     /// Stops the log, or cancels its start. All entries for which the disk had space are on it then.

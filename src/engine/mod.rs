@@ -218,7 +218,7 @@ impl Engine {
         }
         let begins_turn = self.turn_start_us.is_none();
         self.read_clock();
-        if self.local.blocked_clients.lock_calls > 0 || self.local.session_locks.any_held() {
+        if (self.local.blocked_clients.lock_calls > 0 || self.local.session_locks.any_held()) && self.leads() {
             self.serve_expired_locks();
         }
         if begins_turn && self.measure_wall_step(self.read_us).is_some() && self.leads() {

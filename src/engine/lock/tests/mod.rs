@@ -499,3 +499,13 @@ fn place_of_a_closed_connection_gets_a_timer() {
     stage.engine.tick();
     assert_eq!(stage.engine.take_next_wakeup().map(|at| at.since(stage.engine.replica.now)), Some(1000));
 }
+
+/// The server has saved its data or closed its log, so the lock would be free after a restart.
+#[test]
+fn no_waiter_gets_a_lock_after_the_shutdown_has_begun() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a PX 100\nA~ :\nB: LOCK lock b PX 60000 BLOCK 0\nB! nothing");
+    stage.engine.schedule_shutdown(true);
+    assert_eq!(stage.engine.run_scheduled_shutdown(), crate::engine::ShutdownResult::Done);
+    stage.play("advance 200\nC: PING\nB! nothing");
+}
