@@ -173,9 +173,9 @@ impl Core {
         }
     }
 
-    /// Time has passed. While `is_loading`, this node can serve no client, so it does not stand for election.
-    pub(in crate::journal) fn tick(&mut self, is_loading: bool) {
-        if self.status().leads || !is_loading && (self.options.is_founder || self.status().last > 0) {
+    /// Time has passed. While its engine `is_behind`, this node can serve no client, so it does not stand for election.
+    pub(in crate::journal) fn tick(&mut self, is_behind: bool) {
+        if self.status().leads || !is_behind && (self.options.is_founder || self.status().last > 0) {
             self.node.tick();
         } else {
             // It votes, but does not stand for election.

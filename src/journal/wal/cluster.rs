@@ -262,6 +262,11 @@ impl Cluster {
         self.is_lost() || self.is_reading.load(Ordering::Acquire)
     }
 
+    /// Whether the engine loads, or has not applied all committed entries. That can also take seconds.
+    pub(super) fn is_behind(&self) -> bool {
+        self.is_loading() || !self.state.lock().waiting.is_empty()
+    }
+
     /// Calls `read`, which rebuilds State from the log.
     pub(super) fn while_reading<T>(&self, read: impl FnOnce() -> T) -> T {
         self.is_reading.store(true, Ordering::Release);

@@ -168,7 +168,7 @@ impl Member {
             self.core.step_down_if_stalled(((now_us - self.ticked_us) / TICK_US).unsigned_abs(), is_full);
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
             self.ticked_us = now_us;
-            self.core.tick(self.cluster.is_loading() && !is_made(Mistake::ProposeLater));
+            self.core.tick(self.cluster.is_behind() && !is_made(Mistake::ProposeLater));
             self.cluster.set_peers(self.core.peers());
             self.offer_snapshots();
             self.disk_free_bytes = log.disk().free_bytes().unwrap_or(u64::MAX);
