@@ -14,7 +14,7 @@ from pathlib import Path
 from clocks import SPEEDS, check_clocks
 from disturbances import LEASE_MS, cut_off, kill_or_stop, show
 from history import History
-from hung_disk import hung_disk
+from hung_disk import bulk_import, hung_disk
 from lock_set import lock_set
 from mixed import mixed
 from new_node import new_node
@@ -282,8 +282,9 @@ def clients():
 
 
 PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "partitions": partitions,
-         "hung-disk": hung_disk, "skewed-clocks": skewed_clocks, "lock-set": lambda: lock_set(SECONDS, SEED),
-         "mixed-versions": lambda: mixed(random.Random(SEED)), "sentinel": sentinel, "redisson": redisson}
+         "hung-disk": hung_disk, "bulk-import": bulk_import, "skewed-clocks": skewed_clocks,
+         "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
+         "sentinel": sentinel, "redisson": redisson}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
 MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
 

@@ -1,11 +1,16 @@
-"""The disk of the leader does not answer any more, while its process and its connections work."""
+"""The disk of a server does not answer any more, while its process and its connections work."""
 
+import contextlib
+import os
+import tempfile
 import time
 from pathlib import Path
+from unittest.mock import patch
 
 from clocks import build
 from disturbances import time_to_lock
 from nodes import Cluster
+from wire import Connection, Server, encode
 
 
 def hung_disk():
@@ -31,3 +36,24 @@ def hung_disk():
         mark.unlink()
         cluster.wait_for_followers()
         assert old.connect().ask("GET", "kept") == b"owner", "the old leader follows the new one"
+
+
+def bulk_import():
+    """A single server stops reading from a client whose writes wait for the disk, because renewals would wait after
+    them. It continues when the disk answers, also if the client has turned replies off."""
+    with tempfile.TemporaryDirectory() as folder:
+        mark = Path(folder, "hangs")
+        environment = {"LD_PRELOAD": str(build(folder, "hung_disk")), "HUNG_DISK": str(mark)}
+        with patch.dict(os.environ, environment), Server("--appendonly", "yes") as server:
+            client = Connection(server.port, timeout=2)
+            writes = (encode("SET", "data", "x" * 100_000) + encode("INCR", "count")) * 1000
+            requests = memoryview(encode("CLIENT", "REPLY", "OFF") + writes)
+            mark.touch()
+            with contextlib.suppress(TimeoutError):
+                while requests:
+                    requests = requests[client.socket.send(requests):]
+            mark.unlink()
+            assert len(requests) > len(writes) / 2, f"the server has read all but {len(requests)} bytes"
+            client.socket.settimeout(60)
+            client.socket.sendall(requests)
+            assert client.ask("CLIENT", "REPLY", "ON") == b"OK" and client.ask("GET", "count") == b"1000"

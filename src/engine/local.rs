@@ -1,5 +1,6 @@
 //! The state of this process: clients, Lua VMs, settings and statistics. The journal does not contain it.
 
+use super::backpressure::Backpressure;
 use super::blocked_clients::{BlockedClient, BlockedClients, Served};
 use super::busy_handler::BusyHandler;
 use super::clock::NewestEntry;
@@ -113,6 +114,7 @@ pub(crate) struct Local {
     pub(crate) appended: bool,
     /// No command has run since the newest entry was appended.
     pub(crate) has_just_appended: bool,
+    pub(crate) backpressure: Backpressure,
     /// A signal has requested a shutdown.
     pub(crate) scheduled_shutdown: Option<ShutdownOptions>,
     pub(crate) rights: Rights,
@@ -184,6 +186,7 @@ impl Local {
             journals_changed: 0,
             appended: false,
             has_just_appended: false,
+            backpressure: Backpressure::default(),
             started: clock.now(),
             env: Arc::clone(&env),
             commands,

@@ -27,7 +27,8 @@
 //! - Requests during a slow script: `busy_handler.rs`, `busy_replies.rs`, `deferred.rs`. Commands that also run then
 //!   use a [`ConnectionContext`].
 //! - Data on disk: `durability.rs` (journal), `log_start.rs` (CONFIG SET appendonly yes), `saving/` (snapshots),
-//!   `recovery.rs` (lost entries), `directory.rs` (locks on directories), `shutdown.rs`.
+//!   `recovery.rs` (lost entries), `directory.rs` (locks on directories), `shutdown.rs`, `backpressure.rs` (clients
+//!   that write faster than the disk).
 //! - Expiry of keys, timeouts and periodic tasks: `timers.rs`.
 //! - Clients: `sessions.rs`, `messages.rs`, `tracking/` (client-side caching), `pause.rs`, `client_eviction.rs`,
 //!   `rights.rs`, `handshake.rs`.
@@ -37,6 +38,7 @@
 //!   clients of Redisson have missed).
 
 mod admission;
+mod backpressure;
 mod blocked_clients;
 pub(crate) mod blocking;
 pub(crate) mod blocking_sorted;
@@ -284,6 +286,9 @@ impl Engine {
         }
         self.local.running = 0;
         client.session.activity.set(client.activity(self.replica.now));
+        if self.local.appended {
+            client.waits_for = self.overdue_entry();
+        }
         let mut outbox_bytes = 0;
         if !client.reply.is_empty() {
             let ticket = self.pending_ticket(std::mem::take(&mut client.ticket));

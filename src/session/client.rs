@@ -87,6 +87,8 @@ pub struct Client {
     pub reply: Vec<u8>,
     /// The journal position that they depend on.
     pub ticket: Position,
+    /// The client writes faster than the journal commits. Its next request must wait until this entry is committed.
+    pub waits_for: Option<Position>,
 }
 
 impl Client {
@@ -108,6 +110,7 @@ impl Client {
             sync_options: SyncOptions::default(),
             reply: Vec::new(),
             ticket: Position::default(),
+            waits_for: None,
         }
     }
 
