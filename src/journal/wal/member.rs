@@ -159,13 +159,12 @@ impl Member {
     /// Takes all input, and does the work that follows from it.
     pub(super) fn step(&mut self, log: &mut Log, input: Input) -> io::Result<()> {
         let now_us = self.clock.now_us();
-        if now_us >= self.next_tick_us() {
+        let due_ticks = u64::try_from((now_us - self.ticked_us) / TICK_US).unwrap_or(0);
+        if due_ticks > 0 {
             self.note_activity();
             if self.has_paused.take() {
                 self.core.step_down();
             }
-            let is_full = self.shared.majority.check(self.shared.release_bytes_min(), 0).is_err();
-            self.core.step_down_if_stalled(((now_us - self.ticked_us) / TICK_US).unsigned_abs(), is_full);
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
             self.ticked_us = now_us;
             self.core.tick(self.cluster.is_behind() && !is_made(Mistake::ProposeLater));
@@ -177,6 +176,11 @@ impl Member {
         for (from, bytes) in input.messages {
             let about_snapshot = self.core.receive(from, bytes).map_err(io::Error::other)?;
             about_snapshots.extend(about_snapshot.map(|message| (from, message)));
+        }
+        if due_ticks > 0 {
+            // After the messages, because they may commit what has waited while this node wrote a long entry.
+            let is_full = self.shared.majority.check(self.shared.release_bytes_min(), 0).is_err();
+            self.core.step_down_if_stalled(due_ticks, is_full);
         }
         let mut is_proposed = false;
         for body in input.batches {
