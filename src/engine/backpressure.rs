@@ -4,24 +4,24 @@
 use super::Engine;
 use crate::journal::Position;
 
-/// Clients that write wait while more than one or two times this many bytes are not committed.
-const STEP_BYTES: usize = 2 << 20;
+/// The engine marks an entry after each this many bytes. Clients that write wait for the mark before the newest one.
+const MARK_INTERVAL_BYTES: usize = 2 << 20;
 
-/// Two recent entries, with about [`STEP_BYTES`] between them.
+/// The last two marks.
 #[derive(Default)]
 pub(crate) struct Backpressure {
     /// `None` once it is known to be committed.
-    older: Option<Position>,
-    newer: Position,
-    bytes_since_newer: usize,
+    previous_mark: Option<Position>,
+    newest_mark: Position,
+    bytes_since_mark: usize,
 }
 
 impl Backpressure {
     /// Must be called for each entry that is appended.
     pub(super) fn count_entry(&mut self, at: Position, bytes: usize) {
-        self.bytes_since_newer += bytes;
-        if self.bytes_since_newer >= STEP_BYTES {
-            *self = Self { older: Some(self.newer), newer: at, bytes_since_newer: 0 };
+        self.bytes_since_mark += bytes;
+        if self.bytes_since_mark >= MARK_INTERVAL_BYTES {
+            *self = Self { previous_mark: Some(self.newest_mark), newest_mark: at, bytes_since_mark: 0 };
         }
     }
 }
@@ -30,9 +30,9 @@ impl Engine {
     /// The entry that must be committed before a client that has just written runs its next request.
     pub(super) fn overdue_entry(&mut self) -> Option<Position> {
         // The entry may belong to a journal that was replaced.
-        let older = self.local.backpressure.older?.min(self.journal.last());
-        self.local.backpressure.older = Some(older).filter(|older| *older > self.committed());
-        self.local.backpressure.older
+        let mark = self.local.backpressure.previous_mark?.min(self.journal.last());
+        self.local.backpressure.previous_mark = Some(mark).filter(|mark| *mark > self.committed());
+        self.local.backpressure.previous_mark
     }
 }
 
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn entry_is_overdue_once_megabytes_follow_it() {
         let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
-        let write = format!("A: EVAL \"redis.call('set', 'k', ('x'):rep({STEP_BYTES}))\" 0");
+        let write = format!("A: EVAL \"redis.call('set', 'k', ('x'):rep({MARK_INTERVAL_BYTES}))\" 0");
         stage.play(&write);
         let first = stage.engine.journal.last();
         assert_eq!(stage.engine.overdue_entry(), None);

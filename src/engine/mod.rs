@@ -287,7 +287,7 @@ impl Engine {
         self.local.running = 0;
         client.session.activity.set(client.activity(self.replica.now));
         if self.local.appended {
-            client.waits_for = self.overdue_entry();
+            client.throttled_until = self.overdue_entry();
         }
         let mut outbox_bytes = 0;
         if !client.reply.is_empty() {

@@ -216,7 +216,7 @@ impl Connection {
     /// round. Ready when the connection must close.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.closing |= self.session().has(SessionFlags::CLOSE_AFTER_REPLY);
-        self.client.waits_for.take_if(|entry| *entry <= self.shared.committed().position);
+        self.client.throttled_until.take_if(|entry| *entry <= self.shared.committed().position);
         if self.can_run() {
             let input = std::mem::take(&mut self.input);
             let (stopped, used) = self.run(&input[self.consumed..]);
@@ -236,8 +236,8 @@ impl Connection {
                     Poll::Pending => return self.wait(),
                 }
             }
-            if let Some(entry) = self.client.waits_for {
-                // Reads nothing meanwhile, so that the client cannot send more.
+            // A blocked client is still read, because it must not get a lock after it has left.
+            if let Some(entry) = self.client.throttled_until.filter(|_| !self.session().has(SessionFlags::BLOCKED)) {
                 self.shared.wake_after_commit(&self.link.session, entry);
                 return self.wait();
             }
@@ -321,7 +321,7 @@ impl Connection {
 
     /// Whether a request that was read can run now.
     fn can_run(&self) -> bool {
-        self.may_have_request && !self.is_suspended() && !self.backlogged() && self.client.waits_for.is_none()
+        self.may_have_request && !self.is_suspended() && !self.backlogged() && self.client.throttled_until.is_none()
     }
 
     /// Whether the connection must send output before it can read, or close.

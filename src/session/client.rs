@@ -88,7 +88,7 @@ pub struct Client {
     /// The journal position that they depend on.
     pub ticket: Position,
     /// The client writes faster than the journal commits. Its next request must wait until this entry is committed.
-    pub waits_for: Option<Position>,
+    pub throttled_until: Option<Position>,
 }
 
 impl Client {
@@ -110,7 +110,7 @@ impl Client {
             sync_options: SyncOptions::default(),
             reply: Vec::new(),
             ticket: Position::default(),
-            waits_for: None,
+            throttled_until: None,
         }
     }
 
