@@ -142,8 +142,11 @@ fn log_before_reading(server: &Server, output: impl Read) {
     assert_eq!(client.ask("PING"), "+PONG");
     let mut lines = BufReader::new(output).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.ends_with(" lines are missing here")));
-    assert_eq!(client.ask("EVAL \"redis.log(redis.LOG_WARNING, 'after')\" 0"), "nil");
-    assert!(lines.any(|line| line.ends_with("# after")));
+    // Repeated, because the server omits the line while earlier ones still wait.
+    assert!((0..3000).any(|_| {
+        assert_eq!(client.ask("EVAL \"redis.log(redis.LOG_WARNING, 'after')\" 0"), "nil");
+        lines.next().expect("a line").ends_with("# after")
+    }));
 }
 
 /// A terminal or a container runtime can stop reading.

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a thread waits until its line is written. After a timeout, no thread waits until all lines are written.
+/// How long a thread waits until its line is written. After a timeout, threads do not wait while older lines do.
 const LINE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long a process that ends waits for its last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// Further lines are omitted while so many bytes wait.
-const QUEUED_BYTES_MAX: usize = 64 * 1024;
+/// Further lines are omitted while so many bytes wait. Errors have a higher limit, because they may explain a crash.
+const QUEUED_BYTES_MAX: usize = 64 << 10;
+const QUEUED_BYTES_MAX_FOR_ERRORS: usize = 1 << 20;
 
 /// The lines that wait, shared with the thread that writes them.
 #[derive(Default)]
@@ -28,7 +29,7 @@ pub(super) struct LogOutput {
 #[derive(Default)]
 struct Queue {
     text: String,
-    /// The number of lines that belong after `text` and did not fit.
+    /// The number of lines that did not fit into `text`.
     omitted: u64,
     /// The number of lines since the start, and how many of them are written or reported as missing.
     added: u64,
@@ -47,9 +48,9 @@ impl LogOutput {
     }
 
     /// Adds a line with its line break.
-    pub(super) fn add(&self, line: &str) {
+    pub(super) fn add(&self, line: &str, is_error: bool) {
         let mut queue = self.queue.lock();
-        if queue.text.len() < QUEUED_BYTES_MAX {
+        if queue.text.len() < if is_error { QUEUED_BYTES_MAX_FOR_ERRORS } else { QUEUED_BYTES_MAX } {
             queue.text.push_str(line);
         } else {
             queue.omitted += 1;

@@ -81,9 +81,11 @@ impl Log {
     }
 
     /// Writes one entry. Further lines of its text are indented, so that no text of a client looks like an entry.
-    fn write(&self, mark: char, text: &str) {
+    fn write(&self, level: &Level, text: &str) {
+        let mark = redis_level(level).1;
         let text = text.replace(['\n', '\r'], "\n  ");
-        self.output.add(&format!("{}:M {} {mark} {text}\n", std::process::id(), crate::time::log_stamp()));
+        let line = format!("{}:M {} {mark} {text}\n", std::process::id(), crate::time::log_stamp());
+        self.output.add(&line, *level == Level::ERROR);
     }
 }
 
@@ -103,10 +105,9 @@ impl<S: Subscriber> Layer<S> for Log {
         }
         let mut message = Message::default();
         event.record(&mut message);
-        let mark = redis_level(metadata.level()).1;
-        self.write(mark, &message.0);
+        self.write(metadata.level(), &message.0);
         if count == LINES_PER_MINUTE {
-            self.write(mark, "Similar lines are omitted for up to a minute");
+            self.write(metadata.level(), "Similar lines are omitted for up to a minute");
         }
     }
 }
