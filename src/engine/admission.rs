@@ -380,10 +380,11 @@ impl Engine {
         self.replica.recorder.effects.as_bytes().len() + Effects::bytes_of(argv)
     }
 
-    /// The other nodes of the cluster that answer. Clients of SYNC do not count, because they do not acknowledge what
-    /// they get.
+    /// The number of other nodes that vote and answer. Clients of SYNC do not count, because they do not acknowledge
+    /// what they get.
     pub(crate) fn good_replicas(&self) -> usize {
-        self.journal.status().map_or(0, |status| status.peers.iter().filter(|peer| peer.is_online()).count())
+        let peers = self.journal.status().map_or(Vec::new(), |status| status.peers);
+        peers.iter().filter(|peer| peer.votes && peer.is_online()).count()
     }
 
     /// Refuses writes if `min-replicas-to-write` requires more replicas.
