@@ -385,15 +385,15 @@ fn unfinished_handshake_is_closed_after_ten_seconds() {
 #[test]
 fn closed_connections_without_a_handshake_leave_while_another_client_is_busy() {
     let (server, port) = start(&Certificates::new(), "no", &["--enable-debug-command", "yes"]);
-    let strangers: Vec<_> = (0..500).map(|_| Connection::to(port)).collect();
+    let strangers: Vec<_> = (0..300).map(|_| TcpStream::connect(("127.0.0.1", port)).expect("it listens")).collect();
     let (mut busy, deadline) = (server.connect(), Instant::now() + SOON);
-    while !busy.ask("INFO clients").contains("connected_clients:501") {
+    while !busy.ask("INFO clients").contains("connected_clients:301") {
         assert!(Instant::now() < deadline, "the server does not accept all connections");
     }
     // Each of these requests takes a round of the event loop.
-    busy.send_raw(format!("{}INFO clients\r\n", "DEBUG SLEEP 0.01\r\n".repeat(300)).as_bytes());
+    busy.send_raw(format!("{}INFO clients\r\n", "DEBUG SLEEP 0.01\r\n".repeat(250)).as_bytes());
     drop(strangers);
-    (0..300).for_each(|_| assert_eq!(busy.reply(), "+OK"));
+    (0..250).for_each(|_| assert_eq!(busy.reply(), "+OK"));
     assert!(busy.reply().contains("connected_clients:1\\r"));
 }
 

@@ -8,13 +8,14 @@ import subprocess
 import sys
 import threading
 import time
+import traceback
 import uuid
 from pathlib import Path
 
 from clocks import SPEEDS, check_clocks
 from disturbances import LEASE_MS, cut_off, kill_or_stop, show
 from history import History
-from hung_disk import bulk_import, hung_disk
+from hung_disk import hung_disk, import_to_hung_disk
 from lock_set import lock_set
 from mixed import mixed
 from new_node import new_node
@@ -212,6 +213,7 @@ def partitions():
 def clients():
     """Uses a follower as if it were the only server."""
     with Cluster() as cluster:
+        cluster.wait_for_followers()
         leader, (follower, other) = cluster.leader(), cluster.followers()
         here, there = follower.connect(), other.connect()
 
@@ -263,6 +265,7 @@ def clients():
         assert here.socket.recv(1) == b"", "subscriptions close when the leader's machine vanishes"
         print(f"  a subscription closed after {1000 * (time.monotonic() - start):.0f} ms")
         leader.resume()
+        cluster.wait_for_followers()
 
         old = cluster.leader()
         survivors = [node for node in cluster.nodes if node is not old]
@@ -277,12 +280,12 @@ def clients():
             print(f"  without a majority: {error} after {1000 * (time.monotonic() - start):.0f} ms")
         for node in survivors:
             node.resume()
-        cluster.leader()
+        cluster.wait_for_followers()
         assert quiet.ask("PING") == b"PONG", "a client that sent nothing waited"
 
 
 PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "partitions": partitions,
-         "hung-disk": hung_disk, "bulk-import": bulk_import, "skewed-clocks": skewed_clocks,
+         "hung-disk": hung_disk, "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
          "sentinel": sentinel, "redisson": redisson}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
@@ -290,18 +293,18 @@ MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_no
 
 
 def main():
-    failed = 0
+    failures = []
     print(f"seed {SEED}", flush=True)
     for name in sys.argv[1:] or PARTS:
         try:
             (PARTS | MORE_PARTS)[name]()
             print(f"{name}: ok", flush=True)
         except (AssertionError, RuntimeError, OSError, subprocess.SubprocessError) as error:
-            failed += 1
-            print(f"{name}: FAILED: {type(error).__name__}: {error}", flush=True)
+            print(f"{name}: FAILED", flush=True)
+            failures.append(f"{name} failed with seed {SEED}:\n{''.join(traceback.format_exception(error))}")
     total = len(sys.argv[1:] or PARTS)
-    print(f"{total - failed} passed, {failed} failed")
-    return failed > 0
+    print(*failures, f"{total - len(failures)} passed, {len(failures)} failed", sep="\n")
+    return bool(failures)
 
 
 if __name__ == "__main__":

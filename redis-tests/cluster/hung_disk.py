@@ -38,9 +38,9 @@ def hung_disk():
         assert old.connect().ask("GET", "kept") == b"owner", "the old leader follows the new one"
 
 
-def bulk_import():
-    """A single server stops reading from a client whose writes wait for the disk, because renewals would wait after
-    them. It continues when the disk answers, also if the client has turned replies off."""
+def import_to_hung_disk():
+    """A single server stops reading from a client whose writes wait for the disk, because these writes would delay
+    renewals. It continues when the disk answers, also if the client has turned replies off."""
     with tempfile.TemporaryDirectory() as folder:
         mark = Path(folder, "hangs")
         environment = {"LD_PRELOAD": str(build(folder, "hung_disk")), "HUNG_DISK": str(mark)}

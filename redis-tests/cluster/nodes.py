@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -19,14 +20,16 @@ from wire import Connection  # noqa: E402 (it is in another directory)
 
 # The cluster port and the Sentinel port are the port plus these numbers.
 OFFSETS = (10_000, 20_000)
+UNUSED_PORTS = iter(random.sample(range(3000, 12700), 9700))
 # Whether this machine passes packets on, here from one node to another.
 FORWARDS = Path("/proc/sys/net/ipv4/ip_forward")
 
 
 def free_port():
-    """A port that is free together with the other ports of a node. All are below those of outgoing connections."""
+    """A port that is free together with the other ports of a node, and that no other node has got. All are below those
+    of outgoing connections."""
     while True:
-        number = random.randrange(3000, 12700)
+        number = next(UNUSED_PORTS)
         with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
             for offset in (0, *OFFSETS):
                 sockets.enter_context(socket.socket()).bind(("127.0.0.1", number + offset))
@@ -140,32 +143,37 @@ class Cluster:
         return [node for node in self.nodes if node is not leader]
 
     def wait_for_followers(self, seconds=20.0):
-        """Waits until both followers have all entries."""
+        """Waits until both followers answer the leader, lack few entries, and forward clients to it."""
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             with contextlib.suppress(OSError, RuntimeError):
-                lines = self.leader().connect().ask("INFO", "replication").splitlines()
-                peers = [line for line in lines if line.startswith(b"cluster_peer")]
-                if len(peers) == 2 and all(b",state=online," in peer for peer in peers):
+                # `online` alone is also true in the first second of a leader, and in the second after a node has ended.
+                for node in self.nodes:
+                    node.connect().ask("PING")
+                lags = re.findall(rb",state=online,lag=(\d+)", self.leader().connect().ask("INFO", "replication"))
+                if len(lags) == 2 and all(int(lag) < 100 for lag in lags):
                     return
             time.sleep(0.05)
         raise AssertionError("a follower does not catch up")
 
     def compact(self, chance):
         """Makes the leader discard the part of its log that a node may lack which does not run."""
-        connection = self.leader().connect()
-        # More than nodes keep for others.
-        for _ in range(20):
-            connection.ask("SET", "large", chance.randbytes(1_000_000))
         end = time.monotonic() + 20
         while True:
             try:
+                connection = self.leader().connect()
+                # More than nodes keep for others.
+                for _ in range(20):
+                    connection.ask("SET", "large", chance.randbytes(1_000_000))
+                while connection.ask("INFO", "persistence").count(b"aof_rewrite_in_progress:1"):
+                    assert time.monotonic() < end, "a compaction does not end"
+                    time.sleep(0.05)
                 return connection.ask("BGREWRITEAOF")
-            except RuntimeError as error:
-                # The leader also compacts by itself.
-                if "already in progress" not in str(error) or time.monotonic() > end:
+            except (OSError, RuntimeError) as error:
+                # The leader also compacts by itself. And it steps down if the disk of its only follower stalls.
+                print(f"  repeats the compaction after {type(error).__name__}: {error}")
+                if time.monotonic() > end:
                     raise
-                time.sleep(0.05)
 
     def change_clocks(self, chance):
         for each in self.clocks:

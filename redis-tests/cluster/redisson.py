@@ -79,6 +79,7 @@ def redisson():
             program.time_to_lock(time.time(), START_S)
             for _ in range(ROUNDS):
                 time.sleep(2)
+                cluster.wait_for_followers()
                 leader = cluster.leader()
                 leader.kill()
                 times.append(program.time_to_lock(time.time() + ELECTION_MIN_S) + ELECTION_MIN_S)

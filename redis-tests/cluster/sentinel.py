@@ -83,6 +83,7 @@ def sentinel(has_more=False):
             start = time.time()
             [program.time_to_lock(start) for program in running.values()]
             for _ in range(rounds):
+                cluster.wait_for_followers()
                 leader, follower = cluster.leader(), cluster.followers()[0]
                 assert {leader_of(node) for node in cluster.nodes} == {leader.port}, "all nodes name the leader"
                 events = Connection(follower.sentinel_port, timeout=10)
