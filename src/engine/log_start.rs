@@ -130,7 +130,7 @@ impl Engine {
         }
     }
 
-    /// Whether the engine may make a change that no write command has asked for: the server has not begun to end,
+    /// Whether the engine may make a change that no write command has asked for: the server is not shutting down,
     /// the disk has space for the change, and no deleted log is being replaced.
     pub(super) fn can_log(&self, class: WriteClass) -> bool {
         !self.halted && self.local.pause.replacing_log_since.is_none() && self.journal.check_space(class).is_ok()

@@ -452,8 +452,8 @@ impl DbHandle<'_> {
         next
     }
 
-    /// A random key that is not expired, each equally likely. Expired keys that it finds are deleted. If they must stay,
-    /// it returns the hundredth one, as a replica of Redis does: a search for another key would be O(number of keys).
+    /// A random key, each equally likely. Deletes the expired keys that it finds. If they must stay, it returns the
+    /// hundredth one, as a replica of Redis does: a search for another key would be O(number of keys).
     pub fn random_key(&mut self, random: &mut SmallRng) -> Option<Vec<u8>> {
         self.recorder.touch_all();
         let mut tries_left = 100;

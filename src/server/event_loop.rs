@@ -58,8 +58,8 @@ pub(super) struct EventLoop {
 struct Queues {
     /// Connections to serve, in order of arrival.
     runnable: VecDeque<Arc<RegisteredConnection>>,
-    /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond. So they
-    /// have their own queue, or a thousand clients that reconnect at once would delay all others for seconds.
+    /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond. In the
+    /// other queue, a thousand clients that reconnect at once would delay all others for seconds.
     handshakes: Vec<Arc<RegisteredConnection>>,
     /// Connections served in this round that have output.
     replies: Vec<Arc<Link>>,
