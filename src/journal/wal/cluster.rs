@@ -110,6 +110,8 @@ pub(super) struct Cluster {
     is_lost: AtomicBool,
     /// The engine reads the log to rebuild its State.
     is_reading: AtomicBool,
+    /// See [`Cluster::note_pause`].
+    has_paused: AtomicBool,
 }
 
 impl Cluster {
@@ -119,7 +121,17 @@ impl Cluster {
         Self { state: Mutex::new(state), ..Self::default() }
     }
 
+    /// No client could renew a lock for some time. If this node leads, it steps down with its next tick.
+    pub(super) fn note_pause(&self) {
+        self.has_paused.store(true, Ordering::Relaxed);
+    }
+
     // The log's thread.
+
+    /// Whether [`Cluster::note_pause`] was called since the last call.
+    pub(super) fn take_pause(&self) -> bool {
+        self.has_paused.swap(false, Ordering::Relaxed)
+    }
 
     /// Notes the role of this node. If it was the leader and is not any more, the journal is lost.
     pub(super) fn set_status(&self, status: Status) {

@@ -19,6 +19,12 @@ impl NodeHandle {
         self.shared.receive(from, message);
     }
 
+    /// Makes this node step down as soon as its disk answers. A new term continues from the newest entry, so the time
+    /// until then shortens no lease.
+    pub fn step_down(&self) {
+        self.cluster.note_pause();
+    }
+
     /// The leader of the cluster.
     pub fn leader(&self) -> Leader {
         self.cluster.leader()

@@ -77,8 +77,6 @@ pub(super) struct Member {
     clock: Arc<Clock>,
     /// When the node last ticked or sent signs of life.
     active_us: Cell<i64>,
-    /// Whether `active_us` has been older than [`PAUSE_US_MAX`] at some time since the last tick.
-    has_paused: Cell<bool>,
     /// The free space of the disk at the last tick, and that of the log after the last write.
     disk_free_bytes: u64,
     log_free_bytes: u64,
@@ -131,7 +129,6 @@ impl Member {
             ticked_us: now_us,
             clock,
             active_us: Cell::new(now_us),
-            has_paused: Cell::new(false),
             disk_free_bytes: u64::MAX,
             log_free_bytes: 0,
             taken: None,
@@ -162,7 +159,7 @@ impl Member {
         let due_ticks = u64::try_from((now_us - self.ticked_us) / TICK_US).unwrap_or(0);
         if due_ticks > 0 {
             self.note_activity();
-            if self.has_paused.take() {
+            if self.cluster.take_pause() {
                 self.core.step_down();
             }
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.
@@ -374,7 +371,7 @@ impl Member {
     fn note_activity(&self) {
         let now_us = self.clock.now_us();
         if now_us - self.active_us.replace(now_us) > PAUSE_US_MAX {
-            self.has_paused.set(true);
+            self.cluster.note_pause();
         }
     }
 

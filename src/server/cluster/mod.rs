@@ -336,6 +336,7 @@ impl Cluster {
         let is_new = self.silent_seconds.fetch_add(1, Ordering::Relaxed) + 1 == SILENT_SECONDS_MAX;
         if is_new {
             tracing::error!("The disk has not answered for a second. Another node may lead, so all clients must leave");
+            self.log.get().inspect(|log| log.step_down());
             self.follow(engine);
         }
         is_new
