@@ -1,6 +1,7 @@
 //! A follower that needs a snapshot of the leader.
 
 use super::World;
+use crate::journal::NodeId;
 
 /// The power fails after each operation of the disk in turn.
 #[test]
@@ -34,28 +35,46 @@ fn a_follower_asks_for_a_snapshot_only_when_it_has_space() {
     world.assert_converged();
 }
 
-/// Two nodes write different files for the same entries, so their parts do not fit together.
-#[test]
-fn a_follower_begins_its_download_again_with_a_new_leader() {
-    let mut world = World::new(0);
-    let old = world.wait_for_leader(None);
-    let (follower, new) = (old % 3 + 1, (old + 1) % 3 + 1);
+/// Returns a cluster in which a follower has begun to download a snapshot, the leader, and the third node.
+fn begin_download(seed: u64) -> (World, NodeId, NodeId) {
+    let mut world = World::new(seed);
+    let leader = world.wait_for_leader(None);
+    let (follower, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     world.isolate(follower);
     for n in 0..100 {
-        assert_eq!(world.ask(old, "a", &format!("SET key{n} value")).as_deref(), Some("+OK"));
+        assert_eq!(world.ask(leader, "a", &format!("SET key{n} {n:0100}")).as_deref(), Some("+OK"));
     }
     world.pass(100);
-    world.compact(old);
-    world.compact(new);
+    world.compact(leader);
+    world.compact(third);
     world.pass(500);
     world.heal();
     while world.snapshot_requests < 10 {
         world.pass(1);
     }
+    (world, leader, third)
+}
+
+/// Two nodes write different files for the same entries, so their parts do not fit together.
+#[test]
+fn a_follower_begins_its_download_again_with_a_new_leader() {
+    let (mut world, old, new) = begin_download(0);
     world.crash(old, 1.0);
     // The new leader can commit only together with the follower.
     world.pass(1_500);
     assert_eq!(world.leader(), Some(new));
+}
+
+/// The old leader still answers requests. If the follower took its parts, each of the two would interrupt the other.
+#[test]
+fn a_download_ends_after_a_transfer_of_the_leadership() {
+    for seed in 0..10 {
+        let (mut world, old, new) = begin_download(seed);
+        world.transfer_leadership(old, new);
+        world.pass(1_500);
+        assert_eq!(world.leader(), Some(new));
+        world.assert_converged();
+    }
 }
 
 /// The records of a deposed leader stay in its log when others replace them. So the last record in the log is not the

@@ -77,6 +77,8 @@ impl Member {
                 self.send_part(log, from, part);
                 return Ok(());
             }
+            // An earlier leader still answers requests. Its parts would restart the download from the new one forever.
+            SnapshotMessage::Send(..) if from != self.core.status().leader => return Ok(()),
             SnapshotMessage::Send(part, bytes) => self.receive_part(log, from, &part, &bytes, now_us),
         };
         match received {
