@@ -4,7 +4,7 @@
 use super::Engine;
 use crate::journal::Position;
 
-/// The engine marks an entry after each this many bytes. Clients that write wait for the mark before the newest one.
+/// The bytes between two entries that the engine marks. Clients that write wait for the mark before the newest one.
 const MARK_INTERVAL_BYTES: usize = 2 << 20;
 
 /// The last two marks.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a thread waits until its line is written. After a timeout, threads do not wait while older lines do.
+/// How long a thread waits until its line is written. After a timeout, threads wait again only once the queue is empty.
 const LINE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long a process that ends waits for its last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
