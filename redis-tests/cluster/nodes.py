@@ -158,22 +158,22 @@ class Cluster:
 
     def compact(self, chance):
         """Makes the leader discard the part of its log that a node may lack which does not run."""
-        end = time.monotonic() + 20
+        # More than nodes keep for others.
+        megabytes_left, end = 20, time.monotonic() + 20
         while True:
             try:
                 connection = self.leader().connect()
-                # More than nodes keep for others.
-                for _ in range(20):
+                while megabytes_left:
                     connection.ask("SET", "large", chance.randbytes(1_000_000))
-                while connection.ask("INFO", "persistence").count(b"aof_rewrite_in_progress:1"):
-                    assert time.monotonic() < end, "a compaction does not end"
-                    time.sleep(0.05)
+                    megabytes_left -= 1
                 return connection.ask("BGREWRITEAOF")
             except (OSError, RuntimeError) as error:
-                # The leader also compacts by itself. And it steps down if the disk of its only follower stalls.
-                print(f"  repeats the compaction after {type(error).__name__}: {error}")
-                if time.monotonic() > end:
+                # The leader steps down if the disk of its only follower stalls. And it also compacts by itself.
+                has_stepped_down = isinstance(error, OSError) or str(error).startswith("READONLY")
+                if not (has_stepped_down or "already in progress" in str(error)) or time.monotonic() > end:
                     raise
+                print(f"  repeats the compaction after {type(error).__name__}: {error}")
+                time.sleep(0.05)
 
     def change_clocks(self, chance):
         for each in self.clocks:
