@@ -27,7 +27,8 @@ from wire import Connection, Server  # noqa: E402 (nodes.py makes it known)
 
 LEASE_MS = 1000
 PAUSE_S = 1.8
-CLIENTS = 4
+# The first one never pauses. Otherwise all could pause in turn, and no element would be newer than a late write.
+CLIENTS = 5
 READ, WRITE = ((ROOT / "lua" / f"fenced_{name}.lua").read_text() for name in ("read", "write"))
 
 
@@ -106,7 +107,7 @@ def add_elements(kind, client, nodes, store_port, end):
                     time.sleep(0.002)
                     continue
                 # After how many of the following steps this client pauses.
-                pause_at = chance.randrange(3) if time.monotonic() > next_pause else None
+                pause_at = chance.randrange(3) if client > 0 and time.monotonic() > next_pause else None
                 elements = lock.read(token)
                 if pause_at == 0:
                     pause()
