@@ -51,17 +51,33 @@ fn sigabrt_writes_a_report_into_the_log() {
 
 #[test]
 fn sigabrt_ends_a_server_with_an_endless_script() {
-    let log = log_after_sigabrt("hang", |server| {
-        let mut a = server.connect();
-        a.send("EVAL \"while true do end\" 0");
-        // The script runs when another client gets no reply.
-        let mut b = server.connect();
-        let start = Instant::now();
-        while b.ask_within("PING", Duration::from_millis(200)).is_some() {
-            assert!(start.elapsed() < SOON, "the script does not run");
-        }
-    });
+    let log = log_after_sigabrt("hang", start_endless_script);
     assert!(log.contains("a command or script does not end"), "{log}");
+}
+
+fn start_endless_script(server: &Server) {
+    let mut a = server.connect();
+    a.send("EVAL \"while true do end\" 0");
+    // The script runs when another client gets no reply.
+    let mut b = server.connect();
+    let start = Instant::now();
+    while b.ask_within("PING", Duration::from_millis(200)).is_some() {
+        assert!(start.elapsed() < SOON, "the script does not run");
+    }
+}
+
+#[test]
+fn sigterm_ends_an_endless_script_if_no_thread_can_start() {
+    let mut server = Server::start(&["--busy-reply-threshold", "1000"]);
+    start_endless_script(&server);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("it runs");
+    let size = status.lines().find_map(|line| line.strip_prefix("VmSize:")?.split_whitespace().next());
+    let size_kb: u64 = size.and_then(|size| size.parse().ok()).expect("a line `VmSize`");
+    // The stack of a thread takes 16 MB.
+    let args = [format!("--pid={}", server.pid()), format!("--as={}", (size_kb + 8000) * 1024)];
+    assert!(std::process::Command::new("prlimit").args(args).status().expect("util-linux").success());
+    send_signal(server.pid(), Signal::SIGTERM);
+    assert!(server.end_within(SOON).expect("it ends").success());
 }
 
 #[test]

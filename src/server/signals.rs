@@ -1,5 +1,6 @@
 //! Shutdown by the command SHUTDOWN, SIGTERM or SIGINT.
 
+use super::run_thread;
 use super::shared::Shared;
 use crate::engine::{ShutdownResult, unfinished_image};
 use nix::sys::signal::raise;
@@ -7,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -18,12 +20,15 @@ const KILLS_MAX: u32 = 100;
 pub(super) struct ShutdownSignals {
     term: Signal,
     int: Signal,
+    /// Runs the shutdown. It starts early, because later the system may refuse to start a thread.
+    thread: Handle,
 }
 
 impl ShutdownSignals {
     /// Receives the signals from now on. Before this call they kill the process. Must be called inside a tokio runtime.
     pub(super) fn receive() -> io::Result<Self> {
-        Ok(Self { term: signal(SignalKind::terminate())?, int: signal(SignalKind::interrupt())? })
+        let thread = run_thread("shutdown")?;
+        Ok(Self { term: signal(SignalKind::terminate())?, int: signal(SignalKind::interrupt())?, thread })
     }
 }
 
@@ -38,7 +43,7 @@ pub(super) fn request_shutdown() {
 pub(super) async fn wait_for_shutdown(
     shared: Arc<Shared>,
     mut exit: UnboundedReceiver<i32>,
-    ShutdownSignals { mut term, mut int }: ShutdownSignals,
+    mut signals: ShutdownSignals,
 ) -> i32 {
     let mut new_sigint = false;
     loop {
@@ -46,12 +51,12 @@ pub(super) async fn wait_for_shutdown(
             true => "SIGINT",
             false => tokio::select! {
                 status = exit.recv() => return status.unwrap_or(1),
-                _ = term.recv() => "SIGTERM",
-                _ = int.recv() => "SIGINT",
+                _ = signals.term.recv() => "SIGTERM",
+                _ = signals.int.recv() => "SIGINT",
             },
         };
         tracing::warn!("Received {signal} scheduling shutdown...");
-        match shut_down(&shared, signal, &mut exit, &mut int).await {
+        match shut_down(&shared, signal, &mut exit, &mut signals).await {
             Outcome::Exit(status) => return status,
             Outcome::KeepRunning => {}
             Outcome::NewSigint => new_sigint = true,
@@ -67,12 +72,17 @@ enum Outcome {
     NewSigint,
 }
 
-async fn shut_down(shared: &Arc<Shared>, signal: &str, exit: &mut UnboundedReceiver<i32>, int: &mut Signal) -> Outcome {
+async fn shut_down(
+    shared: &Arc<Shared>,
+    signal: &str,
+    exit: &mut UnboundedReceiver<i32>,
+    signals: &mut ShutdownSignals,
+) -> Outcome {
     let (own, is_term) = (Arc::clone(shared), signal == "SIGTERM");
     // While this is set, a second SIGINT ends the process at once.
     shared.atomics.shutting_down.store(true, Ordering::Relaxed);
     // On another thread, because saving may take long and this one must receive a second SIGINT.
-    let shutdown = tokio::spawn(async move {
+    let shutdown = signals.thread.spawn(async move {
         if let Some(cluster) = &own.cluster {
             // Stays like this if a slow script holds the engine. The transfer then waits up to 10 s for its end.
             let mut transfers = !own.atomics.ends_at_once[usize::from(is_term)].load(Ordering::Relaxed);
@@ -81,16 +91,15 @@ async fn shut_down(shared: &Arc<Shared>, signal: &str, exit: &mut UnboundedRecei
                 cluster.end_leadership(&own).await;
             }
         }
-        let engine = Arc::clone(&own);
-        let result = tokio::task::spawn_blocking(move || shut_down_engine(&engine, is_term)).await;
-        if let (Some(cluster), Ok(Some(ShutdownResult::Done))) = (&own.cluster, &result) {
+        let result = shut_down_engine(&own, is_term);
+        if let (Some(cluster), Some(ShutdownResult::Done)) = (&own.cluster, &result) {
             cluster.close_clients(&own).await;
         }
         result
     });
     let result = tokio::select! {
-        result = shutdown => result.and_then(|result| result),
-        _ = int.recv() => {
+        result = shutdown => result,
+        _ = signals.int.recv() => {
             if !shared.atomics.shutting_down.load(Ordering::Relaxed) {
                 return Outcome::NewSigint;
             }
