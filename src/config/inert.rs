@@ -132,6 +132,11 @@ pub(super) static INERT: &[Row] = &[
     text("syslog-ident", "redis").immutable(),
     yes_no("use-exit-on-panic", "no").hidden(),
     int("watchdog-period", "0", 0, I32).hidden(),
+    // New in Redis 7.2
+    text("cluster-announce-human-nodename", ""),
+    text("locale-collate", ""),
+    int("set-max-listpack-entries", "128", 0, i64::MAX),
+    int("set-max-listpack-value", "64", 0, i64::MAX),
     // Does not exist in Redis. Older versions of holdfast could run some scripts without Lua.
     yes_no("script-plan", "yes"),
 ];

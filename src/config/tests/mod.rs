@@ -105,6 +105,10 @@ mod table_rows {
             "lua-memory-limit",
             "lock-names",
             "lock-log-slower-than",
+            "cluster-announce-human-nodename",
+            "locale-collate",
+            "set-max-listpack-entries",
+            "set-max-listpack-value",
             "script-plan",
         ];
         assert_eq!(extra, known);
