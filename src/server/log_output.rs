@@ -47,8 +47,8 @@ impl LogOutput {
         Ok(output)
     }
 
-    /// Adds a line with its line break.
-    pub(super) fn add(&self, line: &str, is_error: bool) {
+    /// Adds a line with its line break. Without `waits`, this waits for the line only if the queue is half full.
+    pub(super) fn add(&self, line: &str, is_error: bool, waits: bool) {
         let mut queue = self.queue.lock();
         if queue.text.len() < if is_error { QUEUED_BYTES_MAX_FOR_ERRORS } else { QUEUED_BYTES_MAX } {
             queue.text.push_str(line);
@@ -58,6 +58,9 @@ impl LogOutput {
         queue.added += 1;
         let number = queue.added;
         self.has_lines.notify_one();
+        if !waits && queue.text.len() < QUEUED_BYTES_MAX / 2 {
+            return;
+        }
         self.has_written.wait_while_for(&mut queue, |queue| queue.written < number && !queue.is_slow, LINE_TIMEOUT);
         queue.is_slow |= queue.written < number;
     }

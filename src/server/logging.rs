@@ -20,6 +20,8 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// Limit for each `limited` event.
 const LINES_PER_MINUTE: u32 = 10;
+/// Threads wait until a line is written only for this many lines, because each wait costs two thread switches.
+const AWAITED_LINES_PER_MINUTE: u32 = 1000;
 
 /// The [`severity`] of the least severe level that is logged. One process has one log.
 static LEVEL: AtomicU8 = AtomicU8::new(0);
@@ -73,11 +75,12 @@ struct Log {
     output: Arc<LogOutput>,
     clock: Arc<Clock>,
     quotas: Mutex<HashMap<Identifier, Quota>>,
+    all_lines: Mutex<Quota>,
 }
 
 impl Log {
     fn new(output: Arc<LogOutput>, clock: Arc<Clock>) -> Self {
-        Self { output, clock, quotas: Mutex::default() }
+        Self { output, clock, quotas: Mutex::default(), all_lines: Mutex::default() }
     }
 
     /// Writes one entry. Further lines of its text are indented, so that no text of a client looks like an entry.
@@ -85,7 +88,9 @@ impl Log {
         let mark = redis_level(level).1;
         let text = text.replace(['\n', '\r'], "\n  ");
         let line = format!("{}:M {} {mark} {text}\n", std::process::id(), crate::time::log_stamp());
-        self.output.add(&line, *level == Level::ERROR);
+        let is_error = *level == Level::ERROR;
+        let waits = is_error || self.all_lines.lock().count(self.clock.now()) <= AWAITED_LINES_PER_MINUTE;
+        self.output.add(&line, is_error, waits);
     }
 }
 
@@ -112,7 +117,7 @@ impl<S: Subscriber> Layer<S> for Log {
     }
 }
 
-/// Counts one `limited` event in the current minute.
+/// Counts events in the current minute.
 #[derive(Default)]
 struct Quota {
     minute_start: Option<Millis>,
