@@ -56,6 +56,8 @@ struct State {
     revealed: u64,
     /// Committed entries that the engine has to apply, each with the index of its last record.
     waiting: VecDeque<(RaftEntry, u64)>,
+    /// For how many ticks there have been committed entries that the engine has not applied; `None` if there are none.
+    ticks_behind: Option<u32>,
     /// The last entry that the engine has applied while it follows.
     applied: Committed,
     /// See [`Cluster::snapshot`].
@@ -171,6 +173,7 @@ impl Cluster {
         let state = &mut *self.state.lock();
         let (before, leads) = (std::mem::take(&mut state.peers), state.status.leads);
         state.has_progressed = true;
+        state.ticks_behind = state.ticks_behind.map(|ticks| ticks.saturating_add(1));
         state.peers.extend(peers.map(|(node, lag, answers)| {
             let known = before.iter().find(|peer| peer.node == node && leads);
             let silent_ticks = known.map_or(0, |peer| peer.silent_ticks.saturating_add(1));
@@ -211,6 +214,7 @@ impl Cluster {
         }
         if state.leads_in.is_none() {
             state.waiting.push_back((entry, index));
+            state.ticks_behind.get_or_insert(0);
         }
     }
 
@@ -276,7 +280,7 @@ impl Cluster {
 
     /// Whether the engine loads, or has not applied all committed entries. That can also take seconds.
     pub(super) fn is_behind(&self) -> bool {
-        self.is_loading() || !self.state.lock().waiting.is_empty()
+        self.is_loading() || self.state.lock().ticks_behind.is_some()
     }
 
     /// Calls `read`, which rebuilds State from the log.
@@ -356,9 +360,14 @@ impl Cluster {
         resigns
     }
 
-    /// The size of the committed entries that the engine has not applied yet.
-    pub(super) fn waiting_bytes(&self) -> usize {
-        self.state.lock().waiting.iter().map(|(entry, _)| entry.body.len()).sum()
+    /// Whether the engine has applied all committed entries, except a few that are new. A short entry can take long.
+    pub(super) fn has_applied_entries(&self) -> bool {
+        const WAITING_BYTES_MAX: usize = 64 << 10;
+        const TICKS_BEHIND_MAX: u32 = 10;
+        let state = self.state.lock();
+        !self.is_loading()
+            && state.ticks_behind.is_none_or(|ticks| ticks < TICKS_BEHIND_MAX)
+            && state.waiting.iter().map(|(entry, _)| entry.body.len()).sum::<usize>() < WAITING_BYTES_MAX
     }
 
     /// Passes the committed entries to `take` that the engine has not applied yet.
@@ -373,7 +382,10 @@ impl Cluster {
                     // A snapshot has replaced the entries before these.
                     return Ok(());
                 }
-                let Some((entry, last)) = state.waiting.pop_front() else { return Ok(()) };
+                let Some((entry, last)) = state.waiting.pop_front() else {
+                    state.ticks_behind = None;
+                    return Ok(());
+                };
                 state.applied = Committed { term: entry.term, number: entry.number, index: last };
                 (entry, last, state.term)
             };
@@ -397,7 +409,7 @@ impl Cluster {
         let mut state = self.state.lock();
         if self.is_lost() || state.leads_in.is_none() {
             state.waiting.clear();
-            state.leads_in = None;
+            (state.leads_in, state.ticks_behind) = (None, None);
             state.term += 1;
             state.revealed = state.committed.index;
             state.applied = state.committed;
@@ -434,5 +446,29 @@ impl Cluster {
     /// The newest question that the other nodes have confirmed.
     pub(super) fn confirmed(&self) -> u64 {
         self.state.lock().confirmed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::Effects;
+    use crate::journal::wal::frame::push_record;
+    use crate::time::Millis;
+
+    #[test]
+    fn node_cannot_lead_while_it_applies_a_slow_entry() {
+        let cluster = Cluster::default();
+        let mut body = Vec::new();
+        push_record(&mut body, &Entry { at: Millis(1), effects: Effects::default() });
+        cluster.commit(RaftEntry { term: 1, number: 1, body: body.into() }, 1);
+        let mut apply = |_, _| {
+            assert!(cluster.is_behind() && cluster.has_applied_entries());
+            (0..100).for_each(|_| cluster.set_peers(std::iter::empty()));
+            assert!(!cluster.has_applied_entries());
+            Ok(())
+        };
+        cluster.take_committed(&mut apply).expect("a valid record");
+        assert!(!cluster.is_behind() && cluster.has_applied_entries());
     }
 }

@@ -50,9 +50,9 @@ impl NodeHandle {
         self.cluster.is_loading()
     }
 
-    /// Whether the engine has applied all committed entries, except a few that need less than a millisecond.
+    /// Whether the engine has applied all committed entries, except a few that are new.
     pub fn has_applied_entries(&self) -> bool {
-        !self.is_loading() && self.cluster.waiting_bytes() < 1 << 16
+        self.cluster.has_applied_entries()
     }
 
     /// The number of the last committed entry.
