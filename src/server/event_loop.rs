@@ -11,7 +11,7 @@
 
 use super::connection::{Connection, Link};
 use super::shared::Shared;
-use crate::session::Session;
+use crate::session::{Session, SessionFlags};
 use parking_lot::Mutex;
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -94,7 +94,7 @@ impl UnwrittenEntries {
 /// A connection in the event loop of its I/O thread. Its socket and [`Link::wake`] make it runnable.
 struct RegisteredConnection {
     shared: Arc<Shared>,
-    thread: usize,
+    session: Arc<Session>,
     /// Whether it is in [`Queues::runnable`] or [`Queues::handshakes`].
     is_runnable: AtomicBool,
     /// Whether its TLS handshake has not finished.
@@ -115,13 +115,21 @@ impl Wake for RegisteredConnection {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
+        let event_loop = self.shared.event_loop(self.session.thread);
+        let is_handshaking = self.is_handshaking.load(Ordering::Relaxed);
+        // A killed connection counts for `maxclients` until it is served. So it must not wait for newer handshakes.
+        let is_killed = is_handshaking && self.session.has(SessionFlags::KILLED);
         if !self.is_runnable.swap(true, Ordering::AcqRel) {
-            self.shared.event_loop(self.thread).update(|queues| {
-                if self.is_handshaking.load(Ordering::Relaxed) {
+            event_loop.update(|queues| {
+                if is_handshaking && !is_killed {
                     queues.handshakes.push(Arc::clone(self));
                 } else {
                     queues.runnable.push_back(Arc::clone(self));
                 }
+            });
+        } else if is_killed {
+            event_loop.update(|queues| {
+                queues.runnable.extend(queues.handshakes.extract_if(.., |other| Arc::ptr_eq(other, self)));
             });
         }
     }
@@ -146,10 +154,9 @@ impl RegisteredConnection {
 /// Adds `connection` to the event loop of its I/O thread, which serves it until it is closed.
 pub(super) fn register(shared: &Arc<Shared>, connection: Connection) {
     let link = Arc::clone(connection.link());
-    let (shared, thread) = (Arc::clone(shared), link.session.thread);
     let registered = Arc::new(RegisteredConnection {
-        shared,
-        thread,
+        shared: Arc::clone(shared),
+        session: Arc::clone(&link.session),
         is_runnable: AtomicBool::new(false),
         is_handshaking: AtomicBool::new(link.is_handshaking()),
         open: Mutex::new(None),
@@ -329,6 +336,8 @@ mod tests {
     use crate::config::Config;
     use crate::journal::Memory;
     use crate::server::timer::Timer;
+    use crate::session::ClientInfo;
+    use crate::time::Millis;
     use crate::transcript::Stage;
 
     #[derive(Default)]
@@ -347,7 +356,8 @@ mod tests {
         let connect = |is_handshaking| {
             let (is_runnable, is_handshaking) = (AtomicBool::new(false), AtomicBool::new(is_handshaking));
             let (shared, open) = (Arc::clone(&shared), Mutex::new(None));
-            let connection = Arc::new(RegisteredConnection { shared, thread: 0, is_runnable, is_handshaking, open });
+            let session = Session::new(1, 0, Millis(0), ClientInfo::default());
+            let connection = Arc::new(RegisteredConnection { shared, session, is_runnable, is_handshaking, open });
             connection.wake_by_ref();
             connection
         };
@@ -359,7 +369,11 @@ mod tests {
         serve_round();
         assert!(!other.is_runnable.load(Ordering::Relaxed), "the first round serves it");
         assert_eq!(waiting(), 999, "and one handshake");
-        (0..999).for_each(|_| serve_round());
+        handshakes[1].session.interrupt();
+        handshakes[1].wake_by_ref();
+        serve_round();
+        assert!(!handshakes[1].is_runnable.load(Ordering::Relaxed), "a killed connection is served at once");
+        (0..998).for_each(|_| serve_round());
         assert_eq!(waiting(), 0);
     }
 
