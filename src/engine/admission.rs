@@ -197,9 +197,13 @@ impl Engine {
         const SHORT_BYTES: usize = 4096;
         if let Some(transaction) = client.transaction.as_ref().filter(|_| !row.is(Flags::ENDS_TRANSACTION)) {
             // Queueing any request takes memory. But some clients renew and release a lock with a short transaction,
-            // which may read after its first request.
-            let may_write = row.is(Flags::WRITE | Flags::MAY_REPLICATE) || !transaction.queue.is_empty();
-            if !may_write || transaction.bytes + request_bytes(argv) > SHORT_BYTES {
+            // which may read after its first request. Others renew many locks with one transaction.
+            let is_short = transaction.bytes + request_bytes(argv) <= SHORT_BYTES;
+            let is_allowed = match row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
+                true => is_short || !self.is_far_above_maxmemory(request_bytes(argv)),
+                false => is_short && !transaction.queue.is_empty(),
+            };
+            if !is_allowed {
                 return true;
             }
         }
