@@ -39,6 +39,19 @@ fn a_waiting_client_gets_the_lock_when_the_session_of_the_holder_ends() {
 }
 
 #[test]
+fn a_session_lock_outlives_a_connection_that_sent_an_invalid_request() {
+    let server = Server::start(&["--proto-max-bulk-len", "1mb", "--lock-session-timeout", "600"]);
+    for (owner, request) in ["*1\r\n$2000000\r\n", "POST / HTTP/1.1\r\n"].iter().enumerate() {
+        let mut holder = server.connect();
+        let lock = format!("LOCK lock{owner} {owner} SESSION");
+        let held = holder.ask(&lock);
+        holder.send_raw(request.as_bytes());
+        assert!(holder.is_closed_within(SOON));
+        assert_eq!(server.connect().ask(&format!("{lock} XX")), held);
+    }
+}
+
+#[test]
 fn a_waiting_client_that_ends_gets_no_lock() {
     let server = Server::start(&[]);
     let (mut holder, mut second, mut third) = (server.connect(), server.connect(), server.connect());

@@ -468,7 +468,7 @@ fn close_http_client(client: &Client) -> Flow {
          Connection from {} aborted.",
         client.session.info.lock().addr
     );
-    client.session.set_flags(SessionFlags::KILLED);
+    client.session.interrupt();
     Flow::Close
 }
 

@@ -323,9 +323,8 @@ impl Local {
         self.tracking.stop(session.id);
         self.remove_blocked_client(session.id, now);
         let is_interrupted = session.has(SessionFlags::INTERRUPTED);
-        let kept_until = now.checked_add(self.config.lock_session_timeout_ms).filter(|_| is_interrupted);
-        self.session_locks.end_client(session.id, kept_until);
-        if let Some(at) = kept_until {
+        self.session_locks.end_client(session.id, is_interrupted.then_some(now));
+        if is_interrupted && let Some(at) = self.session_locks.next_timer() {
             self.request_timer(at);
         }
         self.observers.iter_mut().for_each(|observer| observer.client_left(session));

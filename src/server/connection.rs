@@ -456,6 +456,12 @@ impl Connection {
         (stopped, skipped + used)
     }
 
+    /// The client has not left: it may only have sent a value that is too long.
+    fn close_after_protocol_error(&mut self) {
+        self.session().set_flags(SessionFlags::INTERRUPTED);
+        self.closing = true;
+    }
+
     fn limits(&self) -> Limits {
         Limits {
             proto_max_bulk_len: self.shared.proto_max_bulk_len(),
@@ -499,7 +505,7 @@ impl Connection {
                 }
                 Err(error) => {
                     engine.protocol_error(&mut self.client, &error);
-                    self.closing = true;
+                    self.close_after_protocol_error();
                     return (Stopped::Suspended, bytes.len());
                 }
             };
@@ -549,7 +555,7 @@ impl Connection {
                 }
                 Err(error) => {
                     Encoder::new(&mut reply, self.client.resp3).error(&error.wire_text());
-                    self.closing = true;
+                    self.close_after_protocol_error();
                     break Stopped::Suspended;
                 }
             }

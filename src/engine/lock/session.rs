@@ -55,8 +55,8 @@ pub(crate) struct SessionLocks {
     extensions: BTreeSet<(Millis, u64)>,
     /// The item of `by_session` that [`Engine::forget_deleted_locks`] has checked last.
     checked: (LockSessionId, u64),
-    /// The current session of each client that has one.
-    open: AHashMap<ClientId, LockSessionId>,
+    /// The current session of each client that has one, and `lock-session-timeout` at the time of its last LOCK.
+    open: AHashMap<ClientId, (LockSessionId, i64)>,
     /// Sessions whose connection was interrupted, each with the time at which it ends.
     interrupted: BTreeSet<(Millis, LockSessionId)>,
     /// Sessions that have ended, until the engine has released their locks.
@@ -73,7 +73,7 @@ impl SessionLocks {
 
     /// Whether this client has such locks.
     pub(crate) fn any_held_by(&self, client: ClientId) -> bool {
-        self.open.get(&client).is_some_and(|session| self.first_token(*session).is_some())
+        self.open.get(&client).is_some_and(|(session, _)| self.first_token(*session).is_some())
     }
 
     fn first_token(&self, session: LockSessionId) -> Option<u64> {
@@ -83,7 +83,7 @@ impl SessionLocks {
     /// Whether several connections hold the lock with this token, and that of `client` is none of them.
     pub(super) fn is_shared_without(&self, token: u64, client: ClientId) -> bool {
         self.by_token.get(&token).is_some_and(|lock| lock.sessions.len() > 1)
-            && self.open.get(&client).is_none_or(|session| !self.by_session.contains(&(*session, token)))
+            && self.open.get(&client).is_none_or(|(session, _)| !self.by_session.contains(&(*session, token)))
     }
 
     /// Whether locks must be released because their connection has ended.
@@ -105,11 +105,13 @@ impl SessionLocks {
     }
 
     /// The session of `client`. Begins one if it has none.
-    fn session_of(&mut self, client: ClientId) -> LockSessionId {
-        *self.open.entry(client).or_insert_with(|| {
+    fn session_of(&mut self, client: ClientId, timeout_ms: i64) -> LockSessionId {
+        let (session, last_timeout_ms) = self.open.entry(client).or_insert_with(|| {
             self.last_session += 1;
-            self.last_session
-        })
+            (self.last_session, timeout_ms)
+        });
+        *last_timeout_ms = timeout_ms;
+        *session
     }
 
     /// The lock with this token lasts at least as long as `session`. Returns false if the lock is unknown.
@@ -142,22 +144,17 @@ impl SessionLocks {
     }
 
     /// Must be called after a connection has ended, or RESET. The engine then releases the locks that have no other
-    /// connection: at `kept_until`, or at once with `None`. Does not visit them, because a client may have millions.
-    pub(in crate::engine) fn end_client(&mut self, client: ClientId, kept_until: Option<Millis>) {
-        let session = self.open.remove(&client).filter(|session| self.first_token(*session).is_some());
-        match kept_until {
-            Some(at) => self.interrupted.extend(session.map(|session| (at, session))),
-            None => self.ended.extend(session),
+    /// connection: at once, or if the connection was interrupted, `lock-session-timeout` later. Does not visit them,
+    /// because a client may have millions.
+    pub(in crate::engine) fn end_client(&mut self, client: ClientId, interrupted_at: Option<Millis>) {
+        let open = self.open.remove(&client).filter(|(session, _)| self.first_token(*session).is_some());
+        if let Some((session, timeout_ms)) = open {
+            match interrupted_at.and_then(|at| at.checked_add(timeout_ms)) {
+                Some(end) => self.interrupted.insert((end, session)),
+                None => self.ended.insert(session),
+            };
         }
         self.open.shrink_if_sparse();
-    }
-
-    /// Ends the interrupted sessions whose time has passed.
-    pub(in crate::engine) fn end_interrupted(&mut self, now: Millis) {
-        while let Some(&(at, session)) = self.interrupted.first().filter(|(at, _)| *at <= now) {
-            self.interrupted.remove(&(at, session));
-            self.ended.insert(session);
-        }
     }
 
     /// Removes and returns some of the locks whose last session has ended, each with its token.
@@ -184,7 +181,7 @@ impl SessionLocks {
 impl Engine {
     /// Must be called after `client` has taken or renewed a lock for as long as its connection is open.
     pub(super) fn add_session_lock(&mut self, client: ClientId, token: u64, db: usize, key: &[u8]) {
-        let session = self.local.session_locks.session_of(client);
+        let session = self.local.session_locks.session_of(client, self.local.config.lock_session_timeout_ms);
         if !self.local.session_locks.add_session(token, session) {
             let lock = SessionLock { sessions: vec![session], db, key: key.into(), extend_at: self.replica.now };
             self.forget_deleted_locks();
@@ -241,6 +238,19 @@ impl Engine {
             } else {
                 self.local.session_locks.remove(token);
             }
+        }
+    }
+
+    /// Ends the interrupted sessions whose time has passed. While writes are paused, a session gets another
+    /// `lock-session-timeout` instead: the LOCK of its owner may wait for the end of the pause.
+    pub(in crate::engine) fn end_interrupted_sessions(&mut self) {
+        let (locks, now) = (&mut self.local.session_locks, self.replica.now);
+        while let Some(&(at, session)) = locks.interrupted.first().filter(|(at, _)| *at <= now) {
+            locks.interrupted.remove(&(at, session));
+            match now.checked_add(self.local.config.lock_session_timeout_ms).filter(|_| self.local.pause.may_delay()) {
+                Some(end) => locks.interrupted.insert((end, session)),
+                None => locks.ended.insert(session),
+            };
         }
     }
 

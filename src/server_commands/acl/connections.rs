@@ -47,6 +47,7 @@ impl ServerContext<'_> {
         let sessions = self.engine.open_sessions();
         let subscribers = sessions.iter().filter(|session| session.has(SessionFlags::SUBSCRIBED));
         let forbidden: Vec<_> = subscribers.filter(|session| is_forbidden(session)).cloned().collect();
+        forbidden.iter().for_each(|session| session.set_flags(SessionFlags::INTERRUPTED));
         self.close_sessions(&forbidden)
     }
 

@@ -202,7 +202,7 @@ impl SyncStreams {
 fn close_stream(engine: &mut Engine, session: &Arc<Session>) {
     tracing::warn!(limited = true, "Closing SYNC client {}: its output would take too much memory", session.id);
     engine.local.stats.output_buffer_kills += 1;
-    session.set_flags(SessionFlags::KILLED);
+    session.interrupt();
     engine.wake(session);
 }
 

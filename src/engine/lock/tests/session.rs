@@ -389,3 +389,28 @@ fn owner_keeps_its_lock_when_messages_exceed_its_output_limit() {
     stage.play(&format!("B: PUBLISH news {}\nB~ :\nA.close", "x".repeat(200)));
     stage.play("B: LOCK lock b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nadvance 1\nB~ :");
 }
+
+#[test]
+fn interrupted_session_does_not_end_while_its_owner_waits_for_a_pause() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a SESSION\nA~ :");
+    stage.engine.open_sessions()[0].interrupt();
+    stage.play("A.close\nadvance 9000\nB: CLIENT PAUSE 2000 WRITE\nB= +OK\nC: LOCK lock a SESSION XX");
+    stage.play("advance 2001\nC~ :");
+}
+
+#[test]
+fn interrupted_session_gets_the_timeout_of_its_last_lock_command() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a SESSION\nA~ :\nB: CONFIG SET lock-session-timeout 1\nB= +OK");
+    stage.engine.open_sessions()[0].interrupt();
+    stage.play("A.close\nB: LOCK lock b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nadvance 1\nB~ :");
+}
+
+#[test]
+fn owner_keeps_its_lock_when_it_loses_the_right_to_a_channel() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE news\nA~ [");
+    stage.play("B: ACL SETUSER default resetchannels\nB= +OK\nA.close");
+    stage.play("B: LOCK lock b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nadvance 1\nB~ :");
+}
