@@ -110,8 +110,8 @@ pub(crate) struct Local {
     pub(crate) on_progress: Option<Callback>,
     /// The number of times that the journal was replaced.
     pub(crate) journals_changed: u64,
-    /// See [`Engine::take_appended`](super::Engine::take_appended).
-    pub(crate) appended: bool,
+    /// The size of the entries since the last [`Engine::take_appended`](super::Engine::take_appended).
+    pub(crate) appended_bytes: usize,
     /// No command has run since the newest entry was appended.
     pub(crate) has_just_appended: bool,
     pub(crate) backpressure: Backpressure,
@@ -184,7 +184,7 @@ impl Local {
             directory_guard: DirectoryGuard::default(),
             on_progress: None,
             journals_changed: 0,
-            appended: false,
+            appended_bytes: 0,
             has_just_appended: false,
             backpressure: Backpressure::default(),
             started: clock.now(),

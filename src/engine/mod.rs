@@ -116,7 +116,7 @@ pub(crate) use stats::Durations;
 
 use crate::config::Config;
 use crate::journal::mistake::{Mistake, is_made};
-use crate::journal::{Journal, Position, Progress, Ticket};
+use crate::journal::{Journal, Position, Ticket};
 use crate::lock::LockNames;
 use crate::replica::Replica;
 use crate::reply::Sink;
@@ -286,9 +286,7 @@ impl Engine {
         }
         self.local.running = 0;
         client.session.activity.set(client.activity(self.replica.now));
-        if self.local.appended {
-            client.throttled_until = self.overdue_entry();
-        }
+        self.throttle_client(client);
         let mut outbox_bytes = 0;
         if !client.reply.is_empty() {
             let ticket = self.pending_ticket(std::mem::take(&mut client.ticket));
@@ -343,10 +341,7 @@ impl Engine {
 
     /// The commit position. Replies and messages with a greater ticket must wait.
     pub fn committed(&self) -> Position {
-        match self.journal.progress() {
-            Progress::Good { committed, .. } => committed,
-            Progress::Lost { after } => after,
-        }
+        self.journal.progress().committed()
     }
 
     /// Whether replies can wait for the journal.

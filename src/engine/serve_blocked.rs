@@ -250,6 +250,7 @@ impl Engine {
 
     /// Ends the waits for entries that are on disk now.
     pub fn serve_disk_waits(&mut self) {
+        self.resume_throttled();
         if self.local.blocked_clients.disk_waits.is_empty() || self.local.pause.is_transferring() {
             return;
         }

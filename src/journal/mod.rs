@@ -85,6 +85,16 @@ pub enum Progress {
     },
 }
 
+impl Progress {
+    /// The last committed entry.
+    pub fn committed(self) -> Position {
+        match self {
+            Self::Good { committed, .. } => committed,
+            Self::Lost { after } => after,
+        }
+    }
+}
+
 /// Classes of writes. A journal whose disk becomes full refuses them in this order: first no client can take a new
 /// lock, while clients can still release and renew the locks that they hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,6 +153,11 @@ pub trait Journal: Send {
     fn last(&self) -> Position;
     /// The last committed entry, or a loss.
     fn progress(&self) -> Progress;
+    /// The last entry that no longer waits for a disk or another node. This is the last committed one, except while a
+    /// log writes its first snapshot: it then commits entries before it has written them.
+    fn written(&self) -> Position {
+        self.progress().committed()
+    }
     /// Whether [`Journal::progress`] is [`Progress::Lost`]. Asked before each command.
     fn is_lost(&self) -> bool {
         false

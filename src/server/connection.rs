@@ -216,7 +216,6 @@ impl Connection {
     /// round. Ready when the connection must close.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.closing |= self.session().has(SessionFlags::CLOSE_AFTER_REPLY);
-        self.client.throttled_until.take_if(|entry| *entry <= self.shared.committed().position);
         if self.can_run() {
             let input = std::mem::take(&mut self.input);
             let (stopped, used) = self.run(&input[self.consumed..]);
@@ -237,8 +236,7 @@ impl Connection {
                 }
             }
             // A blocked client is still read, because it must not get a lock after it has left.
-            if let Some(entry) = self.client.throttled_until.filter(|_| !self.session().has(SessionFlags::BLOCKED)) {
-                self.shared.wake_after_commit(&self.link.session, entry);
+            if self.session().has(SessionFlags::THROTTLED) && !self.session().has(SessionFlags::BLOCKED) {
                 return self.wait();
             }
             if self.can_run() {
@@ -321,7 +319,10 @@ impl Connection {
 
     /// Whether a request that was read can run now.
     fn can_run(&self) -> bool {
-        self.may_have_request && !self.is_suspended() && !self.backlogged() && self.client.throttled_until.is_none()
+        self.may_have_request
+            && !self.is_suspended()
+            && !self.backlogged()
+            && !self.session().has(SessionFlags::THROTTLED)
     }
 
     /// Whether the connection must send output before it can read, or close.

@@ -6,7 +6,7 @@ use super::connection::{Flushed, Link};
 use super::event_loop::EventLoop;
 use super::timer::Timer;
 use crate::engine::{BusyHandler, Engine, SharedAtomics};
-use crate::journal::{Callback, Position, ReadCommitted, Ticket};
+use crate::journal::{Callback, ReadCommitted, Ticket};
 use crate::request::ClientId;
 use crate::server_commands;
 use crate::session::{Client, Registry, Session, SessionFlags};
@@ -306,15 +306,6 @@ impl Shared {
         self.delayed_sessions.lock().push(Arc::clone(session));
         // The notification about a commit since then may have come before the session was in the list.
         if self.committed() != committed {
-            self.on_progress.notify_one();
-        }
-    }
-
-    /// Wakes the connection of `session` when the journal has committed `entry`, or earlier.
-    pub(super) fn wake_after_commit(&self, session: &Arc<Session>, entry: Position) {
-        session.set_flags(SessionFlags::WOKEN);
-        self.delayed_sessions.lock().push(Arc::clone(session));
-        if entry <= self.committed().position {
             self.on_progress.notify_one();
         }
     }

@@ -87,8 +87,8 @@ pub struct Client {
     pub reply: Vec<u8>,
     /// The journal position that they depend on.
     pub ticket: Position,
-    /// The client writes faster than the journal commits. Its next request must wait until this entry is committed.
-    pub throttled_until: Option<Position>,
+    /// The size of its entries since the engine last checked whether it writes faster than the journal.
+    pub appended_bytes: usize,
 }
 
 impl Client {
@@ -110,7 +110,7 @@ impl Client {
             sync_options: SyncOptions::default(),
             reply: Vec::new(),
             ticket: Position::default(),
-            throttled_until: None,
+            appended_bytes: 0,
         }
     }
 

@@ -116,6 +116,21 @@ fn config_set_replies_when_the_log_contains_all_data() {
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
+/// Backpressure needs to know this.
+#[test]
+fn entries_are_committed_before_they_are_written_during_the_start() {
+    let (dir, jobs) = (Scratch::new(), Arc::new(Jobs::default()));
+    let journal = Box::new(Memory::new());
+    let mut stage = Stage::with_environment(config(&dir, "no"), journal, Clock::manual(BEGINNING), jobs.clone());
+    stage.play("A: CONFIG SET appendonly yes");
+    jobs.start_next();
+    stage.run_until(|stage| stage.engine.journal.records());
+    stage.play("B: SET key 1\nB= +OK");
+    assert!(stage.engine.journal.written() < stage.engine.committed());
+    stage.engine.journal.wait_until_durable();
+    assert_eq!(stage.engine.journal.written(), stage.engine.committed());
+}
+
 #[test]
 fn crash_during_the_start_keeps_the_old_log() {
     let (dir, jobs) = (Scratch::new(), Arc::new(Jobs::default()));

@@ -389,6 +389,11 @@ impl Journal for Wal {
         Progress::Good { committed: at(self.shared.committed(self.last)), durable }
     }
 
+    fn written(&self) -> Position {
+        let written = || Position { term: self.term, index: self.shared.written() };
+        if self.shared.counts() { self.progress().committed() } else { written() }
+    }
+
     fn is_lost(&self) -> bool {
         self.cluster.as_ref().map_or_else(|| self.shared.is_lost(), |cluster| cluster.is_lost())
     }

@@ -264,7 +264,12 @@ impl Shared {
 
     /// Index of the last committed record, if `last` is the newest.
     pub(super) fn committed(&self, last: u64) -> u64 {
-        if self.counts() { self.durable().max(self.committed_early.load(Ordering::Relaxed)) } else { last }
+        if self.counts() { self.written() } else { last }
+    }
+
+    /// Index of the last record that is written, and synced if the policy demands that.
+    pub(super) fn written(&self) -> u64 {
+        self.durable().max(self.committed_early.load(Ordering::Relaxed))
     }
 
     /// Whether a write of this class may append another record. When the disk is full, the last half segment of the
