@@ -10,6 +10,9 @@ use std::sync::Arc;
 const STALE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
 /// An estimate for one key under one prefix, without its name.
 const STALE_KEY_BYTES: usize = 64;
+/// If the search for one key passes more prefixes that do not match, each counts for [`STALE_BYTES_MAX`] as if it did.
+/// Thousands of prefixes can differ from a key in their last byte.
+const FREE_MISSES: usize = 16;
 
 /// An invalidation message for one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,11 +58,11 @@ impl Prefixes {
         }
     }
 
-    /// Adds a changed key to all prefixes that it starts with. The time does not depend on the number of others: one
-    /// client can have a million.
+    /// Adds a changed key to all prefixes that it starts with. It visits few others, although one client can have a
+    /// million.
     pub(super) fn change(&mut self, key: &[u8], author: Option<ClientId>) {
         let mut end = Bound::Included(key);
-        let mut shared_key = None;
+        let (mut shared_key, mut misses) = (None, 0);
         while self.stale_bytes <= STALE_BYTES_MAX
             && let Some((name, prefix)) = self.by_prefix.range_mut::<[u8], _>((Bound::Unbounded, end)).next_back()
         {
@@ -73,12 +76,16 @@ impl Prefixes {
                 prefix.stale.insert(Arc::clone(shared_key.get_or_insert_with(|| key.into())), author);
                 self.stale_bytes += STALE_KEY_BYTES + key.len();
                 end = Bound::Excluded(&key[..common]);
+            } else if misses < FREE_MISSES {
+                misses += 1;
+            } else {
+                self.stale_bytes += STALE_KEY_BYTES + key.len();
             }
         }
     }
 
     pub(super) fn has_changes(&self) -> bool {
-        !self.stale.is_empty()
+        !self.stale.is_empty() || self.stale_bytes > STALE_BYTES_MAX
     }
 
     /// The messages about all changes since the last call, ordered by prefix, then by client id. A client for which
@@ -140,6 +147,17 @@ mod tests {
         let broadcasts = prefixes.take(|_| true);
         assert_eq!(broadcasts.len(), 1000);
         assert!(broadcasts.iter().filter(|broadcast| broadcast.keys.is_some()).count() < 100);
+    }
+
+    #[test]
+    fn search_among_many_similar_prefixes_is_limited() {
+        let mut prefixes = Prefixes::default();
+        (0..1000).for_each(|len| prefixes.listen(format!("{}0", "a".repeat(len)).as_bytes(), 1));
+        (0..100_000).for_each(|_| prefixes.change(b"aaaaaaaa", None));
+        assert!(!prefixes.has_changes());
+        prefixes.change(&[b'a'; 2000], None);
+        assert!(prefixes.has_changes());
+        assert_eq!(prefixes.take(|_| false), [Broadcast { client: 1, keys: None }]);
     }
 
     #[test]
