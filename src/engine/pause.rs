@@ -26,6 +26,8 @@ pub(crate) struct Pause {
     /// The leadership is being transferred to another node, and no request may run.
     transferring: bool,
     paused_clients: Vec<Arc<Session>>,
+    /// See [`Pause::take_has_resumed`].
+    has_resumed: bool,
 }
 
 impl Pause {
@@ -42,7 +44,7 @@ impl Pause {
     /// commands can run now.
     pub(crate) fn set_migrating(&mut self, migrating: bool) -> Vec<Arc<Session>> {
         self.migrating = migrating;
-        if migrating || self.current.is_some() { Vec::new() } else { self.end() }
+        if migrating || self.current.is_some() { Vec::new() } else { self.unmark_clients() }
     }
 
     /// Delays all requests while the leadership is transferred to another node. Returns the clients whose commands must
@@ -64,6 +66,16 @@ impl Pause {
 
     /// Returns the clients whose commands must be tried again.
     pub(super) fn take_clients(&mut self) -> Vec<Arc<Session>> {
+        self.has_resumed |= !self.paused_clients.is_empty();
+        self.unmark_clients()
+    }
+
+    /// Whether a pause other than that of MIGRATE has ended since the last call, and had delayed a client.
+    pub(super) fn take_has_resumed(&mut self) -> bool {
+        std::mem::take(&mut self.has_resumed)
+    }
+
+    fn unmark_clients(&mut self) -> Vec<Arc<Session>> {
         for session in &self.paused_clients {
             debug_assert!(session.has(SessionFlags::PAUSED), "the flag and the list agree");
             session.clear_flags(SessionFlags::PAUSED);

@@ -4,8 +4,8 @@
 //! no journal entry for that: after a restart, each of these locks gets a whole new lease, in which its owner can take
 //! it again. When a connection ends, the engine releases its locks as soon as no command runs.
 //!
-//! If a node of the cluster has ended the connection, the client may still work. Then the engine releases the locks
-//! after `lock-session-timeout`.
+//! If the connection was [interrupted](crate::session::SessionFlags::INTERRUPTED), the client may still work. Then the
+//! engine releases the locks after `lock-session-timeout`.
 //!
 //! A lock that its owner has renewed on other connections lasts until the last of them ends. So it does not matter in
 //! which order the server reads a repeated request and notices that the first connection is broken.
@@ -241,16 +241,20 @@ impl Engine {
         }
     }
 
-    /// Ends the interrupted sessions whose time has passed. While writes are paused, a session gets another
-    /// `lock-session-timeout` instead: the LOCK of its owner may wait for the end of the pause.
+    /// Ends the interrupted sessions whose time has passed. No session ends during a pause or shortly after it, because
+    /// the pause may have delayed the LOCK of its owner.
     pub(in crate::engine) fn end_interrupted_sessions(&mut self) {
+        const AFTER_PAUSE_MS: i64 = 1000;
         let (locks, now) = (&mut self.local.session_locks, self.replica.now);
+        if self.local.pause.take_has_resumed() || self.local.pause.runs(now) {
+            let end = Millis(now.0 + AFTER_PAUSE_MS);
+            let later = locks.interrupted.split_off(&(end, 0));
+            let earlier = std::mem::replace(&mut locks.interrupted, later);
+            locks.interrupted.extend(earlier.into_iter().map(|(_, session)| (end, session)));
+        }
         while let Some(&(at, session)) = locks.interrupted.first().filter(|(at, _)| *at <= now) {
             locks.interrupted.remove(&(at, session));
-            match now.checked_add(self.local.config.lock_session_timeout_ms).filter(|_| self.local.pause.may_delay()) {
-                Some(end) => locks.interrupted.insert((end, session)),
-                None => locks.ended.insert(session),
-            };
+            locks.ended.insert(session);
         }
     }
 

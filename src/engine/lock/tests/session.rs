@@ -392,11 +392,14 @@ fn owner_keeps_its_lock_when_messages_exceed_its_output_limit() {
 
 #[test]
 fn interrupted_session_does_not_end_while_its_owner_waits_for_a_pause() {
-    let mut stage = Stage::new();
-    stage.play("A: LOCK lock a SESSION\nA~ :");
-    stage.engine.open_sessions()[0].interrupt();
-    stage.play("A.close\nadvance 9000\nB: CLIENT PAUSE 2000 WRITE\nB= +OK\nC: LOCK lock a SESSION XX");
-    stage.play("advance 2001\nC~ :");
+    for pause_ms in [1000, 5000] {
+        let mut stage = Stage::new();
+        stage.play("A: LOCK kept a SESSION\nA~ :\nA: LOCK left a SESSION\nA~ :");
+        stage.engine.open_sessions()[0].interrupt();
+        stage.play(&format!("A.close\nadvance 9000\nB: CLIENT PAUSE {pause_ms} WRITE\nB= +OK"));
+        stage.play(&format!("C: LOCK kept a SESSION XX\nadvance {pause_ms}\nC~ :"));
+        stage.play("advance 1000\nB: EXISTS left\nB= :0");
+    }
 }
 
 #[test]
