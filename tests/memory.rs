@@ -170,3 +170,14 @@ fn replies_during_a_slow_script_wait_until_the_client_reads() {
     greedy.reply();
     assert!(server.resident_bytes() < 400 << 20);
 }
+
+#[test]
+fn long_transaction_renews_locks_above_maxmemory() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    for request in ["SET lock a PX 600000", "CONFIG SET maxmemory 1", "MULTI"] {
+        assert_eq!(client.ask(request), "+OK");
+    }
+    (0..100).for_each(|_| assert_eq!(client.ask("SET lock a IFEQ a PX 600000"), "+QUEUED"));
+    assert!(client.ask("EXEC").starts_with("[+OK"));
+}

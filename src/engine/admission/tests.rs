@@ -209,14 +209,3 @@ fn request_that_is_too_long_for_the_journal_is_refused() {
     stage.send("A", vec![b"SET".to_vec(), b"k".to_vec(), vec![0; 2 << 30]]);
     stage.play("A~ -ERR The changes exceed 2 GB.*");
 }
-
-#[test]
-fn long_transaction_renews_locks_above_maxmemory() {
-    let mut stage = crate::transcript::Stage::new();
-    // Other tests allocate memory, too.
-    let limit_bytes = stage.engine.used_memory().saturating_sub(100 << 20).max(1);
-    stage.play(&format!("A: SET lock a PX 1000\nA= +OK\nA: CONFIG SET maxmemory {limit_bytes}\nA= +OK"));
-    stage.play("A: MULTI\nA= +OK");
-    stage.play(&"A: SET lock a IFEQ a PX 5000\nA= +QUEUED\n".repeat(100));
-    stage.play("A: EXEC\nA~ [+OK\nA: PTTL lock\nA= :5000");
-}
