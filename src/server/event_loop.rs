@@ -118,16 +118,16 @@ impl Wake for RegisteredConnection {
         let event_loop = self.shared.event_loop(self.session.thread);
         let is_handshaking = self.is_handshaking.load(Ordering::Relaxed);
         // A killed connection counts for `maxclients` until it is served. So it must not wait for newer handshakes.
-        let is_killed = is_handshaking && self.session.has(SessionFlags::KILLED);
+        let is_killed = || self.session.has(SessionFlags::KILLED);
         if !self.is_runnable.swap(true, Ordering::AcqRel) {
             event_loop.update(|queues| {
-                if is_handshaking && !is_killed {
+                if is_handshaking && !is_killed() {
                     queues.handshakes.push(Arc::clone(self));
                 } else {
                     queues.runnable.push_back(Arc::clone(self));
                 }
             });
-        } else if is_killed {
+        } else if is_handshaking && is_killed() {
             event_loop.update(|queues| {
                 queues.runnable.extend(queues.handshakes.extract_if(.., |other| Arc::ptr_eq(other, self)));
             });
