@@ -457,7 +457,7 @@ impl Connection {
         (stopped, skipped + used)
     }
 
-    /// The client has not left: it may only have sent a value that is too long.
+    /// Closes the connection, but keeps its session locks: the client may only have sent a value that is too long.
     fn close_after_protocol_error(&mut self) {
         self.session().set_flags(SessionFlags::INTERRUPTED);
         self.closing = true;

@@ -69,7 +69,8 @@ bitflags::bitflags! {
         /// The connection ends because a node has failed, or because it breaks a limit or a rule. Its client may still
         /// work, so it keeps its session locks for `lock-session-timeout`, and can connect again.
         const INTERRUPTED = 1 << 19;
-        /// The client writes faster than the journal. The server reads and runs no further request.
+        /// The client writes faster than the journal. The server reads and runs no further request, also during a slow
+        /// script.
         const THROTTLED = 1 << 20;
     }
 }

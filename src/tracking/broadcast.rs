@@ -10,8 +10,8 @@ use std::sync::Arc;
 const STALE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
 /// An estimate for one key under one prefix, without its name.
 const STALE_KEY_BYTES: usize = 64;
-/// If the search for one key passes more prefixes that do not match, each counts for [`STALE_BYTES_MAX`] as if it did.
-/// Thousands of prefixes can differ from a key in their last byte.
+/// The search for one key may visit this many prefixes that do not match. Each further one counts for
+/// [`STALE_BYTES_MAX`], because thousands of prefixes can differ from a key in their last byte.
 const FREE_MISSES: usize = 16;
 
 /// An invalidation message for one client.

@@ -19,7 +19,8 @@ const EXPIRY_BUDGET_US: i64 = 1000;
 
 impl Engine {
     /// Must be called before a request runs, if a client waits in LOCK or a lock lasts as long as a connection. Deletes
-    /// expired locks and gives them to the next owners, so that the request does not overtake them.
+    /// expired locks and gives them to the next owners, so that the request does not overtake them. A command other
+    /// than LOCK can still do that if very many keys expire at once.
     #[cold]
     pub(in crate::engine) fn serve_expired_locks(&mut self) {
         self.extend_session_locks();
