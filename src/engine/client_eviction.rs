@@ -14,14 +14,31 @@ use std::sync::atomic::Ordering;
 
 /// Replies up to this size do not count for the client whose turn ends, because they are sent next.
 const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
+/// For each connection, the sum must grow by this much before the next measurement. Otherwise each request would cause
+/// one while the sum is near the limit, or while a connection that cannot be closed exceeds it.
+const GROWTH_BYTES_PER_CONNECTION: i64 = 64;
 
 impl Engine {
     /// Closes connections until all together are below `maxmemory-clients`. Connections with CLIENT NO-EVICT count, but
     /// stay open. They do not count against holders of session locks. `own` is the client whose turn ends.
     pub fn evict_clients(&mut self, own: Option<ClientId>) {
-        if !self.local.atomics.clients_overrun() {
-            return;
+        if self.local.atomics.clients_overrun() {
+            self.measure_and_evict_clients(own);
+            let atomics = &self.local.atomics;
+            let growth_bytes = self.local.sessions.len() as i64 * GROWTH_BYTES_PER_CONNECTION;
+            let next_bytes = atomics.client_bytes.load(Ordering::Relaxed) + growth_bytes;
+            atomics.next_measurement_bytes.store(next_bytes, Ordering::Relaxed);
         }
+    }
+
+    /// Like [`Engine::evict_clients`], but also if the sum has fallen since the last measurement. Must be called
+    /// regularly.
+    pub(super) fn check_client_memory(&mut self) {
+        self.local.atomics.next_measurement_bytes.store(0, Ordering::Relaxed);
+        self.evict_clients(None);
+    }
+
+    fn measure_and_evict_clients(&mut self, own: Option<ClientId>) {
         let limit = self.local.atomics.client_limit_bytes.load(Ordering::Relaxed) as usize;
         let mut sizes: Vec<(usize, Arc<Session>)> = Vec::new();
         for session in self.open_sessions() {
@@ -159,6 +176,17 @@ mod tests {
     }
 
     #[test]
+    fn time_of_an_evicted_holder_begins_with_its_eviction() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "150000"]);
+        stage.play("A: LOCK k a SESSION\nA~ :");
+        stage.engine.open_sessions()[0].outbox.lock().push(&vec![0; 200_000], None);
+        stage.engine.account_clients();
+        stage.clock.advance_us(3_000_000);
+        stage.engine.evict_clients(None);
+        stage.play("B: LOCK k b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nadvance 1\nB~ :");
+    }
+
+    #[test]
     fn user_with_many_holders_ends_no_session_lock_of_another_user() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "150000"]);
         stage.play("A: ACL SETUSER other on nopass ~* +@all\nA= +OK");
@@ -180,6 +208,7 @@ mod tests {
             stage.engine.account_clients();
             stage.engine.evict_clients(None);
             assert_eq!(open_ids(&stage), open);
+            assert!(!stage.engine.atomics().clients_overrun(), "the next request measures no connection");
         }
     }
 

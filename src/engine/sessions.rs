@@ -24,7 +24,7 @@ impl Engine {
     /// has closed the socket.
     pub(crate) fn kill(&mut self, session: &Arc<Session>) {
         session.set_flags(SessionFlags::KILLED);
-        self.local.remove_client(session, self.replica.now);
+        self.local.remove_client(session, self.replica.clock.now());
         self.wake(session);
     }
 

@@ -24,6 +24,8 @@ pub struct SharedAtomics {
     pub client_limit_bytes: AtomicU64,
     /// Memory usage of all connections; updated only while there is such a limit.
     pub client_bytes: AtomicI64,
+    /// The engine measures all connections again only when `client_bytes` has reached this, too.
+    pub(super) next_measurement_bytes: AtomicI64,
     pub protected_mode: AtomicBool,
     /// A signal has requested a shutdown, and SHUTDOWN ABORT has not cancelled it.
     pub shutting_down: AtomicBool,
@@ -52,6 +54,7 @@ impl SharedAtomics {
         for (atomic, value) in numbers {
             atomic.store(value, Ordering::Relaxed);
         }
+        self.next_measurement_bytes.store(0, Ordering::Relaxed);
         self.protected_mode.store(config.protected_mode, Ordering::Relaxed);
         for (signal, options) in [config.shutdown_on_sigint, config.shutdown_on_sigterm].into_iter().enumerate() {
             self.saves_on_shutdown[signal].store(super::shutdown::wants_save(config, options), Ordering::Relaxed);
@@ -65,10 +68,12 @@ impl SharedAtomics {
         self.client_limit_bytes.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether [`SharedAtomics::client_bytes`] has reached this limit.
+    /// Whether [`SharedAtomics::client_bytes`] has reached this limit, and has grown since the last measurement.
     pub fn clients_overrun(&self) -> bool {
         let limit = self.client_limit_bytes.load(Ordering::Relaxed);
-        limit > 0 && self.client_bytes.load(Ordering::Relaxed) >= i64::try_from(limit).unwrap_or(i64::MAX)
+        let next_measurement = self.next_measurement_bytes.load(Ordering::Relaxed);
+        let threshold = i64::try_from(limit).unwrap_or(i64::MAX).max(next_measurement);
+        limit > 0 && self.client_bytes.load(Ordering::Relaxed) >= threshold
     }
 }
 

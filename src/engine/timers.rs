@@ -144,7 +144,7 @@ impl Engine {
             self.replace_deleted_log();
             self.compact_if_due();
             self.serve_disk_waits();
-            self.evict_clients(None);
+            self.check_client_memory();
             self.limit_tracking_table();
             self.log_time_if_idle();
         }
