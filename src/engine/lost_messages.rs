@@ -9,11 +9,12 @@
 //! gets the message that it may have missed. Such a message gives nothing to a client: it only makes the client send
 //! its request again.
 
-use super::{Engine, Local};
+use super::Engine;
+use super::messages::EncodedMessage;
 use crate::lock::redisson_name;
 use crate::number;
 use crate::pubsub::Kind;
-use crate::session::Session;
+use crate::session::{Session, SessionFlags};
 use crate::value::Value;
 use std::sync::Arc;
 
@@ -66,8 +67,13 @@ impl Engine {
             // would ask for the count in a loop without a pause.
             Awaited::Latch(key) => (if self.replica.db_handle(db).peek(key).is_some() { "1" } else { "0" }, 1),
         };
-        for _ in 0..count {
-            self.local.send_after_reply(session, kind, channel, message);
+        let verb: &[u8] = if kind == Kind::Shard { b"smessage" } else { b"message" };
+        let (messages, mut texts) = (&mut self.local.pending_messages, EncodedMessage::default());
+        for _ in (0..count).take_while(|_| !session.has(SessionFlags::KILLED)) {
+            messages.post(session, &mut texts, true, |out| {
+                out.push(3);
+                [verb, channel, message.as_bytes()].iter().for_each(|word| out.bulk(word));
+            });
         }
     }
 
@@ -83,17 +89,6 @@ impl Engine {
             _ => None,
         });
         permits.max().unwrap_or(0)
-    }
-}
-
-impl Local {
-    /// Sends a message of a channel to the client whose request runs.
-    fn send_after_reply(&mut self, session: &Arc<Session>, kind: Kind, channel: &[u8], message: &str) {
-        let verb: &[u8] = if kind == Kind::Shard { b"smessage" } else { b"message" };
-        self.pending_messages.post(session, &mut Default::default(), true, |out| {
-            out.push(3);
-            [verb, channel, message.as_bytes()].iter().for_each(|word| out.bulk(word));
-        });
     }
 }
 
@@ -148,6 +143,16 @@ mod tests {
         let mut stage = Stage::new();
         stage.play(SUBSCRIBE);
         stage.play("R! nothing");
+    }
+
+    #[test]
+    fn messages_about_a_semaphore_share_their_text() {
+        let (mut stage, name) = (new_leader(), "s".repeat(10_000));
+        stage.play(&format!("A: SET {name} 100\nA= +OK"));
+        let (session, channel) = (stage.engine.open_sessions().remove(0), format!("redisson_sc:{{{name}}}"));
+        stage.engine.replace_lost_message(0, crate::pubsub::Kind::Channel, channel.as_bytes(), &session);
+        let pending = &stage.engine.local.pending_messages;
+        assert!(pending.to.len() == 100 && pending.bytes.len() < 2 * name.len());
     }
 
     #[test]
