@@ -61,6 +61,8 @@ pub(crate) struct BlockedClients {
     pub(crate) by_client: AHashMap<ClientId, BlockedClient>,
     /// The queues by database and key.
     pub(super) by_key: Vec<AHashMap<Box<[u8]>, Queue>>,
+    /// The number of these queues.
+    pub(super) queue_count: usize,
     /// The deadlines of all clients that have one.
     pub(crate) timeouts: BTreeSet<(Millis, ClientId)>,
     /// Changed keys for which clients wait, in the order of their first change.
@@ -190,7 +192,10 @@ impl BlockedClients {
         if self.by_key.len() <= db {
             self.by_key.resize_with(db + 1, AHashMap::new);
         }
-        self.by_key[db].entry(key.into()).or_default()
+        self.by_key[db].entry(key.into()).or_insert_with(|| {
+            self.queue_count += 1;
+            Queue::default()
+        })
     }
 
     /// Removes a client from all queues; `None` if it was not blocked. An owner that did not get its lock keeps its
@@ -203,6 +208,7 @@ impl BlockedClients {
                 queue.waiting.remove(&(blocked.wanted_type, blocked.order, id));
                 if queue.waiting.is_empty() && queue.lock.is_none() {
                     queues.remove(key);
+                    self.queue_count -= 1;
                 }
             }
         }

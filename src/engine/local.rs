@@ -257,7 +257,7 @@ impl Local {
     /// that they have left and that end when their lock is free.
     pub(crate) fn has_listeners(&self) -> bool {
         !self.watchers.is_empty()
-            || self.blocked_clients.by_key.iter().any(|queues| !queues.is_empty())
+            || self.blocked_clients.queue_count > 0
             || !self.tracking.is_empty()
             || self.pubsub.has_lock_channels()
     }

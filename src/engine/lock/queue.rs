@@ -205,6 +205,7 @@ impl BlockedClients {
             queue.lock = None;
             if queue.waiting.is_empty() {
                 self.by_key[db].remove(key);
+                self.queue_count -= 1;
             }
             if !self.postponed_locks.is_empty() {
                 self.postponed_locks.remove(&(db, key.into()));

@@ -457,6 +457,7 @@ fn a_queue_that_all_owners_have_left_ends_with_the_lock() {
     stage.play("A: LOCK lock a PX 60000\nA~ :\nB: LOCK lock b PX 1000 BLOCK 10\nadvance 2000\nB= nil");
     stage.play("A: UNLOCK lock a\nA= :1");
     assert!(stage.engine.local.blocked_clients.by_key.iter().all(|queues| queues.is_empty()));
+    assert!(!stage.engine.local.has_listeners());
 }
 
 #[test]
