@@ -20,8 +20,6 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// Limit for each `limited` event.
 const LINES_PER_MINUTE: u32 = 10;
-/// Threads wait until a line is written only for this many lines, because each wait costs two thread switches.
-const AWAITED_LINES_PER_MINUTE: u32 = 1000;
 
 /// The [`severity`] of the least severe level that is logged. One process has one log.
 static LEVEL: AtomicU8 = AtomicU8::new(0);
@@ -75,12 +73,12 @@ struct Log {
     output: Arc<LogOutput>,
     clock: Arc<Clock>,
     quotas: Mutex<HashMap<Identifier, Quota>>,
-    all_lines: Mutex<Quota>,
+    wait_budget: Mutex<WaitBudget>,
 }
 
 impl Log {
     fn new(output: Arc<LogOutput>, clock: Arc<Clock>) -> Self {
-        Self { output, clock, quotas: Mutex::default(), all_lines: Mutex::default() }
+        Self { output, clock, quotas: Mutex::default(), wait_budget: Mutex::default() }
     }
 
     /// Writes one entry. Further lines of its text are indented, so that no text of a client looks like an entry.
@@ -88,9 +86,30 @@ impl Log {
         let mark = redis_level(level).1;
         let text = text.replace(['\n', '\r'], "\n  ");
         let line = format!("{}:M {} {mark} {text}\n", std::process::id(), crate::time::log_stamp());
-        let is_error = *level == Level::ERROR;
-        let waits = is_error || self.all_lines.lock().count(self.clock.now()) <= AWAITED_LINES_PER_MINUTE;
+        let (is_error, start_us) = (*level == Level::ERROR, self.clock.now_us());
+        let waits = is_error || self.wait_budget.lock().allows_wait(start_us);
         self.output.add(&line, is_error, waits);
+        if waits {
+            self.wait_budget.lock().spend(start_us, self.clock.now_us() - start_us);
+        }
+    }
+}
+
+/// Limits the time for which threads wait until their lines are written: 100 ms at once, then a tenth of all time.
+/// Otherwise many lines, or a slow disk, would stop all clients.
+#[derive(Default)]
+struct WaitBudget {
+    /// When the budget is whole again.
+    full_at_us: i64,
+}
+
+impl WaitBudget {
+    fn allows_wait(&self, now_us: i64) -> bool {
+        self.full_at_us - now_us < 1_000_000
+    }
+
+    fn spend(&mut self, start_us: i64, waited_us: i64) {
+        self.full_at_us = self.full_at_us.max(start_us) + 10 * waited_us;
     }
 }
 
@@ -117,7 +136,7 @@ impl<S: Subscriber> Layer<S> for Log {
     }
 }
 
-/// Counts events in the current minute.
+/// Counts one `limited` event in the current minute.
 #[derive(Default)]
 struct Quota {
     minute_start: Option<Millis>,
@@ -202,6 +221,18 @@ mod tests {
             let text = fs::read_to_string(file).expect("the log");
             assert!(text.ends_with(" * first\n  1:M 24 Dec 2026 10:00:00.000 # second\n  3\n"), "{text}");
         });
+    }
+
+    #[test]
+    fn threads_wait_for_a_slow_file_only_a_tenth_of_the_time() {
+        let (mut budget, mut waited_us) = (WaitBudget::default(), 0);
+        for now_us in (0..60_000_000).step_by(30_000) {
+            if budget.allows_wait(now_us) {
+                budget.spend(now_us, 30_000);
+                waited_us += 30_000;
+            }
+        }
+        assert!((5_900_000..6_200_000).contains(&waited_us), "{waited_us}");
     }
 
     #[test]
