@@ -175,11 +175,13 @@ impl Core {
 
     /// Time has passed. While its engine `is_behind`, this node can serve no client, so it does not stand for election.
     pub(in crate::journal) fn tick(&mut self, is_behind: bool) {
-        if self.status().leads || !is_behind && (self.options.is_founder || self.status().last > 0) {
-            self.node.tick();
-        } else {
-            // It votes, but does not stand for election.
-            self.node.raft.election_elapsed += 1;
+        if self.ticks.is_multiple_of(self.election_backoff()) {
+            if self.status().leads || !is_behind && (self.options.is_founder || self.status().last > 0) {
+                self.node.tick();
+            } else {
+                // It votes, but does not stand for election.
+                self.node.raft.election_elapsed += 1;
+            }
         }
         if !self.node.raft.promotable() && self.node.raft.pass_election_timeout() {
             // A voter forgets a silent leader when it stands for election. A learner never stands for election.
@@ -195,6 +197,18 @@ impl Core {
             self.earlier_last = self.node.raft.raft_log.last_index();
         }
         self.promote_learner();
+    }
+
+    /// The factor for the election timeout while no node leads. It doubles after each failed election, because on a
+    /// slow disk a vote can take longer than the timeout.
+    fn election_backoff(&self) -> u32 {
+        const DOUBLINGS_MAX: u64 = 4;
+        let raft = &self.node.raft;
+        if raft.leader_id != 0 {
+            return 1;
+        }
+        let (_, committed_term) = raft.raft_log.commit_info();
+        1 << raft.term.saturating_sub(committed_term + 1).min(DOUBLINGS_MAX)
     }
 
     /// Must be called with each tick, and with the number of ticks that were due: a slow disk makes the caller skip

@@ -67,6 +67,27 @@ fn loading_node_does_not_stand_for_election() {
 }
 
 #[test]
+fn node_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
+    const VOTE_TICKS: u32 = 200;
+    let (mut core, mut votes) = (founder(), Vec::new());
+    for tick in 0..2000 {
+        core.tick(false);
+        while let Some(request) = work(&mut core).into_iter().find(|message| message.to == 2) {
+            let answer = Message { term: request.term, ..Message::default() };
+            match request.get_msg_type() {
+                MessageType::MsgRequestPreVote => receive(&mut core, MessageType::MsgRequestPreVoteResponse, answer),
+                MessageType::MsgRequestVote => votes.push((tick + VOTE_TICKS, answer)),
+                _ => return assert!(core.status().leads),
+            }
+        }
+        for (_, answer) in votes.extract_if(.., |(at, _)| *at == tick) {
+            receive(&mut core, MessageType::MsgRequestVoteResponse, answer);
+        }
+    }
+    panic!("no node leads");
+}
+
+#[test]
 fn leader_steps_down_if_no_majority_stores_its_entry() {
     let mut core = leader();
     pass(&mut core, 2 * STALLED_TICKS_MAX);
