@@ -248,7 +248,7 @@ impl Engine {
         self.journal.sync_soon();
     }
 
-    /// Ends the waits for entries that are on disk now: those of WAITAOF, of throttled clients and of the expiry. Must
+    /// Ends the waits for entries that are on disk now: those of WAITAOF, of throttled clients and of the cleanup. Must
     /// be called after each progress of the journal.
     pub fn serve_disk_waits(&mut self) {
         self.resume_throttled();

@@ -49,7 +49,7 @@ impl Engine {
             self.notify_of_changes(None);
             // One entry for each key, so that a client that reads one key does not wait for the others.
             self.finish_command();
-            self.throttle_expiry(self.local.appended_bytes - before_bytes);
+            self.throttle_cleanup(self.local.appended_bytes - before_bytes);
             expired += 1;
             in_time =
                 !expired.is_multiple_of(EXPIRIES_PER_CLOCK_READ) || self.replica.clock.now_us() - start_us <= budget_us;
@@ -62,7 +62,7 @@ impl Engine {
 
     /// Whether the timer deletes expired keys now.
     pub(super) fn expires_keys(&self) -> bool {
-        self.local.active_expire && !self.local.backpressure.throttles_expiry() && !self.defers_expiry()
+        self.local.active_expire && !self.local.backpressure.throttles_cleanup() && !self.defers_expiry()
     }
 
     /// Whether expired keys stay in the database for now, and only count as missing: during CLIENT PAUSE, and while the

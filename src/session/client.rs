@@ -87,8 +87,8 @@ pub struct Client {
     pub reply: Vec<u8>,
     /// The journal position that they depend on.
     pub ticket: Position,
-    /// The size of its entries since the engine last checked whether it writes faster than the journal.
-    pub appended_bytes: usize,
+    /// The size of the entries that the client has added to a backlog of the journal since it last waited for one.
+    pub backlog_bytes: usize,
 }
 
 impl Client {
@@ -110,7 +110,7 @@ impl Client {
             sync_options: SyncOptions::default(),
             reply: Vec::new(),
             ticket: Position::default(),
-            appended_bytes: 0,
+            backlog_bytes: 0,
         }
     }
 
