@@ -162,7 +162,7 @@ impl Engine {
     ) -> WriteClass {
         // Many scripts that release no lock begin with these commands. The counter of a semaphore is the first key.
         let is_counter = row.spec.counts_holds && row.spec.group == Group::String && first_key != Some(argv[1]);
-        let is_common = is_counter || ["hset", "zadd"].contains(&row.spec.name);
+        let is_common = is_counter || ["hset", "hmset", "zadd"].contains(&row.spec.name);
         if row.spec.logs_data {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {
@@ -234,11 +234,14 @@ impl Engine {
         match (database.peek(key), row.spec.name, &argv[2..]) {
             (Some(Value::Hash(hash)), _, [owner, ..]) if row.spec.counts_holds => hash.contains(owner),
             (Some(Value::String(_)), ..) if row.spec.counts_holds => true,
-            (Some(Value::Hash(hash)), "hset", [owner, number]) => {
+            (Some(Value::Hash(hash)), "hset" | "hmset", [owner, number]) => {
                 number.len() <= NUMBER_BYTES_MAX && hash.contains(owner)
             }
             // The score is the end of the lease.
-            (Some(Value::SortedSet(set)), "zadd", [_, owner] | [_, _, owner]) => set.score(owner).is_some(),
+            (Some(Value::SortedSet(set)), "zadd", [options @ .., _, owner]) => {
+                let is_option = |word| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|name| args::is(word, name));
+                options.iter().copied().all(is_option) && set.score(owner).is_some()
+            }
             (Some(Value::String(held)), "set", [token, ..])
             | (Some(Value::String(held)), "setex" | "psetex", [_, token]) => {
                 token.len() <= TOKEN_BYTES_MAX

@@ -70,6 +70,12 @@ fn locks_can_be_renewed_and_released_above_maxmemory() {
         A~ -OOM .*
         A: ZADD leases XX 2 owner
         A= :0
+        A: ZADD leases XX GT CH 3 owner
+        A= :1
+        A: HMSET reentrant owner 2
+        A= +OK
+        A: ZADD leases inf other 3 owner
+        A~ -OOM .*
         A: ZADD leases 2 other
         A~ -OOM .*
         A: HSET reentrant owner 2
