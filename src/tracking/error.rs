@@ -7,6 +7,8 @@ use crate::reply::quoting;
 pub enum TrackingError {
     /// PREFIX without BCAST.
     PrefixWithoutBroadcast,
+    /// A prefix is too long. Only in holdfast.
+    LongPrefix,
     /// The client is in another mode, and only one of the two modes is BCAST.
     SwitchesBroadcast,
     /// From OPTIN to OPTOUT or back.
@@ -33,6 +35,7 @@ impl TrackingError {
             Self::OverlapsExisting(prefix, other) => return overlap(prefix, b"an existing prefix '", other),
             Self::OverlapsWanted(prefix, other) => return overlap(prefix, b"another provided prefix '", other),
             Self::PrefixWithoutBroadcast => "ERR PREFIX option requires BCAST mode to be enabled",
+            Self::LongPrefix => "ERR A prefix may have at most 1024 bytes",
             Self::SwitchesBroadcast => {
                 "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling \
                  it with a different mode."

@@ -20,6 +20,9 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use table::Table;
 
+/// The search for the prefixes of a changed key takes quadratic time in their length. Redis has no limit.
+const PREFIX_BYTES_MAX: usize = 1024;
+
 /// The keys for which a client gets invalidation messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Mode {
@@ -129,6 +132,9 @@ impl Tracking {
     fn check(&self, client: ClientId, options: &TrackingOptions<'_>) -> Result<(), TrackingError> {
         if options.mode != Mode::Broadcast && !options.prefixes.is_empty() {
             return Err(TrackingError::PrefixWithoutBroadcast);
+        }
+        if options.prefixes.iter().any(|prefix| prefix.len() > PREFIX_BYTES_MAX) {
+            return Err(TrackingError::LongPrefix);
         }
         let Some(tracker) = self.trackers.get(&client) else {
             return check_prefixes(&BTreeSet::new(), &options.prefixes);

@@ -585,3 +585,9 @@ fn long_keys_fill_the_table_sooner() {
     (0..9).for_each(|nth| stage.play(&format!("A: GET {nth}{}\nA= nil", "x".repeat(300_000))));
     assert_eq!(stage.engine.local.tracking.keys(), 4);
 }
+
+#[test]
+fn long_prefix_is_refused() {
+    let request = format!("A: CLIENT TRACKING ON BCAST PREFIX {}", "x".repeat(1024));
+    crate::transcript::check(&format!("{request}y\nA= -ERR A prefix may have at most 1024 bytes\n{request}\nA= +OK"));
+}
