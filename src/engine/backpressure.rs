@@ -1,7 +1,8 @@
 //! Slows down clients that write faster than the journal. Otherwise a bulk import would queue hundreds of megabytes,
 //! and leases would end while their renewals wait after these entries.
 //!
-//! The *cleanup* counts as one such client: it deletes expired keys and the session locks of closed connections.
+//! The *cleanup* deletes expired keys and the session locks of closed connections. The engine slows it down, too. But
+//! it may write as much as all clients together, because it must delete what they create.
 
 use super::Engine;
 use crate::journal::Position;
@@ -9,31 +10,41 @@ use crate::session::{Client, Session, SessionFlags};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The bytes between two entries that the engine marks. Clients that write wait for the mark before the newest one.
+/// The bytes between two entries that the engine marks. A writer waits for the mark before the newest one.
 const MARK_INTERVAL_BYTES: usize = 2 << 20;
-/// A client waits only after it has added this many bytes to a backlog. They are enough to renew thousands of locks.
+/// A writer waits only after it has added this many bytes to a backlog. They are enough to renew thousands of locks.
 const BYTES_PER_WAIT: usize = 256 << 10;
+/// With a backlog of more marks, [`BYTES_PER_WAIT`] shrinks in proportion, because hundreds of clients may write.
+const SHORT_BACKLOG_MARKS: usize = 4;
 
-/// The last two marks, and who waits for a mark.
+/// The marks, and who waits for one.
 #[derive(Default)]
 pub(crate) struct Backpressure {
-    /// `None` once it is known to be written.
-    previous_mark: Option<Position>,
-    newest_mark: Position,
+    /// The marks that are not known to be written, oldest first.
+    marks: VecDeque<Position>,
     bytes_since_mark: usize,
+    /// The bytes since the last turn of a client, and those among them that the cleanup has caused.
+    turn_bytes: usize,
+    turn_cleanup_bytes: usize,
     /// The sessions with [`SessionFlags::THROTTLED`], each with the entry that it waits for. Oldest first.
     sessions: VecDeque<(Position, Arc<Session>)>,
     /// Like [`Client::backlog_bytes`], for the cleanup.
     cleanup_bytes: usize,
+    /// The bytes that clients have appended, minus those that the cleanup has appended since. The cleanup can use at
+    /// most twice the size of the backlog.
+    cleanup_credit_bytes: usize,
     cleanup_waits_for: Option<Position>,
 }
 
 impl Backpressure {
     /// Must be called for each entry that is appended.
     pub(super) fn count_entry(&mut self, at: Position, bytes: usize) {
+        self.turn_bytes += bytes;
         self.bytes_since_mark += bytes;
-        if self.bytes_since_mark >= MARK_INTERVAL_BYTES {
-            (self.previous_mark, self.newest_mark, self.bytes_since_mark) = (Some(self.newest_mark), at, 0);
+        // A long entry is several marks, so that their number is the size of the backlog.
+        while self.bytes_since_mark >= MARK_INTERVAL_BYTES {
+            self.bytes_since_mark -= MARK_INTERVAL_BYTES;
+            self.marks.push_back(at);
         }
     }
 
@@ -47,18 +58,27 @@ impl Engine {
     /// Must be called at the end of a turn of `client`.
     #[inline]
     pub(super) fn throttle_client(&mut self, client: &mut Client) {
-        if self.local.appended_bytes > 0
-            && let Some(entry) = self.add_to_backlog(&mut client.backlog_bytes, self.local.appended_bytes)
-        {
+        let Backpressure { turn_bytes, turn_cleanup_bytes, .. } = &mut self.local.backpressure;
+        let bytes = std::mem::take(turn_bytes).saturating_sub(std::mem::take(turn_cleanup_bytes));
+        if bytes == 0 {
+            return;
+        }
+        if let Some(entry) = self.add_to_backlog(&mut client.backlog_bytes, bytes) {
             client.session.set_flags(SessionFlags::THROTTLED);
             self.local.backpressure.sessions.push_back((entry, Arc::clone(&client.session)));
         }
+        self.local.backpressure.cleanup_credit_bytes += bytes;
     }
 
-    /// Must be called when the cleanup has caused entries of about `bytes`.
+    /// Must be called when the cleanup has recorded effects of `bytes`.
     pub(super) fn throttle_cleanup(&mut self, bytes: usize) {
+        self.local.backpressure.turn_cleanup_bytes += bytes;
+        let credit_bytes =
+            self.local.backpressure.cleanup_credit_bytes.min(2 * self.count_marks() * MARK_INTERVAL_BYTES);
+        let credited_bytes = bytes.min(credit_bytes);
+        self.local.backpressure.cleanup_credit_bytes = credit_bytes - credited_bytes;
         let mut own_bytes = self.local.backpressure.cleanup_bytes;
-        if let Some(entry) = self.add_to_backlog(&mut own_bytes, bytes) {
+        if let Some(entry) = self.add_to_backlog(&mut own_bytes, bytes - credited_bytes) {
             self.local.backpressure.cleanup_waits_for = Some(entry);
         }
         self.local.backpressure.cleanup_bytes = own_bytes;
@@ -80,14 +100,22 @@ impl Engine {
 
     /// Updates `own_bytes` of a writer that has appended `bytes`. Returns the entry for which it must wait, if any.
     fn add_to_backlog(&mut self, own_bytes: &mut usize, bytes: usize) -> Option<Position> {
-        let overdue = self.local.backpressure.previous_mark.filter(|mark| !self.is_written(*mark));
-        self.local.backpressure.previous_mark = overdue;
+        let marks = self.count_marks();
+        let overdue = self.local.backpressure.marks.iter().nth_back(1).copied();
         *own_bytes += bytes;
-        if overdue.is_some() && *own_bytes < BYTES_PER_WAIT {
+        if overdue.is_some() && *own_bytes < BYTES_PER_WAIT * SHORT_BACKLOG_MARKS / marks.max(SHORT_BACKLOG_MARKS) {
             return None;
         }
         *own_bytes = 0;
         overdue
+    }
+
+    /// Forgets the marks that are written, and returns the number of the others.
+    fn count_marks(&mut self) -> usize {
+        while self.local.backpressure.marks.front().is_some_and(|mark| self.is_written(*mark)) {
+            self.local.backpressure.marks.pop_front();
+        }
+        self.local.backpressure.marks.len()
     }
 
     fn is_written(&self, entry: Position) -> bool {
@@ -106,7 +134,6 @@ mod tests {
         /// Appends an entry of `bytes` for `client`. Returns how many clients are throttled then.
         fn write_bytes(&mut self, client: &str, bytes: usize) -> usize {
             self.play(&format!("{client}: EVAL \"redis.call('set', 'k', ('x'):rep({bytes}))\" 0"));
-            assert!(self.engine.take_appended());
             self.count_throttled()
         }
 
@@ -128,6 +155,24 @@ mod tests {
         journal.commit(1);
         stage.engine.serve_disk_waits();
         assert_eq!(stage.count_throttled(), 0);
+    }
+
+    #[test]
+    fn clients_wait_sooner_while_the_backlog_is_long() {
+        let (mut stage, _journal) = Stage::with_flaky_journal(Config::default());
+        assert_eq!(stage.write_bytes("A", 4 * SHORT_BACKLOG_MARKS * MARK_INTERVAL_BYTES), 1);
+        assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 8), 1);
+        assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 8), 2);
+    }
+
+    #[test]
+    fn expiry_deletes_as_much_as_clients_create() {
+        let (mut stage, _journal) = Stage::with_flaky_journal(Config::default());
+        for nth in 0..100 {
+            stage.play(&format!("C{nth}: EVAL \"redis.call('set', ('x'):rep(1e5) .. {nth}, 1, 'px', 10)\" 0"));
+        }
+        stage.advance(100);
+        assert!(stage.engine.replica.state.key_count() < 25);
     }
 
     #[test]

@@ -298,7 +298,7 @@ impl Engine {
     /// Whether the engine has appended entries since the last call. If so, the caller must call
     /// [`Engine::journal_flush`] soon; it may collect more entries before.
     pub fn take_appended(&mut self) -> bool {
-        std::mem::take(&mut self.local.appended_bytes) > 0
+        std::mem::take(&mut self.local.appended)
     }
 
     /// Replaces the journal, and returns the old one.

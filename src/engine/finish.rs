@@ -12,8 +12,6 @@ use crate::session::{SessionFlags, Verdict};
 /// The message buffers are reused up to these capacities, and freed above them.
 const REUSED_BYTES_MAX: usize = 16 * 1024;
 const REUSED_RECEIVERS_MAX: usize = 1024;
-/// About what an entry takes in the journal besides its effects.
-const ENTRY_HEAD_BYTES: usize = 16;
 
 impl Engine {
     /// Ends a command, script or transaction that a client sent, and serves the clients that its changes unblock.
@@ -75,9 +73,8 @@ impl Engine {
         if let Some(entry) = entry {
             let at = self.journal.append(&entry);
             self.replica.newest_entry = entry.at;
-            let bytes = ENTRY_HEAD_BYTES + entry.effects.as_bytes().len();
-            self.local.backpressure.count_entry(at, bytes);
-            self.local.appended_bytes += bytes;
+            self.local.backpressure.count_entry(at, entry.effects.as_bytes().len());
+            self.local.appended = true;
             self.local.has_just_appended = true;
             self.replica.recorder.mark_written(at);
             self.replica.recorder.reuse(entry);

@@ -110,8 +110,8 @@ pub(crate) struct Local {
     pub(crate) on_progress: Option<Callback>,
     /// The number of times that the journal was replaced.
     pub(crate) journals_changed: u64,
-    /// The size of the entries since the last [`Engine::take_appended`](super::Engine::take_appended).
-    pub(crate) appended_bytes: usize,
+    /// See [`Engine::take_appended`](super::Engine::take_appended).
+    pub(crate) appended: bool,
     /// No command has run since the newest entry was appended.
     pub(crate) has_just_appended: bool,
     pub(crate) backpressure: Backpressure,
@@ -152,6 +152,8 @@ pub(crate) struct Local {
     pub(crate) next_wakeup: Option<Millis>,
     /// DEBUG SET-ACTIVE-EXPIRE.
     pub(crate) active_expire: bool,
+    /// The last attempt to delete all expired keys has run out of time.
+    pub(crate) expiry_is_behind: bool,
     /// DEBUG PAUSE-CRON.
     pub(crate) tick_paused: bool,
     /// DEBUG SET-DISABLE-DENY-SCRIPTS: scripts can call commands with the flag `noscript`.
@@ -184,7 +186,7 @@ impl Local {
             directory_guard: DirectoryGuard::default(),
             on_progress: None,
             journals_changed: 0,
-            appended_bytes: 0,
+            appended: false,
             has_just_appended: false,
             backpressure: Backpressure::default(),
             started: clock.now(),
@@ -220,6 +222,7 @@ impl Local {
             ready: Vec::new(),
             next_wakeup: None,
             active_expire: true,
+            expiry_is_behind: false,
             tick_paused: false,
             scripts_call_all: false,
             busy_handler: Arc::new(BusyHandler::new(commands, env, &atomics, &rights.users, &config)),

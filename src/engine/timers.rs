@@ -45,15 +45,15 @@ impl Engine {
         let mut expired: u32 = 0;
         let mut in_time = true;
         while in_time && self.expires_keys() && self.replica.expire_one() {
-            let before_bytes = self.local.appended_bytes;
+            self.throttle_cleanup(self.replica.recorder.effects.as_bytes().len());
             self.notify_of_changes(None);
             // One entry for each key, so that a client that reads one key does not wait for the others.
             self.finish_command();
-            self.throttle_cleanup(self.local.appended_bytes - before_bytes);
             expired += 1;
             in_time =
                 !expired.is_multiple_of(EXPIRIES_PER_CLOCK_READ) || self.replica.clock.now_us() - start_us <= budget_us;
         }
+        self.local.expiry_is_behind = !in_time;
         if expired > 0 {
             self.end_expiry(start_us);
         }

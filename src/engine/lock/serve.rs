@@ -24,7 +24,9 @@ impl Engine {
     #[cold]
     pub(in crate::engine) fn serve_expired_locks(&mut self) {
         self.extend_session_locks();
+        // If the expiry is behind, only the timer continues it. Otherwise each renewal would take the whole budget.
         if self.local.blocked_clients.lock_calls > 0
+            && !self.local.expiry_is_behind
             && self.replica.state.next_deadline().is_some_and(|at| at <= self.replica.now)
         {
             self.replica.recorder.has_listeners = self.local.has_listeners();
@@ -159,5 +161,25 @@ impl Engine {
                 self.notify_redisson(&channels);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::transcript::Stage;
+
+    #[test]
+    fn requests_do_not_continue_an_expiry_that_is_behind() {
+        let mut stage = Stage::new();
+        stage.play("A: LOCK lock a PX 60000\nA~ :\nB: LOCK lock b PX 1000 BLOCK 0");
+        (0..100).for_each(|nth| stage.play(&format!("A: SET {nth} 1 PX 10\nA= +OK")));
+        stage.clock.advance_us(20_000);
+        stage.engine.run_timers(-1);
+        let keys = stage.engine.replica.state.key_count();
+        stage.play(&format!("A: DBSIZE\nA= :{keys}"));
+        stage.run_due_timers();
+        stage.play("A: SET other 1 PX 10\nA= +OK");
+        stage.clock.advance_us(20_000);
+        stage.play("A: DBSIZE\nA= :1");
     }
 }

@@ -292,13 +292,12 @@ impl Engine {
     /// Releases the locks of connections that have ended. Postpones this during a pause, and while the disk is full or
     /// does not keep up.
     pub(in crate::engine) fn release_ended_locks(&mut self) {
-        const EFFECT_BYTES: usize = 32;
         let must_wait = self.local.pause.may_delay() || self.local.backpressure.throttles_cleanup();
         if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Release).is_err() {
             return;
         }
         let locks = self.local.session_locks.take_ended();
-        self.throttle_cleanup(locks.iter().map(|(_, lock)| EFFECT_BYTES + lock.key.len()).sum());
+        let before_bytes = self.replica.recorder.effects.as_bytes().len();
         if self.local.session_locks.any_ended() {
             self.local.request_timer(self.replica.now);
         }
@@ -308,6 +307,7 @@ impl Engine {
                 self.release_lock(db, &key);
             }
         }
+        self.throttle_cleanup(self.replica.recorder.effects.as_bytes().len() - before_bytes);
         self.notify_of_changes(None);
     }
 
