@@ -212,10 +212,11 @@ impl EventLoop {
             self.update(|_| ());
             return Poll::Ready(());
         }
-        if self.serve_connections(shared, task).is_break() {
+        let start_us = shared.clock.now_us();
+        if self.serve_connections(shared, task, start_us).is_break() {
             return Poll::Ready(());
         }
-        self.send(shared);
+        self.send(shared, start_us);
         let mut queues = self.queues.lock();
         let write = queues.unwritten.since_us.is_some() && queues.unwritten.take_due(shared.clock.now_us());
         let served_all = queues.runnable.is_empty() && queues.handshakes.is_empty() && queues.messages.is_empty();
@@ -235,8 +236,7 @@ impl EventLoop {
     }
 
     /// Serves the connections of one round. Breaks if another task has replaced this one.
-    fn serve_connections(&self, shared: &Shared, task: u32) -> ControlFlow<()> {
-        let start_us = shared.clock.now_us();
+    fn serve_connections(&self, shared: &Shared, task: u32, start_us: i64) -> ControlFlow<()> {
         for served in 1..=CONNECTIONS_PER_ROUND {
             let Some(connection) = self.queues.lock().runnable.pop_front() else { break };
             self.serve_connection(&connection, task)?;
@@ -276,13 +276,19 @@ impl EventLoop {
 
     /// Sends messages, then replies. As in Redis, a message leaves before the reply of the command that published it,
     /// unless it has many receivers.
-    fn send(&self, shared: &Shared) {
+    fn send(&self, shared: &Shared, round_start_us: i64) {
         let mut queues = self.queues.lock();
         let mut replies = std::mem::take(&mut queues.replies);
-        let count = match queues.messages.len() {
-            waiting @ ..=MANY_RECEIVERS => waiting.min(MESSAGE_RECEIVERS_PER_ROUND),
+        let waiting = queues.messages.len();
+        let mut count = match waiting {
+            ..=MANY_RECEIVERS => waiting.min(MESSAGE_RECEIVERS_PER_ROUND),
             _ => replies.len().clamp(MESSAGE_RECEIVERS_PER_ROUND / 4, MESSAGE_RECEIVERS_PER_ROUND),
         };
+        if count < waiting {
+            // A round with a slow command counts as several, or the last receiver would wait for hundreds of them.
+            let rounds = (shared.clock.now_us() - round_start_us) / ROUND_US;
+            count = waiting.min(count * rounds.max(1) as usize);
+        }
         let messages: Vec<Arc<Session>> = queues.messages.drain(..count).collect();
         drop(queues);
         shared.send_scheduled(&messages);
@@ -375,6 +381,18 @@ mod tests {
         assert!(!handshakes[1].is_runnable.load(Ordering::Relaxed), "a killed connection is served at once");
         (0..998).for_each(|_| serve_round());
         assert_eq!(waiting(), 0);
+    }
+
+    #[test]
+    fn slow_round_sends_more_messages() {
+        let engine = Stage::with_journal(Config::default(), Box::new(Memory::new())).engine;
+        let shared = Shared::new(engine, 1, Timer::new().expect("a descriptor"), None);
+        let event_loop = shared.event_loop(0);
+        event_loop.queue_messages((0..1000).map(|id| Session::new(id, 0, Millis(0), ClientInfo::default())));
+        for (rounds, left) in [(0, 1000 - MESSAGE_RECEIVERS_PER_ROUND), (100, 0)] {
+            event_loop.send(&shared, shared.clock.now_us() - rounds * ROUND_US);
+            assert_eq!(event_loop.queues.lock().messages.len(), left);
+        }
     }
 
     /// A transaction with two slow scripts starts two tasks. The first may be in the middle of a round at that time.
