@@ -180,4 +180,7 @@ fn long_transaction_renews_locks_above_maxmemory() {
     }
     (0..100).for_each(|_| assert_eq!(client.ask("SET lock a IFEQ a PX 600000"), "+QUEUED"));
     assert!(client.ask("EXEC").starts_with("[+OK"));
+    assert_eq!(client.ask("MULTI"), "+OK");
+    let request = format!("DEL {}", "x".repeat(1 << 20));
+    assert_eq!((0..10).take_while(|_| client.ask(&request) == "+QUEUED").count(), 3);
 }

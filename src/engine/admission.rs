@@ -195,12 +195,14 @@ impl Engine {
     #[cold]
     fn needs_memory(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
         const SHORT_BYTES: usize = 4096;
+        const LONG_BYTES: usize = 4 << 20;
         if let Some(transaction) = client.transaction.as_ref().filter(|_| !row.is(Flags::ENDS_TRANSACTION)) {
             // Queueing any request takes memory. But some clients renew and release a lock with a short transaction,
             // which may read after its first request. Others renew many locks with one transaction.
-            let is_short = transaction.bytes + request_bytes(argv) <= SHORT_BYTES;
+            let bytes = transaction.bytes + request_bytes(argv);
+            let is_short = bytes <= SHORT_BYTES;
             let is_allowed = match row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
-                true => is_short || !self.is_far_above_maxmemory(request_bytes(argv)),
+                true => is_short || bytes <= LONG_BYTES && !self.is_far_above_maxmemory(0),
                 false => is_short && !transaction.queue.is_empty(),
             };
             if !is_allowed {
@@ -238,9 +240,10 @@ impl Engine {
                 number.len() <= NUMBER_BYTES_MAX && hash.contains(owner)
             }
             // The score is the end of the lease.
-            (Some(Value::SortedSet(set)), "zadd", [options @ .., _, owner]) => {
+            (Some(Value::SortedSet(set)), "zadd" | "zincrby", words @ [.., owner]) => {
                 let is_option = |word| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|name| args::is(word, name));
-                options.iter().copied().all(is_option) && set.score(owner).is_some()
+                let (options, pairs) = words.split_at(words.iter().take_while(|word| is_option(word)).count());
+                options.iter().any(|word| args::is(word, "xx")) || pairs.len() == 2 && set.score(owner).is_some()
             }
             (Some(Value::String(held)), "set", [token, ..])
             | (Some(Value::String(held)), "setex" | "psetex", [_, token]) => {

@@ -74,6 +74,10 @@ fn locks_can_be_renewed_and_released_above_maxmemory() {
         A= :1
         A: HMSET reentrant owner 2
         A= +OK
+        A: ZADD leases XX 4 owner 4 other
+        A= :0
+        A: ZINCRBY leases 1 owner
+        A= "5"
         A: ZADD leases inf other 3 owner
         A~ -OOM .*
         A: ZADD leases 2 other
