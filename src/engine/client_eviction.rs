@@ -61,7 +61,7 @@ impl Engine {
                 return;
             }
             if total - exempt_bytes < limit && self.local.session_locks.any_held_by(session.id) {
-                return;
+                continue;
             }
             total -= bytes;
             tracing::info!(limited = true, "Evicting client {}, which takes {bytes} bytes", session.id);
@@ -100,23 +100,26 @@ impl Engine {
 
     /// Sorts connections and their sizes so that the last one is to be closed first:
     /// 1. `strangers`, oldest first.
-    /// 2. Clients without session locks, largest first.
-    /// 3. Holders of session locks, largest first, beginning with the user whose holders take the most memory. So a
-    ///    user who opens thousands of connections does not end the locks of others.
+    /// 2. Large clients without session locks, largest first.
+    /// 3. All others, beginning with the user whose clients among them take the most memory. So a user who opens
+    ///    thousands of connections does not end the locks of others. Of each user, first the clients without session
+    ///    locks, then the holders; both largest first.
     fn sort_for_eviction(&self, sizes: &mut [(usize, Arc<Session>)], strangers: &BTreeSet<ClientId>) {
+        const LARGE_BYTES: usize = 16 * 1024;
         let is_holder = |session: &Session| self.local.session_locks.any_held_by(session.id);
+        let is_last = |bytes: usize, session: &Session| bytes < LARGE_BYTES || is_holder(session);
         let user = |session: &Session| session.info.lock().user.clone();
         let mut user_bytes: AHashMap<_, usize> = AHashMap::new();
-        for (bytes, session) in sizes.iter().filter(|(_, session)| is_holder(session)) {
+        for (bytes, session) in sizes.iter().filter(|(bytes, session)| is_last(*bytes, session)) {
             *user_bytes.entry(user(session)).or_default() += bytes;
         }
         sizes.sort_by_cached_key(|(bytes, session)| {
-            if is_holder(session) {
-                (0, user_bytes.get(&user(session)).copied(), *bytes, session.id)
-            } else if strangers.contains(&session.id) {
-                (2, None, 0, ClientId::MAX - session.id)
+            if strangers.contains(&session.id) && !is_holder(session) {
+                (2, None, false, 0, ClientId::MAX - session.id)
+            } else if is_last(*bytes, session) {
+                (0, user_bytes.get(&user(session)).copied(), !is_holder(session), *bytes, session.id)
             } else {
-                (1, None, *bytes, session.id)
+                (1, None, false, *bytes, session.id)
             }
         });
     }
@@ -187,12 +190,12 @@ mod tests {
     }
 
     #[test]
-    fn user_with_many_holders_ends_no_session_lock_of_another_user() {
+    fn user_with_many_holders_ends_no_lock_of_another_user() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "150000"]);
         stage.play("A: ACL SETUSER other on nopass ~* +@all\nA= +OK");
-        stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE channel\nA~ .*");
+        stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE channel\nA~ .*\nB: SET lease b PX 1000\nB= +OK");
         (0..1000).for_each(|nth| stage.play(&format!("H{nth}: AUTH other x\nH{nth}: LOCK {nth} h SESSION")));
-        assert!(stage.engine.local.stats.evicted_clients > 0 && open_ids(&stage).contains(&1));
+        assert!(stage.engine.local.stats.evicted_clients > 0 && open_ids(&stage).starts_with(&[1, 2]));
     }
 
     #[test]
