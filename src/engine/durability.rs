@@ -217,6 +217,10 @@ impl Engine {
         let grace_ms = self.local.config.restart_lease_grace_ms;
         if grace_ms > 0 {
             self.extend_leases(grace_ms);
+            // The first renewals would wait for these entries.
+            let start = self.replica.clock.now();
+            self.journal.wait_until_durable();
+            self.rewind_clock(start);
         }
         for _ in 0..EXPIRIES_AT_START_MAX {
             if self.defers_expiry() || !self.replica.expire_one() {
