@@ -196,15 +196,15 @@ mod tests {
         let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
         (0..2000).for_each(|nth| stage.play(&format!("A: LOCK {nth:04000} a SESSION")));
         journal.commit_all();
-        // Each command releases some locks.
-        let commands = "B: PING\n".repeat(50);
-        stage.play(&format!("A.close\n{commands}"));
+        // Each run of the timer releases some locks.
+        let runs = "advance 1\n".repeat(50);
+        stage.play(&format!("A.close\n{runs}"));
         let left = stage.engine.replica.state.key_count();
         assert!((700..1700).contains(&left), "{left} locks are left");
         for _ in 0..3 {
             journal.commit_all();
             stage.engine.serve_disk_waits();
-            stage.play(&commands);
+            stage.play(&runs);
         }
         assert_eq!(stage.engine.replica.state.key_count(), 0);
     }

@@ -30,7 +30,7 @@ impl Engine {
         self.end_expired_waits();
         self.replica.recorder.has_listeners = self.local.has_listeners();
         self.extend_session_locks();
-        self.end_interrupted_sessions();
+        self.run_session_timer();
         self.end_lock_turns();
         self.continue_log_start();
         self.snapshot_slice(saving::SLICE_US);

@@ -61,6 +61,8 @@ pub(crate) struct SessionLocks {
     interrupted: BTreeSet<(Millis, LockSessionId)>,
     /// Sessions that have ended, until the engine has released their locks.
     ended: BTreeSet<LockSessionId>,
+    /// The last release has left locks of these sessions. Only the timer continues it, so that commands stay fast.
+    is_release_behind: bool,
     last_session: LockSessionId,
 }
 
@@ -241,11 +243,12 @@ impl Engine {
         }
     }
 
-    /// Ends the interrupted sessions whose time has passed. No session ends during a pause or shortly after it, because
-    /// the pause may have delayed the LOCK of its owner.
-    pub(in crate::engine) fn end_interrupted_sessions(&mut self) {
+    /// Must be called by the timer. Allows the next release of locks, and ends the interrupted sessions whose time has
+    /// passed. No session ends during a pause or shortly after it, because the pause may have delayed its owner's LOCK.
+    pub(in crate::engine) fn run_session_timer(&mut self) {
         const AFTER_PAUSE_MS: i64 = 1000;
         let (locks, now) = (&mut self.local.session_locks, self.replica.now);
+        locks.is_release_behind = false;
         if self.local.pause.take_has_resumed() || self.local.pause.runs(now) {
             let end = Millis(now.0 + AFTER_PAUSE_MS);
             let later = locks.interrupted.split_off(&(end, 0));
@@ -292,13 +295,16 @@ impl Engine {
     /// Releases the locks of connections that have ended. Postpones this during a pause, and while the disk is full or
     /// does not keep up.
     pub(in crate::engine) fn release_ended_locks(&mut self) {
-        let must_wait = self.local.pause.may_delay() || self.local.backpressure.throttles_cleanup();
+        let must_wait = self.local.session_locks.is_release_behind
+            || self.local.pause.may_delay()
+            || self.local.backpressure.throttles_cleanup();
         if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Release).is_err() {
             return;
         }
         let locks = self.local.session_locks.take_ended();
         let before_bytes = self.replica.recorder.effects.as_bytes().len();
         if self.local.session_locks.any_ended() {
+            self.local.session_locks.is_release_behind = true;
             self.local.request_timer(self.replica.now);
         }
         self.replica.recorder.has_listeners = self.local.has_listeners();

@@ -307,15 +307,16 @@ fn lock_with_a_long_key_is_refused() {
     check(&format!("A: LOCK {} a PX 1000\nA~ -ERR the key or the owner .*", "x".repeat(1_100_000)));
 }
 
-/// The engine releases a thousand locks after each command. So the last LOCK blocks, and is served in the same turn.
+/// The engine releases a thousand locks at once, and the next ones after a command that runs. So LOCK blocks, and is
+/// served in the same turn.
 #[test]
 fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
     let mut stage = Stage::new();
-    stage.play("A: LOCK busy a PX 1000\nA~ :");
-    (0..2500).for_each(|nth| stage.play(&format!("W: LOCK job:{nth} w SESSION\nW~ :")));
+    (0..1500).for_each(|nth| stage.play(&format!("W: LOCK job:{nth} w SESSION\nW~ :")));
     stage.play("W.close");
-    stage.pipeline("B", &["LOCK busy b PX 1000", "LOCK job:2499 b PX 1000 BLOCK 1000"]);
-    stage.play("B= nil\nB~ :");
+    stage.engine.run_session_timer();
+    stage.pipeline("B", &["UNKNOWN", "LOCK job:1499 b PX 1000 BLOCK 1000"]);
+    stage.play("B~ -ERR unknown\nB~ :");
 }
 
 #[test]
@@ -416,4 +417,11 @@ fn owner_keeps_its_lock_when_it_loses_the_right_to_a_channel() {
     stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE news\nA~ [");
     stage.play("B: ACL SETUSER default resetchannels\nB= +OK\nA.close");
     stage.play("B: LOCK lock b PX 1000 BLOCK 0\nadvance 9999\nB! nothing\nadvance 1\nB~ :");
+}
+
+#[test]
+fn commands_of_others_do_not_continue_a_long_release() {
+    let mut stage = Stage::new();
+    (0..2500).for_each(|nth| stage.play(&format!("A: LOCK {nth} a SESSION")));
+    stage.play("A.close\nB: DBSIZE\nB= :1500\nB: DBSIZE\nB= :1500\nadvance 1\nB: DBSIZE\nB= :0");
 }
