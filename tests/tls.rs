@@ -127,7 +127,7 @@ fn half_closed_client_gets_pending_replies() {
 #[test]
 fn damaged_record_closes_the_connection() {
     let certificates = Certificates::new();
-    let (server, port) = start(&certificates, "no", &[]);
+    let (server, port) = start(&certificates, "no", &["--lock-session-timeout", "600"]);
     let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
     socket.set_nodelay(true).expect("an option");
     let mut session = certificates.session(None, rustls::ALL_VERSIONS);
@@ -145,12 +145,15 @@ fn damaged_record_closes_the_connection() {
     let mut received = [0; 8];
     rustls::Stream::new(&mut session, &mut socket).read_exact(&mut received).expect("replies");
     assert_eq!(&received, b":1\r\n:2\r\n");
+    socket.write_all(&sealed(&mut session, b"LOCK lock a SESSION\r\n")).expect("the server reads");
+    assert!(rustls::Stream::new(&mut session, &mut socket).read(&mut [0; 100]).expect("a token") > 0);
     let mut damaged = sealed(&mut session, b"INCR n\r\n");
     damaged[10] ^= 1;
     socket.write_all(&damaged).expect("the server reads");
     let end = rustls::Stream::new(&mut session, &mut socket).read(&mut received);
     assert!(matches!(end, Err(ref alert) if alert.kind() == std::io::ErrorKind::InvalidData), "{end:?}");
     assert_eq!(server.connect().ask("GET n"), "\"2\"");
+    assert_eq!(server.connect().ask("LOCK lock b PX 1000 BLOCK 200"), "nil", "its owner can connect again");
 }
 
 #[test]

@@ -112,10 +112,12 @@ impl Link {
         }
     }
 
-    /// Must be called after an error of the socket. A node that forwards a client closes the connection normally only
-    /// if that client has left. A broken pipe follows such a close.
+    /// Must be called after an error of the socket. A client that has sent invalid TLS data has not left. A node that
+    /// forwards a client closes the connection normally only if that client has left. A broken pipe follows that close.
     fn note_error(&self, error: &io::Error) {
-        if error.kind() != io::ErrorKind::BrokenPipe && self.session.info.lock().forwarded_by.is_some() {
+        let has_node_failed =
+            error.kind() != io::ErrorKind::BrokenPipe && self.session.info.lock().forwarded_by.is_some();
+        if has_node_failed || error.kind() == io::ErrorKind::InvalidData {
             self.session.set_flags(SessionFlags::INTERRUPTED);
         }
     }
