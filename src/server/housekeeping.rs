@@ -4,6 +4,7 @@
 use super::shared::Shared;
 use super::tls::HANDSHAKE_TIMEOUT;
 use crate::session::{SessionFlags, Verdict};
+use crate::time::Millis;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,6 +12,9 @@ use std::time::Duration;
 
 /// Expiry unlocks the engine after this time, so that requests can run.
 const EXPIRE_SLICE_US: i64 = 1000;
+/// If slow commands have delayed the timer, it runs for a quarter of that delay instead, but at most for this time.
+/// Otherwise the expiry and snapshots would almost stand still.
+const LATE_SLICE_US_MAX: i64 = 25_000;
 /// The pause between two attempts to lock the engine while a slow script holds it.
 const BUSY_RETRY: Duration = Duration::from_millis(5);
 
@@ -26,14 +30,14 @@ pub(super) fn start(shared: &Arc<Shared>) -> io::Result<()> {
     let timed = Arc::clone(shared);
     tokio::spawn(async move {
         loop {
-            match watch.readable().await {
+            let due = match watch.readable().await {
                 Ok(mut guard) => {
                     guard.clear_ready();
-                    timed.timer.clear();
+                    timed.timer.clear()
                 }
                 Err(error) => return tracing::error!("The expiry timer failed: {error}"),
-            }
-            run_timers(&timed).await;
+            };
+            run_timers(&timed, due.unwrap_or_else(|| timed.clock.now())).await;
         }
     });
     tokio::spawn(check_connections(Arc::clone(shared)));
@@ -41,12 +45,20 @@ pub(super) fn start(shared: &Arc<Shared>) -> io::Result<()> {
     Ok(())
 }
 
-async fn run_timers(shared: &Shared) {
+async fn run_timers(shared: &Shared, mut due: Millis) {
     loop {
         let mut next = None;
         let ran = shared.with_engine(|engine| {
-            next = engine.run_timers(EXPIRE_SLICE_US);
+            let start_us = shared.clock.now_us();
+            let late_slice_us = (start_us.saturating_sub(due.0.saturating_mul(1000)) / 4).min(LATE_SLICE_US_MAX);
+            next = engine.run_timers(late_slice_us.max(EXPIRE_SLICE_US));
+            // Each call passes only a few keys to the thread of the snapshot.
+            while engine.scans_snapshot() && shared.clock.now_us() - start_us < late_slice_us - EXPIRE_SLICE_US {
+                std::thread::yield_now();
+                next = engine.run_timers(EXPIRE_SLICE_US);
+            }
         });
+        due = shared.clock.now();
         if !ran {
             tokio::time::sleep(BUSY_RETRY).await;
             continue;

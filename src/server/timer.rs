@@ -55,12 +55,12 @@ impl Timer {
         AsyncFd::new(Watched(Arc::clone(&self.fd)))
     }
 
-    /// Called after the timer has fired.
-    pub(super) fn clear(&self) {
+    /// Called after the timer has fired. Returns the time for which it was armed.
+    pub(super) fn clear(&self) -> Option<Millis> {
         // Locked during both steps. Otherwise a timer armed between them would never fire, but still count as armed.
         let mut armed = self.armed.lock();
         // Clears the readiness of the descriptor. Fails if the timer was armed again meanwhile.
         let _ = self.fd.wait();
-        *armed = None;
+        armed.take()
     }
 }

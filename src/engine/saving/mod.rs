@@ -190,7 +190,6 @@ impl Engine {
     }
 
     /// Whether the thread of the running snapshot still waits for keys.
-    #[cfg(test)]
     pub(crate) fn scans_snapshot(&self) -> bool {
         self.local.snapshot.as_ref().is_some_and(|snapshot| snapshot.sender.is_some())
     }
