@@ -67,6 +67,17 @@ fn start_endless_script(server: &Server) {
 }
 
 #[test]
+fn shutdown_nosave_ends_a_server_whose_sigterm_waits_for_a_script() {
+    let dir = Scratch::new("nosave");
+    let mut server = Server::start(&["--dir", dir.text(), "--save", "100 1", "--busy-reply-threshold", "1000"]);
+    start_endless_script(&server);
+    send_signal(server.pid(), Signal::SIGTERM);
+    assert_eq!(server.end_within(Duration::from_secs(2)), None);
+    server.connect().send("SHUTDOWN NOSAVE");
+    assert!(server.end_within(SOON).expect("it ends").success());
+}
+
+#[test]
 fn sigterm_ends_an_endless_script_if_no_thread_can_start() {
     let mut server = Server::start(&["--busy-reply-threshold", "1000"]);
     start_endless_script(&server);

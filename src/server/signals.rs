@@ -82,7 +82,7 @@ async fn shut_down(
     // While this is set, a second SIGINT ends the process at once.
     shared.atomics.shutting_down.store(true, Ordering::Relaxed);
     // On another thread, because saving may take long and this one must receive a second SIGINT.
-    let shutdown = signals.thread.spawn(async move {
+    let mut shutdown = signals.thread.spawn(async move {
         if let Some(cluster) = &own.cluster {
             // Stays like this if a slow script holds the engine. The transfer then waits up to 10 s for its end.
             let mut transfers = !own.atomics.ends_at_once[usize::from(is_term)].load(Ordering::Relaxed);
@@ -98,7 +98,13 @@ async fn shut_down(
         result
     });
     let result = tokio::select! {
-        result = shutdown => result,
+        result = &mut shutdown => result,
+        status = exit.recv() => {
+            // A client may have sent SHUTDOWN NOSAVE during a slow script. The task must not wait for that script.
+            shared.atomics.shutting_down.store(false, Ordering::Relaxed);
+            drop(shutdown.await);
+            return Outcome::Exit(status.unwrap_or(1));
+        }
         _ = signals.int.recv() => {
             if !shared.atomics.shutting_down.load(Ordering::Relaxed) {
                 return Outcome::NewSigint;
