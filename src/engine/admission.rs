@@ -162,7 +162,7 @@ impl Engine {
     ) -> WriteClass {
         // Many scripts that release no lock begin with these commands. The counter of a semaphore is the first key.
         let is_counter = row.spec.counts_holds && row.spec.group == Group::String && first_key != Some(argv[1]);
-        let is_common = is_counter || ["hset", "hmset", "zadd"].contains(&row.spec.name);
+        let is_common = is_counter || ["hset", "hmset", "zadd", "zincrby"].contains(&row.spec.name);
         if row.spec.logs_data {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {

@@ -161,11 +161,12 @@ fn full_disk_refuses_scripts_that_acquire_a_lock_after_a_release() {
 fn scripts_that_add_to_existing_keys_leave_space_for_releases() {
     let mut fixture = Fixture::new();
     let push = "return redis.call('rpush', KEYS[1], 'job')";
-    fixture.play(&[("RPUSH jobs job", ":1"), ("HSET lock me 1", ":1")]);
+    fixture.play(&[("RPUSH jobs job", ":1"), ("HSET lock me 1", ":1"), ("ZADD scores 1 me", ":1")]);
     fixture.journal.refuse(&[WriteClass::Growth]);
     fixture.script(push, &["jobs"], &[], ":2");
     fixture.journal.refuse(&[WriteClass::Growth, WriteClass::Update]);
     fixture.script(push, &["jobs"], &[], "-MISCONF *");
+    fixture.script("return redis.call('zincrby', KEYS[1], 1, 'me')", &["scores"], &[], "-MISCONF *");
     fixture.script("return redis.call('hset', KEYS[1], 'me', 1)", &["lock"], &[], "-MISCONF *");
     fixture.script(UNLOCK, &["lock", "channel", "latch"], &["0", "30000", "me", "publish", "16000"], ":1");
 }
