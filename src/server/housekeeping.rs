@@ -3,8 +3,9 @@
 
 use super::shared::Shared;
 use super::tls::HANDSHAKE_TIMEOUT;
+use crate::engine::Engine;
 use crate::session::{SessionFlags, Verdict};
-use crate::time::Millis;
+use crate::time::{Clock, Millis};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,16 +49,7 @@ pub(super) fn start(shared: &Arc<Shared>) -> io::Result<()> {
 async fn run_timers(shared: &Shared, mut due: Millis) {
     loop {
         let mut next = None;
-        let ran = shared.with_engine(|engine| {
-            let start_us = shared.clock.now_us();
-            let late_slice_us = (start_us.saturating_sub(due.0.saturating_mul(1000)) / 4).min(LATE_SLICE_US_MAX);
-            next = engine.run_timers(late_slice_us.max(EXPIRE_SLICE_US));
-            // Each call passes only a few keys to the thread of the snapshot.
-            while engine.scans_snapshot() && shared.clock.now_us() - start_us < late_slice_us - EXPIRE_SLICE_US {
-                std::thread::yield_now();
-                next = engine.run_timers(EXPIRE_SLICE_US);
-            }
-        });
+        let ran = shared.with_engine(|engine| next = run_slice(engine, &shared.clock, due));
         due = shared.clock.now();
         if !ran {
             tokio::time::sleep(BUSY_RETRY).await;
@@ -69,6 +61,27 @@ async fn run_timers(shared: &Shared, mut due: Millis) {
             None => return,
         }
     }
+}
+
+/// Runs the timers that were `due` at that time. Returns when they are due next.
+fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> {
+    let start_us = clock.now_us();
+    let slice_us = (start_us.saturating_sub(due.0.saturating_mul(1000)) / 4).clamp(EXPIRE_SLICE_US, LATE_SLICE_US_MAX);
+    let mut next = engine.run_timers(slice_us);
+    // Each call passes only a few keys to the thread of a snapshot. That thread may wait for a slow disk.
+    let (mut scanned, mut progress_us) = (None, start_us);
+    while let Some(keys) = engine.scanned_keys() {
+        let now_us = clock.now_us();
+        if scanned.replace(keys) != Some(keys) {
+            progress_us = now_us;
+        }
+        if now_us - start_us >= slice_us - EXPIRE_SLICE_US || now_us - progress_us > EXPIRE_SLICE_US {
+            break;
+        }
+        std::thread::yield_now();
+        next = engine.run_timers(EXPIRE_SLICE_US);
+    }
+    next
 }
 
 /// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an

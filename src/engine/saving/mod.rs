@@ -189,9 +189,9 @@ impl Engine {
         self.next_slice()
     }
 
-    /// Whether the thread of the running snapshot still waits for keys.
-    pub(crate) fn scans_snapshot(&self) -> bool {
-        self.local.snapshot.as_ref().is_some_and(|snapshot| snapshot.sender.is_some())
+    /// How many keys the running snapshot has scanned; `None` if its thread waits for no further keys.
+    pub(crate) fn scanned_keys(&self) -> Option<usize> {
+        self.local.snapshot.as_ref().filter(|snapshot| snapshot.sender.is_some()).map(|snapshot| snapshot.scanned_keys)
     }
 
     /// The time of the next slice of the running snapshot.
