@@ -27,15 +27,8 @@ impl Engine {
             let atomics = &self.local.atomics;
             let growth_bytes = self.local.sessions.len() as i64 * GROWTH_BYTES_PER_CONNECTION;
             let next_bytes = atomics.client_bytes.load(Ordering::Relaxed) + growth_bytes;
-            atomics.next_measurement_bytes.store(next_bytes, Ordering::Relaxed);
+            atomics.measurement_threshold_bytes.store(next_bytes, Ordering::Relaxed);
         }
-    }
-
-    /// Like [`Engine::evict_clients`], but also if the sum has fallen since the last measurement. Must be called
-    /// regularly.
-    pub(super) fn check_client_memory(&mut self) {
-        self.local.atomics.next_measurement_bytes.store(0, Ordering::Relaxed);
-        self.evict_clients(None);
     }
 
     fn measure_and_evict_clients(&mut self, own: Option<ClientId>) {
@@ -107,16 +100,17 @@ impl Engine {
     fn sort_for_eviction(&self, sizes: &mut [(usize, Arc<Session>)], strangers: &BTreeSet<ClientId>) {
         const LARGE_BYTES: usize = 16 * 1024;
         let is_holder = |session: &Session| self.local.session_locks.any_held_by(session.id);
-        let is_last = |bytes: usize, session: &Session| bytes < LARGE_BYTES || is_holder(session);
+        let is_small_or_holder = |bytes: usize, session: &Session| bytes < LARGE_BYTES || is_holder(session);
         let user = |session: &Session| session.info.lock().user.clone();
         let mut user_bytes: AHashMap<_, usize> = AHashMap::new();
-        for (bytes, session) in sizes.iter().filter(|(bytes, session)| is_last(*bytes, session)) {
+        let others = sizes.iter().filter(|(_, session)| !strangers.contains(&session.id));
+        for (bytes, session) in others.filter(|(bytes, session)| is_small_or_holder(*bytes, session)) {
             *user_bytes.entry(user(session)).or_default() += bytes;
         }
         sizes.sort_by_cached_key(|(bytes, session)| {
             if strangers.contains(&session.id) && !is_holder(session) {
                 (2, None, false, 0, ClientId::MAX - session.id)
-            } else if is_last(*bytes, session) {
+            } else if is_small_or_holder(*bytes, session) {
                 (0, user_bytes.get(&user(session)).copied(), !is_holder(session), *bytes, session.id)
             } else {
                 (1, None, false, *bytes, session.id)

@@ -25,7 +25,7 @@ pub struct SharedAtomics {
     /// Memory usage of all connections; updated only while there is such a limit.
     pub client_bytes: AtomicI64,
     /// The engine measures all connections again only when `client_bytes` has reached this, too.
-    pub(super) next_measurement_bytes: AtomicI64,
+    pub(super) measurement_threshold_bytes: AtomicI64,
     pub protected_mode: AtomicBool,
     /// A signal has requested a shutdown, and SHUTDOWN ABORT has not cancelled it.
     pub shutting_down: AtomicBool,
@@ -54,12 +54,17 @@ impl SharedAtomics {
         for (atomic, value) in numbers {
             atomic.store(value, Ordering::Relaxed);
         }
-        self.next_measurement_bytes.store(0, Ordering::Relaxed);
+        self.reset_measurement_threshold();
         self.protected_mode.store(config.protected_mode, Ordering::Relaxed);
         for (signal, options) in [config.shutdown_on_sigint, config.shutdown_on_sigterm].into_iter().enumerate() {
             self.saves_on_shutdown[signal].store(super::shutdown::wants_save(config, options), Ordering::Relaxed);
             self.ends_at_once[signal].store(options.contains(ShutdownOptions::NOW), Ordering::Relaxed);
         }
+    }
+
+    /// Must be called regularly, because the memory usage of connections may have fallen since the last measurement.
+    pub(super) fn reset_measurement_threshold(&self) {
+        self.measurement_threshold_bytes.store(0, Ordering::Relaxed);
     }
 
     /// Whether `maxmemory-clients` limits the memory usage of connections.
@@ -71,7 +76,7 @@ impl SharedAtomics {
     /// Whether [`SharedAtomics::client_bytes`] has reached this limit, and has grown since the last measurement.
     pub fn clients_overrun(&self) -> bool {
         let limit = self.client_limit_bytes.load(Ordering::Relaxed);
-        let next_measurement = self.next_measurement_bytes.load(Ordering::Relaxed);
+        let next_measurement = self.measurement_threshold_bytes.load(Ordering::Relaxed);
         let threshold = i64::try_from(limit).unwrap_or(i64::MAX).max(next_measurement);
         limit > 0 && self.client_bytes.load(Ordering::Relaxed) >= threshold
     }

@@ -121,6 +121,7 @@ impl Engine {
     /// Does the periodic work: statistics, memory limits, and saves and compactions that are due. Must be called once a
     /// second.
     pub fn tick(&mut self) {
+        self.local.atomics.reset_measurement_threshold();
         if self.recover_if_lost() {
             if !self.halted {
                 // The journal of a follower fails if this finds a deleted file.
@@ -144,7 +145,7 @@ impl Engine {
             self.replace_deleted_log();
             self.compact_if_due();
             self.serve_disk_waits();
-            self.check_client_memory();
+            self.evict_clients(None);
             self.limit_tracking_table();
             self.log_time_if_idle();
         }
