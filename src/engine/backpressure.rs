@@ -100,10 +100,11 @@ impl Engine {
 
     /// Updates `own_bytes` of a writer that has appended `bytes`. Returns the entry for which it must wait, if any.
     fn add_to_backlog(&mut self, own_bytes: &mut usize, bytes: usize) -> Option<Position> {
-        let marks = self.count_marks();
-        let overdue = self.local.backpressure.marks.iter().nth_back(1).copied();
+        let count = self.count_marks();
+        let marks = &self.local.backpressure.marks;
+        let overdue = marks.iter().rfind(|mark| Some(*mark) != marks.back()).copied();
         *own_bytes += bytes;
-        if overdue.is_some() && *own_bytes < BYTES_PER_WAIT * SHORT_BACKLOG_MARKS / marks.max(SHORT_BACKLOG_MARKS) {
+        if overdue.is_some() && *own_bytes < BYTES_PER_WAIT * SHORT_BACKLOG_MARKS / count.max(SHORT_BACKLOG_MARKS) {
             return None;
         }
         *own_bytes = 0;
@@ -160,6 +161,7 @@ mod tests {
     #[test]
     fn clients_wait_sooner_while_the_backlog_is_long() {
         let (mut stage, _journal) = Stage::with_flaky_journal(Config::default());
+        assert_eq!(stage.write_bytes("A", MARK_INTERVAL_BYTES), 0);
         assert_eq!(stage.write_bytes("A", 4 * SHORT_BACKLOG_MARKS * MARK_INTERVAL_BYTES), 1);
         assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 8), 1);
         assert_eq!(stage.write_bytes("B", BYTES_PER_WAIT / 8), 2);

@@ -171,9 +171,8 @@ impl Local {
         families: &[Family],
     ) -> Result<Self, String> {
         let commands = Commands::renamed(Family::commands(families), config.renames())?;
-        let mut random = SmallRng::from_os_rng();
         let rights = Rights::from_config(commands, &config)?;
-        let atomics = Arc::<SharedAtomics>::default();
+        let (mut random, atomics) = (SmallRng::from_os_rng(), Arc::<SharedAtomics>::default());
         let local = Self {
             saves: Saves::new(clock),
             compactions: Compactions::default(),
