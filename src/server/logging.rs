@@ -99,7 +99,7 @@ impl Log {
 /// Otherwise many lines, or a slow disk, would stop all clients.
 #[derive(Default)]
 struct WaitBudget {
-    /// When the budget is whole again.
+    /// When the budget is full again.
     full_at_us: i64,
 }
 

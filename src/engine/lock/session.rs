@@ -2,7 +2,8 @@
 //!
 //! Such a lock has a deadline like all others. While the connection is open, the server extends the deadline. It writes
 //! no journal entry for that: after a restart, each of these locks gets a whole new lease, in which its owner can take
-//! it again. When a connection ends, the engine releases its locks as soon as no command runs.
+//! it again. When a connection ends, the engine releases its locks as soon as no command runs. If there are
+//! thousands, the timer continues this.
 //!
 //! If the connection was [interrupted](crate::session::SessionFlags::INTERRUPTED), the client may still work. Then the
 //! engine releases the locks after `lock-session-timeout`.
@@ -244,7 +245,8 @@ impl Engine {
     }
 
     /// Must be called by the timer. Allows the next release of locks, and ends the interrupted sessions whose time has
-    /// passed. No session ends during a pause or shortly after it, because the pause may have delayed its owner's LOCK.
+    /// passed. No session ends during a pause other than that of MIGRATE, or shortly after it, because the pause may
+    /// have delayed the LOCK of its owner.
     pub(in crate::engine) fn run_session_timer(&mut self) {
         const AFTER_PAUSE_MS: i64 = 1000;
         let (locks, now) = (&mut self.local.session_locks, self.replica.now);

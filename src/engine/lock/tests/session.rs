@@ -307,8 +307,8 @@ fn lock_with_a_long_key_is_refused() {
     check(&format!("A: LOCK {} a PX 1000\nA~ -ERR the key or the owner .*", "x".repeat(1_100_000)));
 }
 
-/// The engine releases a thousand locks at once, and the next ones after a command that runs. So LOCK blocks, and is
-/// served in the same turn.
+/// The engine releases a thousand locks at once, and the timer allows the next ones after the next command. So LOCK
+/// blocks, and is served in the same turn.
 #[test]
 fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
     let mut stage = Stage::new();
