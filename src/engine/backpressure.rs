@@ -10,14 +10,15 @@ use crate::session::{Client, Session, SessionFlags};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The bytes between two entries that the engine marks. A writer waits for the mark before the newest one.
+/// The engine remembers the position of an entry, a *mark*, at intervals of this size. A throttled writer waits until
+/// the journal has written the second newest of these entries.
 const MARK_INTERVAL_BYTES: usize = 2 << 20;
-/// A writer waits only after it has added this many bytes to a backlog. They are enough to renew thousands of locks.
+/// A writer waits only after it has added this many bytes to a backlog. That is enough for thousands of renewals.
 const BYTES_PER_WAIT: usize = 256 << 10;
 /// With a backlog of more marks, [`BYTES_PER_WAIT`] shrinks in proportion, because hundreds of clients may write.
 const SHORT_BACKLOG_MARKS: usize = 4;
 
-/// The marks, and who waits for one.
+/// The size of the journal's backlog, and the writers that wait for it. A *writer* is a client or the cleanup.
 #[derive(Default)]
 pub(crate) struct Backpressure {
     /// The marks that are not known to be written, oldest first.
@@ -41,7 +42,7 @@ impl Backpressure {
     pub(super) fn count_entry(&mut self, at: Position, bytes: usize) {
         self.turn_bytes += bytes;
         self.bytes_since_mark += bytes;
-        // A long entry is several marks, so that their number is the size of the backlog.
+        // A long entry gets several marks, so that the number of marks measures the backlog.
         while self.bytes_since_mark >= MARK_INTERVAL_BYTES {
             self.bytes_since_mark -= MARK_INTERVAL_BYTES;
             self.marks.push_back(at);
@@ -84,7 +85,7 @@ impl Engine {
         self.local.backpressure.cleanup_bytes = own_bytes;
     }
 
-    /// Continues the clients and the cleanup whose entry the journal has written.
+    /// Resumes each writer that waits for an entry which the journal has written.
     pub(super) fn resume_throttled(&mut self) {
         while self.local.backpressure.sessions.front().is_some_and(|(entry, _)| self.is_written(*entry))
             && let Some((_, session)) = self.local.backpressure.sessions.pop_front()

@@ -217,7 +217,7 @@ impl Engine {
         let grace_ms = self.local.config.restart_lease_grace_ms;
         if grace_ms > 0 {
             self.extend_leases(grace_ms);
-            // The first renewals would wait for these entries.
+            // Otherwise the first renewals would wait until the disk has these entries.
             let start = self.replica.clock.now();
             self.journal.wait_until_durable();
             self.rewind_clock(start);

@@ -153,7 +153,7 @@ pub(crate) struct Local {
     /// DEBUG SET-ACTIVE-EXPIRE.
     pub(crate) active_expire: bool,
     /// The last attempt to delete all expired keys has run out of time.
-    pub(crate) expiry_is_behind: bool,
+    pub(crate) is_expiry_unfinished: bool,
     /// DEBUG PAUSE-CRON.
     pub(crate) tick_paused: bool,
     /// DEBUG SET-DISABLE-DENY-SCRIPTS: scripts can call commands with the flag `noscript`.
@@ -221,7 +221,7 @@ impl Local {
             ready: Vec::new(),
             next_wakeup: None,
             active_expire: true,
-            expiry_is_behind: false,
+            is_expiry_unfinished: false,
             tick_paused: false,
             scripts_call_all: false,
             busy_handler: Arc::new(BusyHandler::new(commands, env, &atomics, &rights.users, &config)),

@@ -24,7 +24,7 @@ pub struct SharedAtomics {
     pub client_limit_bytes: AtomicU64,
     /// Memory usage of all connections; updated only while there is such a limit.
     pub client_bytes: AtomicI64,
-    /// The engine measures all connections again only when `client_bytes` has reached this, too.
+    /// The engine measures all connections again only when `client_bytes` has reached both this value and the limit.
     pub(super) measurement_threshold_bytes: AtomicI64,
     pub protected_mode: AtomicBool,
     /// A signal has requested a shutdown, and SHUTDOWN ABORT has not cancelled it.

@@ -53,7 +53,7 @@ impl Engine {
             in_time =
                 !expired.is_multiple_of(EXPIRIES_PER_CLOCK_READ) || self.replica.clock.now_us() - start_us <= budget_us;
         }
-        self.local.expiry_is_behind = !in_time;
+        self.local.is_expiry_unfinished = !in_time;
         if expired > 0 {
             self.end_expiry(start_us);
         }

@@ -2,7 +2,7 @@
 //!
 //! A thread that logs may hold the engine, so it must not hang with the disk of `logfile`, or with a reader of standard
 //! output such as a stopped terminal. It waits briefly for its line, so that a client finds the line after its reply.
-//! That does not apply to a flood of lines, or to a slow disk.
+//! A thread does not wait if there are very many lines, or if the disk is slow.
 
 use parking_lot::{Condvar, Mutex};
 use std::fs::OpenOptions;

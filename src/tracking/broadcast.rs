@@ -58,8 +58,8 @@ impl Prefixes {
         }
     }
 
-    /// Adds a changed key to all prefixes that it starts with. It visits few others, although one client can have a
-    /// million.
+    /// Adds a changed key to all prefixes that it starts with. The search visits only a few other prefixes, although
+    /// one client can have a million.
     pub(super) fn change(&mut self, key: &[u8], author: Option<ClientId>) {
         let mut end = Bound::Included(key);
         let (mut shared_key, mut misses) = (None, 0);

@@ -24,9 +24,9 @@ impl Engine {
     #[cold]
     pub(in crate::engine) fn serve_expired_locks(&mut self) {
         self.extend_session_locks();
-        // If the expiry is behind, only the timer continues it. Otherwise each renewal would take the whole budget.
+        // Only the timer continues an unfinished expiry. Otherwise each renewal would use the whole budget.
         if self.local.blocked_clients.lock_calls > 0
-            && !self.local.expiry_is_behind
+            && !self.local.is_expiry_unfinished
             && self.replica.state.next_deadline().is_some_and(|at| at <= self.replica.now)
         {
             self.replica.recorder.has_listeners = self.local.has_listeners();
@@ -169,7 +169,7 @@ mod tests {
     use crate::transcript::Stage;
 
     #[test]
-    fn requests_do_not_continue_an_expiry_that_is_behind() {
+    fn requests_do_not_continue_an_unfinished_expiry() {
         let mut stage = Stage::new();
         stage.play("A: LOCK lock a PX 60000\nA~ :\nB: LOCK lock b PX 1000 BLOCK 0");
         (0..100).for_each(|nth| stage.play(&format!("A: SET {nth} 1 PX 10\nA= +OK")));

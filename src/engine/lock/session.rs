@@ -3,7 +3,7 @@
 //! Such a lock has a deadline like all others. While the connection is open, the server extends the deadline. It writes
 //! no journal entry for that: after a restart, each of these locks gets a whole new lease, in which its owner can take
 //! it again. When a connection ends, the engine releases its locks as soon as no command runs. If there are
-//! thousands, the timer continues this.
+//! thousands, it releases a part after each run of the timer.
 //!
 //! If the connection was [interrupted](crate::session::SessionFlags::INTERRUPTED), the client may still work. Then the
 //! engine releases the locks after `lock-session-timeout`.
@@ -62,8 +62,9 @@ pub(crate) struct SessionLocks {
     interrupted: BTreeSet<(Millis, LockSessionId)>,
     /// Sessions that have ended, until the engine has released their locks.
     ended: BTreeSet<LockSessionId>,
-    /// The last release has left locks of these sessions. Only the timer continues it, so that commands stay fast.
-    is_release_behind: bool,
+    /// The engine has released only some locks of `ended`. It continues after the timer has run, so that commands stay
+    /// fast.
+    is_release_unfinished: bool,
     last_session: LockSessionId,
 }
 
@@ -250,7 +251,7 @@ impl Engine {
     pub(in crate::engine) fn run_session_timer(&mut self) {
         const AFTER_PAUSE_MS: i64 = 1000;
         let (locks, now) = (&mut self.local.session_locks, self.replica.now);
-        locks.is_release_behind = false;
+        locks.is_release_unfinished = false;
         if self.local.pause.take_has_resumed() || self.local.pause.runs(now) {
             let end = Millis(now.0 + AFTER_PAUSE_MS);
             let later = locks.interrupted.split_off(&(end, 0));
@@ -297,7 +298,7 @@ impl Engine {
     /// Releases the locks of connections that have ended. Postpones this during a pause, and while the disk is full or
     /// does not keep up.
     pub(in crate::engine) fn release_ended_locks(&mut self) {
-        let must_wait = self.local.session_locks.is_release_behind
+        let must_wait = self.local.session_locks.is_release_unfinished
             || self.local.pause.may_delay()
             || self.local.backpressure.throttles_cleanup();
         if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Release).is_err() {
@@ -306,7 +307,7 @@ impl Engine {
         let locks = self.local.session_locks.take_ended();
         let before_bytes = self.replica.recorder.effects.as_bytes().len();
         if self.local.session_locks.any_ended() {
-            self.local.session_locks.is_release_behind = true;
+            self.local.session_locks.is_release_unfinished = true;
             self.local.request_timer(self.replica.now);
         }
         self.replica.recorder.has_listeners = self.local.has_listeners();

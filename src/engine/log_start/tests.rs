@@ -116,7 +116,7 @@ fn config_set_replies_when_the_log_contains_all_data() {
     assert_eq!(recovered(&dir), stage.engine.replica.state);
 }
 
-/// Backpressure needs to know this.
+/// The engine throttles clients by the written position, so that it also does so during the first snapshot.
 #[test]
 fn entries_are_committed_before_they_are_written_during_the_start() {
     let (dir, jobs) = (Scratch::new(), Arc::new(Jobs::default()));

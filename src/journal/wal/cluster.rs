@@ -360,7 +360,8 @@ impl Cluster {
         resigns
     }
 
-    /// Whether the engine has applied all committed entries, except a few that are new. A short entry can take long.
+    /// Whether the engine has applied all committed entries, except a few that are new. Their age matters, because
+    /// the engine can need seconds to apply a short entry.
     pub(super) fn has_applied_entries(&self) -> bool {
         const WAITING_BYTES_MAX: usize = 64 << 10;
         const TICKS_BEHIND_MAX: u32 = 10;
