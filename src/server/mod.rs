@@ -4,6 +4,7 @@
 //! requests. When a script is slow, tokio's `block_in_place` moves the other connections of its thread to a new thread.
 
 mod abort;
+mod acceptor;
 mod cluster;
 mod connection;
 mod environment;

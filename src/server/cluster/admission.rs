@@ -7,7 +7,7 @@ use super::peers::{read_messages, write_frame};
 use super::stream::{HANDSHAKE_TIMEOUT, PeerStream, is_own};
 use super::{Cluster, Purpose, forwarding, operations};
 use crate::journal::NodeId;
-use crate::server::listener::Acceptor;
+use crate::server::acceptor::Acceptor;
 use parking_lot::Mutex;
 use rand::TryRngCore;
 use rand::rngs::OsRng;

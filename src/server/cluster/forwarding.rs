@@ -13,7 +13,7 @@
 
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
-use crate::server::listener::{Acceptor, MAXCLIENTS_REACHED, NewClient};
+use crate::server::acceptor::{Acceptor, MAXCLIENTS_REACHED, NewClient};
 use crate::server::stream::{NewSocket, close_after_silence};
 use crate::server::tls::{self, HANDSHAKE_TIMEOUT};
 use crate::session::{ClientInfo, SessionFlags};

@@ -9,7 +9,7 @@ mod client;
 mod metrics;
 mod routes;
 
-use super::listener::Acceptor;
+use super::acceptor::Acceptor;
 use super::run_thread;
 use super::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
 use hyper::server::conn::http1;

@@ -3,7 +3,7 @@
 use super::client::{CallError, CommandClient, to_bytes};
 use super::metrics;
 use crate::engine::Handshake;
-use crate::server::listener::Acceptor;
+use crate::server::acceptor::Acceptor;
 use crate::server::shared::Shared;
 use crate::server_commands::{LockMetrics, lock_metrics};
 use crate::session::{Client, ClientInfo, Session};

@@ -16,7 +16,7 @@ use super::operations::encode_error;
 use crate::engine::Flow;
 use crate::journal::{NodeHandle, NodeId};
 use crate::resp::{Limits, Parsed, Parser};
-use crate::server::listener::{Acceptor, NewClient};
+use crate::server::acceptor::{Acceptor, NewClient};
 use crate::server::shared::Shared;
 use crate::session::{Client, Session};
 use requests::{Subscriber, asks_for_leader};
