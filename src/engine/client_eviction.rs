@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 /// Replies up to this size do not count for the client whose turn ends, because they are sent next.
 const UNCOUNTED_REPLY_BYTES: usize = 16 * 1024;
 /// For each connection, the sum must grow by this much before the next measurement. Otherwise each request would cause
-/// one while the sum is near the limit, or while a connection that cannot be closed exceeds it.
+/// one while the sum is near the limit.
 const GROWTH_BYTES_PER_CONNECTION: i64 = 64;
 
 impl Engine {
@@ -25,9 +25,14 @@ impl Engine {
         if self.local.atomics.clients_overrun() {
             self.measure_and_evict_clients(own);
             let atomics = &self.local.atomics;
-            let growth_bytes = self.local.sessions.len() as i64 * GROWTH_BYTES_PER_CONNECTION;
-            let next_bytes = atomics.client_bytes.load(Ordering::Relaxed) + growth_bytes;
-            atomics.measurement_threshold_bytes.store(next_bytes, Ordering::Relaxed);
+            let bytes = atomics.client_bytes.load(Ordering::Relaxed);
+            let limit_bytes = atomics.client_limit_bytes.load(Ordering::Relaxed) as i64;
+            let mut growth_bytes = self.local.sessions.len() as i64 * GROWTH_BYTES_PER_CONNECTION;
+            if (1..=bytes).contains(&limit_bytes) {
+                // A connection that cannot be closed keeps the sum above the limit.
+                growth_bytes = growth_bytes.max(limit_bytes / 8);
+            }
+            atomics.measurement_threshold_bytes.store(bytes + growth_bytes, Ordering::Relaxed);
         }
     }
 
@@ -206,6 +211,18 @@ mod tests {
             stage.engine.evict_clients(None);
             assert_eq!(open_ids(&stage), open);
             assert!(!stage.engine.atomics().clients_overrun(), "the next request measures no connection");
+        }
+    }
+
+    #[test]
+    fn large_replies_cause_no_measurement_while_a_client_that_cannot_be_closed_exceeds_the_limit() {
+        let mut stage = Stage::with_options(&["--maxmemory-clients", "2mb"]);
+        stage.play("A: CLIENT NO-EVICT ON\nA= +OK\nB: LOCK k b SESSION\nB~ :");
+        for (id, bytes, is_measured) in [(1, 3 << 20, true), (2, 200 << 10, false), (2, 200 << 10, true)] {
+            stage.engine.sessions().get(&id).expect("it is open").outbox.lock().push(&vec![0; bytes], None);
+            stage.engine.account_clients();
+            assert_eq!(stage.engine.atomics().clients_overrun(), is_measured);
+            stage.engine.evict_clients(None);
         }
     }
 
