@@ -83,7 +83,8 @@ fn exceptions_for_locks_cannot_exceed_maxmemory_without_end() {
         assert_eq!(reply.as_deref(), Some(":400000001"));
     }
     assert_eq!(first.ask("CONFIG SET maxmemory 1mb"), "+OK");
-    assert_eq!(second.ask("LOCK lock a SESSION"), token);
+    let mut others = [(); 7].map(|()| server.connect());
+    others.iter_mut().for_each(|other| assert_eq!(other.ask("LOCK lock a SESSION"), token));
     assert!(third.ask("LOCK lock a SESSION").starts_with("-OOM"));
     assert_eq!(first.ask("LOCK lock a SESSION"), token);
     assert!(first.ask("EVAL \"redis.call('EXPIRE', 'a', 999) redis.call('SET', 'new', 1)\" 0").starts_with("-OOM"));

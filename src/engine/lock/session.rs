@@ -62,6 +62,8 @@ pub(crate) struct SessionLocks {
     interrupted: BTreeSet<(Millis, LockSessionId)>,
     /// Sessions that have ended, until the engine has released their locks.
     ended: BTreeSet<LockSessionId>,
+    /// The item of `ended` that the engine has served last. They take turns, because one may have millions of locks.
+    last_released: LockSessionId,
     /// The engine has released only some locks of `ended`. It continues after the timer has run, so that commands stay
     /// fast.
     is_release_unfinished: bool,
@@ -84,9 +86,11 @@ impl SessionLocks {
         self.by_session.range((session, 0)..=(session, u64::MAX)).next().map(|(_, token)| *token)
     }
 
-    /// Whether several connections hold the lock with this token, and that of `client` is none of them.
+    /// Whether many connections hold the lock with this token, and that of `client` is none of them. An owner needs
+    /// several, because interrupted ones count until their timeout.
     pub(super) fn is_shared_without(&self, token: u64, client: ClientId) -> bool {
-        self.by_token.get(&token).is_some_and(|lock| lock.sessions.len() > 1)
+        const MANY_SESSIONS: usize = 8;
+        self.by_token.get(&token).is_some_and(|lock| lock.sessions.len() >= MANY_SESSIONS)
             && self.open.get(&client).is_none_or(|(session, _)| !self.by_session.contains(&(*session, token)))
     }
 
@@ -165,7 +169,9 @@ impl SessionLocks {
     fn take_ended(&mut self) -> Vec<(u64, SessionLock)> {
         let (mut locks, mut key_bytes) = (Vec::new(), 0);
         for _ in 0..LOCKS_AT_ONCE {
-            let Some(&session) = self.ended.first().filter(|_| key_bytes < RELEASED_KEY_BYTES_MAX) else { break };
+            let next = self.ended.range(self.last_released + 1..).chain(self.ended.first()).next();
+            let Some(&session) = next.filter(|_| key_bytes < RELEASED_KEY_BYTES_MAX) else { break };
+            self.last_released = session;
             let Some(token) = self.first_token(session) else {
                 self.ended.remove(&session);
                 continue;

@@ -360,6 +360,13 @@ fn disconnect_visits_only_some_of_many_session_locks() {
 }
 
 #[test]
+fn release_of_many_session_locks_does_not_delay_other_connections() {
+    let mut stage = Stage::new();
+    stage.play("A: EVAL \"for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil");
+    stage.play("B: LOCK lock b SESSION\nB~ :\nA.close\nB.close\nadvance 1\nC: EXISTS lock 30000\nC= :1");
+}
+
+#[test]
 fn lock_that_is_renewed_after_reset_is_not_released_with_the_others() {
     let mut stage = Stage::new();
     stage.play("A: EVAL \"for i = 1, 9000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil");
