@@ -21,37 +21,64 @@ const SHORT_BACKLOG_MARKS: usize = 4;
 /// The size of the journal's backlog, and the writers that wait for it. A *writer* is a client or the cleanup.
 #[derive(Default)]
 pub(crate) struct Backpressure {
+    backlog: Backlog,
+    /// The bytes that were appended since the last turn of a client.
+    turn_bytes: usize,
+    /// The sessions with [`SessionFlags::THROTTLED`], each with the entry that it waits for. Oldest first.
+    sessions: VecDeque<(Position, Arc<Session>)>,
+    cleanup: Cleanup,
+}
+
+/// The entries that the journal has not written yet.
+#[derive(Default)]
+struct Backlog {
     /// The marks that are not known to be written, oldest first.
     marks: VecDeque<Position>,
     bytes_since_mark: usize,
-    /// The bytes since the last turn of a client, and those among them that the cleanup has caused.
+}
+
+#[derive(Default)]
+struct Cleanup {
+    /// Its part of [`Backpressure::turn_bytes`].
     turn_bytes: usize,
-    turn_cleanup_bytes: usize,
-    /// The sessions with [`SessionFlags::THROTTLED`], each with the entry that it waits for. Oldest first.
-    sessions: VecDeque<(Position, Arc<Session>)>,
-    /// Like [`Client::backlog_bytes`], for the cleanup.
-    cleanup_bytes: usize,
+    /// Like [`Client::backlog_bytes`].
+    backlog_bytes: usize,
     /// The bytes that clients have appended, minus those that the cleanup has appended since. The cleanup can use at
     /// most twice the size of the backlog.
-    cleanup_credit_bytes: usize,
-    cleanup_waits_for: Option<Position>,
+    credit_bytes: usize,
+    waits_for: Option<Position>,
+}
+
+impl Backlog {
+    /// Updates `own_bytes` of a writer that has appended `bytes`. Returns the entry for which it must wait, if any.
+    fn charge(&self, own_bytes: &mut usize, bytes: usize) -> Option<Position> {
+        let overdue = self.marks.iter().rfind(|mark| Some(*mark) != self.marks.back()).copied();
+        let allowed_bytes = BYTES_PER_WAIT * SHORT_BACKLOG_MARKS / self.marks.len().max(SHORT_BACKLOG_MARKS);
+        *own_bytes += bytes;
+        if overdue.is_some() && *own_bytes < allowed_bytes {
+            return None;
+        }
+        *own_bytes = 0;
+        overdue
+    }
 }
 
 impl Backpressure {
     /// Must be called for each entry that is appended.
     pub(super) fn count_entry(&mut self, at: Position, bytes: usize) {
         self.turn_bytes += bytes;
-        self.bytes_since_mark += bytes;
+        let Backlog { marks, bytes_since_mark } = &mut self.backlog;
+        *bytes_since_mark += bytes;
         // A long entry gets several marks, so that the number of marks measures the backlog.
-        while self.bytes_since_mark >= MARK_INTERVAL_BYTES {
-            self.bytes_since_mark -= MARK_INTERVAL_BYTES;
-            self.marks.push_back(at);
+        while *bytes_since_mark >= MARK_INTERVAL_BYTES {
+            *bytes_since_mark -= MARK_INTERVAL_BYTES;
+            marks.push_back(at);
         }
     }
 
     /// Whether the cleanup must delete no keys for now.
     pub(super) fn throttles_cleanup(&self) -> bool {
-        self.cleanup_waits_for.is_some()
+        self.cleanup.waits_for.is_some()
     }
 }
 
@@ -59,30 +86,30 @@ impl Engine {
     /// Must be called at the end of a turn of `client`.
     #[inline]
     pub(super) fn throttle_client(&mut self, client: &mut Client) {
-        let Backpressure { turn_bytes, turn_cleanup_bytes, .. } = &mut self.local.backpressure;
-        let bytes = std::mem::take(turn_bytes).saturating_sub(std::mem::take(turn_cleanup_bytes));
+        let Backpressure { turn_bytes, cleanup, .. } = &mut self.local.backpressure;
+        let bytes = std::mem::take(turn_bytes).saturating_sub(std::mem::take(&mut cleanup.turn_bytes));
         if bytes == 0 {
             return;
         }
-        if let Some(entry) = self.add_to_backlog(&mut client.backlog_bytes, bytes) {
+        self.forget_written_marks();
+        let Backpressure { backlog, sessions, cleanup, .. } = &mut self.local.backpressure;
+        if let Some(entry) = backlog.charge(&mut client.backlog_bytes, bytes) {
             client.session.set_flags(SessionFlags::THROTTLED);
-            self.local.backpressure.sessions.push_back((entry, Arc::clone(&client.session)));
+            sessions.push_back((entry, Arc::clone(&client.session)));
         }
-        self.local.backpressure.cleanup_credit_bytes += bytes;
+        cleanup.credit_bytes += bytes;
     }
 
     /// Must be called when the cleanup has recorded effects of `bytes`.
     pub(super) fn throttle_cleanup(&mut self, bytes: usize) {
-        self.local.backpressure.turn_cleanup_bytes += bytes;
-        let credit_bytes =
-            self.local.backpressure.cleanup_credit_bytes.min(2 * self.count_marks() * MARK_INTERVAL_BYTES);
-        let credited_bytes = bytes.min(credit_bytes);
-        self.local.backpressure.cleanup_credit_bytes = credit_bytes - credited_bytes;
-        let mut own_bytes = self.local.backpressure.cleanup_bytes;
-        if let Some(entry) = self.add_to_backlog(&mut own_bytes, bytes - credited_bytes) {
-            self.local.backpressure.cleanup_waits_for = Some(entry);
+        self.forget_written_marks();
+        let Backpressure { backlog, cleanup, .. } = &mut self.local.backpressure;
+        cleanup.turn_bytes += bytes;
+        let credit_bytes = cleanup.credit_bytes.min(2 * backlog.marks.len() * MARK_INTERVAL_BYTES);
+        cleanup.credit_bytes = credit_bytes.saturating_sub(bytes);
+        if let Some(entry) = backlog.charge(&mut cleanup.backlog_bytes, bytes.saturating_sub(credit_bytes)) {
+            cleanup.waits_for = Some(entry);
         }
-        self.local.backpressure.cleanup_bytes = own_bytes;
     }
 
     /// Resumes each writer that waits for an entry which the journal has written.
@@ -93,31 +120,16 @@ impl Engine {
             session.clear_flags(SessionFlags::THROTTLED);
             self.wake(&session);
         }
-        if self.local.backpressure.cleanup_waits_for.is_some_and(|entry| self.is_written(entry)) {
-            self.local.backpressure.cleanup_waits_for = None;
+        if self.local.backpressure.cleanup.waits_for.is_some_and(|entry| self.is_written(entry)) {
+            self.local.backpressure.cleanup.waits_for = None;
             self.local.request_timer(self.replica.now);
         }
     }
 
-    /// Updates `own_bytes` of a writer that has appended `bytes`. Returns the entry for which it must wait, if any.
-    fn add_to_backlog(&mut self, own_bytes: &mut usize, bytes: usize) -> Option<Position> {
-        let count = self.count_marks();
-        let marks = &self.local.backpressure.marks;
-        let overdue = marks.iter().rfind(|mark| Some(*mark) != marks.back()).copied();
-        *own_bytes += bytes;
-        if overdue.is_some() && *own_bytes < BYTES_PER_WAIT * SHORT_BACKLOG_MARKS / count.max(SHORT_BACKLOG_MARKS) {
-            return None;
+    fn forget_written_marks(&mut self) {
+        while self.local.backpressure.backlog.marks.front().is_some_and(|mark| self.is_written(*mark)) {
+            self.local.backpressure.backlog.marks.pop_front();
         }
-        *own_bytes = 0;
-        overdue
-    }
-
-    /// Forgets the marks that are written, and returns the number of the others.
-    fn count_marks(&mut self) -> usize {
-        while self.local.backpressure.marks.front().is_some_and(|mark| self.is_written(*mark)) {
-            self.local.backpressure.marks.pop_front();
-        }
-        self.local.backpressure.marks.len()
     }
 
     fn is_written(&self, entry: Position) -> bool {
