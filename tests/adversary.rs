@@ -57,6 +57,21 @@ fn burst_of_connections_does_not_exceed_maxclients() {
 }
 
 #[test]
+fn many_connections_are_accepted_between_slow_scripts() {
+    let server = Server::start(&["--io-threads", "1"]);
+    let mut slow = server.connect();
+    (0..200).for_each(|_| slow.send(&slow_script(50, "return redis.call('incr', 'scripts')")));
+    assert_eq!(slow.reply(), ":1");
+    // So all connections arrive together, however slow this machine is.
+    send_signal(server.pid(), Signal::SIGSTOP);
+    let mut connections: Vec<_> = (0..500).map(|_| server.connect()).collect();
+    connections.iter_mut().for_each(|connection| connection.send("INCRBY scripts 0"));
+    send_signal(server.pid(), Signal::SIGCONT);
+    let counts: Vec<u32> = connections.iter_mut().map(|it| it.reply()[1..].parse().expect("a number")).collect();
+    assert!(counts[499] - counts[0] < 15, "from script {} to script {}", counts[0], counts[499]);
+}
+
+#[test]
 fn strangers_cannot_occupy_all_connections() {
     let server = Server::start(&["--maxclients", "10", "--requirepass", "secret"]);
     // The server may refuse a client that arrives together with many others, before it knows them.

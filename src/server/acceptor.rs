@@ -72,7 +72,7 @@ const REFUSED_AT_ONCE: usize = 16;
 
 /// The thread accepts this many connections before it serves others, so that a thousand clients that reconnect at once
 /// do not delay them.
-const ACCEPTED_PER_ROUND: usize = 16;
+const ACCEPTED_PER_ROUND: u64 = 16;
 
 pub(super) enum ListeningSocket {
     Tcp(TcpListener, Protocol),
@@ -81,8 +81,9 @@ pub(super) enum ListeningSocket {
 
 impl ListeningSocket {
     pub(super) async fn serve(self, acceptor: Arc<Acceptor>) {
+        let mut count = ACCEPTED_PER_ROUND;
         loop {
-            for _ in 0..ACCEPTED_PER_ROUND {
+            for _ in 0..count {
                 let accepted = match &self {
                     Self::Tcp(socket, Protocol::Http) => acceptor.accept_http(socket).await,
                     Self::Tcp(socket, Protocol::Cluster) => {
@@ -99,7 +100,12 @@ impl ListeningSocket {
                     pause_after(&error).await;
                 }
             }
+            let shared = &acceptor.shared;
+            let start = shared.clock.now();
             tokio::task::yield_now().await;
+            // A round with a slow command counts as several. But only a few connections can replace others at once.
+            let rounds = shared.clock.now().since(start).max(1) as u64;
+            count = (rounds * ACCEPTED_PER_ROUND).min(shared.free_permit_count()).max(ACCEPTED_PER_ROUND);
         }
     }
 }
@@ -273,7 +279,7 @@ impl Acceptor {
         self.shared.cluster.as_ref().map_or(&self.threads[0], |cluster| cluster.forwarding_runtime())
     }
 
-    /// Gives the connection to its I/O thread, which opens the socket.
+    /// Gives the connection to its I/O thread.
     pub(super) fn start(&self, client: NewClient) {
         let NewClient { permit, info, flags, socket } = client;
         tracing::debug!("Accepted {}", info.addr);
@@ -282,19 +288,16 @@ impl Acceptor {
         let session = Session::new(id, thread, self.shared.clock.now(), info);
         session.set_flags(flags);
         let client = Client::new(Arc::clone(&session), !self.shared.atomics.auth_required.load(Ordering::Relaxed));
-        let shared = Arc::clone(&self.shared);
-        self.threads[thread].spawn(async move {
-            // Opened here, so that tokio registers the socket with the reactor of this thread.
-            let (reader, writer) = match socket.open() {
-                Ok(halves) => halves,
-                Err(error) => return tracing::debug!("Lost a connection: {error}"),
-            };
-            let link = Arc::new(Link::new(session, writer, permit));
-            shared.add(&link);
-            shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
-            let connection = Connection::new(Arc::clone(&shared), link, reader, client);
-            event_loop::register(&shared, connection);
-        });
+        // So tokio registers the socket with the reactor of that thread.
+        let _context = self.threads[thread].enter();
+        let (reader, writer) = match socket.open() {
+            Ok(halves) => halves,
+            Err(error) => return tracing::debug!("Lost a connection: {error}"),
+        };
+        let link = Arc::new(Link::new(session, writer, permit));
+        self.shared.add(&link);
+        self.shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
+        event_loop::register(&self.shared, Connection::new(Arc::clone(&self.shared), link, reader, client));
     }
 }
 

@@ -376,7 +376,7 @@ impl Shared {
     /// has waited longest for its login; if there is none, the oldest one of [`Shared::spawn_replaceable`]. So
     /// strangers cannot keep others out.
     pub(super) fn acquire_permit(self: &Arc<Self>) -> Option<ClientPermit> {
-        let max = self.atomics.maxclients.load(Ordering::Relaxed) + self.extra_permit_count();
+        let max = self.permit_limit();
         self.acquire_permit_below(max).or_else(|| {
             let permit = self.acquire_permit_below(max + REPLACED_AT_ONCE)?;
             (self.close_oldest_login() || self.end_oldest_replaceable()).then_some(permit)
@@ -402,6 +402,15 @@ impl Shared {
             return true;
         }
         false
+    }
+
+    /// How many more connections `maxclients` allows.
+    pub(super) fn free_permit_count(&self) -> u64 {
+        self.permit_limit().saturating_sub(self.permits.load(Ordering::Relaxed) as u64)
+    }
+
+    fn permit_limit(&self) -> u64 {
+        self.atomics.maxclients.load(Ordering::Relaxed) + self.extra_permit_count()
     }
 
     /// The number of permits beyond `maxclients`.
