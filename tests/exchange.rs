@@ -1,7 +1,7 @@
 //! Loads the append-only directory of a redis-server, exports it, and starts another redis-server with the export. Both
 //! must have the same DEBUG DIGEST.
 
-use crate::harness::{Connection, Scratch, free_port};
+use crate::harness::{Connection, Scratch, free_port, process_status};
 use holdfast::exchange::{export_aof, load_aof, load_rdb};
 use holdfast::keyspace::State;
 use holdfast::time::{ClockAnchor, Millis};
@@ -159,9 +159,7 @@ fn damage(bytes: &mut Vec<u8>, random: &mut SmallRng) {
 
 /// The greatest amount of virtual memory that this process has had.
 fn peak_bytes() -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmPeak:")).expect("a figure");
-    line.trim().trim_end_matches(" kB").parse::<usize>().expect("a number") * 1024
+    process_status(std::process::id(), "VmPeak") as usize * 1024
 }
 
 #[test]

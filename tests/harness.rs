@@ -68,9 +68,7 @@ impl Server {
 
     /// Resident memory of the server in bytes.
     pub(crate) fn resident_bytes(&self) -> u64 {
-        let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.pid())).expect("it runs");
-        let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).expect("a number");
-        pages * 4096
+        process_status(self.pid(), "VmRSS") * 1024
     }
 
     /// The server's process id.
@@ -249,4 +247,11 @@ impl Connection {
 /// Sends a signal to a process that runs.
 pub(crate) fn send_signal(pid: u32, signal: Signal) {
     kill(Pid::from_raw(i32::try_from(pid).expect("a pid")), signal).expect("it runs");
+}
+
+/// The number in a line of `/proc/PID/status`. Memory is in kB.
+pub(crate) fn process_status(pid: u32, name: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.split_whitespace().next());
+    value.and_then(|value| value.parse().ok()).expect("a line with this name and a number")
 }

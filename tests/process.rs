@@ -1,6 +1,6 @@
 //! The process of the server: its title, signals, service manager, open files.
 
-use crate::harness::{Scratch, Server, command, free_port, send_signal};
+use crate::harness::{Scratch, Server, command, free_port, process_status, send_signal};
 use nix::sys::signal::Signal;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -81,9 +81,7 @@ fn shutdown_nosave_ends_a_server_whose_sigterm_waits_for_a_script() {
 fn sigterm_ends_an_endless_script_if_no_thread_can_start() {
     let mut server = Server::start(&["--busy-reply-threshold", "1000"]);
     start_endless_script(&server);
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("it runs");
-    let size = status.lines().find_map(|line| line.strip_prefix("VmSize:")?.split_whitespace().next());
-    let size_kb: u64 = size.and_then(|size| size.parse().ok()).expect("a line `VmSize`");
+    let size_kb = process_status(server.pid(), "VmSize");
     // The stack of a thread takes 16 MB.
     let args = [format!("--pid={}", server.pid()), format!("--as={}", (size_kb + 8000) * 1024)];
     assert!(std::process::Command::new("prlimit").args(args).status().expect("util-linux").success());
@@ -208,9 +206,8 @@ fn daemonize_fails_in_the_foreground_if_the_port_is_in_use() {
 #[test]
 fn table_of_open_files_has_its_final_size_after_the_start() {
     let server = Server::start(&["--maxclients", "3000"]);
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("it runs");
-    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).expect("a line `FDSize`");
-    assert!(size.trim().parse::<u32>().expect("a number") > 3000, "{size}");
+    let size = process_status(server.pid(), "FDSize");
+    assert!(size > 3000, "{size}");
 }
 
 /// Receives the next notification, as a service manager does.
