@@ -72,6 +72,16 @@ fn many_connections_are_accepted_between_slow_scripts() {
 }
 
 #[test]
+fn expiry_runs_longer_between_slow_scripts() {
+    let server = Server::start(&["--io-threads", "1", "--latency-monitor-threshold", "20"]);
+    let mut client = server.connect();
+    client.send("EVAL \"for n = 1, 100000 do redis.call('set', n, 1, 'px', 1) end\" 0");
+    (0..3).for_each(|_| client.send(&slow_script(200, "")));
+    (0..4).for_each(|_| drop(client.reply_within(Duration::from_secs(60))));
+    assert_ne!(client.ask("LATENCY HISTORY expire-cycle"), "[]");
+}
+
+#[test]
 fn strangers_cannot_occupy_all_connections() {
     let server = Server::start(&["--maxclients", "10", "--requirepass", "secret"]);
     // The server may refuse a client that arrives together with many others, before it knows them.

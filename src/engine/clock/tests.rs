@@ -4,7 +4,7 @@ use crate::config::Invocation;
 use crate::engine::{DirectoryGuard, Engine, Observer, open_journal};
 use crate::journal::Entry;
 use crate::time::{Clock, Machine};
-use crate::transcript::{BEGINNING, Scratch, Stage};
+use crate::transcript::{BEGINNING, Scratch, Stage, config_of};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -290,4 +290,17 @@ fn start_leaves_most_expired_keys_to_the_timer() {
     assert_eq!(host.stage.engine.replica.state.key_count(), 2000);
     host.run(1);
     assert_eq!(host.request("DBSIZE"), 0);
+}
+
+/// Otherwise the first renewals would wait for the entries of all extensions.
+#[test]
+fn extended_leases_are_committed_at_the_end_of_the_start() {
+    let mut host = Host::new();
+    host.request("SET lock a PX 100");
+    host.stage = Stage::new();
+    let mut engine = Host::replay(&host.dir, &host.machine, true).engine;
+    let replayed = engine.journal.last();
+    engine.local.config = config_of(&["--dir", host.dir.text(), "--appendonly", "yes", "--restart-lease-grace", "500"]);
+    engine.finish_startup(0).expect("sound data");
+    assert!(engine.journal.last() > replayed && engine.committed() == engine.journal.last());
 }
