@@ -40,7 +40,7 @@ type LockSessionId = u64;
 /// A lock that lasts as long as a connection.
 pub(super) struct SessionLock {
     /// The sessions that took or renewed it.
-    sessions: Vec<LockSessionId>,
+    sessions: BTreeSet<LockSessionId>,
     db: usize,
     key: Box<[u8]>,
     /// When the engine extends the lease next.
@@ -126,7 +126,7 @@ impl SessionLocks {
     fn add_session(&mut self, token: u64, session: LockSessionId) -> bool {
         let Some(lock) = self.by_token.get_mut(&token) else { return false };
         if self.by_session.insert((session, token)) {
-            lock.sessions.push(session);
+            lock.sessions.insert(session);
         }
         true
     }
@@ -178,7 +178,7 @@ impl SessionLocks {
             };
             self.by_session.remove(&(session, token));
             let lock = self.by_token.get_mut(&token).expect("a session has only known locks");
-            lock.sessions.retain(|other| *other != session);
+            lock.sessions.remove(&session);
             if lock.sessions.is_empty() {
                 key_bytes += lock.key.len();
                 locks.extend(self.remove(token).map(|lock| (token, lock)));
@@ -193,7 +193,7 @@ impl Engine {
     pub(super) fn add_session_lock(&mut self, client: ClientId, token: u64, db: usize, key: &[u8]) {
         let session = self.local.session_locks.session_of(client, self.local.config.lock_session_timeout_ms);
         if !self.local.session_locks.add_session(token, session) {
-            let lock = SessionLock { sessions: vec![session], db, key: key.into(), extend_at: self.replica.now };
+            let lock = SessionLock { sessions: [session].into(), db, key: key.into(), extend_at: self.replica.now };
             self.forget_deleted_locks();
             self.local.session_locks.add(token, lock);
         }
@@ -336,5 +336,27 @@ impl Engine {
         }
         self.replica.recorder.begin_command();
         lock::release(&mut self.replica.db_handle(db), key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time::Clock;
+
+    #[test]
+    fn lock_of_many_sessions_is_released_in_linear_time() {
+        let (mut locks, clock) = (SessionLocks::default(), Clock::system());
+        locks.add(1, SessionLock { sessions: Default::default(), db: 0, key: [].into(), extend_at: Millis(0) });
+        for client in 0..100_000 {
+            let session = locks.session_of(client, 1000);
+            locks.add_session(1, session);
+            locks.end_client(client, None);
+        }
+        let start = clock.now();
+        while locks.take_ended().is_empty() {
+            assert!(clock.now().since(start) < 10_000);
+        }
+        assert!(!locks.any_held());
     }
 }
