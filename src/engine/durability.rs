@@ -426,17 +426,14 @@ impl Engine {
     /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.
     pub(crate) fn reload_log(&mut self) -> Result<(), String> {
         self.finish_snapshot_scan();
-        // The log lacks the changes of the running transaction.
+        // The log lacks the changes of the running transaction, and those for which the disk has no space.
         let is_incomplete = self.local.log_start.is_some() || !self.replica.recorder.effects.is_empty();
-        if self.journal.status().is_none() || is_incomplete {
+        if self.journal.status().is_none() || is_incomplete || !self.journal.wait_until_durable() {
             self.replica.state = self.replica.copy_state()?;
             self.reload_functions();
-        } else {
-            self.journal.wait_until_durable();
+        } else if !self.journal.is_lost() {
             // After a loss the end of the turn rebuilds State, when it has closed all connections.
-            if !self.journal.is_lost() {
-                self.rebuild().inspect_err(|error| self.end_without_data(error))?;
-            }
+            self.rebuild().inspect_err(|error| self.end_without_data(error))?;
         }
         self.local.request_timer(self.replica.now);
         Ok(())

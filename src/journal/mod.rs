@@ -222,8 +222,11 @@ pub trait Journal: Send {
     }
     /// Starts to sync all appended entries, whatever the [`FsyncPolicy`] is.
     fn sync_soon(&mut self) {}
-    /// On a single server, waits until all appended entries are durable or lost.
-    fn wait_until_durable(&self) {}
+    /// On a single server, waits until all appended entries are durable or lost. Gives up and returns false if they
+    /// must wait for space on the disk.
+    fn wait_until_durable(&self) -> bool {
+        true
+    }
     /// Stores how server time runs, so that a restart can [continue](crate::time::Clock::resume) it. Does nothing
     /// without a disk. Logs an error, and returns false then.
     fn keep_anchor(&mut self, _anchor: ClockAnchor) -> bool {

@@ -549,11 +549,8 @@ impl Journal for Wal {
         self.shared.sync_soon();
     }
 
-    fn wait_until_durable(&self) {
-        if self.cluster.is_none() {
-            // `is_lost` or `failure` reports an error.
-            let _ = self.shared.wait_until_durable(self.last());
-        }
+    fn wait_until_durable(&self) -> bool {
+        self.cluster.is_some() || self.shared.wait_unless_full(self.last())
     }
 
     fn set_fsync(&mut self, policy: FsyncPolicy) {

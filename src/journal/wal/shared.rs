@@ -39,6 +39,8 @@ pub(super) struct Shared {
     refusal: Mutex<Option<String>>,
     refuses_writes: AtomicBool,
     refuses_large_entries: AtomicBool,
+    /// The thread has a batch that it can neither write nor discard.
+    waits_for_space: AtomicBool,
     /// [`Queue::free_bytes`] while writes are refused.
     free_bytes: AtomicU64,
     /// See [`Shared::backlog_bytes`]. Changes only while the queue is locked.
@@ -109,6 +111,7 @@ impl Shared {
             refusal: Mutex::new(None),
             refuses_writes: AtomicBool::new(false),
             refuses_large_entries: AtomicBool::new(false),
+            waits_for_space: AtomicBool::new(false),
             free_bytes: AtomicU64::new(0),
             backlog_bytes: AtomicU64::new(0),
             majority: MajoritySpace::new(options.segment_bytes),
@@ -353,9 +356,25 @@ impl Shared {
 
     /// Waits until all records up to `last` are durable. Fails if the log has discarded records of this term.
     pub(super) fn wait_until_durable(&self, last: Position) -> io::Result<()> {
-        let has_discarded = || self.is_lost() || self.term() != last.term;
-        self.wait_until(|| self.durable() >= last.index || has_discarded())?;
-        if has_discarded() { Err(io::Error::other(NO_SPACE)) } else { Ok(()) }
+        self.wait_until(|| self.durable() >= last.index || self.has_discarded(last))?;
+        if self.has_discarded(last) { Err(io::Error::other(NO_SPACE)) } else { Ok(()) }
+    }
+
+    /// See [`Journal::wait_until_durable`](crate::journal::Journal::wait_until_durable).
+    pub(super) fn wait_unless_full(&self, last: Position) -> bool {
+        let is_done = || self.durable() >= last.index || self.has_discarded(last);
+        // `failure` reports an error of the log.
+        self.wait_until(|| is_done() || self.waits_for_space.load(Ordering::Relaxed)).is_err() || is_done()
+    }
+
+    fn has_discarded(&self, last: Position) -> bool {
+        self.is_lost() || self.term() != last.term
+    }
+
+    pub(super) fn set_waits_for_space(&self, waits: bool) {
+        if self.waits_for_space.swap(waits, Ordering::Relaxed) != waits {
+            self.wake_waiting_threads();
+        }
     }
 
     /// Waits until `is_done`. The writer can change that with each step.

@@ -316,6 +316,7 @@ impl Writer {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
                 self.last_full_us = self.clock.now_us();
                 self.shared.refuse_writes(error_text(&error), 0);
+                self.shared.set_waits_for_space(true);
                 return Ok(());
             }
             written => written?,
@@ -334,6 +335,7 @@ impl Writer {
     /// Empties the buffer, and reserves space for the next batch.
     fn end_batch(&mut self) {
         (self.unwritten, self.has_begun_batch) = (0, false);
+        self.shared.set_waits_for_space(false);
         self.batch.truncate(BATCH_HEAD);
         self.batch.shrink_to(KEPT_BYTES);
         self.prepare();

@@ -113,7 +113,7 @@ fn entry_that_has_waited_for_a_file_descriptor_is_lost_if_it_does_not_fit() {
     assert!(!wal.is_lost());
     disk.set_capacity(Some(disk.used()));
     disk.set_lacks_descriptors(false);
-    wal.wait_until_durable();
+    wal.shared.wait_until_durable(wal.last()).expect_err("it is discarded");
     assert!(wal.is_lost());
 }
 
@@ -233,7 +233,7 @@ fn losses_and_a_power_failure_keep_exactly_the_committed_entries() {
                 appended.push(entry_of(random.random_range(0..limit)));
                 wal.append(&appended[appended.len() - 1]);
             }
-            wal.wait_until_durable();
+            let _ = wal.shared.wait_until_durable(wal.last());
             committed = wal.shared.durable() as usize;
             if disk.has_failed() {
                 break;
@@ -270,6 +270,7 @@ fn entry_waits_for_space_if_the_reserve_is_used_up() {
     wal.append(&entry_of(LARGE));
     wal.shared.flush();
     wal.shared.wait_until_idle();
+    assert!(!wal.wait_until_durable(), "the engine does not wait for space");
     assert_eq!(wal.shared.durable(), last);
     disk.set_capacity(None);
     wal.shared.wait_until_durable(wal.last()).expect("there is space again");
