@@ -1,17 +1,19 @@
 //! The texts of scripts, by SHA-1, so that the next leader of a cluster can run them. Only the Lua VM interprets them.
 //! A single server stores none here: it forgets them when it ends, as Redis does.
 //!
-//! A script of SCRIPT LOAD stays until SCRIPT FLUSH. The leader removes the least recently used scripts of EVAL when
-//! there are too many. It logs each removal, because the other nodes do not know which scripts clients use.
+//! The leader removes the least recently used scripts when there are too many. It logs each removal, because the other
+//! nodes do not know which scripts clients use. The scripts of EVAL and those of SCRIPT LOAD have separate limits.
 
 use super::recorder::Recorder;
 use ahash::AHashMap;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 /// The maximum number of scripts of EVAL.
 const EVALUATED_MAX: usize = 500;
-/// The maximum length of all scripts of EVAL together. A longer one is not stored.
-const EVALUATED_BYTES_MAX: usize = 64 << 20;
+/// The maximum number of scripts of SCRIPT LOAD.
+const LOADED_MAX: usize = 10_000;
 
 /// The command that made a script known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +36,7 @@ pub enum ScriptChange<'a> {
         /// The command that made it known.
         source: ScriptSource,
     },
-    /// Removes a script of EVAL.
+    /// Removes a script.
     Remove(&'a [u8]),
     /// Removes all scripts.
     Flush,
@@ -77,62 +79,70 @@ pub struct StoredScript {
 }
 
 #[derive(Debug)]
-struct Evaluated {
+struct UsedScript {
     text: Arc<[u8]>,
     /// Greater than that of all scripts that were used earlier.
     used: u64,
 }
 
+/// The scripts of one [`ScriptSource`].
+#[derive(Debug, Default)]
+struct ScriptSet {
+    by_sha: AHashMap<Box<[u8]>, UsedScript>,
+    text_bytes: usize,
+}
+
 /// The stored scripts. Two values are equal if they contain the same texts, whenever those were used.
 #[derive(Debug, Default)]
 pub struct Scripts {
-    loaded: AHashMap<Box<[u8]>, Arc<[u8]>>,
-    evaluated: AHashMap<Box<[u8]>, Evaluated>,
-    evaluated_bytes: usize,
+    loaded: ScriptSet,
+    evaluated: ScriptSet,
     uses: u64,
 }
 
 impl Scripts {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
-        self.loaded.is_empty() && self.evaluated.is_empty()
+        self.loaded.by_sha.is_empty() && self.evaluated.by_sha.is_empty()
     }
 
     /// Whether a script has this name. Does not count as a use.
     pub fn contains(&self, sha: &[u8]) -> bool {
-        self.loaded.contains_key(sha) || self.evaluated.contains_key(sha)
+        self.loaded.by_sha.contains_key(sha) || self.evaluated.by_sha.contains_key(sha)
     }
 
     /// The text of a script, and the command that made it known. Counts as a use.
     pub fn find(&mut self, sha: &[u8]) -> Option<(&Arc<[u8]>, ScriptSource)> {
-        if let Some(text) = self.loaded.get(sha) {
-            return Some((text, ScriptSource::Load));
-        }
-        let script = self.evaluated.get_mut(sha)?;
+        let (script, source) = match self.loaded.by_sha.get_mut(sha) {
+            Some(script) => (script, ScriptSource::Load),
+            None => (self.evaluated.by_sha.get_mut(sha)?, ScriptSource::Eval),
+        };
         self.uses += 1;
         script.used = self.uses;
-        Some((&script.text, ScriptSource::Eval))
+        Some((&script.text, source))
     }
 
-    /// All scripts. Those of EVAL are in the order of their last use.
+    /// All scripts, in the order of their last use.
     pub fn all(&self) -> Vec<StoredScript> {
-        let mut evaluated: Vec<_> = self.evaluated.iter().collect();
-        evaluated.sort_unstable_by_key(|(_, script)| script.used);
-        let evaluated = evaluated.into_iter().map(|(sha, script)| (sha, &script.text, ScriptSource::Eval));
-        let loaded = self.loaded.iter().map(|(sha, text)| (sha, text, ScriptSource::Load));
-        let stored = loaded.chain(evaluated);
-        stored.map(|(sha, text, source)| StoredScript { sha: sha.clone(), text: Arc::clone(text), source }).collect()
+        let loaded = self.loaded.by_sha.iter().map(|(sha, script)| (sha, script, ScriptSource::Load));
+        let evaluated = self.evaluated.by_sha.iter().map(|(sha, script)| (sha, script, ScriptSource::Eval));
+        let mut all: Vec<_> = loaded.chain(evaluated).collect();
+        all.sort_unstable_by_key(|(_, script, _)| script.used);
+        let stored = all.into_iter().map(|(sha, script, source)| (sha.clone(), Arc::clone(&script.text), source));
+        stored.map(|(sha, text, source)| StoredScript { sha, text, source }).collect()
     }
 
-    /// Adds a script and logs that, unless it is stored already or too long. Removes scripts of EVAL that are too many.
-    /// Replies to requests that name scripts must wait for the change ([`Recorder::touch_libraries`]).
-    pub fn add(&mut self, recorder: &mut Recorder, sha: &[u8], text: &[u8], source: ScriptSource) {
+    /// Adds a script and logs that, unless it is stored already or longer than `bytes_max`. Removes scripts of the same
+    /// source while they are too many, or longer than `bytes_max` together. Replies to requests that name scripts must
+    /// wait for the change ([`Recorder::touch_libraries`]).
+    pub fn add(&mut self, recorder: &mut Recorder, sha: &[u8], text: &[u8], source: ScriptSource, bytes_max: usize) {
         let is_stored = self.find(sha).is_some_and(|(_, known)| known == source || known == ScriptSource::Load);
-        if is_stored || (source == ScriptSource::Eval && text.len() > EVALUATED_BYTES_MAX) {
+        if is_stored || text.len() > bytes_max {
             return;
         }
         self.change(recorder, ScriptChange::Add { sha, text, source });
-        while let Some(oldest) = self.excess() {
+        let count_max = if source == ScriptSource::Load { LOADED_MAX } else { EVALUATED_MAX };
+        for oldest in self.set_of(source).excess(count_max, bytes_max) {
             self.change(recorder, ScriptChange::Remove(&oldest));
         }
     }
@@ -143,41 +153,52 @@ impl Scripts {
         recorder.write_scripts();
         match change {
             ScriptChange::Add { sha, text, source } => {
-                self.remove_evaluated(sha);
-                match source {
-                    ScriptSource::Load => drop(self.loaded.insert(sha.into(), text.into())),
-                    ScriptSource::Eval => {
-                        self.uses += 1;
-                        self.evaluated_bytes += text.len();
-                        self.evaluated.insert(sha.into(), Evaluated { text: text.into(), used: self.uses });
-                    }
-                }
+                self.remove(sha);
+                self.uses += 1;
+                let script = UsedScript { text: text.into(), used: self.uses };
+                let set = self.set_of(source);
+                set.text_bytes += text.len();
+                set.by_sha.insert(sha.into(), script);
             }
-            ScriptChange::Remove(sha) => self.remove_evaluated(sha),
+            ScriptChange::Remove(sha) => self.remove(sha),
             ScriptChange::Flush => *self = Self::default(),
         }
     }
 
-    fn remove_evaluated(&mut self, sha: &[u8]) {
-        if let Some(script) = self.evaluated.remove(sha) {
-            self.evaluated_bytes -= script.text.len();
-        }
+    fn set_of(&mut self, source: ScriptSource) -> &mut ScriptSet {
+        if source == ScriptSource::Load { &mut self.loaded } else { &mut self.evaluated }
     }
 
-    /// The least recently used script of EVAL if there are too many. O(scripts of EVAL) then.
-    fn excess(&self) -> Option<Box<[u8]>> {
-        let is_full = self.evaluated.len() > EVALUATED_MAX || self.evaluated_bytes > EVALUATED_BYTES_MAX;
-        let oldest = || self.evaluated.iter().min_by_key(|(_, script)| script.used);
-        is_full.then(oldest).flatten().map(|(sha, _)| sha.clone())
+    fn remove(&mut self, sha: &[u8]) {
+        for set in [&mut self.loaded, &mut self.evaluated] {
+            set.text_bytes -= set.by_sha.remove(sha).map_or(0, |script| script.text.len());
+        }
+    }
+}
+
+impl ScriptSet {
+    /// The least recently used scripts, without which the set meets both limits. O(scripts) if there are any.
+    fn excess(&self, count_max: usize, bytes_max: usize) -> Vec<Box<[u8]>> {
+        let (mut excess, mut bytes) = (Vec::new(), self.text_bytes);
+        let mut by_age: Option<BinaryHeap<_>> = None;
+        let scripts = || self.by_sha.iter().map(|(sha, script)| (Reverse(script.used), script.text.len(), sha));
+        while (self.by_sha.len() - excess.len() > count_max || bytes > bytes_max)
+            && let Some((_, text_bytes, sha)) = by_age.get_or_insert_with(|| scripts().collect()).pop()
+        {
+            excess.push(sha.clone());
+            bytes -= text_bytes;
+        }
+        excess
     }
 }
 
 impl PartialEq for Scripts {
     fn eq(&self, other: &Self) -> bool {
-        let is_known = |sha: &[u8], text: &Arc<[u8]>| other.evaluated.get(sha).is_some_and(|known| known.text == *text);
-        self.loaded == other.loaded
-            && self.evaluated.len() == other.evaluated.len()
-            && self.evaluated.iter().all(|(sha, script)| is_known(sha, &script.text))
+        [(&self.loaded, &other.loaded), (&self.evaluated, &other.evaluated)].into_iter().all(|(own, other)| {
+            let other_text = |sha| other.by_sha.get(sha).map(|script: &UsedScript| &script.text);
+            own.by_sha.len() == other.by_sha.len()
+                && own.by_sha.iter().all(|(sha, script)| other_text(sha) == Some(&script.text))
+        })
     }
 }
 
@@ -185,8 +206,10 @@ impl PartialEq for Scripts {
 mod tests {
     use super::*;
 
+    const BYTES_MAX: usize = 1 << 20;
+
     fn add(scripts: &mut Scripts, sha: usize, text: &[u8], source: ScriptSource) {
-        scripts.add(&mut Recorder::new(false), sha.to_string().as_bytes(), text, source);
+        scripts.add(&mut Recorder::new(false), sha.to_string().as_bytes(), text, source, BYTES_MAX);
     }
 
     #[test]
@@ -205,14 +228,24 @@ mod tests {
     }
 
     #[test]
-    fn long_scripts_of_eval_take_a_limited_amount_of_memory() {
+    fn long_scripts_take_a_limited_amount_of_memory() {
+        for source in [ScriptSource::Eval, ScriptSource::Load] {
+            let mut scripts = Scripts::default();
+            (0..10).for_each(|sha| add(&mut scripts, sha, &vec![b' '; BYTES_MAX / 4], source));
+            assert_eq!(scripts.all().iter().map(|script| &*script.sha).collect::<Vec<_>>(), [b"6", b"7", b"8", b"9"]);
+            add(&mut scripts, 10, &vec![b' '; BYTES_MAX + 1], source);
+            assert!(!scripts.contains(b"10") && scripts.find(b"6").is_some());
+            add(&mut scripts, 11, &vec![b' '; BYTES_MAX / 2], source);
+            assert_eq!(scripts.all().iter().map(|script| &*script.sha).collect::<Vec<_>>(), [&b"9"[..], b"6", b"11"]);
+            scripts.change(&mut Recorder::new(false), ScriptChange::Flush);
+            assert!(scripts.is_empty());
+        }
+    }
+
+    #[test]
+    fn number_of_loaded_scripts_is_limited() {
         let mut scripts = Scripts::default();
-        let text = vec![b' '; EVALUATED_BYTES_MAX / 4];
-        (0..10).for_each(|sha| add(&mut scripts, sha, &text, ScriptSource::Eval));
-        assert_eq!(scripts.all().iter().map(|script| &*script.sha).collect::<Vec<_>>(), [b"6", b"7", b"8", b"9"]);
-        add(&mut scripts, 10, &vec![b' '; EVALUATED_BYTES_MAX + 1], ScriptSource::Eval);
-        assert!(!scripts.contains(b"10") && scripts.contains(b"6"));
-        scripts.change(&mut Recorder::new(false), ScriptChange::Flush);
-        assert!(scripts.is_empty());
+        (0..=LOADED_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
+        assert!(!scripts.contains(b"0") && scripts.contains(b"1"));
     }
 }

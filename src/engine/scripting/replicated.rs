@@ -19,8 +19,20 @@ impl Engine {
         if self.replicates_scripts() {
             self.replica.recorder.touch_libraries();
             if self.check_journal(WriteClass::Growth).is_ok() && self.check_entry_size(text.len()).is_ok() {
-                self.replica.state.scripts.add(&mut self.replica.recorder, &sha.0, text, source);
+                let bytes_max = self.stored_script_bytes_max();
+                self.replica.state.scripts.add(&mut self.replica.recorder, &sha.0, text, source, bytes_max);
             }
+        }
+    }
+
+    /// The limit for the texts of each [`ScriptSource`]. They must leave most of `maxmemory` to the keys, because a
+    /// restart does not remove them.
+    fn stored_script_bytes_max(&self) -> usize {
+        const BYTES_MIN: usize = 1 << 20;
+        const BYTES_MAX: usize = 64 << 20;
+        match self.local.config.maxmemory_bytes as usize {
+            0 => BYTES_MAX,
+            limit => (limit / 16).clamp(BYTES_MIN, BYTES_MAX),
         }
     }
 

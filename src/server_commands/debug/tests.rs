@@ -182,7 +182,7 @@ fn digests_of_nodes_depend_on_all_that_they_share() {
     expect_new(&state, "the last token");
     state.change_libraries(&mut recorder, LibraryChange::Load { name: b"a", code: b"b" });
     expect_new(&state, "a library");
-    state.scripts.add(&mut recorder, b"sha", b"text", ScriptSource::Eval);
+    state.scripts.add(&mut recorder, b"sha", b"text", ScriptSource::Eval, usize::MAX);
     expect_new(&state, "a script");
     state.cluster_settings.change(&mut recorder, SettingChange::Set { name: b"a", value: b"b" });
     expect_new(&state, "a setting");
