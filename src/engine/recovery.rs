@@ -75,6 +75,10 @@ impl Engine {
         let Some(term) = self.journal.try_lead() else { return Ok(()) };
         if term == self.replica.term() {
             self.replica.resume();
+            if !self.local.session_locks.any_held() {
+                // The end of the transfer may have closed the connections of their owners.
+                self.restart_session_locks();
+            }
             tracing::warn!("No other node leads the cluster: this server continues");
             return Ok(());
         }

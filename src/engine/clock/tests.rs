@@ -304,3 +304,18 @@ fn extended_leases_are_committed_at_the_end_of_the_start() {
     engine.finish_startup(0).expect("sound data");
     assert!(engine.journal.last() > replayed && engine.committed() == engine.journal.last());
 }
+
+#[test]
+fn attempt_that_its_owner_has_given_up_releases_no_session_lock_after_a_restart() {
+    let mut host = Host::new();
+    let token = host.request("LOCK lock a SESSION");
+    host.restart(false, |_| ());
+    assert_eq!(host.request("LOCK lock a SESSION XX"), token);
+    assert!(host.request("LOCK new a SESSION") > token);
+    host.stage.play("A.close");
+    assert_eq!(host.request("EXISTS new"), 0);
+    host.run(9);
+    assert_eq!(host.request("EXISTS lock"), 1);
+    host.run(1);
+    assert_eq!(host.request("EXISTS lock"), 0);
+}

@@ -228,6 +228,9 @@ impl Engine {
         {
             return Err(OUT_OF_MEMORY);
         }
+        if is_session && holder == Holder::Owner {
+            self.keep_restarted_lock(db, key);
+        }
         self.replica.recorder.begin_command();
         let Replica { state, recorder, limits, now, .. } = &mut self.replica;
         let mut keys = state.db_handle(recorder, db, *now);

@@ -9,7 +9,8 @@
 //! engine releases the locks after `lock-session-timeout`.
 //!
 //! A lock that its owner has renewed on other connections lasts until the last of them ends. So it does not matter in
-//! which order the server reads a repeated request and notices that the first connection is broken.
+//! which order the server reads a repeated request and notices that the first connection is broken. The
+//! connections before a restart count as one interrupted session for that.
 
 use crate::command::lock;
 use crate::engine::Engine;
@@ -60,6 +61,8 @@ pub(crate) struct SessionLocks {
     open: AHashMap<ClientId, (LockSessionId, i64)>,
     /// Sessions whose connection was interrupted, each with the time at which it ends.
     interrupted: BTreeSet<(Millis, LockSessionId)>,
+    /// The item of `interrupted` that stands for all connections before the last restart.
+    before_restart: Option<LockSessionId>,
     /// Sessions that have ended, until the engine has released their locks.
     ended: BTreeSet<LockSessionId>,
     /// The item of `ended` that the engine has served last. They take turns, because one may have millions of locks.
@@ -200,6 +203,21 @@ impl Engine {
         self.postpone_extension(token);
     }
 
+    /// Must be called before an owner renews a lock with SESSION. If it has held the lock since before a restart, its
+    /// time to connect again continues, even if this connection closes: the owner may have given up this attempt while
+    /// the server was loading.
+    pub(super) fn keep_restarted_lock(&mut self, db: usize, key: &[u8]) {
+        let locks = &mut self.local.session_locks;
+        if let Some(session) = locks.before_restart
+            && let Some(token) = self.replica.state.token(db, key)
+            && token.session
+            && !locks.by_token.contains_key(&token.number)
+        {
+            let lock = SessionLock { sessions: [session].into(), db, key: key.into(), extend_at: self.replica.now };
+            locks.add(token.number, lock);
+        }
+    }
+
     /// Checks the next few locks, and forgets those that another command than UNLOCK has deleted. Their extension does
     /// that too, but a client can take new locks faster.
     fn forget_deleted_locks(&mut self) {
@@ -266,6 +284,7 @@ impl Engine {
         }
         while let Some(&(at, session)) = locks.interrupted.first().filter(|(at, _)| *at <= now) {
             locks.interrupted.remove(&(at, session));
+            locks.before_restart.take_if(|other| *other == session);
             locks.ended.insert(session);
         }
     }
@@ -288,7 +307,15 @@ impl Engine {
         if !self.replica.leads() {
             return;
         }
-        for (db, key, token) in self.replica.state.session_locks() {
+        let restarted = self.replica.state.session_locks();
+        if !restarted.is_empty() {
+            let end = Millis(self.replica.now.0 + self.session_lease_ms());
+            let locks = &mut self.local.session_locks;
+            locks.last_session += 1;
+            locks.interrupted.insert((end, locks.last_session));
+            locks.before_restart = Some(locks.last_session);
+        }
+        for (db, key, token) in restarted {
             self.start_session_lease(db, &key);
             // Its connection may be open, and the new lease may be shorter than the old one.
             self.postpone_extension(token);
