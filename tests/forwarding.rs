@@ -1,9 +1,9 @@
-//! A client of a follower receives a long reply while the leader changes.
+//! Clients of a follower: long replies while the leader changes, and damaged input.
 
 use crate::certificates::Certificates;
 use crate::cluster::{Cluster, SOON};
 use crate::harness::Connection;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::time::Duration;
 
 /// More than the buffers of all sockets on the way can hold.
@@ -36,4 +36,15 @@ fn a_long_reply_survives_failover() {
 #[test]
 fn a_long_reply_survives_the_shutdown_of_the_leader() {
     assert_long_reply_survives("SHUTDOWN");
+}
+
+#[test]
+fn damaged_tls_record_at_a_follower_releases_no_session_lock() {
+    let certificates = Certificates::new();
+    let options = ["--tls-cluster", "yes", "--lock-session-timeout", "600"].map(str::to_owned);
+    let cluster = Cluster::start("forwarding-damaged", [&certificates.args(0, "no")[..], &options].concat());
+    let mut holder = certificates.connect(cluster.tls_ports[(cluster.leader() + 1) % 3], None);
+    assert!(holder.ask("LOCK lock a SESSION").starts_with(':'));
+    holder.socket.write_all(&[&[23, 3, 3, 0, 32][..], &[0; 32]].concat()).expect("open");
+    assert_eq!(cluster.connect_to_leader().ask("LOCK lock b PX 1000 BLOCK 1000"), "nil");
 }

@@ -301,21 +301,24 @@ async fn relay<F: Future<Output = ()>>(
     let (mut requests, mut client) = split(client);
     let (mut replies, mut leader) = split(leader);
     let requests = async {
-        let is_copied = select! {
-            copied = copy(&mut requests, &mut leader, pending) => copied.is_ok(),
-            _ = closes.wait_for(|closes| *closes) => false,
+        let ended = select! {
+            copied = copy(&mut requests, &mut leader, pending) => copied,
+            _ = closes.wait_for(|closes| *closes) => Err(io::ErrorKind::ConnectionAborted.into()),
         };
-        if !is_copied {
+        match ended {
+            Ok(()) => {}
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error),
             // Either side may have failed. The leader may have sent an error before it closed the connection.
-            let _ = leader.shutdown().await;
+            Err(_) => drop(leader.shutdown().await),
         }
         pending().await
     };
     let ended = select! {
         ended = copy(&mut replies, &mut client, give_up) => ended,
-        () = requests => Ok(()),
+        ended = requests => ended,
     };
-    if ended.is_err() {
+    // After invalid TLS data the client has not left. The connection is reset, so that it keeps its session locks.
+    if ended.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData) {
         // The client has left, or the connection to the leader is broken already.
         let _ = timeout(CLOSE_TIMEOUT, leader.shutdown()).await;
     }
