@@ -145,3 +145,25 @@ fn min_replicas_to_write_counts_the_nodes_that_answer() {
     cluster.kill((cluster.leader() + 1) % 3);
     wait_for_reply(&cluster, "-NOREPLICAS");
 }
+
+#[test]
+fn failover_continues_when_maxclients_closes_its_connection() {
+    let options = ["--enable-debug-command", "yes", "--maxclients", "10"].map(str::to_owned);
+    let cluster = Cluster::start("failover-closed", options.to_vec());
+    let (leader, moment) = (cluster.leader(), Duration::from_millis(300));
+    let mut sleeper = cluster.connect_to_leader();
+    sleeper.send("DEBUG SLEEP 4");
+    while Connection::to(cluster.ports[leader].0).ask_within("PING", moment).is_some() {}
+    let connect = || Connection::to(cluster.sentinel_ports[leader]);
+    let mut administrators = [connect(), connect()];
+    administrators.iter_mut().for_each(|administrator| administrator.send("FAILOVER"));
+    // One of them is refused, because the transfer of the other has begun.
+    while administrators.iter_mut().all(|administrator| administrator.reply_within(moment).is_none()) {}
+    let others: Vec<_> = (0..12).map(|_| connect()).collect();
+    assert!(administrators.iter_mut().all(|administrator| administrator.is_closed_within(SOON)));
+    drop(others);
+    let deadline = Instant::now() + SOON;
+    while cluster.leader() == leader {
+        assert!(Instant::now() < deadline, "the leader has not changed");
+    }
+}

@@ -15,6 +15,7 @@ use super::stopping::note_stop;
 use super::{Cluster, PeerStream, Purpose};
 use crate::command::CommandError;
 use crate::reply::Sink;
+use crate::request::Owned;
 use crate::resp::{Encoder, Limits, Parsed, Parser};
 use crate::server::shared::Shared;
 use crate::server::signals::request_shutdown;
@@ -152,9 +153,15 @@ impl Operation {
         }
     }
 
+    /// Runs the operation in a task of its own, because the server may abort the task of the client. Requests would
+    /// wait forever after half of a FAILOVER.
     async fn run_here(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Vec<u8> {
-        let request = Request { cluster, shared, args: &argv[self.name.len()..] };
-        (self.run)(request).await.unwrap_or_else(|error| encode_error(&error))
+        let (run, args) = (self.run, Owned::new(&argv[self.name.len()..]));
+        let (cluster, shared) = (Arc::clone(cluster), Arc::clone(shared));
+        let task =
+            tokio::spawn(async move { run(Request { cluster: &cluster, shared: &shared, args: &args.argv() }).await });
+        let result = task.await.unwrap_or(Err(CommandError::Text("ERR The server is shutting down")));
+        result.unwrap_or_else(|error| encode_error(&error))
     }
 }
 
