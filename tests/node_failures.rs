@@ -167,3 +167,13 @@ fn failover_continues_when_maxclients_closes_its_connection() {
         assert!(Instant::now() < deadline, "the leader has not changed");
     }
 }
+
+#[test]
+fn leader_that_loses_its_majority_during_debug_loadaof_steps_down() {
+    let mut cluster = Cluster::start("loadaof", vec!["--enable-debug-command".to_owned(), "yes".to_owned()]);
+    let leader = cluster.leader();
+    let mut client = cluster.connect_to_leader();
+    (1..3).for_each(|other| cluster.kill((leader + other) % 3));
+    client.send_raw(b"SET lock a\r\nDEBUG LOADAOF\r\n");
+    assert!(client.is_closed_within(SOON));
+}

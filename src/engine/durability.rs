@@ -428,7 +428,9 @@ impl Engine {
         self.finish_snapshot_scan();
         // The log lacks the changes of the running transaction, and those for which the disk has no space.
         let is_incomplete = self.local.log_start.is_some() || !self.replica.recorder.effects.is_empty();
-        if self.journal.status().is_none() || is_incomplete || !self.journal.wait_until_durable() {
+        // A leader could lose its leadership while it reads the log, and would not notice that.
+        let reads_log = self.journal.status().is_some() && self.replica.term() == 0;
+        if !reads_log || is_incomplete || !self.journal.wait_until_durable() {
             self.replica.state = self.replica.copy_state()?;
             self.reload_functions();
         } else if !self.journal.is_lost() {
