@@ -93,6 +93,21 @@ fn server_does_not_write_to_the_directory_that_replaced_its_own() {
 }
 
 #[test]
+fn directory_that_was_moved_while_the_server_ran_needs_a_repair() {
+    let dir = Scratch::new("moved-directory");
+    let [old, new] = ["old", "new"].map(|name| format!("{}/{name}", dir.text()));
+    std::fs::create_dir(&old).expect("a directory");
+    let mut server = Server::start(&["--dir", &old, "--appendonly", "yes"]);
+    assert_eq!(server.connect().ask("SET lock a"), "+OK");
+    std::fs::rename(&old, &new).expect("a directory");
+    send_signal(server.pid(), Signal::SIGTERM);
+    assert!(server.end_within(SOON).is_some());
+    let options = ["--dir", &new, "--appendonly", "yes", "--repair"];
+    assert!(refusal(&options[..4]).contains("moved while the server ran"));
+    assert_eq!(Server::start(&options).connect().ask("GET lock"), "\"a\"");
+}
+
+#[test]
 fn servers_cannot_share_a_log_through_links() {
     let dir = Scratch::new("shared-log");
     let [a, b, log] = ["a", "b", "log"].map(|name| {

@@ -413,7 +413,7 @@ fn start_is_refused_after_a_crash_while_a_deleted_log_was_replaced() {
     let copy = copy_of_log(&dir);
     let normal = config(&copy, "yes");
     let open = |config: &Config| open_journal(config, &DirectoryGuard::default()).map(drop);
-    assert!(open(&normal).is_err_and(|error| error.contains("before its new log was complete")));
+    assert!(open(&normal).is_err_and(|error| error.contains("later changes may be missing")));
     let repairing = crate::transcript::config_of(&["--dir", copy.text(), "--appendonly", "yes", "--repair"]);
     assert_eq!((open(&repairing), open(&normal)), (Ok(()), Ok(())));
     stage.finish_log_start();

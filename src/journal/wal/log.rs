@@ -391,7 +391,7 @@ impl Log {
 
     /// Notes in the manifest where the log ends. The caller writes nothing after that.
     pub(super) fn end(&mut self) -> io::Result<()> {
-        self.manifest.update(|parts| parts.last = self.last())
+        self.manifest.end(self.last())
     }
 }
 

@@ -54,7 +54,8 @@ pub(super) struct Parts {
     /// The log ends with this record. Newer files are of a log that was being started with other data, and count only
     /// once the first snapshot of those is finished.
     pub(super) ends: Option<u64>,
-    /// A running server has repaired this log in order to replace it, and the new one is not complete.
+    /// A running server has continued without this log: it began to replace the log and has not finished, or someone
+    /// had moved the log.
     pub(super) lacks_records: bool,
     /// How server time runs in the process that writes the log.
     pub(super) anchor: Option<ClockAnchor>,
@@ -91,12 +92,12 @@ impl Parts {
         }
     }
 
-    /// Fails if the server has marked this log as incomplete, because files of it were deleted.
+    /// Fails if the server has marked this log as incomplete, because files of it were deleted or moved.
     pub(super) fn check_complete(&self) -> Result<(), WalError> {
         if !self.lacks_records {
             return Ok(());
         }
-        let text = "was deleted or replaced, and the server ended before its new log was complete".to_owned();
+        let text = "was deleted, replaced or moved while the server ran, so later changes may be missing".to_owned();
         Err(WalError::Missing { file: "A file of the log".to_owned(), text })
     }
 
@@ -252,15 +253,29 @@ impl Manifest {
         // While it is locked, the log replaces none of these files.
         let mut state = self.state.lock();
         state.forget_old_segments();
-        if let Some(file) = &state.file
-            && !self.disk.has(MANIFEST, &**file).ok()?
-        {
+        if self.is_moved(&state)? {
             return Some(MANIFEST.to_owned());
         }
         let files = self.disk.list().ok()?;
         let segments = state.segments.iter().copied().map(segment_name);
         let missing = segments.chain(state.parts.snapshot.map(snapshot_name)).find(|name| !files.contains(name));
         missing.or_else(|| self.overwritten_file(&state))
+    }
+
+    /// Whether the open manifest is no longer at its path; `None` after an error.
+    fn is_moved(&self, state: &State) -> Option<bool> {
+        state.file.as_ref().map_or(Some(false), |file| self.disk.has(MANIFEST, &**file).ok().map(|has| !has))
+    }
+
+    /// Notes that the log is closed after record `last`. If someone has moved its directory, the server writes its
+    /// later changes to the old path. So a start in the moved directory needs `--repair`.
+    pub(super) fn end(&self, last: u64) -> io::Result<()> {
+        let is_moved = self.is_moved(&self.state.lock()) == Some(true);
+        self.update(|parts| {
+            parts.last = last;
+            // A node of a cluster ends instead.
+            parts.lacks_records |= is_moved && parts.ballot == Ballot::default();
+        })
     }
 
     /// The name of a file that someone has truncated or overwritten. Reads only a few bytes of each file.
