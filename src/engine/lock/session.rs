@@ -9,8 +9,8 @@
 //! engine releases the locks after `lock-session-timeout`.
 //!
 //! A lock that its owner has renewed on other connections lasts until the last of them ends. So it does not matter in
-//! which order the server reads a repeated request and notices that the first connection is broken. The
-//! connections before a restart count as one interrupted session for that.
+//! which order the server reads a repeated request and notices that the first connection is broken. All
+//! connections before a restart count as one interrupted session.
 
 use crate::command::lock;
 use crate::engine::Engine;
@@ -20,7 +20,7 @@ use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::{Deadline, Millis};
 use ahash::AHashMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 
 /// The engine extends a lock when this fraction of its lease has passed: one third.
@@ -65,8 +65,8 @@ pub(crate) struct SessionLocks {
     before_restart: Option<LockSessionId>,
     /// Sessions that have ended, until the engine has released their locks.
     ended: BTreeSet<LockSessionId>,
-    /// The item of `ended` that the engine has served last. They take turns, because one may have millions of locks.
-    last_released: LockSessionId,
+    /// The items of `ended`. The engine releases one lock of each in turn, because a session may have millions.
+    release_queue: VecDeque<LockSessionId>,
     /// The engine has released only some locks of `ended`. It continues after the timer has run, so that commands stay
     /// fast.
     is_release_unfinished: bool,
@@ -89,8 +89,8 @@ impl SessionLocks {
         self.by_session.range((session, 0)..=(session, u64::MAX)).next().map(|(_, token)| *token)
     }
 
-    /// Whether many connections hold the lock with this token, and that of `client` is none of them. An owner needs
-    /// several, because interrupted ones count until their timeout.
+    /// Whether many connections hold the lock with this token, and that of `client` is none of them. An owner may
+    /// need several connections, because an interrupted connection counts until its timeout.
     pub(super) fn is_shared_without(&self, token: u64, client: ClientId) -> bool {
         const MANY_SESSIONS: usize = 8;
         self.by_token.get(&token).is_some_and(|lock| lock.sessions.len() >= MANY_SESSIONS)
@@ -161,24 +161,29 @@ impl SessionLocks {
         let open = self.open.remove(&client).filter(|(session, _)| self.first_token(*session).is_some());
         if let Some((session, timeout_ms)) = open {
             match interrupted_at.and_then(|at| at.checked_add(timeout_ms)) {
-                Some(end) => self.interrupted.insert((end, session)),
-                None => self.ended.insert(session),
-            };
+                Some(end) => drop(self.interrupted.insert((end, session))),
+                None => self.end_session(session),
+            }
         }
         self.open.shrink_if_sparse();
+    }
+
+    fn end_session(&mut self, session: LockSessionId) {
+        self.before_restart.take_if(|other| *other == session);
+        self.ended.insert(session);
+        self.release_queue.push_back(session);
     }
 
     /// Removes and returns some of the locks whose last session has ended, each with its token.
     fn take_ended(&mut self) -> Vec<(u64, SessionLock)> {
         let (mut locks, mut key_bytes) = (Vec::new(), 0);
         for _ in 0..LOCKS_AT_ONCE {
-            let next = self.ended.range(self.last_released + 1..).chain(self.ended.first()).next();
-            let Some(&session) = next.filter(|_| key_bytes < RELEASED_KEY_BYTES_MAX) else { break };
-            self.last_released = session;
+            let Some(session) = self.release_queue.pop_front() else { break };
             let Some(token) = self.first_token(session) else {
                 self.ended.remove(&session);
                 continue;
             };
+            self.release_queue.push_back(session);
             self.by_session.remove(&(session, token));
             let lock = self.by_token.get_mut(&token).expect("a session has only known locks");
             lock.sessions.remove(&session);
@@ -186,7 +191,11 @@ impl SessionLocks {
                 key_bytes += lock.key.len();
                 locks.extend(self.remove(token).map(|lock| (token, lock)));
             }
+            if key_bytes >= RELEASED_KEY_BYTES_MAX {
+                break;
+            }
         }
+        self.release_queue.shrink_to(2 * self.ended.len().max(LOCKS_AT_ONCE).next_power_of_two());
         locks
     }
 }
@@ -203,9 +212,9 @@ impl Engine {
         self.postpone_extension(token);
     }
 
-    /// Must be called before an owner renews a lock with SESSION. If it has held the lock since before a restart, its
-    /// time to connect again continues, even if this connection closes: the owner may have given up this attempt while
-    /// the server was loading.
+    /// Must be called before an owner renews a lock with SESSION. If the owner held the lock before a restart, the lock
+    /// stays for the whole timeout, even if this connection closes: the owner may have given up this attempt while the
+    /// server was loading.
     pub(super) fn keep_restarted_lock(&mut self, db: usize, key: &[u8]) {
         let locks = &mut self.local.session_locks;
         if let Some(session) = locks.before_restart
@@ -284,8 +293,7 @@ impl Engine {
         }
         while let Some(&(at, session)) = locks.interrupted.first().filter(|(at, _)| *at <= now) {
             locks.interrupted.remove(&(at, session));
-            locks.before_restart.take_if(|other| *other == session);
-            locks.ended.insert(session);
+            locks.end_session(session);
         }
     }
 
@@ -385,5 +393,19 @@ mod tests {
             assert!(clock.now().since(start) < 10_000);
         }
         assert!(!locks.any_held());
+    }
+
+    #[test]
+    fn sessions_that_end_later_do_not_delay_a_release() {
+        fn take_lock(locks: &mut SessionLocks, client: ClientId) {
+            let sessions = [locks.session_of(client, 1000)].into();
+            locks.add(client, SessionLock { sessions, db: 0, key: [].into(), extend_at: Millis(0) });
+        }
+        let mut locks = SessionLocks::default();
+        (0..5000).for_each(|client| take_lock(&mut locks, client));
+        locks.end_client(1, None);
+        locks.take_ended();
+        [0].into_iter().chain(2..5000).for_each(|client| locks.end_client(client, None));
+        assert_eq!(locks.take_ended()[0].0, 0);
     }
 }
