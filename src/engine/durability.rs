@@ -420,13 +420,14 @@ impl Engine {
         }
     }
 
-    /// DEBUG LOADAOF: rebuilds State from the log, as a restart does. Sends no notifications about changed keys.
+    /// DEBUG LOADAOF: rebuilds State from the log, as a restart does. Sends no notifications about changed keys. Only
+    /// copies State in a cluster, or if the log lacks changes, for example because the disk is full.
     ///
     /// # Errors
     /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.
     pub(crate) fn reload_log(&mut self) -> Result<(), String> {
         self.finish_snapshot_scan();
-        // The log lacks the changes of the running transaction, and those for which the disk has no space.
+        // The log lacks the changes of the running transaction.
         let is_incomplete = self.local.log_start.is_some() || !self.replica.recorder.effects.is_empty();
         // A leader could lose its leadership while it reads the log, and would not notice that.
         let reads_log = self.journal.status().is_some() && self.replica.term() == 0;

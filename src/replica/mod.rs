@@ -4,8 +4,8 @@
 //! through a [`DbHandle`], and deletes keys whose deadline has passed. A *follower* only applies the entries that the
 //! leader has written ([`Replica::apply`]): no key expires, and its clock has no effect. A single server always leads.
 //!
-//! [`Replica::install`] replaces State by what the entries of a journal or a snapshot make. A restart, DEBUG LOADAOF
-//! and the loss of journal entries all use that function.
+//! [`Replica::install`] replaces State by what the entries of a journal or a snapshot make. A restart and the loss of
+//! journal entries both use that function.
 //!
 //! Server time belongs to the leader. A new one continues from the newest entry, so no lease ends early, whatever its
 //! own clock says.
@@ -194,6 +194,7 @@ impl Replica {
                 outcome = apply(&mut copy, &entry, &self.limits);
             }
         });
+        find_locks(&mut copy, &self.recorder, self.now);
         outcome.map(|()| copy)
     }
 

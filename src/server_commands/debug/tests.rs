@@ -307,3 +307,11 @@ fn populate_replaces_an_expired_key_during_a_pause() {
         "#,
     );
 }
+
+#[test]
+fn loadaof_keeps_the_list_of_locks() {
+    check_with(
+        &["--enable-debug-command", "yes", "--lock-names", "job*"],
+        "A: SET job1 a PX 1000\nA= +OK\nA: DEBUG LOADAOF\nA= +OK\nA: LOCKS LIST\nA~ .*job1.*",
+    );
+}
