@@ -73,6 +73,8 @@ const REFUSED_AT_ONCE: usize = 16;
 /// The thread accepts this many connections before it serves others, so that a thousand clients that reconnect at once
 /// do not delay them.
 const ACCEPTED_PER_ROUND: u64 = 16;
+/// A round with a slow command counts as several rounds, but at most as this many.
+const ROUNDS_MAX: i64 = 8;
 
 pub(super) enum ListeningSocket {
     Tcp(TcpListener, Protocol),
@@ -103,8 +105,8 @@ impl ListeningSocket {
             let shared = &acceptor.shared;
             let start = shared.clock.now();
             tokio::task::yield_now().await;
-            // A round with a slow command counts as several. But only a few connections can replace others at once.
-            let rounds = shared.clock.now().since(start).max(1) as u64;
+            let rounds = shared.clock.now().since(start).clamp(1, ROUNDS_MAX) as u64;
+            // At `maxclients` the count stays low, because only a few new connections can replace old ones at once.
             count = (rounds * ACCEPTED_PER_ROUND).min(shared.free_permit_count()).max(ACCEPTED_PER_ROUND);
         }
     }
@@ -288,7 +290,7 @@ impl Acceptor {
         let session = Session::new(id, thread, self.shared.clock.now(), info);
         session.set_flags(flags);
         let client = Client::new(Arc::clone(&session), !self.shared.atomics.auth_required.load(Ordering::Relaxed));
-        // So tokio registers the socket with the reactor of that thread.
+        // In this context, tokio registers the socket with the reactor of the I/O thread.
         let _context = self.threads[thread].enter();
         let (reader, writer) = match socket.open() {
             Ok(halves) => halves,
