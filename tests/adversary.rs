@@ -73,7 +73,7 @@ fn many_connections_are_accepted_between_slow_scripts() {
 
 #[test]
 fn expiry_runs_longer_between_slow_scripts() {
-    let server = Server::start(&["--io-threads", "1", "--latency-monitor-threshold", "20"]);
+    let server = Server::start(&["--io-threads", "1", "--latency-monitor-threshold", "10"]);
     let mut client = server.connect();
     client.send("EVAL \"for n = 1, 100000 do redis.call('set', n, 1, 'px', 1) end\" 0");
     (0..3).for_each(|_| client.send(&slow_script(200, "")));

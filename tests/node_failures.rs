@@ -153,12 +153,17 @@ fn failover_continues_when_maxclients_closes_its_connection() {
     let (leader, moment) = (cluster.leader(), Duration::from_millis(300));
     let mut sleeper = cluster.connect_to_leader();
     sleeper.send("DEBUG SLEEP 4");
-    while Connection::to(cluster.ports[leader].0).ask_within("PING", moment).is_some() {}
+    let deadline = Instant::now() + SOON;
+    while Connection::to(cluster.ports[leader].0).ask_within("PING", moment).is_some() {
+        assert!(Instant::now() < deadline, "the leader does not sleep");
+    }
     let connect = || Connection::to(cluster.sentinel_ports[leader]);
     let mut administrators = [connect(), connect()];
     administrators.iter_mut().for_each(|administrator| administrator.send("FAILOVER"));
     // One of them is refused, because the transfer of the other has begun.
-    while administrators.iter_mut().all(|administrator| administrator.reply_within(moment).is_none()) {}
+    while administrators.iter_mut().all(|administrator| administrator.reply_within(moment).is_none()) {
+        assert!(Instant::now() < deadline, "no transfer has begun");
+    }
     let others: Vec<_> = (0..12).map(|_| connect()).collect();
     assert!(administrators.iter_mut().all(|administrator| administrator.is_closed_within(SOON)));
     drop(others);

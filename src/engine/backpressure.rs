@@ -39,7 +39,7 @@ struct Backlog {
 
 #[derive(Default)]
 struct Cleanup {
-    /// Its part of [`Backpressure::turn_bytes`].
+    /// The cleanup's part of [`Backpressure::turn_bytes`].
     turn_bytes: usize,
     /// Like [`Client::backlog_bytes`].
     backlog_bytes: usize,

@@ -76,7 +76,7 @@ impl Engine {
         if term == self.replica.term() {
             self.replica.resume();
             if !self.local.session_locks.any_held() {
-                // The end of the transfer may have closed the connections of their owners.
+                // `end_transfer` may have closed the connections that held session locks.
                 self.restart_session_locks();
             }
             tracing::warn!("No other node leads the cluster: this server continues");

@@ -58,7 +58,7 @@ impl AsFd for NewSocket {
 }
 
 impl NewSocket {
-    /// Registers the socket with the reactor of this thread.
+    /// Registers the socket with the reactor of the current tokio runtime.
     pub(super) fn open(self) -> io::Result<(Reader, Writer)> {
         match self {
             Self::Tcp(socket) => TcpStream::from_std(socket).map(split_tcp),

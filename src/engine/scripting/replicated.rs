@@ -25,8 +25,8 @@ impl Engine {
         }
     }
 
-    /// The limit for the texts of each [`ScriptSource`]. They must leave most of `maxmemory` to the keys, because a
-    /// restart does not remove them.
+    /// The limit for the texts of each [`ScriptSource`]. Scripts must leave most of `maxmemory` to the keys, because
+    /// a restart does not remove them.
     fn stored_script_bytes_max(&self) -> usize {
         const BYTES_MIN: usize = 1 << 20;
         const BYTES_MAX: usize = 64 << 20;

@@ -39,7 +39,7 @@ pub(super) struct Shared {
     refusal: Mutex<Option<String>>,
     refuses_writes: AtomicBool,
     refuses_large_entries: AtomicBool,
-    /// The thread has a batch that it can neither write nor discard.
+    /// The writer has a batch that it can neither write nor discard.
     waits_for_space: AtomicBool,
     /// [`Queue::free_bytes`] while writes are refused.
     free_bytes: AtomicU64,

@@ -317,7 +317,7 @@ async fn relay<F: Future<Output = ()>>(
         ended = copy(&mut replies, &mut client, give_up) => ended,
         ended = requests => ended,
     };
-    // After invalid TLS data the client has not left. The connection is reset, so that it keeps its session locks.
+    // A client that has sent invalid TLS data has not left. It keeps its session locks if the leader gets a reset.
     if ended.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData) {
         // The client has left, or the connection to the leader is broken already.
         let _ = timeout(CLOSE_TIMEOUT, leader.shutdown()).await;

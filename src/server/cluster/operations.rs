@@ -153,8 +153,8 @@ impl Operation {
         }
     }
 
-    /// Runs the operation in a task of its own, because the server may abort the task of the client. Requests would
-    /// wait forever after half of a FAILOVER.
+    /// Runs the operation in a task of its own, because the server may abort the task of the client. If a FAILOVER
+    /// stopped midway, requests would wait forever.
     async fn run_here(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Vec<u8> {
         let (run, args) = (self.run, Owned::new(&argv[self.name.len()..]));
         let (cluster, shared) = (Arc::clone(cluster), Arc::clone(shared));

@@ -107,8 +107,8 @@ impl PeerStream {
         }
     }
 
-    /// The halves that an I/O thread serves. Must be called on this thread, so that tokio registers the socket with its
-    /// reactor. Only for a connection that this node has accepted.
+    /// The halves that an I/O thread serves. Registers the socket with the reactor of the current tokio runtime.
+    /// Only for a connection that this node has accepted.
     pub(in crate::server) fn split(self) -> io::Result<(Reader, Writer)> {
         match self {
             Self::Tcp(stream) => TcpStream::from_std(stream.into_std()?).map(split_tcp),
