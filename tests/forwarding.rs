@@ -1,4 +1,4 @@
-//! Clients of a follower: long replies while the leader changes, and damaged input.
+//! Clients of a follower: long replies while the leader changes, and session locks.
 
 use crate::certificates::Certificates;
 use crate::cluster::{Cluster, SOON};
@@ -47,4 +47,16 @@ fn damaged_tls_record_at_a_follower_releases_no_session_lock() {
     assert!(holder.ask("LOCK lock a SESSION").starts_with(':'));
     holder.socket.write_all(&[&[23, 3, 3, 0, 32][..], &[0; 32]].concat()).expect("open");
     assert_eq!(cluster.connect_to_leader().ask("LOCK lock b PX 1000 BLOCK 1000"), "nil");
+}
+
+#[test]
+fn follower_with_an_outdated_timeout_releases_no_session_lock() {
+    let cluster = Cluster::start("forwarding-timeout", ["--lock-session-timeout", "2"].map(str::to_owned).to_vec());
+    let mut holder = Connection::to(cluster.ports[(cluster.leader() + 1) % 3].0);
+    assert_eq!(holder.ask("CONFIG SET lock-session-timeout 600"), "+OK");
+    assert!(holder.ask("LOCK lock a SESSION").starts_with(':'));
+    // For the kernel, a client that does not read is silent.
+    holder.send(&format!("EVAL \"return string.rep('x', {VALUE_BYTES})\" 0"));
+    let reply = cluster.connect_to_leader().ask_within("LOCK lock b PX 1000 BLOCK 6000", SOON);
+    assert_eq!(reply.as_deref(), Some("nil"));
 }

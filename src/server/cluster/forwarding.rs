@@ -109,7 +109,8 @@ async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Cluster, replac
             close_after_silence(&leader, silence)?;
             SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
             let stream = open(client.socket, silence).await?;
-            relay(stream, leader, closes, || has_ended(leadership.clone(), node)).await?;
+            let has_left = |error: &io::Error| has_left(error, silence < session_timeout(acceptor));
+            relay(stream, leader, closes, || has_ended(leadership.clone(), node), has_left).await?;
         }
         None => refuse(client.socket, NO_LEADER).await?,
     }
@@ -289,14 +290,29 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether a client has left if its connection ends with `error`. One that has sent invalid TLS data has not. Nor has a
+/// silent one if `lock-session-timeout` has grown since it connected, as it can while this node catches up.
+fn has_left(error: &io::Error, has_timeout_grown: bool) -> bool {
+    use io::ErrorKind::{HostUnreachable, InvalidData, NetworkUnreachable, TimedOut};
+    match error.kind() {
+        InvalidData => false,
+        TimedOut | HostUnreachable | NetworkUnreachable => !has_timeout_grown,
+        _ => true,
+    }
+}
+
 /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection. It
 /// does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns
 /// if the future of `give_up` completes while the leader sends nothing.
+///
+/// After an error, it closes the connection to the leader normally only if the client `has_left`. Otherwise the leader
+/// gets a reset, and keeps the session locks of the client.
 async fn relay<F: Future<Output = ()>>(
     client: impl Stream,
     leader: impl Stream,
     mut closes: watch::Receiver<bool>,
     give_up: impl Fn() -> F,
+    has_left: impl Fn(&io::Error) -> bool,
 ) -> io::Result<()> {
     let (mut requests, mut client) = split(client);
     let (mut replies, mut leader) = split(leader);
@@ -307,7 +323,7 @@ async fn relay<F: Future<Output = ()>>(
         };
         match ended {
             Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error),
+            Err(error) if !has_left(&error) => return Err(error),
             // Either side may have failed. The leader may have sent an error before it closed the connection.
             Err(_) => drop(leader.shutdown().await),
         }
@@ -317,8 +333,7 @@ async fn relay<F: Future<Output = ()>>(
         ended = copy(&mut replies, &mut client, give_up) => ended,
         ended = requests => ended,
     };
-    // A client that has sent invalid TLS data has not left. It keeps its session locks if the leader gets a reset.
-    if ended.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData) {
+    if ended.as_ref().is_err_and(&has_left) {
         // The client has left, or the connection to the leader is broken already.
         let _ = timeout(CLOSE_TIMEOUT, leader.shutdown()).await;
     }
@@ -387,7 +402,7 @@ mod tests {
     async fn half_closed_client_gets_pending_replies() {
         let ((mut client, near), (far, mut leader)) = (pair().await, pair().await);
         let (_closes, receiver) = watch::channel(false);
-        let relay = tokio::spawn(relay(near, far, receiver, pending));
+        let relay = tokio::spawn(relay(near, far, receiver, pending, |_| true));
         client.write_all(b"PING").await.expect("open");
         client.shutdown().await.expect("open");
         let mut request = String::new();
@@ -405,7 +420,7 @@ mod tests {
     async fn slow_reader_stops_the_sender_and_loses_nothing() {
         let ((mut client, near), (far, mut leader)) = (duplex(1000), duplex(1000));
         let (_closes, receiver) = watch::channel(false);
-        tokio::spawn(relay(near, far, receiver, pending));
+        tokio::spawn(relay(near, far, receiver, pending, |_| true));
         let sent = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&sent);
         tokio::spawn(async move {
