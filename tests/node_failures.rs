@@ -182,3 +182,14 @@ fn leader_that_loses_its_majority_during_debug_loadaof_steps_down() {
     client.send_raw(b"SET lock a\r\nDEBUG LOADAOF\r\n");
     assert!(client.is_closed_within(SOON));
 }
+
+#[test]
+fn log_in_memory_does_not_count_for_maxmemory() {
+    let mut cluster = Cluster::start("log-memory", vec!["--maxmemory".to_owned(), "20mb".to_owned()]);
+    let (mut client, value) = (cluster.connect_to_leader(), "x".repeat(50_000));
+    (0..600).for_each(|_| assert_eq!(client.ask(&format!("SET key {value}")), "+OK"));
+    cluster.kill(cluster.leader());
+    let mut client = cluster.connect_to_leader();
+    let accepted = (0..600).take_while(|nth| client.ask(&format!("SET {nth} {value}")) == "+OK").count();
+    assert!((200..420).contains(&accepted), "{accepted} values fit into 20 MB");
+}

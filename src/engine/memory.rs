@@ -2,6 +2,9 @@
 //!
 //! Used memory is what the allocator has given out, as in Redis: keys, clients, scripts and the server's own tables.
 //! INFO also reports the resident set, which includes the program's code and the allocator's free memory.
+//!
+//! The log that a node of a cluster keeps in memory does not count for `maxmemory`, as Redis does not count its
+//! replication buffers. Otherwise taking and releasing locks would fill an empty server.
 
 use super::Engine;
 use super::commands::Row;
@@ -52,14 +55,23 @@ impl Memory {
 impl Engine {
     /// Whether a write that may grow the data set must be refused.
     pub(crate) fn out_of_memory(&mut self) -> bool {
-        let limit = self.local.config.maxmemory_bytes;
-        limit > 0 && self.used_memory() > limit
+        self.exceeds_maxmemory(0, 0)
     }
 
     /// Whether the used memory and `added_bytes` exceed `maxmemory` by more than [`EXCESS_BYTES_MAX`].
     pub(super) fn is_far_above_maxmemory(&mut self, added_bytes: usize) -> bool {
+        self.exceeds_maxmemory(added_bytes as u64, EXCESS_BYTES_MAX)
+    }
+
+    /// Whether the used memory and `added_bytes` exceed `maxmemory` by more than `margin_bytes`.
+    #[inline]
+    fn exceeds_maxmemory(&mut self, added_bytes: u64, margin_bytes: u64) -> bool {
         let limit = self.local.config.maxmemory_bytes;
-        limit > 0 && (self.used_memory() + added_bytes as u64).saturating_sub(limit) > EXCESS_BYTES_MAX
+        if limit == 0 {
+            return false;
+        }
+        let excess_bytes = (self.used_memory() + added_bytes).saturating_sub(limit.saturating_add(margin_bytes));
+        excess_bytes > 0 && excess_bytes > self.journal.memory_bytes()
     }
 
     /// Far above `maxmemory`, refuses a command of a script or transaction that adds data. `maxmemory` itself applies
@@ -84,7 +96,7 @@ impl Engine {
         // `maxmemory`.
         let is_short_set = !row.spec.replaces_with.is_empty() && request_bytes(argv) <= SHORT_BYTES;
         let has_changed_little = self.replica.recorder.dirty < self.dirty_before + FEW_CHANGES
-            && used_bytes.saturating_sub(self.local.config.maxmemory_bytes) < 2 * EXCESS_BYTES_MAX;
+            && !self.exceeds_maxmemory(0, 2 * EXCESS_BYTES_MAX);
         let may_change_lock = has_changed_little || argv.get(2).is_none_or(|token| token.len() <= SHORT_TOKEN_BYTES);
         if !adds_data || is_short_set && has_changed_little || may_change_lock && self.changes_lock(db, row, argv) {
             return Ok(());

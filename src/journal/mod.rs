@@ -220,6 +220,10 @@ pub trait Journal: Send {
     fn close(&mut self) -> Result<(), String> {
         Ok(())
     }
+    /// The memory for the entries that a node of a cluster keeps for other nodes.
+    fn memory_bytes(&self) -> u64 {
+        0
+    }
     /// Starts to sync all appended entries, whatever the [`FsyncPolicy`] is.
     fn sync_soon(&mut self) {}
     /// On a single server, waits until all appended entries are durable or lost. Gives up and returns false if they

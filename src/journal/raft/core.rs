@@ -518,6 +518,7 @@ impl Core {
                 && (raft.commit_to_current_term() || is_made(Mistake::ServeEarly)),
             last: raft.raft_log.last_index(),
             committed: raft.raft_log.committed,
+            memory_bytes: self.node.store().memory_bytes() as u64,
         }
     }
 }

@@ -136,4 +136,6 @@ pub(crate) struct Status {
     pub(crate) last: u64,
     /// Number of the last committed entry.
     pub(crate) committed: u64,
+    /// The memory that its entries take.
+    pub(crate) memory_bytes: u64,
 }

@@ -16,6 +16,8 @@ pub(super) struct Store {
     base: (u64, u64),
     /// Invariant: their numbers rise by one.
     entries: VecDeque<Entry>,
+    /// The length of the data of all `entries`.
+    data_bytes: usize,
     hard_state: HardState,
     members: ConfState,
     /// Followers that need entries which are not here any more.
@@ -43,9 +45,11 @@ impl Store {
         let mut entries = entries.into_iter().peekable();
         let Some(first) = entries.peek() else { return };
         assert!(first.index > self.base.1, "an entry replaces a part of the snapshot");
-        self.entries.truncate((first.index - self.base.1 - 1) as usize);
+        let replaced = self.entries.drain((first.index - self.base.1 - 1) as usize..);
+        self.data_bytes -= replaced.map(|entry| entry.data.len()).sum::<usize>();
         for entry in entries {
             assert_eq!(entry.index, self.last() + 1, "an entry is missing");
+            self.data_bytes += entry.data.len();
             self.entries.push_back(entry);
         }
     }
@@ -59,9 +63,17 @@ impl Store {
             bytes <= kept_bytes
         };
         let kept = self.entries.range(..count).rev().take_while(is_kept).count();
-        if let Some(last) = self.entries.drain(..count - kept).next_back() {
-            self.base = (last.term, last.index);
+        for entry in self.entries.drain(..count - kept) {
+            self.base = (entry.term, entry.index);
+            self.data_bytes -= entry.data.len();
         }
+    }
+
+    /// An estimate of the memory that the entries take.
+    pub(super) fn memory_bytes(&self) -> usize {
+        /// For the reference count of the data, and the head of the message or batch that contains them.
+        const OVERHEAD_BYTES: usize = 64;
+        self.data_bytes + self.entries.len() * OVERHEAD_BYTES + self.entries.capacity() * size_of::<Entry>()
     }
 
     /// The followers that need a snapshot, since the last call.
@@ -141,6 +153,8 @@ mod tests {
         store.compact(8, 2 * (1000 + ENTRY_BYTES));
         assert_eq!((store.first_index(), store.last()), (Ok(7), 10));
         assert_eq!((store.term(6), store.term(5)), (Ok(1), Err(Error::Store(StorageError::Compacted))));
+        store.append([entry(9), entry(10)]);
+        assert_eq!(store.data_bytes, 4000);
         store.compact(10, 0);
         assert_eq!((store.first_index(), store.last()), (Ok(11), 10));
     }

@@ -291,7 +291,6 @@ impl Cluster {
         result
     }
 
-    #[cfg(test)]
     pub(super) fn status(&self) -> Status {
         self.state.lock().status
     }

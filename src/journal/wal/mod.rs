@@ -545,6 +545,10 @@ impl Journal for Wal {
         self.failure().or_else(|| self.shared.is_lost().then(|| NO_SPACE.to_owned())).map_or(Ok(()), Err)
     }
 
+    fn memory_bytes(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.status().memory_bytes)
+    }
+
     fn sync_soon(&mut self) {
         self.shared.sync_soon();
     }

@@ -364,6 +364,8 @@ impl Writer {
                 queue.records = 0;
                 std::mem::swap(&mut queue.batch, &mut self.batch);
                 let batch = if self.batch.len() > KEPT_BYTES {
+                    // Spare capacity would count for `maxmemory`.
+                    self.batch.shrink_to_fit();
                     Bytes::from(std::mem::replace(&mut self.batch, vec![0; BATCH_HEAD])).slice(BATCH_HEAD..)
                 } else {
                     Bytes::copy_from_slice(&self.batch[BATCH_HEAD..])

@@ -273,5 +273,7 @@ pub(super) async fn read_frame(reader: &mut (impl AsyncRead + Unpin), bytes_max:
             yield_now().await;
         }
     }
+    // The log keeps the entries in this buffer, and spare capacity would count for `maxmemory`.
+    message.shrink_to_fit();
     Ok(message.into())
 }

@@ -109,8 +109,8 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
         page.line(&format!("{name}_ratio"), format_args!("{:.2}", figures.fragmentation()));
         page.line(&format!("{name}_bytes"), figures.unused());
     }
+    page.line("mem_not_counted_for_evict", engine.journal.memory_bytes());
     page.constants(&[
-        ("mem_not_counted_for_evict", "0"),
         ("mem_replication_backlog", "0"),
         ("mem_total_replication_buffers", "0"),
         ("mem_clients_slaves", "0"),
