@@ -1,6 +1,7 @@
 //! LOCK over real sockets: clients that end in different ways, and a server that restarts.
 
-use crate::harness::{Connection, Scratch, Server};
+use crate::harness::{Connection, Scratch, Server, send_signal};
+use nix::sys::signal::Signal;
 use std::time::{Duration, Instant};
 
 /// Less than any lease in these tests.
@@ -52,6 +53,26 @@ fn a_session_lock_outlives_a_connection_that_sent_an_invalid_request() {
 }
 
 #[test]
+fn a_session_lock_outlives_a_connection_that_gave_up_its_renewal() {
+    for is_paused in [false, true] {
+        let server = Server::start(&["--lock-session-timeout", "600"]);
+        let mut holder = server.connect();
+        let held = holder.ask("LOCK lock a SESSION");
+        if is_paused {
+            assert_eq!(holder.ask("CLIENT PAUSE 500 WRITE"), "+OK");
+        }
+        send_signal(server.pid(), Signal::SIGSTOP);
+        // Time for all threads to stop.
+        std::thread::sleep(Duration::from_millis(200));
+        holder.send("LOCK lock a SESSION XX");
+        drop(holder);
+        send_signal(server.pid(), Signal::SIGCONT);
+        assert_eq!(server.connect().ask("LOCK lock b PX 1000 BLOCK 500"), "nil");
+        assert_eq!(server.connect().ask("LOCK lock a SESSION XX"), held);
+    }
+}
+
+#[test]
 fn a_waiting_client_that_ends_gets_no_lock() {
     let server = Server::start(&[]);
     let (mut holder, mut second, mut third) = (server.connect(), server.connect(), server.connect());
@@ -86,9 +107,10 @@ fn locks_and_tokens_survive_a_killed_server() {
     assert_eq!(token(&a.ask("LOCK leased a PX 60000 XX")), leased);
     assert_eq!(token(&a.ask("LOCK session a SESSION")), session);
     assert!(token(&b.ask("LOCK free b PX 60000")) > session);
-    // The restart has ended the session, and the owner has begun another.
-    assert_eq!(b.ask_within("LOCK session b PX 60000 BLOCK 0", Duration::from_millis(100)), None);
+    // The owner may have given up this connection, and still has time for another one.
     drop(a);
+    assert_eq!(b.ask_within("LOCK session b PX 60000 BLOCK 0", Duration::from_millis(100)), None);
+    assert_eq!(server.connect().ask("UNLOCK session a"), ":1");
     token(&b.reply_within(SOON).expect("the lock"));
 }
 

@@ -177,6 +177,8 @@ pub(super) struct Connection {
     was_backlogged: bool,
     /// The connection has read ahead up to the end of its input.
     has_read_all: bool,
+    /// The last turn has run LOCK with SESSION or BLOCK.
+    has_run_lock: bool,
     /// The connection closes when its output is sent. It reads nothing more.
     closing: bool,
 }
@@ -206,6 +208,7 @@ impl Connection {
             may_have_request: false,
             was_backlogged: false,
             has_read_all: false,
+            has_run_lock: false,
             closing: false,
         }
     }
@@ -362,11 +365,13 @@ impl Connection {
                     return Poll::Ready(true);
                 }
                 Poll::Ready(Ok(0)) => {
+                    self.note_given_up_request();
                     self.closing = self.has_delayed_replies();
                     return Poll::Ready(self.closing);
                 }
                 Poll::Ready(Ok(count)) => count,
                 Poll::Ready(Err(error)) => {
+                    self.note_given_up_request();
                     self.link.note_error(&error);
                     return Poll::Ready(false);
                 }
@@ -396,6 +401,14 @@ impl Connection {
             }
             Poll::Ready(true)
         })
+    }
+
+    /// Must be called when the client has closed the connection. It keeps its session locks if it has not waited for
+    /// the reply to LOCK, or for the end of a pause: after a timeout, libraries repeat a request on a new connection.
+    fn note_given_up_request(&self) {
+        if self.has_run_lock && self.link.has_output() || self.session().has(SessionFlags::PAUSED) {
+            self.session().set_flags(SessionFlags::INTERRUPTED);
+        }
     }
 
     /// Whether a client that has closed its sending side must still get replies, because they wait for the journal or
@@ -448,7 +461,8 @@ impl Connection {
                 let unsent = engine.finish_turn(&mut self.client);
                 shared.unlock(engine, self.session(), done.0 == Stopped::TurnLimit);
                 self.queue_replies(unsent);
-                if self.session().has(SessionFlags::NEEDS_KEEPALIVE) {
+                self.has_run_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE);
+                if self.has_run_lock {
                     self.session().clear_flags(SessionFlags::NEEDS_KEEPALIVE);
                     self.link.shorten_keepalive(&shared);
                 }

@@ -8,9 +8,8 @@
 //! If the connection was [interrupted](crate::session::SessionFlags::INTERRUPTED), the client may still work. Then the
 //! engine releases the locks after `lock-session-timeout`.
 //!
-//! A lock that its owner has renewed on other connections lasts until the last of them ends. So it does not matter in
-//! which order the server reads a repeated request and notices that the first connection is broken. All
-//! connections before a restart count as one interrupted session.
+//! A lock that its owner has renewed on other connections lasts until the last of them ends. All connections before a
+//! restart count as one interrupted session.
 
 use crate::command::lock;
 use crate::engine::Engine;
