@@ -193,3 +193,13 @@ fn log_in_memory_does_not_count_for_maxmemory() {
     let accepted = (0..600).take_while(|nth| client.ask(&format!("SET {nth} {value}")) == "+OK").count();
     assert!((200..420).contains(&accepted), "{accepted} values fit into 20 MB");
 }
+
+#[test]
+fn sentinel_port_closes_a_stranger_after_many_requests() {
+    let mut cluster = Cluster::new("sentinel-flood", vec!["--requirepass".to_owned(), "secret".to_owned()]);
+    cluster.start_node(0);
+    let mut stranger = Connection::to(cluster.sentinel_ports[0]);
+    stranger.try_send_raw(&b"a\n".repeat(10_000));
+    let replies = (0..10_000).map_while(|_| stranger.reply_within(SOON)).count();
+    assert!(replies < 2000, "{replies} replies");
+}

@@ -186,9 +186,7 @@ impl Cluster {
             return Ok(());
         }
         stream.flush().await?;
-        let (cluster, shared) = (Arc::clone(self), Arc::clone(&acceptor.shared));
-        // On another thread, because it may wait for the engine, and heartbeats must not.
-        self.sentinel_runtime.spawn(async move { operations::accept(stream, &cluster, &shared).await }).await?
+        operations::accept(stream, self, &acceptor.shared).await
     }
 }
 

@@ -147,6 +147,8 @@ pub(in crate::server) struct Cluster {
     runtime: Handle,
     /// The thread of the Sentinel port. It serves clients and administrators while a slow script blocks I/O threads.
     sentinel_runtime: Handle,
+    /// The thread that runs operations. All requests wait during a FAILOVER, so no client may delay it.
+    operations_runtime: Handle,
     /// The thread that accepts clients, and forwards them to the leader.
     forwarding_runtime: Handle,
 }
@@ -205,6 +207,7 @@ impl Cluster {
             announced_stops: Mutex::default(),
             runtime: start("cluster")?,
             sentinel_runtime: start("sentinel")?,
+            operations_runtime: start("operations")?,
             forwarding_runtime: start("forwarding")?,
         }))
     }

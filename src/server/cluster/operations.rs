@@ -157,9 +157,9 @@ impl Operation {
     /// stopped midway, requests would wait forever.
     async fn run_here(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Vec<u8> {
         let (run, args) = (self.run, Owned::new(&argv[self.name.len()..]));
-        let (cluster, shared) = (Arc::clone(cluster), Arc::clone(shared));
+        let (runtime, cluster, shared) = (&cluster.operations_runtime, Arc::clone(cluster), Arc::clone(shared));
         let task =
-            tokio::spawn(async move { run(Request { cluster: &cluster, shared: &shared, args: &args.argv() }).await });
+            runtime.spawn(async move { run(Request { cluster: &cluster, shared: &shared, args: &args.argv() }).await });
         let result = task.await.unwrap_or(Err(CommandError::Text("ERR The server is shutting down")));
         result.unwrap_or_else(|error| encode_error(&error))
     }

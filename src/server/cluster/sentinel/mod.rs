@@ -13,7 +13,7 @@ pub(super) use view::NamedLeader;
 use super::Cluster;
 use super::forwarding::{LEADER_TIMEOUT, Stream, open, session_timeout};
 use super::operations::encode_error;
-use crate::engine::Flow;
+use crate::engine::{Flow, UNAUTHENTICATED_OUTPUT_MAX};
 use crate::journal::{NodeHandle, NodeId};
 use crate::resp::{Limits, Parsed, Parser};
 use crate::server::acceptor::{Acceptor, NewClient};
@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::select;
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use view::View;
 
@@ -70,6 +71,7 @@ async fn serve_requests(
     let mut last = *named.borrow_and_update();
     let mut closes = cluster.closes_clients.subscribe();
     let (mut parser, mut input, mut buffer) = (Parser::new(), Vec::new(), [0; 1024]);
+    let mut bytes_without_login = 0;
     loop {
         let mut reply = Vec::new();
         select! {
@@ -93,13 +95,7 @@ async fn serve_requests(
         }
         let mut used = 0;
         loop {
-            let limits = Limits {
-                max_multibulk: ARGS_MAX,
-                proto_max_bulk_len: ARG_BYTES_MAX,
-                authenticated: client.is_authenticated(),
-                ..Limits::default()
-            };
-            match parser.parse(&input[used..], &limits) {
+            match parser.parse(&input[used..], &limits(&client)) {
                 Ok(Parsed::Incomplete) => break,
                 Ok(Parsed::Empty { consumed }) => used += consumed,
                 Ok(Parsed::Request { consumed }) => {
@@ -113,7 +109,8 @@ async fn serve_requests(
                             Ok(operation) => reply.extend(operation.run(&argv, cluster, shared).await),
                             Err(error) => reply.extend(encode_error(&error)),
                         }
-                    } else if client.execute(&argv, &cluster.view(), &shared.busy_handler, &mut reply) == Flow::Close {
+                    } else if client.execute(&argv, || cluster.view(), &shared.busy_handler, &mut reply) == Flow::Close
+                    {
                         return stream.write_all(&reply).await;
                     }
                     used += consumed;
@@ -124,7 +121,18 @@ async fn serve_requests(
         input.drain(..used);
         stream.write_all(&reply).await?;
         stream.flush().await?;
+        bytes_without_login += if client.is_authenticated() { 0 } else { reply.len() };
+        if bytes_without_login > UNAUTHENTICATED_OUTPUT_MAX {
+            return Ok(());
+        }
+        // Otherwise this client could send thousands of requests before others are served.
+        yield_now().await;
     }
+}
+
+fn limits(client: &Subscriber) -> Limits {
+    let authenticated = client.is_authenticated();
+    Limits { max_multibulk: ARGS_MAX, proto_max_bulk_len: ARG_BYTES_MAX, authenticated, ..Limits::default() }
 }
 
 impl Cluster {

@@ -60,7 +60,13 @@ impl Subscriber {
     }
 
     /// Replies to one request.
-    pub(super) fn execute(&mut self, argv: &[&[u8]], view: &View, handler: &BusyHandler, reply: &mut Vec<u8>) -> Flow {
+    pub(super) fn execute(
+        &mut self,
+        argv: &[&[u8]],
+        view: impl Fn() -> View,
+        handler: &BusyHandler,
+        reply: &mut Vec<u8>,
+    ) -> Flow {
         let out = &mut Encoder::new(reply, self.client.resp3);
         self.run(argv, view, handler, out).unwrap_or_else(|error| {
             out.error(&error.wire_text());
@@ -68,7 +74,13 @@ impl Subscriber {
         })
     }
 
-    fn run(&mut self, argv: &[&[u8]], view: &View, handler: &BusyHandler, out: &mut dyn Sink) -> ServerResult {
+    fn run(
+        &mut self,
+        argv: &[&[u8]],
+        view: impl Fn() -> View,
+        handler: &BusyHandler,
+        out: &mut dyn Sink,
+    ) -> ServerResult {
         if let Some(closed) = refuse_http(&self.client, argv) {
             return Ok(closed);
         }
@@ -99,8 +111,8 @@ impl Subscriber {
                 out.array(1);
                 out.bulk(MASTER_NAME.as_bytes());
             }
-            (b"INFO", _) => out.verbatim(b"txt", info(view).as_bytes()),
-            (b"SENTINEL", [word, names @ ..]) => sentinel(word, names, view, out)?,
+            (b"INFO", _) => out.verbatim(b"txt", info(&view()).as_bytes()),
+            (b"SENTINEL", [word, names @ ..]) => sentinel(word, names, &view(), out)?,
             (b"SUBSCRIBE" | b"PSUBSCRIBE", [_, ..]) | (b"UNSUBSCRIBE" | b"PUNSUBSCRIBE", _) => {
                 self.subscribe(&name, &argv[1..], out)?;
             }
@@ -337,7 +349,7 @@ mod tests {
         let handler = Stage::with_options(&["--requirepass", "secret"]).engine.busy_handler();
         let reply = |request: &&str| {
             let (argv, mut reply): (Vec<&[u8]>, _) = (request.split(' ').map(str::as_bytes).collect(), Vec::new());
-            client.execute(&argv, view, &handler, &mut reply);
+            client.execute(&argv, || view.clone(), &handler, &mut reply);
             text(&reply)
         };
         requests.iter().map(reply).collect()
@@ -352,7 +364,7 @@ mod tests {
             let mut client = Subscriber::new(Client::new(session, false));
             let login: Vec<&[u8]> = login.iter().flat_map(|login| login.split(' ')).map(str::as_bytes).collect();
             if !login.is_empty() {
-                client.execute(&login, &view(2), &handler, &mut Vec::new());
+                client.execute(&login, || view(2), &handler, &mut Vec::new());
             }
             client.operation(&[b"failover"], &handler).map(|found| found.map(drop).map_err(|error| error.to_string()))
         };

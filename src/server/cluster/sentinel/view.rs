@@ -46,7 +46,7 @@ impl NamedLeader {
 }
 
 /// The cluster as this node knows it.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct View {
     pub(super) own: NodeId,
     /// Empty until the cluster is founded.
