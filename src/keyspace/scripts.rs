@@ -6,8 +6,7 @@
 
 use super::recorder::Recorder;
 use ahash::AHashMap;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The maximum number of scripts of EVAL.
@@ -83,12 +82,16 @@ struct UsedScript {
     text: Arc<[u8]>,
     /// Greater than that of all scripts that were used earlier.
     used: u64,
+    /// Its key in [`ScriptSet::by_use`]: an earlier value of `used`.
+    listed: u64,
 }
 
 /// The scripts of one [`ScriptSource`].
 #[derive(Debug, Default)]
 struct ScriptSet {
     by_sha: AHashMap<Box<[u8]>, UsedScript>,
+    /// The names of all scripts. Only [`ScriptSet::excess`] corrects their order, so that a use is cheap.
+    by_use: BTreeMap<u64, Box<[u8]>>,
     text_bytes: usize,
 }
 
@@ -142,7 +145,7 @@ impl Scripts {
         }
         self.change(recorder, ScriptChange::Add { sha, text, source });
         let count_max = if source == ScriptSource::Load { LOADED_MAX } else { EVALUATED_MAX };
-        for oldest in self.set_of(source).excess(count_max, bytes_max) {
+        while let Some(oldest) = self.set_of(source).excess(count_max, bytes_max) {
             self.change(recorder, ScriptChange::Remove(&oldest));
         }
     }
@@ -155,9 +158,10 @@ impl Scripts {
             ScriptChange::Add { sha, text, source } => {
                 self.remove(sha);
                 self.uses += 1;
-                let script = UsedScript { text: text.into(), used: self.uses };
+                let script = UsedScript { text: text.into(), used: self.uses, listed: self.uses };
                 let set = self.set_of(source);
                 set.text_bytes += text.len();
+                set.by_use.insert(script.listed, sha.into());
                 set.by_sha.insert(sha.into(), script);
             }
             ScriptChange::Remove(sha) => self.remove(sha),
@@ -171,24 +175,28 @@ impl Scripts {
 
     fn remove(&mut self, sha: &[u8]) {
         for set in [&mut self.loaded, &mut self.evaluated] {
-            set.text_bytes -= set.by_sha.remove(sha).map_or(0, |script| script.text.len());
+            if let Some(script) = set.by_sha.remove(sha) {
+                set.by_use.remove(&script.listed);
+                set.text_bytes -= script.text.len();
+            }
         }
     }
 }
 
 impl ScriptSet {
-    /// The least recently used scripts, without which the set meets both limits. O(scripts) if there are any.
-    fn excess(&self, count_max: usize, bytes_max: usize) -> Vec<Box<[u8]>> {
-        let (mut excess, mut bytes) = (Vec::new(), self.text_bytes);
-        let mut by_age: Option<BinaryHeap<_>> = None;
-        let scripts = || self.by_sha.iter().map(|(sha, script)| (Reverse(script.used), script.text.len(), sha));
-        while (self.by_sha.len() - excess.len() > count_max || bytes > bytes_max)
-            && let Some((_, text_bytes, sha)) = by_age.get_or_insert_with(|| scripts().collect()).pop()
-        {
-            excess.push(sha.clone());
-            bytes -= text_bytes;
+    /// The least recently used script if the set exceeds a limit. Amortized O(log(scripts)).
+    fn excess(&mut self, count_max: usize, bytes_max: usize) -> Option<Box<[u8]>> {
+        while self.by_sha.len() > count_max || self.text_bytes > bytes_max {
+            let first = self.by_use.first_entry()?;
+            let script = self.by_sha.get_mut(first.get()).expect("both maps name the same scripts");
+            if script.listed == script.used {
+                return Some(first.get().clone());
+            }
+            let sha = first.remove();
+            script.listed = script.used;
+            self.by_use.insert(script.listed, sha);
         }
-        excess
+        None
     }
 }
 
@@ -245,7 +253,10 @@ mod tests {
     #[test]
     fn number_of_loaded_scripts_is_limited() {
         let mut scripts = Scripts::default();
-        (0..=LOADED_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
-        assert!(!scripts.contains(b"0") && scripts.contains(b"1"));
+        let clock = crate::time::Clock::system();
+        let start = clock.now();
+        (0..=50_000 + LOADED_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
+        assert!(!scripts.contains(b"50000") && scripts.contains(b"50001"));
+        assert!(clock.now().since(start) < 20_000, "a removal does not visit all scripts");
     }
 }
