@@ -66,7 +66,8 @@ impl Engine {
         self.apply_wall_clock_step();
     }
 
-    fn log_clock(&mut self) {
+    /// Logs the server time and the offset of the wall clock.
+    pub(super) fn log_clock(&mut self) {
         let offset_ms = self.replica.state.wall_offset_ms().to_string();
         self.replica.recorder.log(0, &[b"CLOCK", offset_ms.as_bytes()]);
         self.finish_command();

@@ -6,7 +6,7 @@
 //!    other node leads, this server leads again and runs them.
 
 use super::Engine;
-use crate::journal::NodeId;
+use crate::journal::{NodeId, WriteClass};
 
 impl Engine {
     /// Makes all requests wait until [`Engine::end_transfer`].
@@ -14,8 +14,11 @@ impl Engine {
         self.local.pause.set_transferring(true);
         if self.leads() {
             self.replica.read_clock();
-            // The next leader continues from this time.
-            self.log_time();
+            // The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer
+            // wheels, and they would stand still if it led again at an earlier time.
+            if self.journal.check_space(WriteClass::Release).is_ok() {
+                self.log_clock();
+            }
             // Once the other nodes have confirmed this, no reply waits for an earlier confirmation.
             self.journal.confirm_leadership();
         }

@@ -83,6 +83,10 @@ impl Engine {
             return Ok(());
         }
         self.replica.promote(term);
+        // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
+        for session in self.local.pause.end() {
+            self.wake(&session);
+        }
         self.forget_compiled_scripts();
         self.restart_session_locks();
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());

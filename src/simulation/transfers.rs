@@ -49,3 +49,32 @@ fn the_leader_continues_if_no_other_node_is_elected() {
         assert_eq!(world.ask(leader, "b", "DEL lock").as_deref(), Some(":1"));
     }
 }
+
+#[test]
+fn keys_expire_when_a_node_leads_again_after_an_idle_time() {
+    let mut world = World::new(0);
+    let first = world.wait_for_leader(None);
+    // The timer runs at the end of the pause.
+    assert_eq!(world.ask(first, "a", "CLIENT PAUSE 20000 WRITE").as_deref(), Some("+OK"));
+    world.pass(21_000);
+    for (from, to) in [(first, first % 3 + 1), (first % 3 + 1, first)] {
+        world.transfer_leadership(from, to);
+        world.pass(1000);
+        assert_eq!(world.leader(), Some(to));
+    }
+    assert_eq!(world.ask(first, "b", "SET lock b PX 100").as_deref(), Some("+OK"));
+    world.pass(200);
+    assert_eq!(world.ask(first, "b", "DBSIZE").as_deref(), Some(":0"));
+}
+
+#[test]
+fn a_pause_ends_with_the_leadership() {
+    let mut world = World::new(0);
+    let first = world.wait_for_leader(None);
+    assert_eq!(world.ask(first, "a", "CLIENT PAUSE 600000 WRITE").as_deref(), Some("+OK"));
+    for (from, to) in [(first, first % 3 + 1), (first % 3 + 1, first)] {
+        world.transfer_leadership(from, to);
+        world.pass(1000);
+    }
+    assert_eq!(world.ask(first, "b", "SET lock b").as_deref(), Some("+OK"));
+}
