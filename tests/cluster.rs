@@ -29,7 +29,6 @@ impl Cluster {
     pub(crate) fn start(name: &str, options: Vec<String>) -> Self {
         let mut cluster = Self::new(name, options);
         (0..3).for_each(|node| cluster.start_node(node));
-        cluster.sentinel_ports.iter().for_each(|port| crate::harness::wait_for_listener(*port));
         cluster
     }
 
@@ -60,6 +59,8 @@ impl Cluster {
         let dir = self.dir.path().join(node.to_string());
         std::fs::create_dir_all(&dir).expect("a directory");
         self.nodes[node] = Some(self.spawn(node, dir.to_str().expect("a plain name"), "secret"));
+        // The node opens this port last.
+        crate::harness::wait_for_listener(self.sentinel_ports[node]);
     }
 
     fn spawn(&self, node: usize, dir: &str, secret: &str) -> Server {
