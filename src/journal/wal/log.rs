@@ -391,7 +391,12 @@ impl Log {
 
     /// Notes in the manifest where the log ends. The caller writes nothing after that.
     pub(super) fn end(&mut self) -> io::Result<()> {
-        self.manifest.end(self.last())
+        self.manifest.update(|parts| parts.last = self.last())
+    }
+
+    /// See [`Manifest::mark_if_moved`].
+    pub(super) fn mark_if_moved(&self) -> io::Result<()> {
+        self.manifest.mark_if_moved()
     }
 }
 

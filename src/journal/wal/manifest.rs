@@ -267,15 +267,11 @@ impl Manifest {
         state.file.as_ref().map_or(Some(false), |file| self.disk.has(MANIFEST, &**file).ok().map(|has| !has))
     }
 
-    /// Notes that the log is closed after record `last`. If someone has moved its directory, the server writes its
-    /// later changes to the old path. So a start in the moved directory needs `--repair`.
-    pub(super) fn end(&self, last: u64) -> io::Result<()> {
+    /// Must be called when the log ends. If someone has moved its directory, the server writes its later changes to the
+    /// old path. So this marks the log as incomplete.
+    pub(super) fn mark_if_moved(&self) -> io::Result<()> {
         let is_moved = self.is_moved(&self.state.lock()) == Some(true);
-        self.update(|parts| {
-            parts.last = last;
-            // A node of a cluster ends instead.
-            parts.lacks_records |= is_moved && parts.ballot == Ballot::default();
-        })
+        if is_moved { self.update(|parts| parts.lacks_records = true) } else { Ok(()) }
     }
 
     /// The name of a file that someone has truncated or overwritten. Reads only a few bytes of each file.

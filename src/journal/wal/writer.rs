@@ -259,7 +259,15 @@ impl Writer {
         if let Err(error) = &done {
             self.shared.fail(error);
         }
-        done.is_ok() && task != Task::End
+        let continues = done.is_ok() && task != Task::End;
+        // A node of a cluster stops, and writes no new log.
+        if !continues
+            && self.member.is_none()
+            && let Err(error) = self.log.mark_if_moved()
+        {
+            log_warning(&format!("Cannot mark the moved log as incomplete: {error}"));
+        }
+        continues
     }
 
     fn end(&mut self) -> io::Result<()> {
