@@ -8,8 +8,8 @@
 //! A single server loses entries only if its disk has no space for them.
 //!
 //! In a cluster the journal reports a loss when this server is no longer the leader. The server then follows: it
-//! applies the entries of the new leader, runs no command, and leads again when it is elected. The journal of a cluster
-//! also contains the scripts, and what ACL and CONFIG SET have changed for all nodes.
+//! applies the entries of the new leader, runs no command, and leads again when it is elected. That ends CLIENT PAUSE.
+//! The journal of a cluster also contains the scripts, and what ACL and CONFIG SET have changed for all nodes.
 
 use super::Engine;
 use super::blocked_clients::BlockedClients;
@@ -83,9 +83,9 @@ impl Engine {
             return Ok(());
         }
         self.replica.promote(term);
-        // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
-        for session in self.local.pause.end() {
-            self.wake(&session);
+        if !self.local.pause.is_transferring() {
+            // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
+            self.local.pause.end().iter().for_each(|session| self.wake(session));
         }
         self.forget_compiled_scripts();
         self.restart_session_locks();

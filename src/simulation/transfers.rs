@@ -54,8 +54,9 @@ fn the_leader_continues_if_no_other_node_is_elected() {
 fn keys_expire_when_a_node_leads_again_after_an_idle_time() {
     let mut world = World::new(0);
     let first = world.wait_for_leader(None);
-    // The timer runs at the end of the pause.
-    assert_eq!(world.ask(first, "a", "CLIENT PAUSE 20000 WRITE").as_deref(), Some("+OK"));
+    assert_eq!(world.ask(first, "a", "SET other a").as_deref(), Some("+OK"));
+    // The timer runs at the end of this wait.
+    world.request(first, "a", "BLPOP list 20");
     world.pass(21_000);
     for (from, to) in [(first, first % 3 + 1), (first % 3 + 1, first)] {
         world.transfer_leadership(from, to);
@@ -64,7 +65,7 @@ fn keys_expire_when_a_node_leads_again_after_an_idle_time() {
     }
     assert_eq!(world.ask(first, "b", "SET lock b PX 100").as_deref(), Some("+OK"));
     world.pass(200);
-    assert_eq!(world.ask(first, "b", "DBSIZE").as_deref(), Some(":0"));
+    assert_eq!(world.ask(first, "b", "DBSIZE").as_deref(), Some(":1"));
 }
 
 #[test]
