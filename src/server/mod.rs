@@ -94,7 +94,7 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
         listeners.serve(&shared, &handles, &process.listeners)?;
         if let Some(cluster) = &shared.cluster {
             cluster.form(&shared);
-            tokio::spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(&shared)));
+            cluster.operations_runtime().spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(&shared)));
             let (shared, listeners) = (Arc::clone(&shared), Arc::clone(&process.listeners));
             cluster.sentinel_runtime().spawn_blocking(move || cluster::follow_certificates(&shared, &listeners));
         }

@@ -115,7 +115,7 @@ fn doctor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let limit = cx.engine.local.config.maxmemory_bytes;
     let figures = memory_figures(cx.engine);
     let mut findings = Vec::new();
-    if limit > 0 && figures.used > limit / 10 * 9 {
+    if limit > 0 && figures.used.saturating_sub(cx.engine.journal.memory_bytes()) > limit / 10 * 9 {
         findings.push("more than 90 % of maxmemory is used; above maxmemory the server refuses writes");
     }
     if figures.peak > figures.used / 2 * 3 {

@@ -290,14 +290,15 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a client has left if its connection ends with `error`. One that has sent invalid TLS data has not. Nor has a
-/// silent one if `lock-session-timeout` has grown since it connected, as it can while this node catches up.
+/// Whether a client has left if its connection ends with `error`. False after invalid TLS data. Also false after
+/// silence if `lock-session-timeout` has grown since the client connected, as it can while this node catches up.
 fn has_left(error: &io::Error, has_timeout_grown: bool) -> bool {
-    use io::ErrorKind::{HostUnreachable, InvalidData, NetworkUnreachable, TimedOut};
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, InvalidData, NotConnected, UnexpectedEof};
     match error.kind() {
+        BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof => true,
         InvalidData => false,
-        TimedOut | HostUnreachable | NetworkUnreachable => !has_timeout_grown,
-        _ => true,
+        // After silence, Linux reports a timeout or the last error of ICMP.
+        _ => !has_timeout_grown,
     }
 }
 
@@ -305,8 +306,8 @@ fn has_left(error: &io::Error, has_timeout_grown: bool) -> bool {
 /// does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns
 /// if the future of `give_up` completes while the leader sends nothing.
 ///
-/// After an error, it closes the connection to the leader normally only if the client `has_left`. Otherwise the leader
-/// gets a reset, and keeps the session locks of the client.
+/// After an error, this function closes the connection to the leader normally only if the client `has_left`. Otherwise
+/// the leader gets a reset, and keeps the session locks of the client.
 async fn relay<F: Future<Output = ()>>(
     client: impl Stream,
     leader: impl Stream,

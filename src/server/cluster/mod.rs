@@ -231,6 +231,11 @@ impl Cluster {
         &self.runtime
     }
 
+    /// The thread that runs operations.
+    pub(in crate::server) fn operations_runtime(&self) -> &Handle {
+        &self.operations_runtime
+    }
+
     /// The thread of the Sentinel port.
     pub(in crate::server) fn sentinel_runtime(&self) -> &Handle {
         &self.sentinel_runtime
