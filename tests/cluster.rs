@@ -59,8 +59,13 @@ impl Cluster {
         let dir = self.dir.path().join(node.to_string());
         std::fs::create_dir_all(&dir).expect("a directory");
         self.nodes[node] = Some(self.spawn(node, dir.to_str().expect("a plain name"), "secret"));
-        // The node opens this port last.
-        crate::harness::wait_for_listener(self.sentinel_ports[node]);
+        // The node opens this port last. A node that was removed may end before that.
+        let deadline = Instant::now() + SOON;
+        while TcpStream::connect(("127.0.0.1", self.sentinel_ports[node])).is_err()
+            && self.nodes[node].as_mut().is_some_and(|server| server.end_within(Duration::from_millis(10)).is_none())
+        {
+            assert!(Instant::now() < deadline, "the node does not listen");
+        }
     }
 
     fn spawn(&self, node: usize, dir: &str, secret: &str) -> Server {

@@ -199,6 +199,7 @@ fn sentinel_port_closes_a_stranger_after_many_requests() {
     let mut cluster = Cluster::new("sentinel-flood", vec!["--requirepass".to_owned(), "secret".to_owned()]);
     cluster.start_node(0);
     let mut stranger = Connection::to(cluster.sentinel_ports[0]);
+    assert!(stranger.ask("PING").starts_with("-NOAUTH"));
     stranger.try_send_raw(&b"a\n".repeat(10_000));
     let replies = (0..10_000).map_while(|_| stranger.reply_within(SOON)).count();
     assert!(replies < 2000, "{replies} replies");

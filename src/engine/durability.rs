@@ -420,8 +420,8 @@ impl Engine {
         }
     }
 
-    /// DEBUG LOADAOF: rebuilds State from the log, as a restart does. Sends no notifications about changed keys. Only
-    /// copies State in a cluster, or if the log lacks changes, for example because the disk is full.
+    /// DEBUG LOADAOF: rebuilds State from the log, as a restart does. Sends no notifications about changed keys. In
+    /// a cluster, or if the log lacks changes, copies State instead.
     ///
     /// # Errors
     /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.

@@ -15,7 +15,7 @@ impl Engine {
         if self.leads() {
             self.replica.read_clock();
             // The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer
-            // wheels, and they would stand still if it led again at an earlier time.
+            // wheels, and no key would expire if it led again at an earlier time.
             if self.journal.check_space(WriteClass::Release).is_ok() {
                 self.log_clock();
             }

@@ -82,15 +82,15 @@ struct UsedScript {
     text: Arc<[u8]>,
     /// Greater than that of all scripts that were used earlier.
     used: u64,
-    /// Its key in [`ScriptSet::by_use`]: an earlier value of `used`.
-    listed: u64,
+    /// The key of this script in [`ScriptSet::by_use`]: an earlier value of `used`.
+    indexed_use: u64,
 }
 
 /// The scripts of one [`ScriptSource`].
 #[derive(Debug, Default)]
 struct ScriptSet {
     by_sha: AHashMap<Box<[u8]>, UsedScript>,
-    /// The names of all scripts. Only [`ScriptSet::excess`] corrects their order, so that a use is cheap.
+    /// The names of all scripts. Only a removal corrects their order, so that a use is cheap.
     by_use: BTreeMap<u64, Box<[u8]>>,
     text_bytes: usize,
 }
@@ -145,7 +145,7 @@ impl Scripts {
         }
         self.change(recorder, ScriptChange::Add { sha, text, source });
         let count_max = if source == ScriptSource::Load { LOADED_MAX } else { EVALUATED_MAX };
-        while let Some(oldest) = self.set_of(source).excess(count_max, bytes_max) {
+        while let Some(oldest) = self.set_of(source).find_excess_script(count_max, bytes_max) {
             self.change(recorder, ScriptChange::Remove(&oldest));
         }
     }
@@ -158,10 +158,10 @@ impl Scripts {
             ScriptChange::Add { sha, text, source } => {
                 self.remove(sha);
                 self.uses += 1;
-                let script = UsedScript { text: text.into(), used: self.uses, listed: self.uses };
+                let script = UsedScript { text: text.into(), used: self.uses, indexed_use: self.uses };
                 let set = self.set_of(source);
                 set.text_bytes += text.len();
-                set.by_use.insert(script.listed, sha.into());
+                set.by_use.insert(script.indexed_use, sha.into());
                 set.by_sha.insert(sha.into(), script);
             }
             ScriptChange::Remove(sha) => self.remove(sha),
@@ -176,7 +176,7 @@ impl Scripts {
     fn remove(&mut self, sha: &[u8]) {
         for set in [&mut self.loaded, &mut self.evaluated] {
             if let Some(script) = set.by_sha.remove(sha) {
-                set.by_use.remove(&script.listed);
+                set.by_use.remove(&script.indexed_use);
                 set.text_bytes -= script.text.len();
             }
         }
@@ -185,16 +185,16 @@ impl Scripts {
 
 impl ScriptSet {
     /// The least recently used script if the set exceeds a limit. Amortized O(log(scripts)).
-    fn excess(&mut self, count_max: usize, bytes_max: usize) -> Option<Box<[u8]>> {
+    fn find_excess_script(&mut self, count_max: usize, bytes_max: usize) -> Option<Box<[u8]>> {
         while self.by_sha.len() > count_max || self.text_bytes > bytes_max {
             let first = self.by_use.first_entry()?;
             let script = self.by_sha.get_mut(first.get()).expect("both maps name the same scripts");
-            if script.listed == script.used {
+            if script.indexed_use == script.used {
                 return Some(first.get().clone());
             }
             let sha = first.remove();
-            script.listed = script.used;
-            self.by_use.insert(script.listed, sha);
+            script.indexed_use = script.used;
+            self.by_use.insert(script.indexed_use, sha);
         }
         None
     }

@@ -74,7 +74,7 @@ const REFUSED_AT_ONCE: usize = 16;
 /// do not delay them.
 const ACCEPTED_PER_ROUND: u64 = 16;
 /// A round with a slow command counts as several rounds, but at most as this many.
-const ROUNDS_MAX: i64 = 8;
+const SLOW_ROUND_WEIGHT_MAX: i64 = 8;
 
 pub(super) enum ListeningSocket {
     Tcp(TcpListener, Protocol),
@@ -105,7 +105,7 @@ impl ListeningSocket {
             let shared = &acceptor.shared;
             let start = shared.clock.now();
             tokio::task::yield_now().await;
-            let rounds = shared.clock.now().since(start).clamp(1, ROUNDS_MAX) as u64;
+            let rounds = shared.clock.now().since(start).clamp(1, SLOW_ROUND_WEIGHT_MAX) as u64;
             // At `maxclients` the count stays low, because only a few new connections can replace old ones at once.
             count = (rounds * ACCEPTED_PER_ROUND).min(shared.free_permit_count()).max(ACCEPTED_PER_ROUND);
         }

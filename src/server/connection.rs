@@ -178,7 +178,7 @@ pub(super) struct Connection {
     /// The connection has read ahead up to the end of its input.
     has_read_all: bool,
     /// The last turn has run LOCK with SESSION or BLOCK.
-    has_run_lock: bool,
+    last_turn_ran_lock: bool,
     /// The connection closes when its output is sent. It reads nothing more.
     closing: bool,
 }
@@ -208,7 +208,7 @@ impl Connection {
             may_have_request: false,
             was_backlogged: false,
             has_read_all: false,
-            has_run_lock: false,
+            last_turn_ran_lock: false,
             closing: false,
         }
     }
@@ -403,10 +403,11 @@ impl Connection {
         })
     }
 
-    /// Must be called when the client has closed the connection. It keeps its session locks if it has not waited for
-    /// the reply to LOCK, or for the end of a pause: after a timeout, libraries repeat a request on a new connection.
+    /// Must be called when the client has closed the connection. The client keeps its session locks if it has not
+    /// waited for the reply to LOCK, or for the end of a pause: after a timeout, libraries repeat a request on a new
+    /// connection.
     fn note_given_up_request(&self) {
-        if self.has_run_lock && self.link.has_output() || self.session().has(SessionFlags::PAUSED) {
+        if self.last_turn_ran_lock && self.link.has_output() || self.session().has(SessionFlags::PAUSED) {
             self.session().set_flags(SessionFlags::INTERRUPTED);
         }
     }
@@ -461,8 +462,8 @@ impl Connection {
                 let unsent = engine.finish_turn(&mut self.client);
                 shared.unlock(engine, self.session(), done.0 == Stopped::TurnLimit);
                 self.queue_replies(unsent);
-                self.has_run_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE);
-                if self.has_run_lock {
+                self.last_turn_ran_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE);
+                if self.last_turn_ran_lock {
                     self.session().clear_flags(SessionFlags::NEEDS_KEEPALIVE);
                     self.link.shorten_keepalive(&shared);
                 }

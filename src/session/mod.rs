@@ -66,8 +66,9 @@ bitflags::bitflags! {
         const SESSION_LOCK = 1 << 17;
         /// The client has got a message since it last sent RESET.
         const HAD_MESSAGES = 1 << 18;
-        /// The connection ends because a node has failed, or because it breaks a limit or a rule. Its client may still
-        /// work, so it keeps its session locks for `lock-session-timeout`, and can connect again.
+        /// The connection ends because a node has failed, because it breaks a limit or a rule, or because its client
+        /// has given up a request. The client may still work, so it keeps its session locks for
+        /// `lock-session-timeout`, and can connect again.
         const INTERRUPTED = 1 << 19;
         /// The client writes faster than the journal. The server reads and runs no further request, also during a slow
         /// script.

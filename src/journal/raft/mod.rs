@@ -136,6 +136,6 @@ pub(crate) struct Status {
     pub(crate) last: u64,
     /// Number of the last committed entry.
     pub(crate) committed: u64,
-    /// The memory that its entries take.
+    /// The memory that the entries of this node take.
     pub(crate) memory_bytes: u64,
 }

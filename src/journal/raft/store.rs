@@ -71,7 +71,7 @@ impl Store {
 
     /// An estimate of the memory that the entries take.
     pub(super) fn memory_bytes(&self) -> usize {
-        /// For the reference count of the data, and the head of the message or batch that contains them.
+        /// For the reference count of the data, and the head of the message or batch that contains the data.
         const OVERHEAD_BYTES: usize = 64;
         self.data_bytes + self.entries.len() * OVERHEAD_BYTES + self.entries.capacity() * size_of::<Entry>()
     }
