@@ -63,6 +63,19 @@ struct Hold {
     session: bool,
     /// The connections on which the owner has taken or renewed a session lock. It lasts until the last one ends.
     clients: [bool; CLIENTS],
+    /// For a session lock from before a restart: until then, the connections before the restart count as open.
+    kept_until: Option<i64>,
+}
+
+impl Hold {
+    /// Whether the server extends the lease.
+    fn is_extended(&self) -> bool {
+        self.deadline == i64::MAX
+    }
+
+    fn has_lost_all_connections(&self) -> bool {
+        self.is_extended() && self.kept_until.is_none() && !self.clients.contains(&true)
+    }
 }
 
 /// A call of LOCK that waits.
@@ -137,7 +150,8 @@ impl Model {
 
     fn take(&mut self, owner: usize) {
         assert!(self.hold.is_none(), "a lock has one holder");
-        self.hold = Some(Hold { owner, number: self.holds, deadline: 0, session: false, clients: [false; CLIENTS] });
+        let clients = [false; CLIENTS];
+        self.hold = Some(Hold { owner, number: self.holds, deadline: 0, session: false, clients, kept_until: None });
         self.holds += 1;
     }
 
@@ -147,7 +161,7 @@ impl Model {
         if hold.session {
             hold.clients[client] = true;
         } else {
-            hold.clients = [false; CLIENTS];
+            (hold.clients, hold.kept_until) = ([false; CLIENTS], None);
         }
         // The server extends a session lock while its connection lives.
         hold.deadline = lease_ms.map_or(i64::MAX, |ms| self.now + ms);
@@ -191,7 +205,8 @@ impl Model {
         self.open.retain(|open| *open != client);
         self.end_calls(|call| call.client == client);
         let Some(hold) = self.hold.as_mut() else { return };
-        if std::mem::take(&mut hold.clients[client]) && !hold.clients.contains(&true) {
+        hold.clients[client] = false;
+        if hold.has_lost_all_connections() {
             self.free();
         }
     }
@@ -203,7 +218,9 @@ impl Model {
             self.replies.insert(client, Reply::Nil);
         }
         self.queue.retain(|place| !place.calls.is_empty() || place.ends > now);
-        if self.hold.is_some_and(|hold| hold.deadline < now) {
+        let Some(hold) = self.hold.as_mut() else { return };
+        hold.kept_until.take_if(|until| *until <= now);
+        if hold.deadline < now || hold.has_lost_all_connections() {
             self.free();
         }
     }
@@ -213,6 +230,7 @@ impl Model {
         self.open.clear();
         if let Some(hold) = self.hold.as_mut().filter(|hold| hold.session) {
             (hold.clients, hold.deadline) = ([false; CLIENTS], self.now + SESSION_MS);
+            hold.kept_until = Some(hold.deadline);
         }
     }
 }
@@ -306,7 +324,7 @@ impl Pair {
         assert!(tokens.is_sorted_by(|a, b| a < b), "tokens grow: {tokens:?}");
         let left = match self.model.hold {
             None => Some(":-2".to_owned()),
-            Some(hold) if hold.clients.contains(&true) => None,
+            Some(hold) if hold.is_extended() => None,
             Some(hold) => Some(format!(":{}", hold.deadline - self.model.now)),
         };
         let ttl = self.ask("PTTL lock");
@@ -317,14 +335,26 @@ impl Pair {
     }
 }
 
+fn compare_with_model(steps: &[Step]) {
+    let mut pair = Pair::new();
+    for step in steps {
+        pair.apply(*step);
+        pair.check();
+    }
+    pair.stage.assert_replays();
+}
+
 proptest! {
     #[test]
     fn the_lock_agrees_with_a_naive_model(steps in prop::collection::vec(step(), 1..80)) {
-        let mut pair = Pair::new();
-        for step in steps {
-            pair.apply(step);
-            pair.check();
-        }
-        pair.stage.assert_replays();
+        compare_with_model(&steps);
     }
+}
+
+/// Random steps rarely contain this sequence.
+#[test]
+fn session_lock_that_is_renewed_after_a_restart_agrees_with_the_model() {
+    let lock = Step::Lock { client: 0, lease_ms: None, wait_ms: None };
+    let (close, almost) = (Step::Disconnect { client: 0 }, Step::Advance { ms: SESSION_MS - 1 });
+    compare_with_model(&[lock, Step::Restart, lock, close, almost, Step::Advance { ms: 1 }]);
 }
