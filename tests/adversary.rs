@@ -328,6 +328,7 @@ fn half_closed_client_gets_pending_replies() {
     let log = ["--appendonly", "yes", "--dir", dir.text()];
     for args in [&[][..], &log] {
         let server = Server::start(args);
+        assert_eq!(server.connect().ask("PING"), "+PONG", "the server has loaded its data");
         let mut stream = TcpStream::connect(("127.0.0.1", server.port)).expect("accepted");
         stream.write_all(&b"SET k v\r\n".repeat(1000)).expect("taken");
         stream.shutdown(Shutdown::Write).expect("half closed");

@@ -2,8 +2,12 @@
 
 use crate::harness::{Scratch, Server, command, free_port, process_status, send_signal};
 use nix::sys::signal::Signal;
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
+use std::io::Write;
+use std::net::Shutdown;
 use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -257,4 +261,30 @@ fn sample_unit_and_config_file_agree() {
     let port = free_port();
     let server = Server::start_at(port, &[&path.display().to_string(), "--port", &port.to_string()]);
     assert_eq!(server.connect().ask("CONFIG GET appendonly"), "[\"appendonly\", \"yes\"]");
+}
+
+#[test]
+fn requests_that_clients_give_up_during_the_start_do_not_run() {
+    let dir = Scratch::new("given-up");
+    let [pid_file, socket] = ["pid", "socket"].map(|name| format!("{}/{name}", dir.text()));
+    // The server writes this file after it has opened its sockets, and waits until the test reads it.
+    mkfifo(pid_file.as_str(), Mode::S_IRWXU).expect("a named pipe");
+    let server = Server::start(&["--pidfile", &pid_file, "--unixsocket", &socket]);
+    let deadline = Instant::now() + SOON;
+    while UnixStream::connect(&socket).is_err() {
+        assert!(Instant::now() < deadline, "the server does not listen");
+    }
+    let [mut closed, mut half_closed, mut waiting] = [(); 3].map(|()| server.connect());
+    let [mut unix_closed, mut unix_waiting] = [(); 2].map(|()| UnixStream::connect(&socket).expect("it listens"));
+    [&mut closed, &mut half_closed, &mut waiting].into_iter().for_each(|client| client.send("INCR count"));
+    unix_closed.write_all(b"INCR count\r\n").expect("a socket");
+    unix_waiting.write_all(b"INCR other\r\nQUIT\r\n").expect("a socket");
+    half_closed.socket.shutdown(Shutdown::Write).expect("a socket");
+    drop((closed, unix_closed));
+
+    std::fs::read(&pid_file).expect("the pid");
+    assert_eq!(waiting.reply_within(SOON).as_deref(), Some(":1"));
+    assert_eq!(half_closed.reply_within(SOON).as_deref(), Some("-LOADING Redis is loading the dataset in memory"));
+    assert_eq!(std::io::read_to_string(unix_waiting).expect("the replies"), ":1\r\n+OK\r\n");
+    assert_eq!(waiting.ask("GET count"), "\"1\"");
 }

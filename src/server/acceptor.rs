@@ -11,11 +11,12 @@ use super::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
 use crate::engine::Engine;
 use crate::session::{Client, ClientInfo, Session, SessionFlags};
 use parking_lot::Mutex;
-use socket2::{SockRef, TcpKeepalive};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -60,6 +61,7 @@ pub(super) struct Acceptor {
 }
 
 pub(super) const MAXCLIENTS_REACHED: &[u8] = b"-ERR max number of clients reached\r\n";
+const LOADING: &[u8] = b"-LOADING Redis is loading the dataset in memory\r\n";
 
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no \
                            password is set for the default user. In this mode connections are only accepted from the \
@@ -75,6 +77,8 @@ const REFUSED_AT_ONCE: usize = 16;
 const ACCEPTED_PER_ROUND: u64 = 16;
 /// A round with a slow command counts as several rounds, but at most as this many.
 const SLOW_ROUND_WEIGHT_MAX: i64 = 8;
+/// The server accepts at most this many connections before it is ready, so that a flood cannot delay its start.
+const ACCEPTED_AT_START_MAX: usize = 1 << 16;
 
 pub(super) enum ListeningSocket {
     Tcp(TcpListener, Protocol),
@@ -129,6 +133,27 @@ impl Acceptor {
         })
     }
 
+    /// Accepts the connections that have waited while the server loaded its data. If a client has closed its connection
+    /// meanwhile, its requests do not run, as in Redis. Otherwise a client that has repeated a request after each
+    /// timeout would release a reentrant lock several times.
+    pub(super) fn accept_waiting(self: &Arc<Self>, listener: &impl AsFd) -> io::Result<()> {
+        let listener = SockRef::from(listener);
+        listener.set_nonblocking(true)?;
+        let address = listener.local_addr()?;
+        let _context = self.accepting_thread().enter();
+        for (socket, peer) in std::iter::from_fn(|| listener.accept().ok()).take(ACCEPTED_AT_START_MAX) {
+            socket.set_nonblocking(true)?;
+            if has_peer_closed(&socket) {
+                send_refusal(&socket, LOADING);
+            } else if let Some(peer) = peer.as_socket() {
+                self.accept_tcp(TcpStream::from_std(socket.into())?, peer, Protocol::Plain);
+            } else if let Some(path) = address.as_pathname() {
+                self.accept_unix(UnixStream::from_std(OwnedFd::from(socket).into())?, path);
+            }
+        }
+        Ok(())
+    }
+
     fn accept_tcp(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, protocol: Protocol) {
         let is_tls = matches!(protocol, Protocol::Tls | Protocol::Sentinel { is_tls: true });
         let atomics = &self.shared.atomics;
@@ -140,15 +165,15 @@ impl Acceptor {
         let Some(permit) = self.shared.acquire_permit() else {
             self.count_refusal(&peer, "maxclients is reached");
             if !is_tls {
-                // If this fails, the client only sees a closed connection. With TLS it would need a handshake first.
-                let _ = stream.try_write(MAXCLIENTS_REACHED);
+                // With TLS the client would need a handshake first.
+                send_refusal(&stream, MAXCLIENTS_REACHED);
             }
             return;
         };
         if self.is_protected_from(peer) {
             self.count_refusal(&peer, "protected-mode is on, and the default user has no password");
             return match tls {
-                None => drop(stream.try_write(PROTECTED_MODE)),
+                None => send_refusal(&stream, PROTECTED_MODE),
                 Some(tls) => self.refuse_after_handshake(permit, stream, tls),
             };
         }
@@ -237,7 +262,7 @@ impl Acceptor {
     fn accept_unix(self: &Arc<Self>, stream: UnixStream, path: &Path) {
         let Some(permit) = self.shared.acquire_permit() else {
             self.count_refusal(&path.display(), "maxclients is reached");
-            return drop(stream.try_write(MAXCLIENTS_REACHED));
+            return send_refusal(&stream, MAXCLIENTS_REACHED);
         };
         let addr = format!("{}:0", path.display());
         let info = ClientInfo { addr: addr.clone(), laddr: addr, fd: stream.as_raw_fd(), ..ClientInfo::default() };
@@ -301,6 +326,16 @@ impl Acceptor {
         self.shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
         event_loop::register(&self.shared, Connection::new(Arc::clone(&self.shared), link, reader, client));
     }
+}
+
+/// If this fails, the client only sees a closed connection.
+fn send_refusal(socket: &impl AsFd, error: &[u8]) {
+    let _ = SockRef::from(socket).send(error);
+}
+
+/// Whether the client has closed at least its sending side, even if some of its input is not read yet.
+fn has_peer_closed(socket: &Socket) -> bool {
+    poll(&mut [PollFd::new(socket, PollFlags::RDHUP)], Some(&Timespec::default())).is_ok_and(|count| count > 0)
 }
 
 fn set_tcp_options(stream: &TcpStream, keepalive_s: u64) -> io::Result<()> {

@@ -84,6 +84,10 @@ impl BoundListeners {
         // server.
         let mut active = handle.0.lock();
         for (address, bound) in self.tcp {
+            // Clients of TLS send no request before the server has answered.
+            if address.protocol == Protocol::Plain {
+                bound.iter().try_for_each(|socket| acceptor.accept_waiting(socket))?;
+            }
             let mut listener = Listener { address, sockets: Vec::new(), tasks: Vec::new() };
             listener.serve(bound, &acceptor)?;
             listeners.push(listener);
@@ -91,7 +95,7 @@ impl BoundListeners {
         *active = Some(ActiveListeners { listeners, acceptor: Arc::clone(&acceptor) });
         drop(active);
         if let Some((listener, path)) = self.unix {
-            listener.set_nonblocking(true)?;
+            acceptor.accept_waiting(&listener)?;
             let _context = acceptor.accepting_thread().enter();
             let listener = UnixListener::from_std(listener)?;
             tracing::info!("The server is now ready to accept connections at {}", path.display());
