@@ -71,9 +71,12 @@ impl DbHandle<'_> {
         token.log(key, |words| self.log(words));
     }
 
-    /// Sets the deadline of a key, even if the old one has passed. Does nothing if the key is missing. Logs nothing.
+    /// Sets the deadline of a key, even if the old one has passed. Does nothing if the key is missing or has a later
+    /// deadline. Logs nothing.
     pub fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
-        if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key) {
+        if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
+            && self.state.dbs[self.db].items[handle].deadline().is_none_or(|old| old.at <= deadline.at)
+        {
             self.set_item_deadline(handle, deadline);
         }
     }

@@ -8,8 +8,8 @@
 //! If the connection was [interrupted](crate::session::SessionFlags::INTERRUPTED), the client may still work. Then the
 //! engine releases the locks after `lock-session-timeout`.
 //!
-//! A lock that its owner has renewed on other connections lasts until the last of them ends. All connections before a
-//! restart count as one interrupted session.
+//! A lock that its owner has renewed on other connections lasts until the last of them ends. The connections before a
+//! restart count as an interrupted session that ends with the lease.
 
 use crate::command::lock;
 use crate::engine::Engine;
@@ -60,8 +60,6 @@ pub(crate) struct SessionLocks {
     open: AHashMap<ClientId, (LockSessionId, i64)>,
     /// Sessions whose connection was interrupted, each with the time at which it ends.
     interrupted: BTreeSet<(Millis, LockSessionId)>,
-    /// The item of `interrupted` that stands for all connections before the last restart.
-    before_restart: Option<LockSessionId>,
     /// Sessions that have ended, until the engine has released their locks.
     ended: BTreeSet<LockSessionId>,
     /// The items of `ended`. The engine releases one lock of each in turn, because a session may have millions.
@@ -124,6 +122,16 @@ impl SessionLocks {
         *session
     }
 
+    /// An interrupted session that ends at `end`. Begins one if there is none.
+    fn session_until(&mut self, end: Millis) -> LockSessionId {
+        if let Some((_, session)) = self.interrupted.range((end, 0)..=(end, LockSessionId::MAX)).next() {
+            return *session;
+        }
+        self.last_session += 1;
+        self.interrupted.insert((end, self.last_session));
+        self.last_session
+    }
+
     /// The lock with this token lasts at least as long as `session`. Returns false if the lock is unknown.
     fn add_session(&mut self, token: u64, session: LockSessionId) -> bool {
         let Some(lock) = self.by_token.get_mut(&token) else { return false };
@@ -168,7 +176,6 @@ impl SessionLocks {
     }
 
     fn end_session(&mut self, session: LockSessionId) {
-        self.before_restart.take_if(|other| *other == session);
         self.ended.insert(session);
         self.release_queue.push_back(session);
     }
@@ -212,17 +219,18 @@ impl Engine {
     }
 
     /// Must be called before an owner renews a lock with SESSION. If the owner held the lock before a restart, the lock
-    /// stays for the whole timeout, even if this connection closes: the owner may have given up this attempt while the
-    /// server was loading.
+    /// stays until its old lease ends, even if this connection closes: the owner may have given up this attempt.
     pub(super) fn keep_restarted_lock(&mut self, db: usize, key: &[u8]) {
-        let locks = &mut self.local.session_locks;
-        if let Some(session) = locks.before_restart
-            && let Some(token) = self.replica.state.token(db, key)
+        let (locks, now) = (&mut self.local.session_locks, self.replica.now);
+        if let Some(token) = self.replica.state.token(db, key)
             && token.session
             && !locks.by_token.contains_key(&token.number)
+            && let Some(Some(deadline)) = self.replica.db_handle(db).deadline(key)
+            && !deadline.is_too_late(now)
         {
-            let lock = SessionLock { sessions: [session].into(), db, key: key.into(), extend_at: self.replica.now };
-            locks.add(token.number, lock);
+            let sessions = [locks.session_until(deadline.at)].into();
+            locks.add(token.number, SessionLock { sessions, db, key: key.into(), extend_at: now });
+            self.local.request_timer(deadline.at);
         }
     }
 
@@ -308,23 +316,16 @@ impl Engine {
         }
     }
 
-    /// Gives each of these locks a whole lease, in which its owner can take it again. Must be called after State was
-    /// rebuilt, and when this server has become the leader. No effect on a follower.
+    /// Gives each of these locks a whole lease, in which its owner can take it again. Keeps a longer lease, because
+    /// `lock-session-timeout` may have been longer when the owner got its token. Must be called after State was rebuilt,
+    /// and when this server has become the leader. No effect on a follower.
     pub(in crate::engine) fn restart_session_locks(&mut self) {
         if !self.replica.leads() {
             return;
         }
-        let restarted = self.replica.state.session_locks();
-        if !restarted.is_empty() {
-            let end = Millis(self.replica.now.0 + self.session_lease_ms());
-            let locks = &mut self.local.session_locks;
-            locks.last_session += 1;
-            locks.interrupted.insert((end, locks.last_session));
-            locks.before_restart = Some(locks.last_session);
-        }
-        for (db, key, token) in restarted {
+        for (db, key, token) in self.replica.state.session_locks() {
             self.start_session_lease(db, &key);
-            // Its connection may be open, and the new lease may be shorter than the old one.
+            // Its connection may be open, and the journal has none of the extensions.
             self.postpone_extension(token);
         }
     }

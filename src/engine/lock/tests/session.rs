@@ -328,6 +328,18 @@ fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
 }
 
 #[test]
+fn restart_with_a_shorter_timeout_keeps_the_logged_lease() {
+    for attempt in ["", "B: LOCK lock a SESSION XX\nB~ :\nB.close"] {
+        let mut stage = Stage::with_options(&["--lock-session-timeout", "60"]);
+        stage.play("A: LOCK lock a SESSION\nA~ :\nA: CONFIG SET lock-session-timeout 1\nA= +OK");
+        stage.engine.close_connections(false);
+        stage.engine.restart_session_locks();
+        stage.play(attempt);
+        stage.play("advance 59999\nC: LOCK lock c PX 1000\nC= nil\nadvance 2\nC: LOCK lock c PX 1000\nC~ :");
+    }
+}
+
+#[test]
 fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
     let mut stage = Stage::new();
     (0..500).for_each(|nth| stage.play(&format!("A: LOCK {nth}{} a SESSION\nA~ :", "k".repeat(4000))));
