@@ -119,8 +119,10 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
 /// Starts a thread that runs tasks which take no time from the I/O threads. It runs until the process ends.
 fn run_thread(name: &str) -> io::Result<Handle> {
     let (sender, receiver) = channel();
+    let mut builder = Builder::new_current_thread();
+    builder.thread_name(name);
     std::thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
-        let runtime = Builder::new_current_thread().thread_stack_size(STACK_BYTES).enable_all().build()?;
+        let runtime = build_runtime(&mut builder)?;
         // The caller waits for this handle, so the receiver exists.
         let _ = sender.send(runtime.handle().clone());
         runtime.block_on(std::future::pending::<io::Result<()>>())
@@ -129,18 +131,18 @@ fn run_thread(name: &str) -> io::Result<Handle> {
 }
 
 fn io_thread(number: usize) -> io::Result<Runtime> {
-    let runtime = Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name(format!("io-{number}"))
-        .thread_stack_size(STACK_BYTES)
-        // For `block_in_place`. Only one slow script can run at a time.
-        .max_blocking_threads(8)
-        .thread_keep_alive(Duration::from_secs(u32::MAX.into()))
-        .enable_all()
-        .build()?;
-    // Starts a second thread, which waits for slow scripts. `block_in_place` would panic if it needed a new thread, and
-    // the system could start none. The thread sanitizer would report a data race: it does not see the locks of the
-    // standard library.
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(1).thread_name(format!("io-{number}"));
+    // For `block_in_place`. Only one slow script can run at a time.
+    build_runtime(builder.max_blocking_threads(8))
+}
+
+fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
+    let forever = Duration::from_secs(u32::MAX.into());
+    let runtime = builder.thread_stack_size(STACK_BYTES).thread_keep_alive(forever).enable_all().build()?;
+    // Starts a spare thread for slow scripts, lookups of host names and other blocking work. tokio would panic if it
+    // needed such a thread, and the system could start none. The thread sanitizer would report a data race: it does not
+    // see the locks of the standard library.
     #[cfg(not(tsan))]
     runtime.spawn_blocking(|| ());
     Ok(runtime)
@@ -177,9 +179,15 @@ mod tests {
     use std::fs::{read_dir, read_to_string};
 
     #[test]
-    fn each_io_thread_has_a_spare_one_for_slow_scripts() {
+    fn each_runtime_has_a_spare_thread() {
         let _runtime = io_thread(77).expect("a thread");
-        let is_named = |path: PathBuf| read_to_string(path.join("comm")).is_ok_and(|name| name == "io-77\n");
+        wait_for_two_threads("io-77\n");
+        run_thread("other-77").expect("a thread");
+        wait_for_two_threads("other-77\n");
+    }
+
+    fn wait_for_two_threads(wanted: &str) {
+        let is_named = |path: PathBuf| read_to_string(path.join("comm")).is_ok_and(|name| name == wanted);
         let threads =
             || read_dir("/proc/self/task").expect("threads").flatten().filter(|it| is_named(it.path())).count();
         let clock = Clock::system();
