@@ -4,6 +4,7 @@
 //! connect, this node ends some of their handshakes, but none from an address from which a node has connected before.
 
 use super::peers::{read_messages, write_frame};
+use super::resolver::resolve;
 use super::stream::{HANDSHAKE_TIMEOUT, PeerStream, is_own};
 use super::{Cluster, Purpose, forwarding, operations};
 use crate::journal::NodeId;
@@ -17,7 +18,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::select;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -70,12 +71,6 @@ impl KnownAddresses {
             known.push(ip);
         }
     }
-}
-
-/// The IP addresses of a host; none if its name is unknown.
-pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
-    let found = lookup_host((host, 0)).await;
-    found.into_iter().flatten().map(|address| address.ip().to_canonical()).collect()
 }
 
 impl Cluster {

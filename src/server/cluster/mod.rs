@@ -4,7 +4,8 @@
 //! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
 //! - `handshake.rs` lets two nodes prove that they know the shared secret; `stream.rs` does this on a socket.
 //! - `admission.rs` accepts the connections of other nodes.
-//! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved.
+//! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved. `resolver.rs` looks up
+//!   their host names.
 //! - `members.rs` follows the members of the cluster, which can change while it runs. `member_operations.rs` changes
 //!   them for an administrator.
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
@@ -31,6 +32,7 @@ mod members;
 mod node_file;
 mod operations;
 mod peers;
+mod resolver;
 mod restored_users;
 pub(in crate::server) mod sentinel;
 mod stopping;

@@ -1,6 +1,7 @@
 //! Authenticated connections between nodes.
 
 use super::handshake::{Greeting, Greetings, MESSAGE_BYTES_MAX, Nonce, Refusal};
+use super::resolver::socket_addresses;
 use super::{ClusterId, Purpose};
 use crate::config::NodeAddress;
 use crate::journal::NodeId;
@@ -56,7 +57,7 @@ impl PeerStream {
         purpose: &Purpose,
     ) -> io::Result<Self> {
         let opened = timeout(HANDSHAKE_TIMEOUT, async {
-            let socket = TcpStream::connect((address.host.as_str(), address.cluster_port)).await?;
+            let socket = TcpStream::connect(&*socket_addresses(&address.host, address.cluster_port).await?).await?;
             set_options(&socket)?;
             let mut stream = match &own.tls {
                 Some(tls) => Self::Tls(Box::new(tls.connect(socket).await?)),

@@ -1,0 +1,140 @@
+//! Looks up the host names of nodes. If DNS is slow or fails, the last known addresses stay in use, because a node
+//! needs a new connection for each client that it forwards.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// How long a lookup may take before its callers get the last known addresses.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
+/// With more names than this, the resolver forgets all. Commands can contain any name.
+const HOSTS_MAX: usize = 1024;
+
+static RESOLVER: Resolver = Resolver(Mutex::new(BTreeMap::new()));
+
+struct Resolver(Mutex<BTreeMap<String, watch::Sender<Host>>>);
+
+#[derive(Default)]
+struct Host {
+    /// The result of the last lookup that succeeded.
+    addresses: Vec<SocketAddr>,
+    /// The error of the last lookup that failed.
+    error: String,
+    lookup: Lookup,
+}
+
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum Lookup {
+    #[default]
+    Ended,
+    Running,
+    /// It still runs after [`LOOKUP_TIMEOUT`].
+    Slow,
+}
+
+impl Host {
+    /// Returns false without a change if the state of the lookup is not `from`.
+    fn change_lookup(&mut self, from: Lookup, to: Lookup) -> bool {
+        let is_changed = self.lookup == from;
+        if is_changed {
+            self.lookup = to;
+        }
+        is_changed
+    }
+}
+
+/// The addresses of `host`, each with this port.
+///
+/// # Errors
+/// No lookup of this name has succeeded.
+pub(super) async fn socket_addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = host.parse() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let name = host.to_owned();
+    let mut addresses = RESOLVER.resolve(host, move || Ok((name, 0).to_socket_addrs()?.collect())).await?;
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    Ok(addresses)
+}
+
+/// The IP addresses of a host; none if its name is unknown.
+pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
+    socket_addresses(host, 0).await.into_iter().flatten().map(|address| address.ip().to_canonical()).collect()
+}
+
+impl Resolver {
+    /// Starts `look_up` unless a lookup of `name` runs. The lookup continues if the caller stops waiting.
+    async fn resolve(
+        &self,
+        name: &str,
+        look_up: impl FnOnce() -> io::Result<Vec<SocketAddr>> + Send + 'static,
+    ) -> io::Result<Vec<SocketAddr>> {
+        let host = self.host(name);
+        let mut changes = host.subscribe();
+        if host.send_if_modified(|host| host.change_lookup(Lookup::Ended, Lookup::Running)) {
+            let host = host.clone();
+            spawn_blocking(move || {
+                let found = look_up();
+                host.send_modify(|host| {
+                    host.lookup = Lookup::Ended;
+                    match found {
+                        Ok(addresses) => host.addresses = addresses,
+                        Err(error) => host.error = error.to_string(),
+                    }
+                });
+            });
+        }
+        if timeout(LOOKUP_TIMEOUT, changes.wait_for(|host| host.lookup != Lookup::Running)).await.is_err() {
+            host.send_if_modified(|host| host.change_lookup(Lookup::Running, Lookup::Slow));
+        }
+        let host = changes.wait_for(|host| host.lookup == Lookup::Ended || !host.addresses.is_empty()).await;
+        let host = host.map_err(io::Error::other)?;
+        if host.addresses.is_empty() { Err(io::Error::other(host.error.clone())) } else { Ok(host.addresses.clone()) }
+    }
+
+    fn host(&self, name: &str) -> watch::Sender<Host> {
+        let mut hosts = self.0.lock();
+        if hosts.len() > HOSTS_MAX {
+            hosts.clear();
+        }
+        hosts.entry(name.to_owned()).or_default().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::channel;
+
+    fn addresses(last_byte: u8) -> Vec<SocketAddr> {
+        vec![SocketAddr::from(([10, 0, 0, last_byte], 0))]
+    }
+
+    #[tokio::test]
+    async fn last_addresses_are_used_while_lookups_are_slow_or_fail() {
+        let resolver = Resolver(Mutex::default());
+        let fail = || Err(io::Error::other("no server answers"));
+        assert_eq!(resolver.resolve("node", fail).await.expect_err("it is unknown").to_string(), "no server answers");
+
+        let (answer, wait) = channel();
+        let first = resolver.resolve("node", move || wait.recv().map_err(io::Error::other));
+        assert!(timeout(2 * LOOKUP_TIMEOUT, first).await.is_err(), "no address is known");
+        answer.send(addresses(1)).expect("the lookup continues");
+        assert_eq!(resolver.resolve("node", fail).await.ok(), Some(addresses(1)));
+        let mut host = resolver.host("node").subscribe();
+        assert!(host.wait_for(|host| host.lookup == Lookup::Ended).await.is_ok());
+
+        let (answer, wait) = channel();
+        let slow = resolver.resolve("node", move || wait.recv().map_err(io::Error::other));
+        assert_eq!(slow.await.ok(), Some(addresses(1)));
+        assert_eq!(resolver.resolve("node", || Ok(addresses(9))).await.ok(), Some(addresses(1)), "one lookup runs");
+        answer.send(addresses(2)).expect("the lookup continues");
+        assert!(host.wait_for(|host| host.lookup == Lookup::Ended).await.is_ok());
+        assert_eq!(resolver.resolve("node", fail).await.ok(), Some(addresses(2)));
+    }
+}
