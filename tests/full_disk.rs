@@ -50,7 +50,7 @@ impl SmallDisk {
     /// Fills the disk with one file, as another program could. Returns its path.
     pub(crate) fn fill(&self) -> PathBuf {
         let path = self.0.path().join("filler");
-        let mut file = std::fs::File::create(&path).expect("a file");
+        let mut file = std::fs::File::options().create(true).append(true).open(&path).expect("a file");
         while file.write_all(&[1; 4096]).is_ok() {}
         path
     }

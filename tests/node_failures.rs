@@ -2,7 +2,8 @@
 
 use crate::cluster::{Cluster, SOON};
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, Server, send_signal};
+use crate::harness::{Connection, Server, process_status, send_signal};
+use nix::mount::{MsFlags, mount};
 use nix::sys::signal::Signal;
 use std::time::{Duration, Instant};
 
@@ -129,6 +130,26 @@ fn long_script_is_not_sent_to_full_followers() {
     client.send_raw(&redis::cmd("EVAL_RO").arg(script).arg(0).get_packed_command());
     assert_eq!(client.reply_within(SOON).as_deref(), Some(":1"));
     assert_eq!(client.ask("SET lock a IFEQ a PX 60000"), "+OK");
+}
+
+#[test]
+fn full_follower_does_not_keep_new_entries_in_memory() {
+    let Some((cluster, [full, other])) = with_full_followers("full-follower") else { return };
+    mount(None::<&str>, other.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some("size=2g")).expect("more space");
+    let mut client = cluster.connect_to_leader();
+    let (mut written_mb, start) = (0, Instant::now());
+    while written_mb < 240 {
+        // The other program also takes the space that a compaction frees.
+        full.fill();
+        match client.ask_within(WRITE_MEGABYTE, SOON) {
+            Some(reply) => written_mb += u32::from(reply == "+OK"),
+            None => client = cluster.connect_to_leader(),
+        }
+        assert!(start.elapsed() < 6 * SOON, "only {written_mb} MB are written");
+    }
+    let resident_mb = process_status(cluster.pid(0), "VmRSS") / 1024;
+
+    assert!(resident_mb < 200, "{resident_mb} MB");
 }
 
 /// Config files from Redis Sentinel often have this option.

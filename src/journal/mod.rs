@@ -169,7 +169,7 @@ pub trait Journal: Send {
     /// The error of `take`, or the reason why the journal cannot be read.
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String>;
     /// Passes the entries to `take` that other nodes of the cluster have committed since the last call, or since
-    /// [`Journal::recover`].
+    /// [`Journal::recover`]. If that takes long, it leaves the rest for the next call.
     ///
     /// # Errors
     /// The error of `take`.

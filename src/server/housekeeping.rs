@@ -154,7 +154,12 @@ async fn follow_journal(shared: Arc<Shared>) {
             // After the last entry no further notification comes, so the engine is tried again after a pause.
             let _ = tokio::time::timeout(BUSY_RETRY, progress).await;
         }
+        let start_us = shared.clock.now_us();
         engine_followed = shared.follow_journal(!engine_followed);
+        if shared.clock.now_us() - start_us > EXPIRE_SLICE_US {
+            // On a slow follower the next notification is always there already.
+            tokio::task::yield_now().await;
+        }
         for sessions in shared.take_delayed_sessions().chunks(SESSIONS_PER_SLICE) {
             shared.send_scheduled(sessions);
             if sessions.len() == SESSIONS_PER_SLICE {

@@ -264,18 +264,25 @@ impl Core {
     /// Takes a message of another node. Ignores one that is invalid, or not for this node. Returns one about a
     /// snapshot: the caller sends and receives those.
     ///
+    /// While this node `is_full`, it ignores new entries, because they would fill its memory. The leader sends them
+    /// again.
+    ///
     /// # Errors
     /// This node lacks entries that it had on disk. It must stop, because others count on them.
     pub(in crate::journal) fn receive(
         &mut self,
         from: NodeId,
         bytes: Bytes,
+        is_full: bool,
     ) -> Result<Option<SnapshotMessage>, &'static str> {
         // The sender may be a member of which this node does not know yet.
         let is_valid = |message: &Message| message.from == from && message.to == self.options.node;
         let Some(message) = decode(bytes).filter(is_valid) else { return Ok(None) };
         if let Some(about_snapshot) = SnapshotMessage::from_message(&message) {
             return Ok(Some(about_snapshot).filter(|_| message.term == self.node.raft.term));
+        }
+        if is_full && message.get_msg_type() == MessageType::MsgAppend {
+            return Ok(None);
         }
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
         // A heartbeat names only entries that this node has confirmed.
@@ -289,6 +296,14 @@ impl Core {
         let _ = self.node.step(message);
         self.draw_election_timeout();
         Ok(None)
+    }
+
+    /// Removes the answers to heartbeats from the next [`Work`], unless they must wait for a new term. The crate keeps
+    /// a record of each `Work` until it is durable, which can take days on a full disk.
+    pub(in crate::journal) fn take_heartbeat_answers(&mut self) -> Vec<Outgoing> {
+        let term = self.node.store().hard_state().term;
+        let is_answer = |it: &mut Message| it.get_msg_type() == MessageType::MsgHeartbeatResponse && it.term == term;
+        self.node.raft.msgs.extract_if(.., is_answer).map(Outgoing).collect()
     }
 
     /// A message to another node about a snapshot.

@@ -41,6 +41,29 @@ pub(super) enum Snapshot {
 #[cfg(test)]
 pub(crate) type Ledger = (u64, u64, u32);
 
+/// Committed entries that the engine has to apply, each with the index of its last record.
+#[derive(Default)]
+struct WaitingEntries {
+    entries: VecDeque<(RaftEntry, u64)>,
+    /// The length of all their bodies.
+    bytes: usize,
+}
+
+impl WaitingEntries {
+    fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    fn push(&mut self, entry: RaftEntry, index: u64) {
+        self.bytes += entry.body.len();
+        self.entries.push_back((entry, index));
+    }
+
+    fn pop(&mut self) -> Option<(RaftEntry, u64)> {
+        self.entries.pop_front().inspect(|(entry, _)| self.bytes -= entry.body.len())
+    }
+}
+
 #[derive(Default)]
 struct State {
     status: Status,
@@ -54,8 +77,7 @@ struct State {
     /// Index of the last record that replies may depend on. Stands still while the journal is lost: what is committed
     /// then is not what this node executed.
     revealed: u64,
-    /// Committed entries that the engine has to apply, each with the index of its last record.
-    waiting: VecDeque<(RaftEntry, u64)>,
+    waiting: WaitingEntries,
     /// For how many ticks there have been committed entries that the engine has not applied; `None` if there are none.
     ticks_behind: Option<u32>,
     /// The last entry that the engine has applied while it follows.
@@ -213,7 +235,7 @@ impl Cluster {
             state.snapshot = Some(Snapshot::Committed(state.committed));
         }
         if state.leads_in.is_none() {
-            state.waiting.push_back((entry, index));
+            state.waiting.push(entry, index);
             state.ticks_behind.get_or_insert(0);
         }
     }
@@ -257,7 +279,7 @@ impl Cluster {
         let mut state = self.state.lock();
         assert!(state.leads_in.is_none() && last.number > state.committed.number, "only a follower lacks entries");
         state.committed = last;
-        state.waiting.clear();
+        state.waiting = WaitingEntries::default();
         (state.snapshot, state.has_progressed) = (None, true);
         self.is_lost.store(true, Ordering::Release);
     }
@@ -281,6 +303,13 @@ impl Cluster {
     /// Whether the engine loads, or has not applied all committed entries. That can also take seconds.
     pub(super) fn is_behind(&self) -> bool {
         self.is_loading() || self.state.lock().ticks_behind.is_some()
+    }
+
+    /// Whether so many entries wait for the engine that the node must take no more. A follower can be slower than its
+    /// leader for any length of time.
+    pub(super) fn is_far_behind(&self) -> bool {
+        const WAITING_BYTES_MAX: usize = 256 << 20;
+        self.state.lock().waiting.bytes > WAITING_BYTES_MAX
     }
 
     /// Calls `read`, which rebuilds State from the log.
@@ -367,14 +396,17 @@ impl Cluster {
         let state = self.state.lock();
         !self.is_loading()
             && state.ticks_behind.is_none_or(|ticks| ticks < TICKS_BEHIND_MAX)
-            && state.waiting.iter().map(|(entry, _)| entry.body.len()).sum::<usize>() < WAITING_BYTES_MAX
+            && state.waiting.bytes < WAITING_BYTES_MAX
     }
 
-    /// Passes the committed entries to `take` that the engine has not applied yet.
+    /// Passes the committed entries to `take` that the engine has not applied yet. Returns after a few ticks, because a
+    /// slow follower must also compact its log and react to SIGTERM. The next tick makes the engine call this again.
     pub(super) fn take_committed(
         &self,
         take: &mut dyn FnMut(Position, Entry) -> Result<(), String>,
     ) -> Result<(), String> {
+        const TICKS_MAX: u32 = 5;
+        let mut start_ticks = None;
         loop {
             let (entry, last, term) = {
                 let mut state = self.state.lock();
@@ -382,7 +414,11 @@ impl Cluster {
                     // A snapshot has replaced the entries before these.
                     return Ok(());
                 }
-                let Some((entry, last)) = state.waiting.pop_front() else {
+                let ticks = state.ticks_behind.unwrap_or(0);
+                if ticks - *start_ticks.get_or_insert(ticks) >= TICKS_MAX && !state.waiting.is_empty() {
+                    return Ok(());
+                }
+                let Some((entry, last)) = state.waiting.pop() else {
                     state.ticks_behind = None;
                     return Ok(());
                 };
@@ -408,7 +444,7 @@ impl Cluster {
     pub(super) fn recover(&self) -> (u64, Position) {
         let mut state = self.state.lock();
         if self.is_lost() || state.leads_in.is_none() {
-            state.waiting.clear();
+            state.waiting = WaitingEntries::default();
             (state.leads_in, state.ticks_behind) = (None, None);
             state.term += 1;
             state.revealed = state.committed.index;
@@ -456,12 +492,44 @@ mod tests {
     use crate::journal::wal::frame::push_record;
     use crate::time::Millis;
 
+    fn with_committed_entries(count: u64) -> Cluster {
+        let (cluster, mut body) = (Cluster::default(), Vec::new());
+        push_record(&mut body, &Entry { at: Millis(1), effects: Effects::default() });
+        (1..=count).for_each(|number| cluster.commit(RaftEntry { term: 1, number, body: body.clone().into() }, number));
+        cluster
+    }
+
+    #[test]
+    fn slow_follower_applies_entries_in_several_calls() {
+        let (cluster, mut calls) = (with_committed_entries(100), 0);
+        let mut applied = Vec::new();
+        let mut apply = |position: Position, _| {
+            cluster.set_peers(std::iter::empty());
+            applied.push(position.index);
+            Ok(())
+        };
+        while cluster.is_behind() {
+            cluster.take_committed(&mut apply).expect("valid records");
+            calls += 1;
+        }
+        assert_eq!((calls, applied), (20, (1..=100).collect()));
+    }
+
+    #[test]
+    fn follower_is_far_behind_while_hundreds_of_megabytes_wait() {
+        let (cluster, body) = (Cluster::default(), bytes::Bytes::from(vec![0; 1 << 20]));
+        for number in 1..=257 {
+            assert!(!cluster.is_far_behind());
+            cluster.commit(RaftEntry { term: 1, number, body: body.clone() }, number);
+        }
+        assert!(cluster.is_far_behind());
+        cluster.state.lock().waiting.pop();
+        assert!(!cluster.is_far_behind());
+    }
+
     #[test]
     fn node_cannot_lead_while_it_applies_a_slow_entry() {
-        let cluster = Cluster::default();
-        let mut body = Vec::new();
-        push_record(&mut body, &Entry { at: Millis(1), effects: Effects::default() });
-        cluster.commit(RaftEntry { term: 1, number: 1, body: body.into() }, 1);
+        let cluster = with_committed_entries(1);
         let mut apply = |_, _| {
             assert!(cluster.is_behind() && cluster.has_applied_entries());
             (0..100).for_each(|_| cluster.set_peers(std::iter::empty()));

@@ -169,9 +169,9 @@ impl Member {
             self.offer_snapshots();
             self.disk_free_bytes = log.disk().free_bytes().unwrap_or(u64::MAX);
         }
-        let mut about_snapshots = Vec::new();
+        let (mut about_snapshots, is_full) = (Vec::new(), self.wants_space() || self.cluster.is_far_behind());
         for (from, bytes) in input.messages {
-            let about_snapshot = self.core.receive(from, bytes).map_err(io::Error::other)?;
+            let about_snapshot = self.core.receive(from, bytes, is_full).map_err(io::Error::other)?;
             about_snapshots.extend(about_snapshot.map(|message| (from, message)));
         }
         if due_ticks > 0 {
@@ -245,6 +245,10 @@ impl Member {
 
     /// Does all work of the core. Stops when something must be synced first, or the disk is full.
     pub(super) fn work(&mut self, log: &mut Log) -> io::Result<()> {
+        if self.wants_space() {
+            let answers = self.core.take_heartbeat_answers();
+            self.send_all(answers);
+        }
         loop {
             while let Some(work) = self.core.poll() {
                 self.take(work)?;

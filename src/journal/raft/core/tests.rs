@@ -8,14 +8,14 @@ fn node_with_an_older_copy_of_its_log_stops() {
     let mut heartbeat = Message { to: 1, from: 2, term: 5, commit: 7, ..Message::default() };
     heartbeat.set_msg_type(MessageType::MsgHeartbeat);
     let (_, bytes) = Outgoing(heartbeat).encode().expect("a type that is sent");
-    assert!(core.receive(2, bytes.into()).is_err());
+    assert!(core.receive(2, bytes.into(), false).is_err());
 }
 
 fn receive(core: &mut Core, kind: MessageType, message: Message) {
     let mut message = Message { to: 1, from: 2, ..message };
     message.set_msg_type(kind);
     let (_, bytes) = Outgoing(message).encode().expect("a type that is sent");
-    core.receive(2, bytes.into()).expect("a sound log");
+    core.receive(2, bytes.into(), false).expect("a sound log");
 }
 
 /// Does all work at once, and returns the messages.
@@ -110,4 +110,15 @@ fn leader_does_not_repeat_a_long_probe_after_each_heartbeat() {
     let long = |messages: Vec<Message>| messages.iter().filter(|it| it.to == 2 && !it.entries.is_empty()).count();
     assert_eq!(long(pass(&mut core, RESEND_TICKS)), 1);
     assert_eq!(long(pass(&mut core, RESEND_TICKS / 2)), 1, "the first one may be lost");
+}
+
+#[test]
+fn heartbeats_cause_no_work_once_their_term_is_stored() {
+    let mut core = founder();
+    receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });
+    assert!(core.take_heartbeat_answers().is_empty());
+    assert_eq!(work(&mut core).len(), 1);
+    receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });
+    assert_eq!(core.take_heartbeat_answers().len(), 1);
+    assert!(core.poll().is_none());
 }
