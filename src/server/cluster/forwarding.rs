@@ -109,8 +109,7 @@ async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Cluster, replac
             close_after_silence(&leader, silence)?;
             SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
             let stream = open(client.socket, silence).await?;
-            let has_left = |error: &io::Error| has_left(error, silence < session_timeout(acceptor));
-            relay(stream, leader, closes, || has_ended(leadership.clone(), node), has_left).await?;
+            relay(stream, leader, closes, || has_ended(leadership.clone(), node)).await?;
         }
         None => refuse(client.socket, NO_LEADER).await?,
     }
@@ -291,29 +290,23 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
 }
 
 /// Whether a client has left if its connection ends with `error`. False after invalid TLS data. Also false after
-/// silence if `lock-session-timeout` has grown since the client connected, as it can while this node catches up.
-fn has_left(error: &io::Error, has_timeout_grown: bool) -> bool {
-    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, InvalidData, NotConnected, UnexpectedEof};
-    match error.kind() {
-        BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof => true,
-        InvalidData => false,
-        // After silence, Linux reports a timeout or the last error of ICMP.
-        _ => !has_timeout_grown,
-    }
+/// silence, because only the leader knows `lock-session-timeout` for certain: this node may lack entries.
+fn has_left(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof)
 }
 
 /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection. It
 /// does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns
 /// if the future of `give_up` completes while the leader sends nothing.
 ///
-/// After an error, this function closes the connection to the leader normally only if the client `has_left`. Otherwise
-/// the leader gets a reset, and keeps the session locks of the client.
+/// After an error, this function closes the connection to the leader normally only if the client [`has_left`].
+/// Otherwise the leader gets a reset, and keeps the session locks of the client.
 async fn relay<F: Future<Output = ()>>(
     client: impl Stream,
     leader: impl Stream,
     mut closes: watch::Receiver<bool>,
     give_up: impl Fn() -> F,
-    has_left: impl Fn(&io::Error) -> bool,
 ) -> io::Result<()> {
     let (mut requests, mut client) = split(client);
     let (mut replies, mut leader) = split(leader);
@@ -334,7 +327,7 @@ async fn relay<F: Future<Output = ()>>(
         ended = copy(&mut replies, &mut client, give_up) => ended,
         ended = requests => ended,
     };
-    if ended.as_ref().is_err_and(&has_left) {
+    if ended.as_ref().is_err_and(has_left) {
         // The client has left, or the connection to the leader is broken already.
         let _ = timeout(CLOSE_TIMEOUT, leader.shutdown()).await;
     }
@@ -403,7 +396,7 @@ mod tests {
     async fn half_closed_client_gets_pending_replies() {
         let ((mut client, near), (far, mut leader)) = (pair().await, pair().await);
         let (_closes, receiver) = watch::channel(false);
-        let relay = tokio::spawn(relay(near, far, receiver, pending, |_| true));
+        let relay = tokio::spawn(relay(near, far, receiver, pending));
         client.write_all(b"PING").await.expect("open");
         client.shutdown().await.expect("open");
         let mut request = String::new();
@@ -421,7 +414,7 @@ mod tests {
     async fn slow_reader_stops_the_sender_and_loses_nothing() {
         let ((mut client, near), (far, mut leader)) = (duplex(1000), duplex(1000));
         let (_closes, receiver) = watch::channel(false);
-        tokio::spawn(relay(near, far, receiver, pending, |_| true));
+        tokio::spawn(relay(near, far, receiver, pending));
         let sent = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&sent);
         tokio::spawn(async move {
