@@ -317,8 +317,8 @@ impl Engine {
     }
 
     /// Gives each of these locks a whole lease, in which its owner can take it again. Keeps a longer lease, because
-    /// `lock-session-timeout` may have been longer when the owner got its token. Must be called after State was rebuilt,
-    /// and when this server has become the leader. No effect on a follower.
+    /// `lock-session-timeout` may have been longer when the owner got its token. Must be called after State was
+    /// rebuilt, and when this server has become the leader. No effect on a follower.
     pub(in crate::engine) fn restart_session_locks(&mut self) {
         if !self.replica.leads() {
             return;

@@ -195,6 +195,7 @@ pub(crate) fn image_path(config: &Config) -> PathBuf {
 impl Engine {
     /// Saves all data before it returns. Logs an error.
     pub(crate) fn save_image(&mut self) -> io::Result<()> {
+        self.cancel_background_save();
         self.local.saves.count += 1;
         let written = self.write_image();
         self.local.directory_locks.release_unused();
@@ -211,6 +212,13 @@ impl Engine {
                 tracing::warn!("Error saving DB on disk as {}: {error}", image_path(&self.local.config).display());
                 Err(error)
             }
+        }
+    }
+
+    /// Must be called before the file of a running BGSAVE could replace a newer one.
+    fn cancel_background_save(&mut self) {
+        if self.running_snapshot() == Some(Purpose::Image) {
+            self.cancel_snapshot();
         }
     }
 
@@ -328,9 +336,7 @@ impl Engine {
     /// Must be called after FLUSHALL. Cancels a running background save, because it saves deleted keys. If there are
     /// save points, saves the empty databases (Redis 7.0).
     pub(crate) fn databases_flushed(&mut self) {
-        if self.running_snapshot() == Some(Purpose::Image) {
-            self.cancel_snapshot();
-        }
+        self.cancel_background_save();
         if !self.local.config.save.is_empty() {
             // An error is logged, and FLUSHALL still succeeds.
             let _ = self.save_image();

@@ -420,14 +420,20 @@ fn cancelled_background_save_does_not_replace_a_newer_image() {
             self.0.send(work).map_err(|_| io::ErrorKind::BrokenPipe.into())
         }
     }
-    let (dir, (sender, works)) = (Scratch::new(), channel());
-    let (config, env) =
-        (crate::transcript::config_of(&["--dir", dir.text()]), std::sync::Arc::new(LateThreads(sender)));
-    let mut stage = Stage::with_environment(config, Box::new(Memory::new()), Clock::manual(BEGINNING), env);
-    stage.play("A: BGSAVE\nA~ +Background.*\nadvance 1\nadvance 1\nA: SET lock new\nA= +OK");
-    assert!(stage.engine.save_and_shut_down(crate::config::ShutdownOptions::SAVE));
-    works.try_iter().for_each(|work| work());
-    let mut restarted = stage_in(&dir, &[]);
-    restarted.engine.finish_startup(0).expect("a sound image");
-    restarted.play("A: GET lock\nA= \"new\"");
+    let saves: [fn(&mut Stage); 2] = [
+        |stage| assert!(stage.engine.save_and_shut_down(crate::config::ShutdownOptions::SAVE)),
+        |stage| stage.engine.reload_image(&[]).expect("a sound image"),
+    ];
+    for save in saves {
+        let (dir, (sender, works)) = (Scratch::new(), channel());
+        let (config, env) =
+            (crate::transcript::config_of(&["--dir", dir.text()]), std::sync::Arc::new(LateThreads(sender)));
+        let mut stage = Stage::with_environment(config, Box::new(Memory::new()), Clock::manual(BEGINNING), env);
+        stage.play("A: BGSAVE\nA~ +Background.*\nadvance 1\nadvance 1\nA: SET lock new\nA= +OK");
+        save(&mut stage);
+        works.try_iter().for_each(|work| work());
+        let mut restarted = stage_in(&dir, &[]);
+        restarted.engine.finish_startup(0).expect("a sound image");
+        restarted.play("A: GET lock\nA= \"new\"");
+    }
 }
