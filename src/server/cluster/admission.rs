@@ -9,6 +9,7 @@ use super::stream::{HANDSHAKE_TIMEOUT, PeerStream, is_own};
 use super::{Cluster, Purpose, forwarding, operations};
 use crate::journal::NodeId;
 use crate::server::acceptor::Acceptor;
+use crate::server::tls::pace;
 use parking_lot::Mutex;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
@@ -27,8 +28,8 @@ use tokio::time::{sleep, timeout};
 /// The greatest number of handshakes at the same time with known addresses, and also with strangers.
 pub(super) const HANDSHAKES_MAX: usize = 64;
 
-/// The pause between the TLS handshakes of strangers. Each takes a millisecond of this thread, and heartbeats must not
-/// wait.
+/// The pause between the starts of TLS handshakes of strangers. Each takes a millisecond of this thread, and heartbeats
+/// must not wait.
 const STRANGER_PAUSE: Duration = Duration::from_millis(10);
 
 /// The handshakes under way.
@@ -105,11 +106,13 @@ impl Cluster {
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         let identity = self.identity();
-        if identity.tls.is_some() && !is_node {
-            let _turn = self.handshakes.next_stranger.lock().await;
-            sleep(STRANGER_PAUSE).await;
+        if identity.tls.is_none() || is_node {
+            return PeerStream::accept(identity, stream).await;
         }
-        PeerStream::accept(identity, stream).await
+        let turn = self.handshakes.next_stranger.lock().await;
+        sleep(STRANGER_PAUSE).await;
+        drop(turn);
+        pace(PeerStream::accept(identity, stream)).await
     }
 
     /// Whether a node has this address.

@@ -102,7 +102,7 @@ impl ServerCertVerifier for AnyName {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         use CertificateError::{NotValidForName, NotValidForNameContext};
-        match self.0.verify_server_cert(certificate, first_intermediates(intermediates), name, ocsp, now) {
+        match self.0.verify_server_cert(certificate, &first_intermediates(intermediates), name, ocsp, now) {
             // The name is checked last.
             Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
                 Ok(ServerCertVerified::assertion())
@@ -114,11 +114,18 @@ impl ServerCertVerifier for AnyName {
     delegate_signatures!();
 }
 
-/// The certificates that the server uses among those that a peer has sent after its own. The verifier tries all paths
-/// through them on the thread that serves clients, which takes minutes for 50 forged ones.
-fn first_intermediates<'a, 'der>(all: &'a [CertificateDer<'der>]) -> &'a [CertificateDer<'der>] {
+/// The certificates that the server uses among those that a peer has sent after its own: of the first few, one for each
+/// subject. The verifier checks signatures on all paths through them, on the thread that serves clients. That takes
+/// minutes for 50 forged ones, and still 70 ms for four that have the subject of the authority.
+fn first_intermediates<'der>(all: &[CertificateDer<'der>]) -> Vec<CertificateDer<'der>> {
     const INTERMEDIATES_MAX: usize = 4;
-    &all[..all.len().min(INTERMEDIATES_MAX)]
+    // This store trusts nothing. It only parses the subjects.
+    let mut parsed = RootCertStore::empty();
+    let has_new_subject = |certificate: &&CertificateDer<'_>| {
+        parsed.add((*certificate).clone()).is_ok()
+            && parsed.roots.split_last().is_some_and(|(new, old)| old.iter().all(|old| old.subject != new.subject))
+    };
+    all.iter().take(INTERMEDIATES_MAX).filter(has_new_subject).cloned().collect()
 }
 
 /// Checks the certificate of a client with [`first_intermediates`].
@@ -140,7 +147,7 @@ impl ClientCertVerifier for ShortChains {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.0.verify_client_cert(certificate, first_intermediates(intermediates), now)
+        self.0.verify_client_cert(certificate, &first_intermediates(intermediates), now)
     }
 
     delegate_signatures!();
@@ -277,6 +284,19 @@ fn text_of(error: impl Display) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair};
+
+    #[test]
+    fn one_intermediate_certificate_is_used_for_each_subject() {
+        let [first, same, other] = ["authority", "authority", "other"].map(|subject| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, subject);
+            params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate").der().clone()
+        });
+        let sent = [first.clone(), same, b"invalid"[..].into(), other.clone()];
+        assert_eq!(super::first_intermediates(&sent), [first, other]);
+    }
+
     #[test]
     fn no_more_than_the_length_of_a_file_is_read() {
         assert_eq!(super::read("/proc/self/maps".as_ref()), Ok(Vec::new()));

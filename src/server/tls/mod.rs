@@ -1,11 +1,13 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
-//! between two nodes of a cluster.
+//! between two nodes of a cluster. `pacing` lets other tasks run between handshakes.
 
 mod certificates;
+mod pacing;
 mod peers;
 mod socket;
 
 pub(super) use certificates::server_config;
+pub(super) use pacing::pace;
 pub(super) use peers::{PeerTls, session_key};
 pub(super) use rustls::ServerConfig;
 pub(super) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
@@ -21,5 +23,5 @@ pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Does the handshake of a connection that is not split into halves.
 pub(super) async fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream<TcpStream>> {
-    TlsAcceptor::from(config).accept(stream).await
+    pace(TlsAcceptor::from(config).accept(stream)).await
 }
