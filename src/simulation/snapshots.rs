@@ -35,6 +35,19 @@ fn a_follower_asks_for_a_snapshot_only_when_it_has_space() {
     world.assert_converged();
 }
 
+#[test]
+fn a_follower_survives_if_its_disk_has_space_for_little_more_than_the_snapshot() {
+    for free_bytes in [2_000, 16_000, 32_000] {
+        let mut world = World::new(0);
+        let (_, follower) = world.strand_follower();
+        world.set_free_bytes(follower, Some(free_bytes));
+        world.pass(3_000);
+        world.set_free_bytes(follower, None);
+        world.pass(3_000);
+        world.assert_converged();
+    }
+}
+
 /// Returns a cluster in which a follower has begun to download a snapshot, the leader, and the third node.
 fn begin_download(seed: u64) -> (World, NodeId, NodeId) {
     let mut world = World::new(seed);

@@ -348,6 +348,15 @@ impl Log {
         Ok(())
     }
 
+    /// Reserves the space that [`Log::continue_after_snapshot`] needs. After an error the log can continue as before.
+    pub(super) fn prepare_continuation(&mut self) -> io::Result<()> {
+        if self.prepared.is_none() {
+            let least = LEAST_BYTES.min(self.segment_bytes);
+            self.prepared = Some(create_largest(&*self.disk, NEXT, self.segment_bytes, least)?);
+        }
+        Ok(())
+    }
+
     /// Continues with record `next` in a new segment. A snapshot replaces all earlier records; the caller notes that in
     /// the manifest. Returns the length of the segment.
     pub(super) fn continue_after_snapshot(&mut self, next: u64) -> io::Result<u64> {

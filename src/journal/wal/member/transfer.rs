@@ -157,6 +157,7 @@ impl Member {
             self.next_download_us = now_us + RETRY_US;
             return Ok(());
         };
+        log.prepare_continuation()?;
         self.ballot.committed = last.number;
         // Any error ends the server, even if the disk is only full: the next start may find the snapshot, and then the
         // log must not have later records.
