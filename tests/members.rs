@@ -133,6 +133,21 @@ fn one_node_continues_after_the_others_are_lost_for_good() {
 
 /// When it continues, it believes for a moment that it leads, and that the new leader is no member.
 #[test]
+fn a_leader_that_lists_only_itself_adds_no_node() {
+    let mut cluster = Cluster::new("members-alone", Vec::new());
+    let others = cluster.ports.split_off(1);
+    cluster.start_node(0);
+    cluster.leader();
+    cluster.ports.extend(others);
+    cluster.start_node(1);
+    assert!(cluster.administer(0, &cluster.meet(1)).starts_with("-ERR `cluster-nodes` of the leader has only one"));
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.leader();
+    assert_eq!(cluster.administer(0, &cluster.meet(1)), "+OK");
+}
+
+#[test]
 fn a_leader_that_was_stopped_follows_a_member_that_it_does_not_know() {
     let mut cluster = Cluster::start("members-stopped", Vec::new());
     let old = cluster.leader();

@@ -23,6 +23,11 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The pause between two looks at the members.
 const PAUSE: Duration = Duration::from_millis(10);
 
+const ONLY_OWN_ADDRESS: CommandError = CommandError::Text(
+    "ERR `cluster-nodes` of the leader has only one address, so it would found a second cluster after the loss of its \
+     files. Add the other nodes to that setting, and start the leader again",
+);
+
 /// CLUSTER NODES: a line for each member, as in Redis, but without slots.
 pub(super) fn nodes(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
@@ -59,6 +64,9 @@ pub(super) fn meet(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
         let cluster = request.cluster;
         let (node, address) = cluster.find_new_node(&parse_address(request.args)?).await?;
+        if cluster.listed.len() == 1 && cluster.address(node).is_none() {
+            return Err(ONLY_OWN_ADDRESS);
+        }
         let member = cluster.find_member(&address.host, address.cluster_port, |member| member.cluster_port).await;
         let replaces = member.filter(|member| *member != node);
         // If it is a member already, it has another address now.
