@@ -555,7 +555,7 @@ impl Shared {
 
     /// Takes a message of another node.
     pub(super) fn receive(&self, from: NodeId, message: Bytes) {
-        self.queue.lock().messages.push((from, message));
+        self.queue.lock().push_message(from, message);
         self.work.notify_one();
     }
 
