@@ -196,7 +196,7 @@ impl Engine {
     ) -> Result<Option<u64>, CommandError> {
         let LockRequest { key, owner, lease, mode } = *request;
         let is_session = lease == Lease::Session;
-        let lease_ms = if let Lease::Ms(ms) = lease { ms } else { self.session_lease_ms() };
+        let lease_ms = if let Lease::Ms(ms) = lease { ms } else { self.local.config.lock_session_timeout_ms };
         let deadline =
             self.replica.db_handle(db).deadline_after(lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
         let holder = lock::holder(&mut self.replica.db_handle(db), key, owner)?;

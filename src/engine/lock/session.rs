@@ -215,6 +215,10 @@ impl Engine {
             self.forget_deleted_locks();
             self.local.session_locks.add(token, lock);
         }
+        if self.session_lease_ms() > self.local.config.lock_session_timeout_ms {
+            // The journal has the shorter lease, so that the locks of dead owners end soon after a restart.
+            self.start_session_lease(db, key);
+        }
         self.postpone_extension(token);
     }
 
@@ -250,7 +254,7 @@ impl Engine {
     }
 
     /// The lease of a lock that lasts as long as a connection. With many of these locks it is one millisecond for each,
-    /// so that the engine extends only a few thousand in a second. A restart begins with the shortest lease again.
+    /// so that the engine extends only a few thousand in a second. Only a snapshot keeps such a long lease.
     pub(super) fn session_lease_ms(&self) -> i64 {
         self.local.config.lock_session_timeout_ms.max(self.local.session_locks.by_token.len() as i64)
     }

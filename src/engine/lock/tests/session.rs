@@ -155,6 +155,17 @@ fn many_session_locks_are_extended_less_often() {
 }
 
 #[test]
+fn many_session_locks_get_the_shortest_lease_after_a_restart() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    stage.play(r#"A: EVAL "for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end" 0"#);
+    journal.commit_all();
+    stage.play("A= nil\nA: PTTL 30000\nA= :30000");
+    journal.lose();
+    stage.engine.tick();
+    stage.play("B: PTTL 30000\nB= :10000");
+}
+
+#[test]
 fn a_shorter_session_timeout_applies_to_new_locks_at_once() {
     check(
         r#"
