@@ -2,9 +2,10 @@
 
 use crate::cluster::{Cluster, SOON, ask};
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, free_port, send_signal, wait_for_listener};
+use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal, wait_for_listener};
 use nix::sys::signal::Signal;
 use std::net::TcpStream;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 impl Cluster {
@@ -131,7 +132,6 @@ fn one_node_continues_after_the_others_are_lost_for_good() {
     assert_eq!(cluster.connect_to_leader().ask("SET lock b NX"), "nil");
 }
 
-/// When it continues, it believes for a moment that it leads, and that the new leader is no member.
 #[test]
 fn a_leader_that_lists_only_itself_adds_no_node() {
     let mut cluster = Cluster::new("members-alone", Vec::new());
@@ -147,6 +147,7 @@ fn a_leader_that_lists_only_itself_adds_no_node() {
     assert_eq!(cluster.administer(0, &cluster.meet(1)), "+OK");
 }
 
+/// When it continues, it believes for a moment that it leads, and that the new leader is no member.
 #[test]
 fn a_leader_that_was_stopped_follows_a_member_that_it_does_not_know() {
     let mut cluster = Cluster::start("members-stopped", Vec::new());
@@ -360,4 +361,21 @@ fn silent_connections_keep_no_client_out() {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
+}
+
+#[test]
+fn no_cluster_is_founded_with_a_log_that_cannot_be_loaded() {
+    let dir = Scratch::new("founding-error");
+    let single = ["--dir", dir.text(), "--appendonly", "yes", "--databases", "32"];
+    let server = Server::start(&single);
+    let mut client = server.connect();
+    assert_eq!([client.ask("SELECT 20"), client.ask("SET lock a")], ["+OK", "+OK"]);
+    drop(server);
+    let [port, cluster_port, sentinel_port] = [(); 3].map(|()| free_port().to_string());
+    let mut node = command();
+    node.args(["--dir", dir.text(), "--cluster-nodes", &format!("127.0.0.1:{port}@{cluster_port}")]);
+    node.args(["--port", &port, "--cluster-port", &cluster_port, "--sentinel-port", &sentinel_port]);
+    let error = String::from_utf8(node.stderr(Stdio::piped()).output().expect("it runs").stderr).expect("text");
+    assert!(error.contains("`databases` must be at least 21"), "{error}");
+    assert!(Server::start(&single).connect().ask("INFO keyspace").contains("db20:keys=1"));
 }

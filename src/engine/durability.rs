@@ -138,7 +138,7 @@ impl EarlierData {
     pub fn find(config: &Config) -> Self {
         if Wal::exists(&config.log_dir()) {
             Self::Log
-        } else if has_log_files(config) || config.dir.join(&config.dbfilename).exists() {
+        } else if has_log_files(config) || config.dir.join(&config.dbfilename).try_exists().unwrap_or(true) {
             Self::Other
         } else {
             Self::Absent

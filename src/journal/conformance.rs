@@ -87,6 +87,17 @@ fn the_log_conforms() {
 }
 
 #[test]
+fn directory_that_cannot_be_read_may_contain_a_log() {
+    let link = std::env::temp_dir().join(format!("holdfast-unreadable-{}", std::process::id()));
+    assert!(!Wal::exists(&link));
+    // Permissions would not apply to root.
+    std::os::unix::fs::symlink(&link, &link).expect("a link to itself");
+    let exists = Wal::exists(&link);
+    std::fs::remove_file(&link).expect("it is there");
+    assert!(exists);
+}
+
+#[test]
 fn the_log_of_a_cluster_with_one_node_conforms() {
     let dir = std::env::temp_dir().join(format!("holdfast-member-{}", std::process::id()));
     let membership =

@@ -33,7 +33,7 @@ pub fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
 }
 
 /// An engine with the data that a server with these settings would load.
-fn load_data(config: &Config) -> Result<Engine, StartError> {
+pub(super) fn load_data(config: &Config) -> Result<Engine, StartError> {
     let cannot_load = |error: String| StartError::Other(format!("Cannot load the data: {error}"));
     let log_dir = config.log_dir();
     let has_log = Wal::exists(&log_dir);

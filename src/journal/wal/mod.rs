@@ -78,7 +78,7 @@ use super::{Callback, Entry, Full, Journal, Position, Progress, ReadCommitted, S
 use crate::time::{Clock, ClockAnchor, LoggedTime};
 use cluster::Cluster;
 use contents::Contents;
-use disk::{Directory, Disk};
+use disk::{Directory, Disk, is_gone};
 use files::{End, Files, drop_cached_tail, segment_name, snapshot_name};
 use log::Log;
 use manifest::{Ballot, MANIFEST, Manifest, Parts};
@@ -178,15 +178,14 @@ fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Resul
 }
 
 impl Wal {
-    /// Whether there is a log in the directory `dir`.
+    /// Whether there is a log in the directory `dir`. Also true if `dir` cannot be read: opening the log reports that.
     pub fn exists(dir: &Path) -> bool {
-        // If the directory cannot be read, opening the log reports that.
-        let has_files = |disk: &Directory| {
-            let files = Files::list(disk);
-            files.is_ok_and(|files| !(files.segments.is_empty() && files.snapshots.is_empty()))
+        let has_log = |disk: Directory| {
+            let files = Files::list(&disk)?;
+            Ok(!files.segments.is_empty() || !files.snapshots.is_empty() || !matches!(Parts::read(&disk), Ok(None)))
         };
-        dir.is_dir()
-            && Directory::open(dir).is_ok_and(|disk| has_files(&disk) || !matches!(Parts::read(&disk), Ok(None)))
+        // `Directory::open` alone would create the directory.
+        dir.read_dir().and_then(|_| Directory::open(dir)).and_then(has_log).unwrap_or_else(|error| !is_gone(&error))
     }
 
     /// Opens the log in the directory `dir`, or makes one. Its positions come after those of all terms before `term`.

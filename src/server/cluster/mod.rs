@@ -45,6 +45,7 @@ pub(in crate::server) use stream::PeerStream;
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, Engine, open_member_log};
 use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal};
+use crate::server::export::load_data;
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;
 use crate::time::{LoggedTime, Millis};
@@ -266,13 +267,17 @@ impl Cluster {
     /// The journal at the start of the server: the log of this node, or nothing until the cluster is founded.
     ///
     /// # Errors
-    /// The log cannot be opened.
+    /// The log cannot be opened, or the log of a single server cannot be loaded.
     pub(in crate::server) fn open_journal(
         self: &Arc<Self>,
         config: &Config,
         guard: &DirectoryGuard,
     ) -> Result<(Box<dyn Journal>, LoggedTime), String> {
         if self.statement.lock().membership.is_none() {
+            // The founding changes this log and fixes `databases` for good, so an error must be found before.
+            if Wal::exists(&config.log_dir()) && !config.repair {
+                load_data(config).map_err(|error| error.to_string())?;
+            }
             return Ok((Box::new(Memory::following()), LoggedTime::default()));
         }
         let log = self.open_log(config, guard)?;
