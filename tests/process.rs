@@ -280,7 +280,8 @@ fn requests_that_clients_give_up_during_the_start_do_not_run() {
     unix_closed.write_all(b"INCR count\r\n").expect("a socket");
     unix_waiting.write_all(b"INCR other\r\nQUIT\r\n").expect("a socket");
     half_closed.socket.shutdown(Shutdown::Write).expect("a socket");
-    drop((closed, unix_closed));
+    // Not with `drop`: a process that another test starts has copies of the sockets for a moment.
+    closed.socket.shutdown(Shutdown::Both).and(unix_closed.shutdown(Shutdown::Both)).expect("sockets");
 
     std::fs::read(&pid_file).expect("the pid");
     assert_eq!(waiting.reply_within(SOON).as_deref(), Some(":1"));

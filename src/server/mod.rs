@@ -96,7 +96,8 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
             cluster.form(&shared);
             cluster.operations_runtime().spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(&shared)));
             let (shared, listeners) = (Arc::clone(&shared), Arc::clone(&process.listeners));
-            cluster.sentinel_runtime().spawn_blocking(move || cluster::follow_certificates(&shared, &listeners));
+            let thread = std::thread::Builder::new().name("certificates".to_owned()).stack_size(STACK_BYTES);
+            thread.spawn(move || cluster::follow_certificates(&shared, &listeners))?;
         }
         signals
     };

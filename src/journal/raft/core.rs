@@ -264,8 +264,7 @@ impl Core {
     /// Takes a message of another node. Ignores one that is invalid, or not for this node. Returns one about a
     /// snapshot: the caller sends and receives those.
     ///
-    /// While this node `is_full`, it ignores new entries, because they would fill its memory. The leader sends them
-    /// again.
+    /// A node `refuses_entries` while they would fill its memory. The leader sends them again.
     ///
     /// # Errors
     /// This node lacks entries that it had on disk. It must stop, because others count on them.
@@ -273,7 +272,7 @@ impl Core {
         &mut self,
         from: NodeId,
         bytes: Bytes,
-        is_full: bool,
+        refuses_entries: bool,
     ) -> Result<Option<SnapshotMessage>, &'static str> {
         // The sender may be a member of which this node does not know yet.
         let is_valid = |message: &Message| message.from == from && message.to == self.options.node;
@@ -281,7 +280,7 @@ impl Core {
         if let Some(about_snapshot) = SnapshotMessage::from_message(&message) {
             return Ok(Some(about_snapshot).filter(|_| message.term == self.node.raft.term));
         }
-        if is_full && message.get_msg_type() == MessageType::MsgAppend {
+        if refuses_entries && message.get_msg_type() == MessageType::MsgAppend {
             return Ok(None);
         }
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;

@@ -169,9 +169,10 @@ impl Member {
             self.offer_snapshots();
             self.disk_free_bytes = log.disk().free_bytes().unwrap_or(u64::MAX);
         }
-        let (mut about_snapshots, is_full) = (Vec::new(), self.wants_space() || self.cluster.is_far_behind());
+        let refuses_entries = self.wants_space() || self.cluster.is_far_behind();
+        let mut about_snapshots = Vec::new();
         for (from, bytes) in input.messages {
-            let about_snapshot = self.core.receive(from, bytes, is_full).map_err(io::Error::other)?;
+            let about_snapshot = self.core.receive(from, bytes, refuses_entries).map_err(io::Error::other)?;
             about_snapshots.extend(about_snapshot.map(|message| (from, message)));
         }
         if due_ticks > 0 {

@@ -24,7 +24,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(10);
 
 const ONLY_OWN_ADDRESS: CommandError = CommandError::Text(
-    "ERR `cluster-nodes` of the leader has only one address, so it would found a second cluster after the loss of its \
+    "ERR `cluster-nodes` of the leader has only one address, so it would create a second cluster after the loss of its \
      files. Add the other nodes to that setting, and start the leader again",
 );
 

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 /// How long a lookup may take before its callers get the last known addresses.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
-/// With more names than this, the resolver forgets all. Commands can contain any name.
+/// With more names than this, the resolver forgets all names. Commands can contain any name.
 const HOSTS_MAX: usize = 1024;
 
 static RESOLVER: Resolver = Resolver(Mutex::new(BTreeMap::new()));

@@ -13,6 +13,8 @@ use tokio::time::sleep;
 
 /// After a step that takes at least this time, the next one waits as long.
 const SLOW_STEP_US: i64 = 2_000;
+/// A step can seem much longer, for example because the process was stopped.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 thread_local! {
     /// Locked by the handshake whose turn it is. The clock measures its step.
@@ -39,7 +41,7 @@ pub(in crate::server) async fn pace<T>(handshake: impl Future<Output = T>) -> T 
         let step = handshake.as_mut().poll(&mut Context::from_waker(&waker));
         match clock.now_us() - start_us {
             ..SLOW_STEP_US => yield_now().await,
-            step_us => sleep(Duration::from_micros(step_us.unsigned_abs())).await,
+            step_us => sleep(Duration::from_micros(step_us.unsigned_abs()).min(PAUSE_MAX)).await,
         }
         drop(clock);
         match step {
