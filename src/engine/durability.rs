@@ -8,12 +8,12 @@ use super::directory::{DirectoryGuard, FILE as LOCK_FILE};
 use super::saving::Purpose;
 use crate::command::{CommandError, Flags, Group, Spec, args};
 use crate::config::{Config, Fsync};
-use crate::journal::{Callback, FsyncPolicy, Journal, Membership, Memory, Wal, WalOptions, WriteClass};
+use crate::journal::{Callback, FsyncPolicy, Journal, Membership, Memory, Wal, WalOptions, WalReader, WriteClass};
 use crate::reply::Sink;
 use crate::time::{Deadline, LoggedTime, Millis};
 use std::fs::DirEntry;
-use std::io;
-use std::path::Path;
+use std::io::{self, ErrorKind::NotADirectory};
+use std::path::{Path, PathBuf};
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[BGREWRITEAOF];
 
@@ -136,14 +136,30 @@ pub enum EarlierData {
 impl EarlierData {
     /// Looks for the data of a server with these settings.
     pub fn find(config: &Config) -> Self {
-        if Wal::exists(&config.log_dir()) {
+        let may_exist = |file: &PathBuf| file.try_exists().unwrap_or_else(|error| error.kind() != NotADirectory);
+        let (log_dir, has_aof) = (config.log_dir(), aof_files(config).iter().any(may_exist));
+        // A failed import leaves an empty log.
+        let is_log_empty = || WalReader::open(&log_dir).and_then(|log| log.logged_time()).is_ok_and(|it| it.is_none());
+        if Wal::exists(&log_dir) && !(has_aof && is_log_empty()) {
             Self::Log
-        } else if has_log_files(config) || config.dir.join(&config.dbfilename).try_exists().unwrap_or(true) {
+        } else if has_aof || has_log_files(config) || may_exist(&config.dir.join(&config.dbfilename)) {
             Self::Other
         } else {
             Self::Absent
         }
     }
+}
+
+/// The value of a setting as CONFIG GET returns it.
+pub(super) fn setting(config: &Config, name: &[u8]) -> String {
+    let found = config.query(&[name]);
+    found.first().map_or(String::new(), |(_, value)| String::from_utf8_lossy(value).into_owned())
+}
+
+/// The append-only file of Redis 6, and the manifest of Redis 7.
+fn aof_files(config: &Config) -> [PathBuf; 2] {
+    let name = setting(config, b"appendfilename");
+    [config.dir.join(&name), config.log_dir().join(name + ".manifest")]
 }
 
 /// Whether the directory of the log has files of holdfast or redis-server.
@@ -201,8 +217,7 @@ impl Engine {
             self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
         } else if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
-            let (config, name) = (&self.local.config, self.setting(b"appendfilename"));
-            for file in [config.dir.join(&name), config.log_dir().join(name + ".manifest")] {
+            for file in aof_files(&self.local.config) {
                 warn_if_exists(&file, "holdfast has its own log. Any later changes by redis-server are missing");
             }
         } else if self.import_aof()?.is_none() {
@@ -458,5 +473,25 @@ impl Engine {
         self.local.directory_guard = DirectoryGuard::default();
         self.local.directory_locks.release_unused();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transcript::{Scratch, config_of};
+
+    #[test]
+    fn file_of_redis_counts_as_data_until_it_is_imported() {
+        let dir = Scratch::new();
+        let config = config_of(&["--dir", dir.text()]);
+        assert_eq!(EarlierData::find(&config), EarlierData::Absent);
+        std::fs::write(config.dir.join("appendonly.aof"), "").expect("a file");
+        assert_eq!(EarlierData::find(&config), EarlierData::Other);
+        let mut log = Wal::open(&config.log_dir(), &WalOptions::default(), 0).expect("a directory");
+        assert_eq!(EarlierData::find(&config), EarlierData::Other);
+        log.append(&crate::journal::Entry { at: Millis(1), effects: Default::default() });
+        log.close().expect("a sound disk");
+        assert_eq!(EarlierData::find(&config), EarlierData::Log);
     }
 }

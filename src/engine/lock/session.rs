@@ -254,7 +254,7 @@ impl Engine {
     }
 
     /// The lease of a lock that lasts as long as a connection. With many of these locks it is one millisecond for each,
-    /// so that the engine extends only a few thousand in a second. Only a snapshot keeps such a long lease.
+    /// so that the engine extends only a few thousand in a second. A snapshot contains such a long lease too.
     pub(super) fn session_lease_ms(&self) -> i64 {
         self.local.config.lock_session_timeout_ms.max(self.local.session_locks.by_token.len() as i64)
     }

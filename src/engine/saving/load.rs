@@ -3,6 +3,7 @@
 use super::image::image_path;
 use crate::command::{CommandError, args, snapshot};
 use crate::engine::Engine;
+use crate::engine::durability::setting;
 use crate::exchange::{ImportError, KeyCount, Loaded, export_aof, load_aof, load_rdb};
 use crate::keyspace::LibraryChange;
 use crate::replica::Replica;
@@ -89,9 +90,9 @@ impl Engine {
         // tries again.
         let logged_offset_ms = self.replica.state.wall_offset_ms();
         self.replica.state.set_wall_offset(self.stepped_wall_offset_ms().unwrap_or(logged_offset_ms));
-        let dir = self.local.config.dir.join(self.setting(b"appenddirname"));
-        let may_be_torn = self.setting(b"aof-load-truncated") == "yes";
-        let name = self.setting(b"appendfilename");
+        let dir = self.local.config.dir.join(setting(&self.local.config, b"appenddirname"));
+        let may_be_torn = setting(&self.local.config, b"aof-load-truncated") == "yes";
+        let name = setting(&self.local.config, b"appendfilename");
         let loaded =
             load_aof(&mut self.replica.state, &dir, &name, may_be_torn, self.replica.now, &self.replica.limits)
                 .map_err(|error| error.to_string())?;
@@ -129,14 +130,8 @@ impl Engine {
     /// If a file cannot be written.
     pub fn export_aof(&mut self, dir: &Path) -> io::Result<usize> {
         self.apply_wall_clock_step();
-        export_aof(&self.replica.state, dir, &self.setting(b"appendfilename"))?;
+        export_aof(&self.replica.state, dir, &setting(&self.local.config, b"appendfilename"))?;
         Ok(self.replica.state.key_count())
-    }
-
-    /// The value of a setting as CONFIG GET returns it.
-    pub(in crate::engine) fn setting(&self, name: &[u8]) -> String {
-        let found = self.local.config.query(&[name]);
-        found.first().map_or(String::new(), |(_, value)| String::from_utf8_lossy(value).into_owned())
     }
 
     /// Adds the keys of `dump.rdb` to State. `replaces` allows that a key already exists.

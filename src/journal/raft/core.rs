@@ -264,7 +264,7 @@ impl Core {
     /// Takes a message of another node. Ignores one that is invalid, or not for this node. Returns one about a
     /// snapshot: the caller sends and receives those.
     ///
-    /// A node `refuses_entries` while they would fill its memory. The leader sends them again.
+    /// With `refuses_entries`, ignores new entries, because they would fill the memory. The leader sends them again.
     ///
     /// # Errors
     /// This node lacks entries that it had on disk. It must stop, because others count on them.

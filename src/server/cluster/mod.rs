@@ -43,7 +43,7 @@ pub(in crate::server) use leader_transfer::leave_full_disks;
 pub(in crate::server) use stream::PeerStream;
 
 use crate::config::{Config, NodeAddress};
-use crate::engine::{DirectoryGuard, Engine, open_member_log};
+use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
 use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal};
 use crate::server::export::load_data;
 use crate::server::run_thread;
@@ -274,8 +274,8 @@ impl Cluster {
         guard: &DirectoryGuard,
     ) -> Result<(Box<dyn Journal>, LoggedTime), String> {
         if self.statement.lock().membership.is_none() {
-            // The founding changes this log and fixes `databases` for good, so an error must be found before.
-            if Wal::exists(&config.log_dir()) && !config.repair {
+            // After the founding, no single server can use this log, and `databases` cannot change. So load it first.
+            if self.statement.lock().data == EarlierData::Log {
                 load_data(config).map_err(|error| error.to_string())?;
             }
             return Ok((Box::new(Memory::following()), LoggedTime::default()));
