@@ -211,8 +211,8 @@ fn script_can_be_killed_during_a_long_library_function() {
 fn server_can_be_stopped_during_a_long_library_function_after_a_write() {
     for call in LONG_CALLS {
         let mut server = Server::start(&["--busy-reply-threshold", "50"]);
-        let mut other = server.connect();
-        server.connect().send(&format!("EVAL \"redis.call('set', 'k', 1); {call}\" 0"));
+        let [mut runner, mut other] = [(); 2].map(|()| server.connect());
+        runner.send(&format!("EVAL \"redis.call('set', 'k', 1); {call}\" 0"));
         wait_until_busy(&mut other);
         assert!(other.ask("SCRIPT KILL").starts_with("-UNKILLABLE"), "{call}");
         other.send("SHUTDOWN NOSAVE");

@@ -474,6 +474,10 @@ fn strangers_neither_join_nor_keep_nodes_out() {
         let _ = stranger.write_all(attempts[at % attempts.len()]);
         strangers.push(stranger);
     }
+    // Measured before the leader steps down, because it then reads a whole segment of its log.
+    assert_eq!(cluster.connect_to_leader().ask("GET lock"), "nil");
+    let used = cluster.nodes[leader].as_ref().expect("it runs").resident_bytes().saturating_sub(before);
+    assert!(used < 10 << 20, "strangers took {used} bytes");
     let follower = (leader + 1) % 3;
     cluster.kill(follower);
     let other = Scratch::new("cluster-secret");
@@ -485,8 +489,6 @@ fn strangers_neither_join_nor_keep_nodes_out() {
     drop(impostor);
     cluster.start_node(follower);
     assert_eq!(cluster.connect_to_leader().ask("SET lock a"), "+OK");
-    let used = cluster.nodes[leader].as_ref().expect("it runs").resident_bytes().saturating_sub(before);
-    assert!(used < 10 << 20, "strangers took {used} bytes");
 }
 
 #[test]

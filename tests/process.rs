@@ -61,6 +61,7 @@ fn sigabrt_ends_a_server_with_an_endless_script() {
 
 fn start_endless_script(server: &Server) {
     let mut a = server.connect();
+    assert_eq!(a.ask("PING"), "+PONG", "the server has started");
     a.send("EVAL \"while true do end\" 0");
     // The script runs when another client gets no reply.
     let mut b = server.connect();

@@ -104,8 +104,8 @@ fn protocol_error_closes_the_connection_after_its_reply() {
 #[test]
 fn a_web_page_cannot_run_commands_during_a_slow_script() {
     let server = Server::start(&["--busy-reply-threshold", "1"]);
-    server.connect().send("EVAL \"while true do end\" 0");
-    let mut operator = server.connect();
+    let [mut runner, mut operator] = [(); 2].map(|()| server.connect());
+    runner.send("EVAL \"while true do end\" 0");
     while !operator.ask("GET k").starts_with("-BUSY") {}
     let mut browser = server.connect();
     browser.send_raw(b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 13\r\n\r\nSCRIPT KILL\r\n");

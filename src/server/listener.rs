@@ -76,13 +76,12 @@ impl BoundListeners {
         Ok(Self { tcp, tls, unix })
     }
 
-    /// Starts accepting connections and distributes them evenly among the I/O `threads`.
+    /// Starts accepting connections and distributes them evenly among the I/O `threads`. The caller must lock the
+    /// engine, so that no request runs meanwhile. A request could change the port or stop the server. And after its
+    /// reply, the next connection of its client could count as one that has waited for the start.
     pub(super) fn serve(self, shared: &Arc<Shared>, threads: &[Handle], handle: &ListenerHandle) -> io::Result<()> {
         let acceptor = Acceptor::new(shared, threads, self.tls);
         let mut listeners = Vec::new();
-        // Locked until all sockets accept connections, because the first request may change the port or stop the
-        // server.
-        let mut active = handle.0.lock();
         for (address, bound) in self.tcp {
             // Clients of TLS send no request before the server has answered.
             if address.protocol == Protocol::Plain {
@@ -92,8 +91,7 @@ impl BoundListeners {
             listener.serve(bound, &acceptor)?;
             listeners.push(listener);
         }
-        *active = Some(ActiveListeners { listeners, acceptor: Arc::clone(&acceptor) });
-        drop(active);
+        *handle.0.lock() = Some(ActiveListeners { listeners, acceptor: Arc::clone(&acceptor) });
         if let Some((listener, path)) = self.unix {
             acceptor.accept_waiting(&listener)?;
             let _context = acceptor.accepting_thread().enter();

@@ -91,7 +91,9 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
         housekeeping::start(&shared)?;
         abort::report_on_signal(&shared)?;
         let signals = ShutdownSignals::receive()?;
+        let engine = shared.lock();
         listeners.serve(&shared, &handles, &process.listeners)?;
+        drop(engine);
         if let Some(cluster) = &shared.cluster {
             cluster.form(&shared);
             cluster.operations_runtime().spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(&shared)));
