@@ -125,10 +125,11 @@ def publish_to(server, control, crowd):
 def expiry():
     """A million keys that expire within one second. A slow machine cannot delete them that fast, so the later attempts
     allow two seconds."""
+    # More attempts, because the host of a virtual machine can take the core of the server for milliseconds.
     attempts = Attempts({
         "PING while a million keys expire, p99": (10, "ms"),
         "delay of an `expired` event, p99": (5, "ms"),
-    })
+    }, most=3 * ATTEMPTS)
     lead_s, fewest = 8, MILLION
     while not attempts.over():
         within_s = 1 if attempts.count < 2 else 2
