@@ -90,7 +90,7 @@ impl Engine {
         // tries again.
         let logged_offset_ms = self.replica.state.wall_offset_ms();
         self.replica.state.set_wall_offset(self.stepped_wall_offset_ms().unwrap_or(logged_offset_ms));
-        let dir = self.local.config.dir.join(setting(&self.local.config, b"appenddirname"));
+        let dir = self.local.config.log_dir();
         let may_be_torn = setting(&self.local.config, b"aof-load-truncated") == "yes";
         let name = setting(&self.local.config, b"appendfilename");
         let loaded =
