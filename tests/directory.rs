@@ -9,7 +9,7 @@ use std::time::Duration;
 const SOON: Duration = Duration::from_secs(20);
 
 /// Starts a server that must fail. Returns its standard error.
-fn refusal(options: &[&str]) -> String {
+pub(crate) fn refusal(options: &[&str]) -> String {
     let mut command = command();
     command.args(["--port", &free_port().to_string()]).args(options).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");

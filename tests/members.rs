@@ -1,11 +1,11 @@
 //! Nodes join and leave a cluster while clients use it.
 
 use crate::cluster::{Cluster, SOON, ask};
+use crate::directory::refusal;
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal, wait_for_listener};
+use crate::harness::{Connection, Scratch, Server, free_port, send_signal, wait_for_listener};
 use nix::sys::signal::Signal;
 use std::net::TcpStream;
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 impl Cluster {
@@ -372,10 +372,9 @@ fn no_cluster_is_founded_with_a_log_that_cannot_be_loaded() {
     assert_eq!([client.ask("SELECT 20"), client.ask("SET lock a")], ["+OK", "+OK"]);
     drop(server);
     let [port, cluster_port, sentinel_port] = [(); 3].map(|()| free_port().to_string());
-    let mut node = command();
-    node.args(["--dir", dir.text(), "--cluster-nodes", &format!("127.0.0.1:{port}@{cluster_port}")]);
-    node.args(["--port", &port, "--cluster-port", &cluster_port, "--sentinel-port", &sentinel_port]);
-    let error = String::from_utf8(node.stderr(Stdio::piped()).output().expect("it runs").stderr).expect("text");
+    let nodes = format!("127.0.0.1:{port}@{cluster_port}");
+    let ports = ["--port", &port, "--cluster-port", &cluster_port, "--sentinel-port", &sentinel_port];
+    let error = refusal(&[&["--dir", dir.text(), "--cluster-nodes", &nodes][..], &ports].concat());
     assert!(error.contains("`databases` must be at least 21"), "{error}");
     assert!(Server::start(&single).connect().ask("INFO keyspace").contains("db20:keys=1"));
 }

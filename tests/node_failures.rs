@@ -148,7 +148,6 @@ fn full_follower_does_not_keep_new_entries_in_memory() {
         assert!(start.elapsed() < 6 * SOON, "only {written_mb} MB are written");
     }
     let resident_mb = process_status(cluster.pid(0), "VmRSS") / 1024;
-
     assert!(resident_mb < 200, "{resident_mb} MB");
 }
 
