@@ -1,8 +1,9 @@
 """Measures whether the server keeps its limits on time and memory. Starts its own server.
 
 The server runs on one core and the load generator on another. The probe and the event watcher run with real-time
-priority if that is permitted. While a PING waits, the time in which the server's I/O thread waits for its core is
-subtracted, so that a busy machine does not look like a slow server. The output also shows the values with these waits.
+priority if that is permitted. A busy machine must not look like a slow server. So the time of a PING does not contain
+the time in which the server's I/O thread waits for its core, or in which the host of a virtual machine stalls a core.
+The delay of an `expired` event does not contain stalls either. The output also shows the values with waits and stalls.
 Measurements that still depend on other load have several attempts. All of them are printed, and the best one counts.
 """
 
@@ -21,6 +22,8 @@ CHANNEL = b"redisson_lock__channel:{order}"
 ACQUIRE = (Path(__file__).parents[2] / "benches/acquire.lua").read_text()
 OWNER = b"8743c9c0-0795-4907-87fd-6c719a6b4586:1"
 ATTEMPTS = 5
+# A stall also delays the keys that expire shortly after it, because the server first deletes those that it has missed.
+CATCH_UP_NS = 20_000_000
 
 passed = failed = 0
 
@@ -151,11 +154,12 @@ def expiry():
             wait_for(lambda: watcher.count() >= MILLION, 15)
             end = time.monotonic_ns()
             found = prober.latencies(begin, end)
-            late, met = lateness_ms(watcher.stop(), base_ms, within_s)
+            late, all_late, met = lateness_ms(watcher.stop(), base_ms, within_s, found)
             fewest = min(fewest, met)
             attempts.add(percentile(found.own_ms, 0.99), percentile(late, 0.99))
             print(f"  expiry within {within_s} s took {(end - begin) / 1e9:.2f} s, delay of events "
-                  f"p50 {percentile(late, 0.5):.2f}, longest {late[-1]:.2f} ms; {found.text()}")
+                  f"p50 {percentile(late, 0.5):.2f}, longest {late[-1]:.2f} ms; with stalls p99 "
+                  f"{percentile(all_late, 0.99):.2f} ms; {found.text()}")
     attempts.report()
     all_of("expired events that arrived", fewest, MILLION, "events")
 
@@ -173,18 +177,23 @@ def fill_with_deadlines(control, base_ms, within_s):
         control.pour(b"".join(requests), batch * len(b"+OK\r\n"))
 
 
-def lateness_ms(watched, base_ms, within_s):
-    """Returns the delays, sorted, and the number of different keys in the events."""
+def lateness_ms(watched, base_ms, within_s, latencies):
+    """Returns the delays without and with stalls, both sorted, and the number of different keys in the events."""
     size, text, ends, times = watched
-    late, keys, chunk = [], bytearray(MILLION), 0
+    to_monotonic = time.monotonic_ns() - time.time_ns()
+    late, all_late, keys, chunk = [], [], bytearray(MILLION), 0
     for number in range(len(text) // size):
         end = (number + 1) * size
         while ends[chunk] < end:
             chunk += 1
         key = int(text[end - 9 : end - 2])
         keys[key] = 1
-        late.append(times[chunk] / 1e6 - (base_ms + deadline_after_ms(key, within_s)))
-    return sorted(late) or [1e9], sum(keys)
+        due = (base_ms + deadline_after_ms(key, within_s)) * MILLION + to_monotonic
+        arrived = times[chunk] + to_monotonic
+        missed = latencies.server_stalls.between(due - CATCH_UP_NS, due)
+        late.append(max(0, latencies.without_stalls(due, arrived) - missed) / 1e6)
+        all_late.append((arrived - due) / 1e6)
+    return sorted(late) or [1e9], sorted(all_late) or [1e9], sum(keys)
 
 
 def locks():
@@ -250,7 +259,8 @@ def take_locks(control, sha, numbers):
 
 def idle(server):
     """Measures the CPU time of an idle server with a million keys that will expire later."""
-    attempts = Attempts({"CPU time in two idle seconds, with a million TTLs": (2, "ticks")})
+    # More attempts, because the server looks for slow holds until ten seconds after the last lock was taken.
+    attempts = Attempts({"CPU time in two idle seconds, with a million TTLs": (2, "ticks")}, most=2 * ATTEMPTS)
     while not attempts.over():
         time.sleep(0.5)
         ticks = server.cpu_ticks()

@@ -1,9 +1,11 @@
 """Processes that measure while another process loads the server, so that the load does not delay the measurement."""
 
 import array
+import bisect
 import gc
 import mmap
 import multiprocessing
+import os
 import select
 import socket
 import struct
@@ -56,11 +58,72 @@ class Child:
         return found
 
 
+class Sleeper(Child):
+    """Finds the times in which the host of a virtual machine did not run a core. It sleeps there for a millisecond at a
+    time, with the highest priority, and records when it woke up late."""
+
+    SLEEP_NS = 1_000_000
+    # The time that a wakeup needs without a stall.
+    WAKEUP_NS = 200_000
+
+    def work(self, pipe, core, server):
+        os.sched_setaffinity(0, {core})
+        permitted = wire.run_first(3)
+        # The kernel does not interrupt a long system call of the server. That is no stall of the machine.
+        server_ns = server.cpu_ns if core == wire.SERVER_CORE else lambda: 0
+        stalls = []
+        pipe.send("ready")
+        before, used_before = time.monotonic_ns(), server_ns()
+        while permitted and not self.must_stop():
+            time.sleep(self.SLEEP_NS / 1e9)
+            now, used = time.monotonic_ns(), server_ns()
+            start = before + max(self.SLEEP_NS, used - used_before) + self.WAKEUP_NS
+            if start < now:
+                stalls.append((start, now))
+            before, used_before = now, used
+        pipe.send(stalls)
+
+
+class Stalls:
+    """The times in which the host did not run one core."""
+
+    # If a core stalls for a greater share of the time, a measurement says too little about the server. Then it is not
+    # corrected, so that the worst attempt cannot become the best one.
+    SHARE_MAX = 0.2
+
+    def __init__(self, intervals, since_ns, until_ns):
+        """`intervals` are the starts and ends that a Sleeper has found. The two times are those of the measurement."""
+        intervals = [(start, end) for start, end in intervals if since_ns < end and start < until_ns]
+        self.share = sum(end - start for start, end in intervals) / (until_ns - since_ns)
+        self.starts, self.ends, self.sums = [0], [0], [0]
+        for start, end in intervals if self.share <= self.SHARE_MAX else []:
+            self.starts.append(start)
+            self.ends.append(end)
+            self.sums.append(self.sums[-1] + end - start)
+
+    def start_of_wait(self, time_ns):
+        """If a process ran at this time directly after a stall, returns the start of the stall, or else this time."""
+        last = bisect.bisect(self.starts, time_ns) - 1
+        return self.starts[last] if time_ns - self.ends[last] < Sleeper.WAKEUP_NS else time_ns
+
+    def between(self, since_ns, until_ns):
+        """Returns how many ns the core stalled between two times."""
+        return self.until(until_ns) - self.until(since_ns)
+
+    def until(self, time_ns):
+        last = bisect.bisect(self.starts, time_ns) - 1
+        return self.sums[last] - max(0, self.ends[last] - time_ns)
+
+
 class Prober(Child):
-    """Sends a PING every half millisecond. Records the time until each reply, and how long the server's I/O threads
-    waited for their core in this time."""
+    """Sends a PING every half millisecond. Records the time until each reply, how long the server's I/O threads waited
+    for their core in this time, and the stalls of the machine."""
 
     INTERVAL_NS = 500_000
+
+    def __init__(self, server):
+        self.sleepers = [Sleeper(core, server) for core in (wire.SERVER_CORE, wire.LOAD_CORE)]
+        super().__init__(server)
 
     def work(self, pipe, server):
         wire.run_first(2)
@@ -85,23 +148,28 @@ class Prober(Child):
     def latencies(self, since_ns=0, until_ns=1 << 62):
         """The latencies of the PINGs sent between two times of the monotonic clock."""
         samples = self.stop()
-        return Latencies(
-            (took, starved)
-            for start, took, starved in zip(samples[::3], samples[1::3], samples[2::3])
-            if since_ns <= start <= until_ns
-        )
+        samples = [each for each in zip(samples[::3], samples[1::3], samples[2::3]) if since_ns <= each[0] <= until_ns]
+        return Latencies(samples, *(Stalls(sleeper.stop(), samples[0][0], samples[-1][0]) for sleeper in self.sleepers))
 
 
 class Latencies:
-    """Latencies in milliseconds. `own_ms` does not contain the time in which the server waited for its core."""
+    """Latencies in milliseconds. `own_ms` does not contain waits for a core and stalls of the machine."""
 
-    def __init__(self, samples):
+    def __init__(self, samples, server_stalls, load_stalls):
         self.all_ms, self.own_ms = [], []
-        for took, starved in samples:
+        self.server_stalls, self.load_stalls = server_stalls, load_stalls
+        for start, took, starved in samples:
             self.note(took, self.all_ms)
-            self.note(max(0, took - starved), self.own_ms)
+            # Not both subtracted: a thread can wait for its core during a stall.
+            self.note(max(0, min(took - starved, self.without_stalls(start, start + took))), self.own_ms)
         self.all_ms.sort()
         self.own_ms.sort()
+
+    def without_stalls(self, since_ns, received_ns):
+        """Returns the ns until something was received, without stalls. The server continues during a stall of the
+        other core. So such a stall counts only if it has delayed the receiver."""
+        sent_ns = max(since_ns, self.load_stalls.start_of_wait(received_ns))
+        return sent_ns - since_ns - self.server_stalls.between(since_ns, sent_ns)
 
     @staticmethod
     def note(took_ns, into_ms):
@@ -115,8 +183,9 @@ class Latencies:
     def text(self):
         own, every = self.own_ms, self.all_ms
         return (
-            f"PING p50 {percentile(own, 0.5):.2f}, p99 {percentile(own, 0.99):.2f}, longest {own[-1]:.2f} ms; with the "
-            f"server's waits for its core p99 {percentile(every, 0.99):.2f}, longest {every[-1]:.2f} ms"
+            f"PING p50 {percentile(own, 0.5):.2f}, p99 {percentile(own, 0.99):.2f}, longest {own[-1]:.2f} ms; with "
+            f"waits and stalls p99 {percentile(every, 0.99):.2f}, longest {every[-1]:.2f} ms; the cores stalled for "
+            f"{self.server_stalls.share:.0%} and {self.load_stalls.share:.0%} of the time"
         )
 
 

@@ -11,6 +11,7 @@ import tempfile
 import time
 
 SERVER_CORE = 0
+LOAD_CORE = max(os.sched_getaffinity(0))
 
 
 def free_files(count):
@@ -25,9 +26,7 @@ def free_files(count):
 
 
 def keep_off_server_core():
-    cores = os.sched_getaffinity(0) - {SERVER_CORE}
-    if cores:
-        os.sched_setaffinity(0, cores)
+    os.sched_setaffinity(0, {LOAD_CORE})
 
 
 def keep_on_server_core():
@@ -38,11 +37,13 @@ def keep_on_server_core():
 
 
 def run_first(priority):
-    """Gives this process real-time priority, so that the results do not contain its own waiting time for a core."""
+    """Gives this process real-time priority, so that the results do not contain its own waiting time for a core.
+    Returns whether that is permitted."""
     try:
         os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(priority))
+        return True
     except OSError:
-        pass  # Not root: the results then contain the waiting time of this process.
+        return False
 
 
 def run_as_others():
@@ -169,6 +170,11 @@ class Server:
         with open(f"/proc/{self.process.pid}/stat") as stat:
             fields = stat.read().rsplit(") ", 1)[1].split()
         return int(fields[11]) + int(fields[12])
+
+    def cpu_ns(self):
+        """Returns the CPU time of the server. It does not contain the time that the host takes from a virtual core."""
+        # The clock that clock_getcpuclockid returns on Linux. Python lacks that function.
+        return time.clock_gettime_ns(~self.process.pid << 3 | 2)
 
     def io_starved(self):
         """Returns a function. It returns the total time in ns in which the I/O threads, the kernel threads for network
