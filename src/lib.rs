@@ -150,6 +150,8 @@
 //! - One task serves all connections of an I/O thread. With one task for each connection, tokio would serve the newest
 //!   first, and the server would not know when it has served all that arrived together.
 //! - The timer wheel has eleven levels, which cover 63 bits of milliseconds: every deadline that Redis can express.
+//! - Deadlines that were given as Unix time have a second wheel, which runs in wall time. With one wheel, a step of the
+//!   wall clock would have to move millions of timers while clients wait.
 //! - The hash index is extendible hashing ordered by hash. The cursor of SCAN is a hash, so SCAN keeps its guarantee
 //!   when the table grows or shrinks, and growth never moves more than one segment.
 

@@ -1,4 +1,4 @@
-//! One database: the hash index, the items, and the timer wheel, whose links are in the items.
+//! One database: the hash index, the items, and the timer wheels, whose links are in the items.
 
 use super::key::Key;
 use super::lease_info::LeaseInfo;
@@ -27,9 +27,14 @@ pub(super) struct Item {
 const _: () = assert!(size_of::<Item>() == 56 && size_of::<Option<Item>>() == 56);
 
 impl Item {
-    pub(super) fn deadline(&self) -> Option<Deadline> {
-        let at = self.timer.deadline()?;
-        Some(Deadline { at: Millis(at as i64), wall: self.timer.wall() })
+    pub(super) fn has_deadline(&self) -> bool {
+        self.timer.deadline().is_some()
+    }
+
+    /// The deadline in server time, if wall time is ahead of it by `wall_offset_ms`.
+    pub(super) fn deadline(&self, wall_offset_ms: i64) -> Option<Deadline> {
+        let (at, wall) = (self.timer.deadline()? as i64, self.timer.wall());
+        Some(Deadline { at: Millis(if wall { at.saturating_sub(wall_offset_ms).max(0) } else { at }), wall })
     }
 }
 
@@ -55,9 +60,12 @@ pub struct Db {
     table: Table,
     pub(super) items: Slab<Item>,
     wheel: Wheel,
+    /// The timers of deadlines that follow the wall clock. They and this wheel use wall time, so a step of that clock
+    /// changes none of them. `None` until a key has such a deadline.
+    wall_wheel: Option<Box<Wheel>>,
+    /// Wall time minus server time, as in `State`.
+    wall_offset_ms: i64,
     volatile: usize,
-    /// Whether a key has ever had a deadline that follows the wall clock.
-    pub(super) had_wall_deadline: bool,
     /// The bytes of the keys with a deadline that are longer than [`LONG_KEY_BYTES`].
     pub(super) long_expiring_key_bytes: usize,
     /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
@@ -68,14 +76,15 @@ pub struct Db {
 }
 
 impl Db {
-    pub(super) fn new(now: Millis) -> Self {
+    pub(super) fn new(now: Millis, wall_offset_ms: i64) -> Self {
         let wheel = Wheel::new(now.0.max(0) as u64);
         Self {
             table: Table::new(),
             items: Slab::new(),
             wheel,
+            wall_wheel: None,
+            wall_offset_ms,
             volatile: 0,
-            had_wall_deadline: false,
             long_expiring_key_bytes: 0,
             lock_count: 0,
             tokens: Tokens::default(),
@@ -113,7 +122,7 @@ impl Db {
     /// The mean TTL of the first thousand keys that have a deadline, as an estimate for all; 0 if there are none.
     pub fn mean_ttl_ms(&self, now: Millis) -> i64 {
         const SAMPLE: usize = 1000;
-        let deadlines = self.handles().take(SAMPLE).filter_map(|handle| self.items[handle].deadline());
+        let deadlines = self.handles().take(SAMPLE).filter_map(|handle| self.deadline(handle));
         let ttls = deadlines.map(|deadline| deadline.at.since(now).max(0));
         let (count, sum) = ttls.fold((0i64, 0i64), |(count, sum), ttl_ms| (count + 1, sum.saturating_add(ttl_ms)));
         if count == 0 { 0 } else { sum / count }
@@ -143,20 +152,50 @@ impl Db {
         self.items.remove(handle)
     }
 
-    /// Sets the deadline of an item, and returns the time at which the wheel needs a call for it.
+    #[inline]
+    pub(super) fn deadline(&self, handle: u32) -> Option<Deadline> {
+        self.items[handle].deadline(self.wall_offset_ms)
+    }
+
+    /// Whether the deadline of an item has passed.
+    #[inline]
+    pub(super) fn is_expired(&self, handle: u32, now: Millis) -> bool {
+        self.deadline(handle).is_some_and(|deadline| deadline.passed(now))
+    }
+
+    /// Sets the deadline of an item, and returns the time at which its wheel needs a call for it.
     pub(super) fn set_deadline(&mut self, handle: u32, deadline: Deadline) -> Millis {
-        let at = deadline.at.0.max(0) as u64;
-        let had = self.items.timer(handle).deadline().is_some();
-        if had {
-            self.wheel.reschedule(&mut self.items, handle, at);
-        } else {
-            self.wheel.insert(&mut self.items, handle, at);
+        if !self.items[handle].has_deadline() {
             self.volatile += 1;
             self.long_expiring_key_bytes += self.long_key_bytes(handle);
+        } else if self.items.timer(handle).wall() != deadline.wall {
+            self.remove_timer(handle);
         }
         self.items.timer_mut(handle).set_wall(deadline.wall);
-        self.had_wall_deadline |= deadline.wall;
-        after_deadline(self.wheel.wake_for(at))
+        let (wheel, offset_ms) = if deadline.wall {
+            let now_ms = self.wheel.now().saturating_add_signed(self.wall_offset_ms);
+            (&mut **self.wall_wheel.get_or_insert_with(|| Box::new(Wheel::new(now_ms))), self.wall_offset_ms)
+        } else {
+            (&mut self.wheel, 0)
+        };
+        let at = deadline.at.0.saturating_add(offset_ms).max(0) as u64;
+        wheel.reschedule(&mut self.items, handle, at);
+        after_deadline(wheel.wake_for(at), offset_ms)
+    }
+
+    fn remove_timer(&mut self, handle: u32) {
+        match &mut self.wall_wheel {
+            Some(wheel) if self.items.timer(handle).wall() => wheel.remove(&mut self.items, handle),
+            _ => self.wheel.remove(&mut self.items, handle),
+        }
+    }
+
+    /// See `State::set_wall_offset`.
+    pub(super) fn set_wall_offset(&mut self, offset_ms: i64) {
+        if let Some(wheel) = &mut self.wall_wheel {
+            wheel.rewind(self.wall_offset_ms.saturating_sub(offset_ms).max(0) as u64);
+        }
+        self.wall_offset_ms = offset_ms;
     }
 
     fn long_key_bytes(&self, handle: u32) -> usize {
@@ -165,11 +204,10 @@ impl Db {
     }
 
     pub(super) fn clear_deadline(&mut self, handle: u32) -> bool {
-        if self.items.timer(handle).deadline().is_none() {
+        if !self.items[handle].has_deadline() {
             return false;
         }
-        self.wheel.remove(&mut self.items, handle);
-        self.items.timer_mut(handle).set_wall(false);
+        self.remove_timer(handle);
         self.volatile -= 1;
         self.long_expiring_key_bytes -= self.long_key_bytes(handle);
         debug_assert!(self.wheel.len() <= self.volatile, "each linked timer belongs to a key with a deadline");
@@ -178,12 +216,18 @@ impl Db {
         true
     }
 
+    /// Deadlines that follow the wall clock come last, because millions may pass with one step of that clock.
     pub(super) fn pop_due(&mut self, now: Millis) -> Option<u32> {
-        self.wheel.pop_due(&mut self.items, (now.0 - 1).max(0) as u64)
+        let passed_ms = (now.0 - 1).max(0) as u64;
+        self.wheel.pop_due(&mut self.items, passed_ms).or_else(|| {
+            self.wall_wheel.as_mut()?.pop_due(&mut self.items, passed_ms.checked_add_signed(self.wall_offset_ms)?)
+        })
     }
 
     pub(super) fn next_deadline(&self) -> Option<Millis> {
-        self.wheel.next_deadline().map(after_deadline)
+        let next = |wheel: &Wheel, offset_ms| wheel.next_deadline().map(|at| after_deadline(at, offset_ms));
+        let wall = self.wall_wheel.as_ref().and_then(|wheel| next(wheel, self.wall_offset_ms));
+        next(&self.wheel, 0).into_iter().chain(wall).min()
     }
 
     pub(super) fn handles(&self) -> impl Iterator<Item = u32> + '_ {
@@ -199,9 +243,10 @@ impl Db {
     }
 }
 
-/// Converts a time of the wheel to server time: a key expires after the millisecond of its deadline.
-fn after_deadline(at: u64) -> Millis {
-    Millis((at as i64).saturating_add(1))
+/// Converts the time of a wheel that is ahead by `offset_ms` to server time. A key expires after the millisecond of its
+/// deadline.
+fn after_deadline(at: u64, offset_ms: i64) -> Millis {
+    Millis((at as i64).saturating_sub(offset_ms).max(0).saturating_add(1))
 }
 
 /// The upper half of a hash orders the table; the lower bits select the class of journal positions.

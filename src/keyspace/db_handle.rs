@@ -60,7 +60,7 @@ impl DbHandle<'_> {
         let found = db.find(hash, key);
         if let Some(handle) = found
             && self.recorder.mode == RecorderMode::Executing
-            && db.items[handle].deadline().is_some_and(|deadline| deadline.passed(self.now))
+            && db.is_expired(handle, self.now)
         {
             if !self.recorder.keeps_expired() {
                 self.expire(handle);
@@ -79,7 +79,7 @@ impl DbHandle<'_> {
         let hash = self.state.hash(self.state.dbs[self.db].items[handle].key.as_bytes());
         self.capture_before_change(handle);
         self.end_hold(handle, HoldEnd::Expired);
-        if let Some(deadline) = self.db_mut().items[handle].deadline() {
+        if let Some(deadline) = self.db_mut().deadline(handle) {
             assert!(deadline.passed(self.now), "a lock is held until its deadline has passed");
             // A key lives through the millisecond of its deadline.
             self.recorder.stats.expiry_lag.record(self.now.since(deadline.at) - 1);
@@ -119,8 +119,8 @@ impl DbHandle<'_> {
     /// the key rather than its value (TTL, TYPE, EXISTS).
     pub fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
         let handle = self.find_and_count(key)?;
-        let item = &self.db_mut().items[handle];
-        Some((&item.value, item.deadline()))
+        let db = self.db_mut();
+        Some((&db.items[handle].value, db.deadline(handle)))
     }
 
     /// [`DbHandle::read`] for a command that works on one type.
@@ -183,7 +183,7 @@ impl DbHandle<'_> {
             Some(handle) => {
                 self.capture_before_change(handle);
                 let item = &self.db_mut().items[handle];
-                let loses_deadline = deadline == NewDeadline::None && item.deadline().is_some();
+                let loses_deadline = deadline == NewDeadline::None && item.has_deadline();
                 if item.lease.is_lock() && (loses_deadline || item.value != value) {
                     self.end_hold(handle, HoldEnd::Released);
                 }
@@ -202,8 +202,8 @@ impl DbHandle<'_> {
         match deadline {
             NewDeadline::At(deadline) => self.set_item_deadline(handle, deadline),
             NewDeadline::Unchanged => {
-                let item = &self.db_mut().items[handle];
-                if let Some(deadline) = item.deadline().filter(|_| item.lease.is_empty()) {
+                let db = self.db_mut();
+                if let Some(deadline) = db.deadline(handle).filter(|_| db.items[handle].lease.is_empty()) {
                     self.update_lease(handle, deadline);
                 }
             }
@@ -264,7 +264,7 @@ impl DbHandle<'_> {
         let (hash, found) = self.find(key);
         let handle = found?;
         self.capture_before_change(handle);
-        let deadline = self.db_mut().items[handle].deadline();
+        let deadline = self.db_mut().deadline(handle);
         self.end_hold(handle, HoldEnd::Released);
         let item = self.db_mut().remove(hash, handle);
         Some((item.value, deadline))
@@ -303,10 +303,9 @@ impl DbHandle<'_> {
     /// they first call [`DbHandle::read`] for each.
     pub fn peek(&self, key: &[u8]) -> Option<&Value> {
         let db = &self.state.dbs[self.db];
-        let item = &db.items[db.find(self.state.hash(key), key)?];
-        let expired = self.recorder.mode == RecorderMode::Executing
-            && item.deadline().is_some_and(|deadline| deadline.passed(self.now));
-        (!expired).then_some(&item.value)
+        let handle = db.find(self.state.hash(key), key)?;
+        let expired = self.recorder.mode == RecorderMode::Executing && db.is_expired(handle, self.now);
+        (!expired).then_some(&db.items[handle].value)
     }
 
     /// [`DbHandle::peek`] for a command that works on one type.
@@ -320,7 +319,7 @@ impl DbHandle<'_> {
     /// The deadline: `None` if the key does not exist, `Some(None)` if it is persistent.
     pub fn deadline(&mut self, key: &[u8]) -> Option<Option<Deadline>> {
         let (_, found) = self.find(key);
-        found.map(|handle| self.db_mut().items[handle].deadline())
+        found.map(|handle| self.db_mut().deadline(handle))
     }
 
     /// Sets the deadline of a key; returns false if the key does not exist. If the deadline has already passed, the
@@ -423,7 +422,7 @@ impl DbHandle<'_> {
         let db = &self.state.dbs[self.db];
         for handle in db.handles() {
             let item = &db.items[handle];
-            if !item.deadline().is_some_and(|deadline| deadline.passed(self.now)) {
+            if !db.is_expired(handle, self.now) {
                 visit(item.key.as_bytes(), &item.value);
             }
         }
@@ -438,7 +437,7 @@ impl DbHandle<'_> {
         let mut expired = Vec::new();
         let next = db.scan(cursor, count, |handle| {
             let item = &db.items[handle];
-            if item.deadline().is_some_and(|deadline| deadline.passed(self.now)) {
+            if db.is_expired(handle, self.now) {
                 expired.push(handle);
             } else {
                 visit(item.key.as_bytes(), &item.value);
@@ -458,10 +457,10 @@ impl DbHandle<'_> {
         self.recorder.touch_all();
         let mut tries_left = 100;
         loop {
-            let handle = self.state.dbs[self.db].random(random)?;
-            let item = &self.state.dbs[self.db].items[handle];
-            if tries_left == 1 || !item.deadline().is_some_and(|deadline| deadline.passed(self.now)) {
-                return Some(item.key.as_bytes().to_vec());
+            let db = &self.state.dbs[self.db];
+            let handle = db.random(random)?;
+            if tries_left == 1 || !db.is_expired(handle, self.now) {
+                return Some(db.items[handle].key.as_bytes().to_vec());
             }
             if self.recorder.keeps_expired() {
                 tries_left -= 1;

@@ -75,7 +75,7 @@ impl DbHandle<'_> {
     /// deadline. Logs nothing.
     pub fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
         if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
-            && self.state.dbs[self.db].items[handle].deadline().is_none_or(|old| old.at <= deadline.at)
+            && self.state.dbs[self.db].deadline(handle).is_none_or(|old| old.at <= deadline.at)
         {
             self.set_item_deadline(handle, deadline);
         }

@@ -46,8 +46,8 @@ impl LockCursor {
 }
 
 impl Item {
-    fn as_lock(&self, db: usize) -> Option<HeldLock<'_>> {
-        let deadline = self.deadline().filter(|_| self.lease.is_lock())?;
+    fn as_lock(&self, db: usize, wall_offset_ms: i64) -> Option<HeldLock<'_>> {
+        let deadline = self.deadline(wall_offset_ms).filter(|_| self.lease.is_lock())?;
         Some(HeldLock { db, key: self.key.as_bytes(), value: &self.value, deadline, lease: self.lease })
     }
 }
@@ -61,7 +61,7 @@ impl State {
     /// The lock `key`; `None` if the key is missing or is not a lock.
     pub fn lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
         let database = &self.dbs[db];
-        database.items[database.find(self.hash(key), key)?].as_lock(db)
+        database.items[database.find(self.hash(key), key)?].as_lock(db, self.wall_offset_ms())
     }
 
     /// Visits the locks among the next `count` handles. Returns false when the scan is complete.
@@ -76,7 +76,7 @@ impl State {
                 *cursor = LockCursor { db: cursor.db + 1, next_handle: 0 };
             } else if let Some(handles) = cursor.next_handles(db, count) {
                 let items = handles.filter_map(|handle| db.items.get(handle));
-                items.filter_map(|item| item.as_lock(cursor.db)).for_each(&mut visit);
+                items.filter_map(|item| item.as_lock(cursor.db, self.wall_offset_ms())).for_each(&mut visit);
                 return true;
             }
         }
@@ -90,7 +90,7 @@ impl State {
         while let Some(db) = self.dbs.get_mut(cursor.db) {
             let Some(handles) = cursor.next_handles(db, count) else { continue };
             for handle in handles {
-                let Some(item) = db.items.get_mut(handle).filter(|item| item.deadline().is_some()) else { continue };
+                let Some(item) = db.items.get_mut(handle).filter(|item| item.has_deadline()) else { continue };
                 let is_lock = lock::is_lock(item.key.as_bytes(), &item.value, names);
                 db.lock_count = db.lock_count + usize::from(is_lock) - usize::from(item.lease.is_lock());
                 item.lease.set_lock(is_lock);

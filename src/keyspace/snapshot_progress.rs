@@ -9,8 +9,8 @@ pub(super) struct SnapshotProgress {
     /// Keys with a smaller hash have been visited.
     pub(super) next: u64,
     pub(super) done: HandleSet,
-    /// The total by which steps of the wall clock have moved the deadlines that follow it.
-    pub(super) moved_ms: i64,
+    /// Wall time minus server time when the snapshot began.
+    pub(super) wall_offset_ms: i64,
 }
 
 /// A set of the handles that were in use when the snapshot began. Later handles always count as members: their items
@@ -30,17 +30,12 @@ impl HandleSet {
 }
 
 impl SnapshotProgress {
-    pub(super) fn begin<T>(db: usize, items: &Slab<T>) -> Box<Self> {
-        Box::new(Self { db, next: 0, done: HandleSet(vec![0; items.extent().div_ceil(64)]), moved_ms: 0 })
+    pub(super) fn begin<T>(db: usize, items: &Slab<T>, wall_offset_ms: i64) -> Box<Self> {
+        Box::new(Self { db, next: 0, done: HandleSet(vec![0; items.extent().div_ceil(64)]), wall_offset_ms })
     }
 
     /// Excludes an item that was created after the snapshot began.
     pub(super) fn skip(&mut self, handle: u32) {
         self.done.insert(handle);
-    }
-
-    /// Records that deadlines which follow the wall clock moved back by `step_ms`.
-    pub(super) fn deadlines_moved(&mut self, step_ms: i64) {
-        self.moved_ms = self.moved_ms.saturating_add(step_ms);
     }
 }

@@ -10,7 +10,7 @@ use super::db::{Db, Garbage, top};
 use super::snapshot_progress::SnapshotProgress;
 use super::state::State;
 use super::tokens::Token;
-use crate::time::{Deadline, Millis};
+use crate::time::Deadline;
 use crate::value::Value;
 
 /// A key as it was when the snapshot began.
@@ -43,10 +43,7 @@ pub(super) struct SnapshotScan {
 impl Db {
     fn capture(&self, snapshot: &SnapshotProgress, handle: u32) -> SnapshotItem {
         let item = &self.items[handle];
-        let deadline = item.deadline().map(|deadline| {
-            let moved_ms = if deadline.wall { snapshot.moved_ms } else { 0 };
-            Deadline { at: Millis(deadline.at.0.saturating_add(moved_ms)), ..deadline }
-        });
+        let deadline = item.deadline(snapshot.wall_offset_ms);
         let token = self.tokens.get(handle);
         SnapshotItem { db: snapshot.db, key: item.key.as_bytes().into(), value: item.value.clone(), deadline, token }
     }
@@ -90,8 +87,9 @@ impl Db {
 impl State {
     /// Begins a scan over all keys. A scan that runs ends.
     pub fn begin_snapshot_scan(&mut self) {
+        let wall_offset_ms = self.wall_offset_ms();
         for (index, db) in self.dbs.iter_mut().enumerate() {
-            db.snapshot = (!db.is_empty()).then(|| SnapshotProgress::begin(index, &db.items));
+            db.snapshot = (!db.is_empty()).then(|| SnapshotProgress::begin(index, &db.items, wall_offset_ms));
         }
         self.snapshot_scan = Some(Box::default());
     }

@@ -38,7 +38,7 @@ impl State {
     /// with the same hash.
     pub fn new(databases: usize, now: Millis) -> Self {
         Self {
-            dbs: (0..databases).map(|_| Db::new(now)).collect(),
+            dbs: (0..databases).map(|_| Db::new(now, 0)).collect(),
             last_expiry: (now, 0),
             hasher: RandomState::new(),
             wall_offset_ms: 0,
@@ -90,7 +90,7 @@ impl State {
         self.dbs.iter().filter_map(Db::next_deadline).min()
     }
 
-    /// Deletes one expired key, the earliest of its database first. Returns false if there is none.
+    /// Deletes one expired key, the earliest of its timer wheel first. Returns false if there is none.
     pub fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
         // Not each key of a mass expiry may visit all databases. But the others must not wait for its end.
         let first = if self.last_expiry.0 == now { self.last_expiry.1 } else { 0 };
@@ -125,25 +125,10 @@ impl State {
     }
 
     /// Stores a new offset after a step of the wall clock. Deadlines that were given as wall time move with it, all
-    /// others stay. If the offset has changed, visits every key of the databases that have had such deadlines.
+    /// others stay. O(number of databases).
     pub fn set_wall_offset(&mut self, offset_ms: i64) {
-        let step = offset_ms.saturating_sub(self.wall_offset_ms);
-        if step == 0 {
-            return;
-        }
-        self.wall_offset_ms = offset_ms;
-        for db in self.dbs.iter_mut().filter(|db| db.had_wall_deadline) {
-            if let Some(snapshot) = &mut db.snapshot {
-                snapshot.deadlines_moved(step);
-            }
-            let moved: Vec<_> = db
-                .handles()
-                .filter_map(|handle| Some((handle, db.items[handle].deadline()?)))
-                .filter(|(_, deadline)| deadline.wall)
-                .collect();
-            for (handle, deadline) in moved {
-                db.set_deadline(handle, Deadline { at: Millis(deadline.at.0.saturating_sub(step)), wall: true });
-            }
+        if std::mem::replace(&mut self.wall_offset_ms, offset_ms) != offset_ms {
+            self.dbs.iter_mut().for_each(|db| db.set_wall_offset(offset_ms));
         }
     }
 
@@ -155,7 +140,7 @@ impl State {
     }
 
     pub(super) fn take_db(&mut self, index: usize, now: Millis) -> Db {
-        std::mem::replace(&mut self.dbs[index], Db::new(now))
+        std::mem::replace(&mut self.dbs[index], Db::new(now, self.wall_offset_ms))
     }
 
     /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens of unchanged locks,
@@ -177,7 +162,7 @@ impl State {
         self.dbs.iter().enumerate().flat_map(|(index, db)| {
             db.handles().map(move |handle| {
                 let item = &db.items[handle];
-                (index, item.key.as_bytes(), &item.value, item.deadline())
+                (index, item.key.as_bytes(), &item.value, db.deadline(handle))
             })
         })
     }
@@ -195,13 +180,13 @@ impl PartialEq for State {
             && self.all().all(|(db, key, value, deadline)| {
                 let other_db = &other.dbs[db];
                 other_db.find(other.hash(key), key).is_some_and(|handle| {
-                    let item = &other_db.items[handle];
+                    let (item, other_deadline) = (&other_db.items[handle], other_db.deadline(handle));
                     let token = self.token(db, key);
                     // The leader extends such a lock without an entry.
                     let extended = token.is_some_and(|token| token.session) && deadline.is_some();
                     item.value == *value
                         && other_db.tokens.get(handle) == token
-                        && (item.deadline() == deadline || (extended && item.deadline().is_some()))
+                        && (other_deadline == deadline || (extended && other_deadline.is_some()))
                 })
             })
     }

@@ -50,6 +50,9 @@ pub trait Timers {
 /// A hierarchical timer wheel with a resolution of 1 ms. An empty wheel allocates nothing.
 #[derive(Debug)]
 pub struct Wheel {
+    /// The sum of all calls of [`Wheel::rewind`]. Times in the other fields are later than the caller's by this much,
+    /// so they never decrease. Timers store the caller's time.
+    rewound_ms: u64,
     now: u64,
     /// The time up to which buckets have cascaded. Timers up to this time are in the ring or in the list of cascading
     /// timers.
@@ -66,6 +69,7 @@ impl Wheel {
     /// An empty wheel whose current time is `now_ms`.
     pub fn new(now_ms: u64) -> Wheel {
         Wheel {
+            rewound_ms: 0,
             now: now_ms,
             cascaded_until: now_ms,
             len: 0,
@@ -79,7 +83,20 @@ impl Wheel {
     /// The current time of the wheel: the last `now_ms` of [`pop_due`](Wheel::pop_due) if that call finished its work,
     /// else an earlier time.
     pub fn now(&self) -> u64 {
-        self.now
+        self.caller_time(self.now)
+    }
+
+    /// Sets the current time back by `step_ms`. O(1): for the wheel, all deadlines are extended by that much.
+    pub fn rewind(&mut self, step_ms: u64) {
+        self.rewound_ms = self.rewound_ms.saturating_add(step_ms);
+    }
+
+    fn own_time(&self, caller_ms: u64) -> u64 {
+        caller_ms.saturating_add(self.rewound_ms).min(MAX_DEADLINE)
+    }
+
+    fn caller_time(&self, own_ms: u64) -> u64 {
+        own_ms.saturating_sub(self.rewound_ms)
     }
 
     /// The number of linked timers.
@@ -103,8 +120,7 @@ impl Wheel {
         let timer = timers.timer_mut(handle);
         debug_assert!(!timer.is_linked(), "insert of a linked timer");
         timer.set_deadline_ms(deadline_ms);
-        self.link(timers, handle, deadline_ms);
-        self.len += 1;
+        self.link(timers, handle, self.own_time(deadline_ms));
     }
 
     /// Unlinks `handle` and clears its deadline; does nothing if it has none. O(1).
@@ -138,24 +154,26 @@ impl Wheel {
             return None;
         }
         if self.due != NIL || self.cascading != NIL {
-            return Some(self.now);
+            return Some(self.now());
         }
         let far = self.next_bucket().map(|(level, bucket)| {
             let start = start_of(level, bucket, self.cascaded_until);
             start.saturating_sub(LOOKAHEAD_MS).max(self.now)
         });
-        [self.ring.first_after(self.now), far].into_iter().flatten().min()
+        [self.ring.first_after(self.now), far].into_iter().flatten().min().map(|at| self.caller_time(at))
     }
 
     /// The time at which [`pop_due`](Wheel::pop_due) must be called for a timer with this deadline: the deadline itself
     /// if it is near, else the time at which its bucket cascades. A caller that sleeps until
     /// [`next_deadline`](Wheel::next_deadline) and then inserts a timer must wake up at the earlier of the two.
     pub fn wake_for(&self, deadline_ms: u64) -> u64 {
-        if deadline_ms <= self.cascaded_until {
+        let at = self.own_time(deadline_ms);
+        if at <= self.cascaded_until {
             return deadline_ms;
         }
-        let level = level_of(self.cascaded_until, deadline_ms);
-        start_of(level, bucket_of(level, deadline_ms), self.cascaded_until).saturating_sub(LOOKAHEAD_MS).max(self.now)
+        let level = level_of(self.cascaded_until, at);
+        let start = start_of(level, bucket_of(level, at), self.cascaded_until);
+        self.caller_time(start.saturating_sub(LOOKAHEAD_MS).max(self.now))
     }
 
     /// Advances the wheel towards `now_ms` and unlinks one timer whose deadline is not after it. Amortised O(1), also
@@ -168,6 +186,7 @@ impl Wheel {
     /// [`next_deadline`](Wheel::next_deadline) is not after `now_ms`. A caller that pops until `None` and then sleeps
     /// until `next_deadline` handles both cases.
     pub fn pop_due(&mut self, timers: &mut impl Timers, now_ms: u64) -> Option<u32> {
+        let now_ms = self.own_time(now_ms);
         if now_ms < self.now {
             return None;
         }
@@ -180,7 +199,7 @@ impl Wheel {
         loop {
             while self.due != NIL {
                 let handle = self.due;
-                let deadline_ms = timers.timer(handle).deadline_ms();
+                let deadline_ms = self.own_time(timers.timer(handle).deadline_ms());
                 if deadline_ms > self.now && moves == MOVES_PER_CALL {
                     return None;
                 }
@@ -188,7 +207,7 @@ impl Wheel {
                 if deadline_ms <= self.now {
                     return Some(handle);
                 }
-                self.relink(timers, handle, deadline_ms);
+                self.link(timers, handle, deadline_ms);
                 moves += 1;
             }
             if self.advance_to_next_slot(timers, now_ms) {
@@ -205,9 +224,9 @@ impl Wheel {
                     return None;
                 }
                 let handle = self.cascading;
-                let deadline_ms = timers.timer(handle).deadline_ms();
+                let deadline_ms = self.own_time(timers.timer(handle).deadline_ms());
                 self.unlink(timers, handle);
-                self.relink(timers, handle, deadline_ms);
+                self.link(timers, handle, deadline_ms);
                 moves += 1;
             }
         }
@@ -285,7 +304,7 @@ impl Wheel {
         next
     }
 
-    /// Adds an unlinked timer to the head of the list for its deadline. Does not count it.
+    /// Counts an unlinked timer, and adds it to the head of the list for its deadline in the wheel's own time.
     fn link(&mut self, timers: &mut impl Timers, handle: u32, deadline_ms: u64) {
         let list = if deadline_ms <= self.now {
             DUE
@@ -308,11 +327,6 @@ impl Wheel {
         timer.set_next(next);
         timer.set_previous(Previous::ListHead(list));
         self.set_head(list, handle);
-    }
-
-    /// Links a timer again that [`Wheel::unlink`] has just removed.
-    fn relink(&mut self, timers: &mut impl Timers, handle: u32, deadline_ms: u64) {
-        self.link(timers, handle, deadline_ms);
         self.len += 1;
     }
 

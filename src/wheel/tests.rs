@@ -33,7 +33,7 @@ fn audit(wheel: &Wheel, timers: &Vec<Timer>) {
                 _ => panic!("broken backward link"),
             }
             assert!(
-                list == DUE || start <= timers.timer(handle).deadline_ms(),
+                list == DUE || start <= wheel.own_time(timers.timer(handle).deadline_ms()),
                 "a list fires after its timer's deadline"
             );
             linked += 1;
@@ -78,6 +78,7 @@ enum Step {
     Remove(u32),
     Reschedule(u32, i64),
     Advance(u64, usize),
+    Rewind(u64),
 }
 
 const TEST_HANDLES: u32 = 40;
@@ -96,6 +97,7 @@ fn step() -> impl Strategy<Value = Step> {
             Step::Reschedule(handle, if later { by as i64 } else { -(by as i64) })
         }),
         3 => (distance(), 0..60_usize).prop_map(|(by, budget)| Step::Advance(by, budget)),
+        1 => distance().prop_map(Step::Rewind),
     ]
 }
 
@@ -134,6 +136,10 @@ impl Pair {
             Step::Advance(by, budget) => {
                 *now += by;
                 self.pop_some(budget);
+            }
+            Step::Rewind(by) => {
+                wheel.rewind(by.min(*now));
+                *now -= by.min(*now);
             }
         }
     }

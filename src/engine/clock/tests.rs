@@ -162,20 +162,39 @@ fn without_a_log_leases_follow_the_wall_clock_after_a_reboot() {
     assert_eq!((host.request("PTTL lock"), host.request("PTTL fresh")), (10_000, 25_000));
 }
 
-/// The leader of a cluster logs its time each second. Neither a follower nor a restart may visit all keys for each of
-/// these entries.
+/// Clients wait during a step, and a restart repeats each step in the log.
 #[test]
-fn entries_with_the_same_wall_clock_offset_are_applied_quickly() {
+fn a_step_of_the_wall_clock_visits_no_key() {
     let mut stage = Stage::new();
     let pairs: String = (0..50_000).map(|n| format!(" key{n} value")).collect();
-    stage.play(&format!("A: MSET{pairs}\nA= +OK"));
-    let state = &mut stage.engine.replica.state;
-    let (offset_ms, clock) = (state.wall_offset_ms(), Clock::system());
+    stage.play(&format!("A: MSET{pairs}\nA= +OK\nA: PEXPIREAT key0 1800000000000\nA= :1"));
+    let (state, clock) = (&mut stage.engine.replica.state, Clock::system());
     let start_us = clock.now_us();
-    for _ in 0..10_000 {
-        state.set_wall_offset(offset_ms);
+    for step in 0..10_000 {
+        state.set_wall_offset(step % 2 * 1000);
+        assert!(clock.now_us() - start_us < 5_000_000, "500 million visits take longer");
     }
-    assert!(clock.now_us() - start_us < 5_000_000, "500 million visits take longer");
+}
+
+/// DBSIZE counts a key until the timer has deleted it.
+#[test]
+fn the_timer_deletes_keys_on_time_after_steps_of_the_wall_clock() {
+    for step_s in [-3600, -3, 3, 50] {
+        let mut host = Host::new();
+        let until_ms = host.wall_ms() + 60_000;
+        host.request(&format!("SET old 1 PXAT {until_ms}"));
+        host.request(&format!("SET lease 1 PXAT {until_ms}"));
+        host.request("PEXPIRE lease 7000000");
+        host.run(1);
+        host.stage.clock.step_wall_us(step_s * 1_000_000);
+        host.run(1);
+        host.request("SET new 1 PX 100000000");
+        host.request(&format!("PEXPIREAT new {}", host.wall_ms() + 2000));
+        for (seconds, keys) in [(2, 3), (1, 2), (55 - step_s, 2), (1, 1)] {
+            host.run(seconds);
+            assert_eq!(host.request("DBSIZE"), keys, "after a step of {step_s} s");
+        }
+    }
 }
 
 #[test]
