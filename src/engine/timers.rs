@@ -17,7 +17,9 @@ impl Engine {
     /// snapshot. Stops after `budget_us`. Returns the server time at which the caller must call it again; a time that
     /// is not after now means at once.
     pub fn run_timers(&mut self, budget_us: i64) -> Option<Millis> {
-        if self.recover_if_lost() && self.is_stale() {
+        // A slow follower would apply entries much longer than it scans, and never complete its snapshot.
+        let only_scans = !self.replica.leads() && self.scanned_keys().is_some();
+        if only_scans || self.recover_if_lost() && self.is_stale() {
             return self.continue_follower_snapshot();
         }
         if self.local.pause.is_transferring() {

@@ -42,10 +42,29 @@ fn a_follower_survives_if_its_disk_has_space_for_little_more_than_the_snapshot()
         let (_, follower) = world.strand_follower();
         world.set_free_bytes(follower, Some(free_bytes));
         world.pass(3_000);
+        let requests = world.snapshot_requests;
+        world.pass(3_000);
+        assert_eq!(world.snapshot_requests, requests, "the follower repeats the download");
         world.set_free_bytes(follower, None);
         world.pass(3_000);
         world.assert_converged();
     }
+}
+
+#[test]
+fn a_follower_removes_its_old_files_to_store_the_snapshot() {
+    let mut world = World::new(0);
+    let leader = world.wait_for_leader(None);
+    for _ in 0..200 {
+        assert_eq!(world.ask(leader, "a", &format!("SET key {:01000}", 0)).as_deref(), Some("+OK"));
+    }
+    world.pass(100);
+    world.compact(leader % 3 + 1);
+    world.pass(500);
+    let (_, follower) = world.strand_follower();
+    world.set_free_bytes(follower, Some(300));
+    world.pass(5_000);
+    world.assert_converged();
 }
 
 /// Returns a cluster in which a follower has begun to download a snapshot, the leader, and the third node.

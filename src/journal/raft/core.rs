@@ -9,7 +9,7 @@ use super::{
 use crate::journal::mistake::{Mistake, is_made};
 use bytes::Bytes;
 use raft::eraftpb::{self, Entry, EntryType, Message, MessageType};
-use raft::{Config, Progress, ProgressState, RawNode, ReadOnlyOption, StateRole};
+use raft::{Config, ProgressState, RawNode, ReadOnlyOption, StateRole};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,8 +91,8 @@ pub(in crate::journal) struct Core {
     /// nodes have space.
     space: BTreeMap<NodeId, (Space, u32)>,
     stall: Option<Stall>,
-    /// The last long probe that each follower was sent.
-    long_probes: BTreeMap<NodeId, LongProbe>,
+    /// The last probe that each follower was sent.
+    probes: BTreeMap<NodeId, Probe>,
 }
 
 /// How long the leader still waits to commit the entry after `committed`.
@@ -101,8 +101,8 @@ struct Stall {
     ticks_left: u64,
 }
 
-/// A message with a long entry for a follower whose log is unknown.
-struct LongProbe {
+/// A message with entries for a follower whose log is unknown.
+struct Probe {
     term: u64,
     index: u64,
     sent_tick: u32,
@@ -154,7 +154,7 @@ impl Core {
             earlier_last: u64::MAX,
             space: BTreeMap::new(),
             stall: None,
-            long_probes: BTreeMap::new(),
+            probes: BTreeMap::new(),
         };
         if is_alone {
             // No other node can object, so it need not wait for the election timeout.
@@ -234,21 +234,25 @@ impl Core {
         }
     }
 
-    /// Whether `message` repeats a long entry that is probably still on its way. While the crate probes the log of a
+    /// Whether the leader probes the log of `node`: it does not know with which entry the two logs begin to differ.
+    fn is_probing(&self, node: NodeId) -> bool {
+        self.node.raft.prs().get(node).is_some_and(|progress| progress.state == ProgressState::Probe)
+    }
+
+    /// Whether `message` repeats entries that are probably still on their way. While the crate probes the log of a
     /// follower, it repeats its message after each answer to a heartbeat.
     fn is_early_repeat(&mut self, message: &Message) -> bool {
-        let bytes: u64 = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
-        let is_probe = |progress: &Progress| progress.state == ProgressState::Probe;
-        if bytes <= MESSAGE_BYTES || !self.node.raft.prs().get(message.to).is_some_and(is_probe) {
+        if message.entries.is_empty() || !self.is_probing(message.to) {
             return false;
         }
+        let bytes: u64 = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        let pause_ticks = if bytes > MESSAGE_BYTES { RESEND_TICKS + bytes / BYTES_PER_TICK } else { 1 };
         let (term, index) = (message.term, message.index);
-        let is_repeat = self.long_probes.get(&message.to).is_some_and(|last| {
-            (last.term, last.index) == (term, index)
-                && u64::from(self.ticks - last.sent_tick) < RESEND_TICKS + bytes / BYTES_PER_TICK
+        let is_repeat = self.probes.get(&message.to).is_some_and(|last| {
+            (last.term, last.index) == (term, index) && u64::from(self.ticks - last.sent_tick) < pause_ticks
         });
         if !is_repeat {
-            self.long_probes.insert(message.to, LongProbe { term, index, sent_tick: self.ticks });
+            self.probes.insert(message.to, Probe { term, index, sent_tick: self.ticks });
         }
         is_repeat
     }
@@ -291,8 +295,13 @@ impl Core {
         if let Some(space) = Space::of(&message) {
             self.space.insert(from, (space, self.ticks));
         }
+        if message.get_msg_type() == MessageType::MsgHeartbeatResponse && self.is_probing(from) {
+            // A node that has hung answers thousands of heartbeats at once. For each answer the crate copies entries.
+            self.node.raft.max_msg_size = 0;
+        }
         // An error says that the message is outdated.
         let _ = self.node.step(message);
+        self.node.raft.max_msg_size = MESSAGE_BYTES;
         self.draw_election_timeout();
         Ok(None)
     }

@@ -93,7 +93,7 @@ impl Log {
         next: u64,
     ) -> io::Result<Self> {
         let segment =
-            Segment::begin(&*disk, None, segment_bytes, LEAST_BYTES.min(segment_bytes), next, Format::SingleServer)?;
+            Segment::begin(&*disk, create_first(&*disk, segment_bytes)?, segment_bytes, next, Format::SingleServer)?;
         manifest.name_segment(next, segment.reserved, next - 1)?;
         Ok(Self::in_segment(segment, disk, manifest, segment_bytes, next))
     }
@@ -152,8 +152,12 @@ impl Log {
         if fits_segment || file_bytes <= self.prepared_bytes() {
             return Ok(());
         }
-        let wanted = self.segment_bytes.max(needed + self.segment_bytes / 2);
-        let larger = create_largest(&*self.disk, LARGER, wanted, file_bytes)?;
+        self.replace_prepared(self.segment_bytes.max(needed + self.segment_bytes / 2), file_bytes)
+    }
+
+    /// Prepares a file of `wanted` bytes, or at least of `needed`. After an error the old file is still prepared.
+    fn replace_prepared(&mut self, wanted: u64, needed: u64) -> io::Result<()> {
+        let larger = create_largest(&*self.disk, LARGER, wanted, needed)?;
         // The prepared file stays until here, because the log may not get its space a second time.
         if let Err(error) = self.disk.rename(LARGER, NEXT) {
             // If this fails too, the next start removes the file.
@@ -321,7 +325,11 @@ impl Log {
         if self.runs_low() {
             // There may have been no space for it when the last snapshot was written.
             reserve_space(&*self.disk, self.segment_bytes, 0);
-            self.prepared = Some(create_largest(&*self.disk, NEXT, self.segment_bytes, self.segment_bytes / 2)?);
+            let (wanted, needed) = (self.segment_bytes, self.segment_bytes / 2);
+            if self.prepared.is_some() {
+                return self.replace_prepared(wanted, needed);
+            }
+            self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?);
         }
         Ok(())
     }
@@ -337,7 +345,8 @@ impl Log {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let prepared_bytes = prepared.as_ref().map(|(_, reserved)| *reserved);
-        let begun = Segment::begin(&*self.disk, prepared, self.segment_bytes, needed, self.next, format);
+        let file = prepared.map_or_else(|| create_largest(&*self.disk, NEXT, self.segment_bytes, needed), Ok)?;
+        let begun = Segment::begin(&*self.disk, file, self.segment_bytes, self.next, format);
         // On a full disk, the next attempt has no other space.
         let segment = begun.inspect_err(|_| self.prepared = self.disk.open(NEXT).ok().zip(prepared_bytes))?;
         self.manifest.name_segment(self.next, segment.reserved, self.next - 1)?;
@@ -351,18 +360,17 @@ impl Log {
     /// Reserves the space that [`Log::continue_after_snapshot`] needs. After an error the log can continue as before.
     pub(super) fn prepare_continuation(&mut self) -> io::Result<()> {
         if self.prepared.is_none() {
-            let least = LEAST_BYTES.min(self.segment_bytes);
-            self.prepared = Some(create_largest(&*self.disk, NEXT, self.segment_bytes, least)?);
+            self.prepared = Some(create_first(&*self.disk, self.segment_bytes)?);
         }
         Ok(())
     }
 
     /// Continues with record `next` in a new segment. A snapshot replaces all earlier records; the caller notes that in
-    /// the manifest. Returns the length of the segment.
+    /// the manifest. Must be called directly after [`Log::prepare_continuation`]. Returns the length of the segment.
     pub(super) fn continue_after_snapshot(&mut self, next: u64) -> io::Result<u64> {
-        let (prepared, least) = (self.prepared.take(), LEAST_BYTES.min(self.segment_bytes));
+        let prepared = self.prepared.take().expect("the caller has reserved the space");
         let format = self.segment.format.max(Format::Cluster);
-        self.segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, least, next, format)?;
+        self.segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, next, format)?;
         (self.next, self.durable, self.dirty) = (next, next - 1, false);
         self.earlier_batches.clear();
         Ok(self.segment.reserved)
@@ -410,25 +418,15 @@ impl Log {
 }
 
 impl Segment {
-    /// Makes the segment that begins with record `next` from the `prepared` file. Without one it reserves `wanted`
-    /// bytes or, if the disk has less space, at least `needed`. The file gets its name once its head is durable.
-    fn begin(
-        disk: &dyn Disk,
-        prepared: Option<Reserved>,
-        wanted: u64,
-        needed: u64,
-        next: u64,
-        format: Format,
-    ) -> io::Result<Self> {
-        let (file, reserved) = match prepared {
-            Some(reserved) => reserved,
-            None => create_largest(disk, NEXT, wanted, needed)?,
-        };
+    /// Makes the segment that begins with record `next` from the file [`NEXT`]. The file gets its name once its head is
+    /// durable.
+    fn begin(disk: &dyn Disk, prepared: Reserved, segment_bytes: u64, next: u64, format: Format) -> io::Result<Self> {
+        let (file, reserved) = prepared;
         let mut segment = Self::after(next, format, file, reserved, 0, 0);
         segment.fill()?;
         segment.file.write_at(&segment_head(format, next), 0)?;
         segment.file.sync()?;
-        rename_on_full_disk(disk, NEXT, &segment_name(next), wanted)?;
+        rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes)?;
         disk.sync_directory()?;
         Ok(Self { filled: segment.filled, ..Self::after(next, format, segment.file, reserved, SEGMENT_HEAD as u64, 0) })
     }
@@ -513,6 +511,11 @@ fn without_retry(error: io::Error) -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, error)
 }
 
+/// Makes the file for the first segment of a log, or for the first one after a snapshot of the leader.
+fn create_first(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
+    create_largest(disk, NEXT, segment_bytes, LEAST_BYTES.min(segment_bytes))
+}
+
 /// Makes a file with `wanted` reserved bytes; if the disk has less space, with half of that and so on, down to
 /// `needed`.
 fn create_largest(disk: &dyn Disk, name: &str, wanted: u64, needed: u64) -> io::Result<Reserved> {
@@ -539,7 +542,20 @@ fn erase(file: &mut dyn DiskFile, at: u64, mut end: u64) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::wal::manifest::Parts;
     use crate::journal::wal::simulated::Simulated;
+
+    #[test]
+    fn small_prepared_file_stays_if_the_disk_has_no_space_for_a_larger_one() {
+        let disk = Simulated::default();
+        disk.set_capacity(Some(300 << 10));
+        let manifest = Manifest::open(Arc::new(disk.clone()), Parts::default()).expect("there is space");
+        let mut log = Log::begin(Arc::new(disk.clone()), Arc::new(manifest), 4 << 20, 1).expect("there is space");
+        disk.set_capacity(Some(disk.used() + (100 << 10)));
+        log.prepare_continuation().expect("there is space");
+        assert!(log.prepare().is_err());
+        assert_eq!(log.continue_after_snapshot(10).ok(), Some(LEAST_BYTES));
+    }
 
     #[test]
     fn interrupted_erase_keeps_the_head() {

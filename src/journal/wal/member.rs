@@ -159,7 +159,8 @@ impl Member {
         let due_ticks = u64::try_from((now_us - self.ticked_us) / TICK_US).unwrap_or(0);
         if due_ticks > 0 {
             self.note_activity();
-            if self.cluster.take_pause() {
+            // The other nodes commit an entry that the leader cannot write. But its replies wait until it is written.
+            if self.cluster.take_pause() || self.wants_space() {
                 self.core.step_down();
             }
             // After a pause one tick is enough: the messages that arrived meanwhile must be read before an election.

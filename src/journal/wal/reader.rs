@@ -3,7 +3,7 @@
 use super::WalError;
 use super::contents::Contents;
 use super::disk::Directory;
-use super::manifest::Ballot;
+use super::manifest::{Ballot, Parts};
 use crate::journal::{Entry, Full, Journal, Position, Progress, WriteClass};
 use crate::time::LoggedTime;
 use std::path::Path;
@@ -22,6 +22,11 @@ impl WalReader {
     pub fn open(dir: &Path) -> Result<Self, WalError> {
         let disk = Directory::open(dir).map_err(|error| WalError::Io { file: dir.display().to_string(), error })?;
         Ok(Self { disk, last: Position::default() })
+    }
+
+    /// Whether a node of a cluster has written the log. False if the manifest cannot be read.
+    pub fn belongs_to_node(&self) -> bool {
+        Parts::read(&self.disk).is_ok_and(|parts| parts.is_some_and(|parts| parts.ballot != Ballot::default()))
     }
 
     /// The server time that a restart, or in a cluster a new leader, would continue; `None` if the log has no entry and

@@ -492,6 +492,10 @@ impl Shared {
     }
 
     /// Whether there are files besides the newest snapshot and the log since then.
+    pub(super) fn has_spare_files(&self) -> bool {
+        self.has_spare_files.load(Ordering::Relaxed)
+    }
+
     pub(super) fn set_has_spare_files(&self, has: bool) {
         self.has_spare_files.store(has, Ordering::Relaxed);
     }
@@ -525,7 +529,7 @@ impl Shared {
         let queue = self.queue.lock();
         let log_bytes = self.log_bytes().saturating_sub(self.log_bytes_at_snapshot.load(Ordering::Relaxed));
         // With so much logged, a snapshot most likely frees a segment.
-        let frees = self.has_spare_files.load(Ordering::Relaxed) || log_bytes >= self.segment_bytes / 8;
+        let frees = self.has_spare_files() || log_bytes >= self.segment_bytes / 8;
         WalStatus {
             log_bytes,
             wants_snapshot: frees && self.refuses_writes() || self.is_cluster && log_bytes > CLUSTER_LOG_BYTES_MAX,

@@ -116,7 +116,7 @@ impl Simulated {
     }
 
     /// The disk is full after so many operations, and stays so until this is called again.
-    pub(super) fn full_after(&self, operations: Option<u64>) {
+    pub(crate) fn full_after(&self, operations: Option<u64>) {
         self.0.lock().left_until_full = operations;
     }
 
@@ -208,6 +208,8 @@ impl Disk for Simulated {
         inner.operate()?;
         let used = inner.used() - inner.content(name).map_or(0, |old| inner.contents[old].now.len());
         if inner.capacity.is_some_and(|capacity| used + len as usize > capacity) {
+            // Like the real disk.
+            inner.rename(Renaming::Take(name.to_owned()));
             return Err(full());
         }
         let zeros = vec![0; len as usize];

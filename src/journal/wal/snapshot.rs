@@ -160,7 +160,7 @@ impl SnapshotWriter {
     fn flush(&mut self) -> io::Result<()> {
         match self.file.write_at(&self.bytes, self.written) {
             Err(error) if is_full(&error) => {
-                self.remove_spare_files()?;
+                remove_spare_files(&*self.disk, &self.shared)?;
                 self.file.write_at(&self.bytes, self.written)?;
             }
             written => written?,
@@ -173,16 +173,16 @@ impl SnapshotWriter {
         }
         Ok(())
     }
+}
 
-    /// Removes all but the newest snapshot and the log since then, if that snapshot is sound.
-    fn remove_spare_files(&self) -> io::Result<()> {
-        let newest = Files::list(&*self.disk)?.snapshots.first().copied();
-        if newest.is_some_and(|index| check_snapshot(&*self.disk, index).is_ok()) {
-            keep_snapshots(&*self.disk, 1)?;
-            self.shared.set_has_spare_files(false);
-        }
-        Ok(())
+/// Removes all but the newest snapshot and the log since then, if that snapshot is sound.
+pub(super) fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result<()> {
+    let newest = Files::list(disk)?.snapshots.first().copied();
+    if newest.is_some_and(|index| check_snapshot(disk, index).is_ok()) {
+        keep_snapshots(disk, 1)?;
+        shared.set_has_spare_files(false);
     }
+    Ok(())
 }
 
 impl Snapshot for SnapshotWriter {
@@ -277,7 +277,7 @@ impl SnapshotWriter {
         if !self.shared.counts() {
             self.shared.begin_to_count()?;
         }
-        if self.shared.refuses_writes() { self.remove_spare_files() } else { Ok(()) }
+        if self.shared.refuses_writes() { remove_spare_files(&*self.disk, &self.shared) } else { Ok(()) }
     }
 }
 

@@ -157,6 +157,11 @@ impl World {
         disk.set_capacity(bytes.map(|bytes| disk.used() + bytes));
     }
 
+    /// Whether the disk of a node has no space even for writes to reserved files, like one that copies on write.
+    pub(in crate::simulation) fn set_disk_full(&mut self, id: NodeId, is_full: bool) {
+        self.node(id).disk.full_after(is_full.then_some(0));
+    }
+
     /// The ids of all nodes.
     pub(in crate::simulation) fn ids(&self) -> Vec<NodeId> {
         self.nodes.keys().copied().collect()

@@ -113,6 +113,18 @@ fn leader_does_not_repeat_a_long_probe_after_each_heartbeat() {
 }
 
 #[test]
+fn leader_sends_one_entry_after_many_answers_of_a_node_that_has_hung() {
+    let mut core = leader();
+    (0..100).for_each(|_| _ = core.propose(Bytes::from_static(b"entry")));
+    work(&mut core);
+    core.node.report_unreachable(2);
+    for _ in 0..100 {
+        receive(&mut core, MessageType::MsgHeartbeatResponse, Message { term: 1, ..Message::default() });
+    }
+    assert_eq!(work(&mut core).iter().map(|message| message.entries.len()).sum::<usize>(), 1);
+}
+
+#[test]
 fn heartbeats_cause_no_work_once_their_term_is_stored() {
     let mut core = founder();
     receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });

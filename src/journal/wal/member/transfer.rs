@@ -16,7 +16,7 @@ use crate::journal::wal::disk::{DiskFile, is_full};
 use crate::journal::wal::files::{keep_snapshots, snapshot_name};
 use crate::journal::wal::log::Log;
 use crate::journal::wal::log_warning;
-use crate::journal::wal::snapshot::{SoundSnapshot, check_file, head};
+use crate::journal::wal::snapshot::{SoundSnapshot, check_file, head, remove_spare_files, rename_on_full_disk};
 use bytes::Bytes;
 use std::io;
 
@@ -87,6 +87,14 @@ impl Member {
                 (self.download, self.next_download_us) = (None, now_us + RETRY_US);
                 // If the file cannot be removed, the next snapshot or the next start replaces it.
                 let _ = log.disk().remove(RECEIVED);
+                // This node takes no entries, so no compaction would remove these files.
+                if self.shared.has_spare_files() {
+                    // Only one attempt, because it reads the whole snapshot.
+                    self.shared.set_has_spare_files(false);
+                    if let Err(error) = remove_spare_files(log.disk(), &self.shared) {
+                        log_warning(&format!("Cannot remove old files of the log: {error}"));
+                    }
+                }
                 Ok(())
             }
             received => received,
@@ -133,6 +141,7 @@ impl Member {
             _ => {
                 // Reserves the space, so that the leader sends nothing to a node that cannot store all of it.
                 let file = log.disk().create(RECEIVED, part.length)?;
+                log.prepare_continuation()?;
                 self.download = Some(Download { file, from, last: part.last, next: 0, asked_us: now_us });
             }
         }
@@ -157,7 +166,10 @@ impl Member {
             self.next_download_us = now_us + RETRY_US;
             return Ok(());
         };
+        // The log may have used the reserved file during the download.
         log.prepare_continuation()?;
+        // If the disk is too full for this, nothing has changed, and a later offer begins again.
+        rename_on_full_disk(log.disk(), RECEIVED, &snapshot_name(index), self.shared.segment_bytes())?;
         self.ballot.committed = last.number;
         // Any error ends the server, even if the disk is only full: the next start may find the snapshot, and then the
         // log must not have later records.
@@ -180,9 +192,8 @@ impl Member {
         keep_snapshots(log.disk(), 1)
     }
 
-    /// Makes the received file the snapshot of all records up to `index`, and the beginning of the log.
+    /// Makes the snapshot of all records up to `index` the beginning of the log.
     fn replace_log(&self, log: &mut Log, index: u64) -> io::Result<()> {
-        log.disk().rename(RECEIVED, &snapshot_name(index))?;
         log.disk().sync_directory()?;
         let bytes = log.continue_after_snapshot(index + 1)?;
         self.manifest.update(|parts| {
