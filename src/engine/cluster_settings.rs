@@ -7,7 +7,7 @@
 //! A single server does none of this: its files decide.
 
 use super::Engine;
-use crate::acl::Users;
+use crate::acl::{UserChange, Users};
 use crate::command::CommandError;
 use crate::config::Config;
 use crate::journal::{Position, WriteClass};
@@ -33,13 +33,29 @@ impl NodeSettings {
 }
 
 impl Engine {
-    /// Whether a change of settings or users can be stored. If not, it must be refused, or the next leader would not
-    /// know of it. Always possible on a single server, which stores none.
+    /// Whether a change of settings or users of this size can be stored. If not, it must be refused, or the next leader
+    /// would not know of it. Always possible on a single server, which stores none.
     ///
     /// # Errors
     /// The disk is full.
-    pub(crate) fn check_cluster_settings(&self) -> Result<(), CommandError> {
-        if self.replica.term() > 0 { self.check_journal(WriteClass::Release) } else { Ok(()) }
+    pub(crate) fn check_cluster_settings(&self, bytes: impl FnOnce() -> usize) -> Result<(), CommandError> {
+        if self.replica.term() == 0 {
+            return Ok(());
+        }
+        self.check_journal(WriteClass::Release)?;
+        self.check_entry_size(bytes())
+    }
+
+    /// Like [`Engine::check_cluster_settings`], for [`Engine::set_users`] with these users.
+    pub(crate) fn check_users(&self, users: &Users) -> Result<(), CommandError> {
+        let bytes = |(name, rules): &UserChange| name.len() + rules.as_ref().map_or(0, |rules| rules.len());
+        self.check_cluster_settings(|| self.user_changes(users).iter().map(bytes).sum())
+    }
+
+    /// What the journal must store if `users` replace the present ones.
+    fn user_changes(&self, users: &Users) -> Vec<UserChange> {
+        let is_first = self.replica.state.cluster_settings.users.is_empty();
+        users.changes_since(Some(&*self.local.rights.users).filter(|_| !is_first))
     }
 
     /// Must be called after CONFIG SET has changed settings with these names. Stores those that apply to the cluster.
@@ -57,9 +73,7 @@ impl Engine {
     /// Replaces all users, on the leader of a cluster those of all nodes.
     pub(crate) fn set_users(&mut self, users: Users) {
         if self.replica.term() > 0 {
-            let is_first = self.replica.state.cluster_settings.users.is_empty();
-            let before = Some(&*self.local.rights.users).filter(|_| !is_first);
-            for (name, rules) in users.changes_since(before) {
+            for (name, rules) in self.user_changes(&users) {
                 self.change_cluster_settings(match &rules {
                     Some(rules) => SettingChange::SetUser { name: &name, rules },
                     None => SettingChange::DeleteUser(&name),
@@ -83,9 +97,9 @@ impl Engine {
         if !self.leads() || self.local.pause.is_transferring() {
             return Err(CommandError::Text("ERR No node leads the cluster"));
         }
-        self.check_cluster_settings()?;
         let users = self.local.rights.users.loaded("users", text, false);
         let users = users.map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
+        self.check_users(&users)?;
         self.replica.read_clock();
         self.set_users(users);
         self.finish_command();

@@ -89,7 +89,7 @@ fn set(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if !args.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }
-    cx.engine.check_cluster_settings()?;
+    cx.engine.check_cluster_settings(|| args.iter().map(|word| word.len()).sum())?;
     let pairs: Vec<(&[u8], &[u8])> = args.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     let (before, guard) = (cx.engine.local.config.clone(), cx.engine.local.directory_guard.clone());
     let is_local = cx.client.session.has(SessionFlags::LOCAL);

@@ -22,13 +22,13 @@ pub(super) const LOAD: ServerCommand = ServerCommand::engine(
 );
 
 fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.check_cluster_settings()?;
     let config = &cx.engine.local.config;
     if config.aclfile.is_none() {
         return Err(NO_FILE);
     }
     let users =
         read_acl_file(config, &cx.engine.local.rights.users).map_err(|why| CommandError::quoting(&[b"ERR ", &why]))?;
+    cx.engine.check_users(&users)?;
     // Redis 7.0 closes these connections even if their users have not changed. That would release session locks.
     let mut to_close = cx.engine.open_sessions();
     to_close.retain(|session| {

@@ -22,10 +22,10 @@ pub(super) const SETUSER: ServerCommand = ServerCommand::engine(
 );
 
 fn setuser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.check_cluster_settings()?;
     let mut users = (*cx.engine.local.rights.users).clone();
     let all_channels = cx.engine.local.config.acl_pubsub_default_all_channels;
     users.change(cx.args[2], &cx.args[3..], all_channels)?;
+    cx.engine.check_users(&users)?;
     let flow = cx.replace_users(users);
     out.status("OK");
     Ok(flow)
@@ -43,13 +43,13 @@ pub(super) const DELUSER: ServerCommand = ServerCommand::engine(
 );
 
 fn deluser(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.check_cluster_settings()?;
     let names = &cx.args[2..];
     if names.contains(&DEFAULT) {
         return Err(CommandError::Text("ERR The 'default' user cannot be removed"));
     }
     let mut users = (*cx.engine.local.rights.users).clone();
     let removed = names.iter().filter(|name| users.remove(name)).count();
+    cx.engine.check_users(&users)?;
     let flow = cx.replace_users(users);
     out.int(removed as i64);
     Ok(flow)
