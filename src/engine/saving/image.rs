@@ -11,6 +11,8 @@ use crate::reply::Sink;
 use crate::time::Clock;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[SAVE, BGSAVE, LASTSAVE];
 
@@ -127,6 +129,8 @@ pub(crate) struct Saves {
     pub(crate) expired: usize,
     /// The file into which the running background save writes.
     temporary_file: PathBuf,
+    /// Tells the thread of the background save that it must not use that file.
+    is_cancelled: Arc<AtomicBool>,
 }
 
 impl Saves {
@@ -143,6 +147,7 @@ impl Saves {
             loaded: 0,
             expired: 0,
             temporary_file: PathBuf::new(),
+            is_cancelled: Arc::default(),
         }
     }
 }
@@ -247,14 +252,17 @@ impl Engine {
         saves.last_attempt_s = unix_s(&self.replica.clock);
         let config = &self.local.config;
         saves.temporary_file = config.dir.join(format!("temp-{}-{}.rdb", std::process::id(), saves.count));
-        // Created before the thread starts. So once `image_cancelled` has removed the file, the thread cannot rename it
-        // over a newer image.
-        let offset_ms = self.replica.state.wall_offset_ms();
-        let image =
-            ImageFile::create(&image_path(config), saves.temporary_file.clone(), image_options(config), offset_ms);
+        saves.is_cancelled = Arc::default();
+        let (path, temporary, options) = (image_path(config), saves.temporary_file.clone(), image_options(config));
+        let (is_cancelled, offset_ms) = (Arc::clone(&saves.is_cancelled), self.replica.state.wall_offset_ms());
         let (mut delay, clock, anchor) = (self.local.save_delay(), self.clock(), self.replica.clock_anchor());
         let write = move |stream: SnapshotStream| {
-            let mut image = image?;
+            // Created on this thread, because the disk may hang.
+            let mut image = ImageFile::create(&path, temporary, options, offset_ms)?;
+            // After this check, `image_cancelled` removes the file. So the thread cannot rename it over a newer image.
+            if is_cancelled.load(Ordering::SeqCst) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
             image.clock(anchor)?;
             image.last_token(stream.last_token)?;
             stream.libraries.iter().try_for_each(|code| image.library(code))?;
@@ -306,7 +314,8 @@ impl Engine {
     /// Removes the file of the background save that was cancelled. Its thread ends when it next waits for keys.
     pub(crate) fn image_cancelled(&self) {
         tracing::warn!("Background saving was cancelled");
-        // Fails if the thread has renamed or removed the file already.
+        self.local.saves.is_cancelled.store(true, Ordering::SeqCst);
+        // Fails if the thread has not created the file yet, or has renamed or removed it already.
         let _ = std::fs::remove_file(&self.local.saves.temporary_file);
     }
 
