@@ -324,9 +324,13 @@ impl Local {
         self.pubsub.drop_client(session.id);
         self.tracking.stop(session.id);
         self.remove_blocked_client(session.id, now);
-        let is_interrupted = session.has(SessionFlags::INTERRUPTED);
-        self.session_locks.end_client(session.id, is_interrupted.then_some(now));
-        if is_interrupted && let Some(at) = self.session_locks.next_timer() {
+        let interrupted_at = if session.has(SessionFlags::INTERRUPTED) {
+            Some(now)
+        } else {
+            self.session_locks.last_lock_time(session.id).filter(|_| session.has(SessionFlags::UNREACHABLE))
+        };
+        self.session_locks.end_client(session.id, interrupted_at);
+        if let Some(at) = interrupted_at.and(self.session_locks.next_timer()) {
             self.request_timer(at);
         }
         self.observers.iter_mut().for_each(|observer| observer.client_left(session));

@@ -73,6 +73,9 @@ bitflags::bitflags! {
         /// The client writes faster than the journal. The server reads and runs no further request, also during a slow
         /// script.
         const THROTTLED = 1 << 20;
+        /// The kernel has ended the connection, because packets were lost. It can do that soon after a request, so the
+        /// client keeps its session locks until `lock-session-timeout` after its last LOCK.
+        const UNREACHABLE = 1 << 21;
     }
 }
 

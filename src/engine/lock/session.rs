@@ -6,7 +6,8 @@
 //! thousands, it releases a part after each run of the timer.
 //!
 //! If the connection was [interrupted](crate::session::SessionFlags::INTERRUPTED), the client may still work. Then the
-//! engine releases the locks after `lock-session-timeout`.
+//! engine releases the locks after `lock-session-timeout`. If the client was unreachable, this time counts from its
+//! last LOCK.
 //!
 //! A lock that its owner has renewed on other connections lasts until the last of them ends. The connections before a
 //! restart count as an interrupted session that ends with the lease.
@@ -47,6 +48,13 @@ pub(super) struct SessionLock {
     extend_at: Millis,
 }
 
+/// When a client has last taken or renewed a session lock, and `lock-session-timeout` at that time.
+#[derive(Clone, Copy, Default)]
+struct LastLock {
+    at: Millis,
+    timeout_ms: i64,
+}
+
 /// The locks of all connections, by fencing token.
 #[derive(Default)]
 pub(crate) struct SessionLocks {
@@ -56,8 +64,8 @@ pub(crate) struct SessionLocks {
     extensions: BTreeSet<(Millis, u64)>,
     /// The item of `by_session` that [`Engine::forget_deleted_locks`] has checked last.
     checked: (LockSessionId, u64),
-    /// The current session of each client that has one, and `lock-session-timeout` at the time of its last LOCK.
-    open: AHashMap<ClientId, (LockSessionId, i64)>,
+    /// The current session of each client that has one, and its last LOCK.
+    open: AHashMap<ClientId, (LockSessionId, LastLock)>,
     /// Sessions whose connection was interrupted, each with the time at which it ends.
     interrupted: BTreeSet<(Millis, LockSessionId)>,
     /// Sessions that have ended, until the engine has released their locks.
@@ -113,12 +121,12 @@ impl SessionLocks {
     }
 
     /// The session of `client`. Begins one if it has none.
-    fn session_of(&mut self, client: ClientId, timeout_ms: i64) -> LockSessionId {
-        let (session, last_timeout_ms) = self.open.entry(client).or_insert_with(|| {
+    fn session_of(&mut self, client: ClientId, lock: LastLock) -> LockSessionId {
+        let (session, last_lock) = self.open.entry(client).or_insert_with(|| {
             self.last_session += 1;
-            (self.last_session, timeout_ms)
+            (self.last_session, lock)
         });
-        *last_timeout_ms = timeout_ms;
+        *last_lock = lock;
         *session
     }
 
@@ -161,12 +169,17 @@ impl SessionLocks {
         Some(lock)
     }
 
+    /// When `client` has last taken or renewed a session lock.
+    pub(in crate::engine) fn last_lock_time(&self, client: ClientId) -> Option<Millis> {
+        self.open.get(&client).map(|(_, lock)| lock.at)
+    }
+
     /// Must be called after a connection has ended, or RESET. The engine then releases the locks that have no other
     /// connection: at once, or if the connection was interrupted, `lock-session-timeout` later. Does not visit them,
     /// because a client may have millions.
     pub(in crate::engine) fn end_client(&mut self, client: ClientId, interrupted_at: Option<Millis>) {
         let open = self.open.remove(&client).filter(|(session, _)| self.first_token(*session).is_some());
-        if let Some((session, timeout_ms)) = open {
+        if let Some((session, LastLock { timeout_ms, .. })) = open {
             match interrupted_at.and_then(|at| at.checked_add(timeout_ms)) {
                 Some(end) => drop(self.interrupted.insert((end, session))),
                 None => self.end_session(session),
@@ -209,7 +222,8 @@ impl SessionLocks {
 impl Engine {
     /// Must be called after `client` has taken or renewed a lock for as long as its connection is open.
     pub(super) fn add_session_lock(&mut self, client: ClientId, token: u64, db: usize, key: &[u8]) {
-        let session = self.local.session_locks.session_of(client, self.local.config.lock_session_timeout_ms);
+        let last_lock = LastLock { at: self.replica.now, timeout_ms: self.local.config.lock_session_timeout_ms };
+        let session = self.local.session_locks.session_of(client, last_lock);
         if !self.local.session_locks.add_session(token, session) {
             let lock = SessionLock { sessions: [session].into(), db, key: key.into(), extend_at: self.replica.now };
             self.forget_deleted_locks();
@@ -388,7 +402,7 @@ mod tests {
         let (mut locks, clock) = (SessionLocks::default(), Clock::system());
         locks.add(1, SessionLock { sessions: Default::default(), db: 0, key: [].into(), extend_at: Millis(0) });
         for client in 0..100_000 {
-            let session = locks.session_of(client, 1000);
+            let session = locks.session_of(client, LastLock::default());
             locks.add_session(1, session);
             locks.end_client(client, None);
         }
@@ -402,7 +416,7 @@ mod tests {
     #[test]
     fn sessions_that_end_later_do_not_delay_a_release() {
         fn take_lock(locks: &mut SessionLocks, client: ClientId) {
-            let sessions = [locks.session_of(client, 1000)].into();
+            let sessions = [locks.session_of(client, LastLock::default())].into();
             locks.add(client, SessionLock { sessions, db: 0, key: [].into(), extend_at: Millis(0) });
         }
         let mut locks = SessionLocks::default();

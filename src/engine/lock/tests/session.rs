@@ -414,6 +414,16 @@ fn owner_of_an_interrupted_connection_can_connect_again() {
 }
 
 #[test]
+fn unreachable_owner_keeps_its_lock_for_the_timeout_after_its_last_lock_command() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK lock a SESSION\nA~ :\nadvance 20000\nA: LOCK lock a SESSION XX\nA~ :\nadvance 3000");
+    stage.engine.open_sessions()[0].set_flags(crate::session::SessionFlags::UNREACHABLE);
+    stage.play("A.close\nB: LOCK lock b SESSION BLOCK 0\nadvance 6999\nB! nothing\nadvance 1\nB~ :\nadvance 20000");
+    stage.engine.open_sessions()[0].set_flags(crate::session::SessionFlags::UNREACHABLE);
+    stage.play("B.close\nadvance 1\nC: EXISTS lock\nC= :0");
+}
+
+#[test]
 fn owner_keeps_its_lock_when_messages_exceed_its_output_limit() {
     let mut stage = Stage::with_options(&["--client-output-buffer-limit", "pubsub", "100", "0", "0"]);
     stage.play("A: LOCK lock a SESSION\nA~ :\nA: SUBSCRIBE news\nA~ [");
