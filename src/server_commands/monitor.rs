@@ -45,6 +45,8 @@ fn monitor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 
 /// A line omits further bytes of the arguments. Quoted, each byte can take four.
 const ARGUMENT_BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 32 << 20 };
+/// The same for a client that must log in. Quoting is slow, and thousands of such clients could stop the server.
+const UNAUTHENTICATED_ARGUMENT_BYTES_MAX: usize = 1024;
 
 /// The connections that have sent MONITOR.
 #[derive(Default)]
@@ -108,7 +110,7 @@ fn line(engine: &Engine, call: Call<'_>) -> String {
         }
     };
     let mut line = format!("{}.{:06} [{} {source}]", wall_us / 1_000_000, wall_us % 1_000_000, client.db);
-    let mut bytes_left = ARGUMENT_BYTES_MAX;
+    let mut bytes_left = if client.authenticated { ARGUMENT_BYTES_MAX } else { UNAUTHENTICATED_ARGUMENT_BYTES_MAX };
     for arg in redacted(row, argv) {
         let arg = &arg[..arg.len().min(bytes_left)];
         bytes_left -= arg.len();
@@ -200,5 +202,8 @@ mod tests {
         let mut stage = crate::transcript::Stage::new();
         stage.play(&format!("M: MONITOR\nM= +OK\nA: EXISTS {0} {0}\nA= :0", "x".repeat(90_000)));
         assert!((100_000..100_100).contains(&stage.take_bytes("M").len()));
+        stage.play("A: CONFIG SET requirepass secret\nA= +OK");
+        stage.play(&format!("B: HELLO {}\nB~ -ERR.*", "x".repeat(10_000)));
+        assert!((1024..1200).contains(&stage.take_bytes("M").len()));
     }
 }
