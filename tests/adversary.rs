@@ -1,6 +1,6 @@
 //! Hostile, slow and interrupted clients must not affect others.
 
-use crate::harness::{Connection, Scratch, Server, send_signal};
+use crate::harness::{Connection, Scratch, Server, process_status, send_signal};
 use nix::sys::signal::Signal;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -104,6 +104,20 @@ fn strangers_cannot_occupy_all_connections() {
     clients.push(owner);
     clients.iter_mut().for_each(|client| assert_eq!(client.ask("PING"), "+PONG"));
     drop(strangers);
+}
+
+#[test]
+fn holder_that_is_closed_for_a_new_connection_keeps_its_session_lock() {
+    let server = Server::start(&["--maxclients", "2", "--requirepass", "secret"]);
+    let (mut operator, mut holder) = (server.connect(), server.connect());
+    assert_eq!(operator.ask("AUTH secret"), "+OK");
+    assert!(holder.ask("PING").starts_with("-NOAUTH"));
+    assert_eq!(operator.ask("ACL SETUSER default nopass"), "+OK");
+    assert!(holder.ask("LOCK lock holder SESSION").starts_with(':'));
+    assert_eq!(operator.ask("CONFIG SET requirepass secret"), "+OK");
+    let _stranger = server.connect();
+    assert!(holder.reply_within(Duration::from_secs(10)).is_none());
+    assert_eq!(operator.ask("EXISTS lock"), ":1");
 }
 
 #[test]
@@ -529,8 +543,10 @@ fn client_without_a_password_gets_little_output_during_a_slow_script() {
     assert_eq!([client.ask("AUTH p"), other.ask("AUTH p")], ["+OK"; 2]);
     client.send("EVAL 'while true do end' 0");
     wait_until_busy(&mut other);
-    stranger.try_send_raw(&b"a\n".repeat(4000));
-    assert!(stranger.is_closed_within(Duration::from_secs(5)));
+    let before_kb = process_status(server.pid(), "VmHWM");
+    // It reads nothing, so the replies first fill the buffers of the kernel.
+    assert!((0..10_000).any(|_| !stranger.try_send_raw(&b"a\n".repeat(4000))));
+    assert!(process_status(server.pid(), "VmHWM") < before_kb + 10_000);
 }
 
 #[test]

@@ -115,11 +115,27 @@ fn idle_connections_keep_no_large_buffers() {
 }
 
 #[test]
+fn subscriber_keeps_its_output_buffer_until_it_is_idle() {
+    let server = Server::start(&[]);
+    let (mut publisher, mut subscriber) = (server.connect(), server.connect());
+    subscriber.ask("SUBSCRIBE channel");
+    assert_eq!(publisher.ask(&format!("PUBLISH channel {}", "x".repeat(1500))), ":1");
+    subscriber.reply();
+    let mut has_buffer = || !publisher.ask("CLIENT LIST TYPE pubsub").contains(" rbs=0 ");
+    assert!(has_buffer());
+    let is_freed = |_| {
+        std::thread::sleep(Duration::from_millis(100));
+        !has_buffer()
+    };
+    assert!((0..100).any(is_freed));
+}
+
+#[test]
 fn strangers_with_an_incomplete_request_keep_no_large_buffers() {
-    let server = Server::start(&["--maxmemory", "12mb", "--requirepass", "secret"]);
+    let server = Server::start(&["--maxmemory", "5mb", "--requirepass", "secret"]);
     let mut strangers = [(); 300].map(|()| server.connect());
     for stranger in &mut strangers {
-        stranger.send_raw(&[b'a'; 60_000]);
+        stranger.send_raw(&[b'a'; 16_000]);
         std::thread::sleep(Duration::from_millis(2));
         stranger.send_raw(b"\n*");
         stranger.reply();

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use std::io::Write;
-use std::net::Shutdown;
+use std::net::{Shutdown, TcpStream};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::os::unix::process::ExitStatusExt;
@@ -264,13 +264,39 @@ fn sample_unit_and_config_file_agree() {
     assert_eq!(server.connect().ask("CONFIG GET appendonly"), "[\"appendonly\", \"yes\"]");
 }
 
+/// Starts a server that is not ready until the test has read the returned file.
+fn start_slowly(dir: &Scratch, options: &[&str]) -> (Server, String) {
+    let pid_file = format!("{}/pid", dir.text());
+    // The server writes this file after it has opened its sockets.
+    mkfifo(pid_file.as_str(), Mode::S_IRWXU).expect("a named pipe");
+    (Server::start(&[&["--pidfile", &pid_file], options].concat()), pid_file)
+}
+
+#[test]
+fn more_clients_than_the_backlog_can_connect_during_the_start() {
+    let dir = Scratch::new("early-clients");
+    let (server, pid_file) = start_slowly(&dir, &["--tcp-backlog", "2", "--maxclients", "8"]);
+    let connect = || {
+        // Otherwise the kernel would repeat an attempt after a second.
+        std::thread::sleep(Duration::from_millis(20));
+        TcpStream::connect_timeout(&([127, 0, 0, 1], server.port).into(), SOON).expect("the server accepts it")
+    };
+    // Clients that have left do not count for `maxclients`.
+    (0..8).for_each(|_| connect().shutdown(Shutdown::Both).expect("a socket"));
+    let waiting = [(); 8].map(|()| connect());
+    assert_eq!(std::io::read_to_string(connect()).expect("an error"), "-ERR max number of clients reached\r\n");
+    std::fs::read(&pid_file).expect("the pid");
+    for mut client in waiting {
+        client.write_all(b"QUIT\r\n").expect("a socket");
+        assert_eq!(std::io::read_to_string(client).expect("a reply"), "+OK\r\n");
+    }
+}
+
 #[test]
 fn requests_that_clients_give_up_during_the_start_do_not_run() {
     let dir = Scratch::new("given-up");
-    let [pid_file, socket] = ["pid", "socket"].map(|name| format!("{}/{name}", dir.text()));
-    // The server writes this file after it has opened its sockets, and waits until the test reads it.
-    mkfifo(pid_file.as_str(), Mode::S_IRWXU).expect("a named pipe");
-    let server = Server::start(&["--pidfile", &pid_file, "--unixsocket", &socket]);
+    let socket = format!("{}/socket", dir.text());
+    let (server, pid_file) = start_slowly(&dir, &["--unixsocket", &socket]);
     let deadline = Instant::now() + SOON;
     while UnixStream::connect(&socket).is_err() {
         assert!(Instant::now() < deadline, "the server does not listen");
@@ -289,4 +315,36 @@ fn requests_that_clients_give_up_during_the_start_do_not_run() {
     assert_eq!(half_closed.reply_within(SOON).as_deref(), Some("-LOADING Redis is loading the dataset in memory"));
     assert_eq!(std::io::read_to_string(unix_waiting).expect("the replies"), ":1\r\n+OK\r\n");
     assert_eq!(waiting.ask("GET count"), "\"1\"");
+}
+
+#[test]
+fn background_save_on_a_disk_that_hangs_delays_no_client() {
+    let dir = Scratch::new("hanging-save");
+    let server = Server::start(&["--dir", dir.text()]);
+    // Opening it takes forever.
+    mkfifo(&dir.path().join(format!("temp-{}-1.rdb", server.pid())), Mode::S_IRWXU).expect("a named pipe");
+    let mut client = server.connect();
+    assert_eq!(client.ask_within("BGSAVE", SOON).as_deref(), Some("+Background saving started"));
+    assert!(client.ask("INFO persistence").contains("rdb_bgsave_in_progress:1"));
+}
+
+#[test]
+fn client_that_has_not_logged_in_gets_short_turns() {
+    let server = Server::start(&["--requirepass", "secret"]);
+    for requests in ["\n".repeat(100), "RESET\n".repeat(100), ("a".repeat(4000) + "\n").repeat(4)] {
+        let [mut stranger, mut holder] = [(); 2].map(|()| server.connect());
+        assert!(stranger.ask("PING").starts_with("-NOAUTH"));
+        assert_eq!(holder.ask("AUTH secret"), "+OK");
+        holder.ask("DEL lock");
+        // So that the server finds the requests of both, those of the stranger first.
+        send_signal(server.pid(), Signal::SIGSTOP);
+        std::thread::sleep(Duration::from_millis(100));
+        stranger.send_raw((requests + "AUTH secret\nSET lock stranger NX\n").as_bytes());
+        holder.send("SET lock holder NX");
+        send_signal(server.pid(), Signal::SIGCONT);
+        assert_eq!(holder.reply(), "+OK");
+    }
+    let mut stranger = server.connect();
+    stranger.send_raw(&[b'a'; 16 * 1024 + 1]);
+    assert_eq!(stranger.reply(), "-ERR Protocol error: too big inline request");
 }

@@ -196,9 +196,12 @@ impl Settings {
     /// the log and for the connections that the server closes to accept others.
     fn reserved_files(&self) -> u64 {
         const FILES_PER_THREAD: usize = 4;
+        // Two for each of four ports. The basic number includes those for two addresses.
+        const FILES_PER_ADDRESS: usize = 8;
+        let addresses = self.bind.len().saturating_sub(2) * FILES_PER_ADDRESS;
         let http = if self.http_port == 0 { 0 } else { Self::HTTP_FILES };
         let cluster = if self.is_clustered() { Self::CLUSTER_FILES } else { 0 };
-        (64 + self.io_threads.saturating_sub(1) * FILES_PER_THREAD + http + cluster) as u64
+        (64 + self.io_threads.saturating_sub(1) * FILES_PER_THREAD + addresses + http + cluster) as u64
     }
 
     /// Whether the server runs in the background. Never under a service manager, which would take the exit of the first

@@ -11,7 +11,7 @@ use crate::session::{SessionFlags, Verdict};
 
 /// The message buffers are reused up to these capacities, and freed above them.
 const REUSED_BYTES_MAX: usize = 16 * 1024;
-const REUSED_RECEIVERS_MAX: usize = 1024;
+const REUSED_RECEIVERS_MAX: usize = 16 * 1024;
 
 impl Engine {
     /// Ends a command, script or transaction that a client sent, and serves the clients that its changes unblock.

@@ -2,17 +2,18 @@
 //! it.
 
 use super::cluster::{Leadership, forwarding, sentinel};
-use super::connection::{Connection, Link};
+use super::connection::Connection;
+use super::early_clients::EarlyClient;
 use super::event_loop;
 use super::http::HttpThread;
+use super::link::Link;
 use super::shared::{ClientPermit, Shared};
 use super::stream::NewSocket;
 use super::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
 use crate::engine::Engine;
 use crate::session::{Client, ClientInfo, Session, SessionFlags};
 use parking_lot::Mutex;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use socket2::{SockRef, Socket, TcpKeepalive};
+use socket2::{SockRef, TcpKeepalive};
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
@@ -61,7 +62,6 @@ pub(super) struct Acceptor {
 }
 
 pub(super) const MAXCLIENTS_REACHED: &[u8] = b"-ERR max number of clients reached\r\n";
-const LOADING: &[u8] = b"-LOADING Redis is loading the dataset in memory\r\n";
 
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no \
                            password is set for the default user. In this mode connections are only accepted from the \
@@ -77,8 +77,6 @@ const REFUSED_AT_ONCE: usize = 16;
 const ACCEPTED_PER_ROUND: u64 = 16;
 /// A round with a slow command counts as several rounds, but at most as this many.
 const SLOW_ROUND_WEIGHT_MAX: i64 = 8;
-/// The server accepts at most this many connections before it is ready, so that a flood cannot delay its start.
-const ACCEPTED_AT_START_MAX: usize = 1 << 16;
 
 pub(super) enum ListeningSocket {
     Tcp(TcpListener, Protocol),
@@ -133,23 +131,15 @@ impl Acceptor {
         })
     }
 
-    /// Accepts the connections that have waited while the server loaded its data. If a client has closed its connection
-    /// meanwhile, its requests do not run, as in Redis. Otherwise a client that has repeated a request after each
-    /// timeout would release a reentrant lock several times.
-    pub(super) fn accept_waiting(self: &Arc<Self>, listener: &impl AsFd) -> io::Result<()> {
-        let listener = SockRef::from(listener);
-        listener.set_nonblocking(true)?;
-        let address = listener.local_addr()?;
+    /// Serves a client that has connected while the server loaded its data.
+    pub(super) fn accept_early(self: &Arc<Self>, client: EarlyClient) -> io::Result<()> {
+        let EarlyClient { socket, peer, protocol } = client;
         let _context = self.accepting_thread().enter();
-        for (socket, peer) in std::iter::from_fn(|| listener.accept().ok()).take(ACCEPTED_AT_START_MAX) {
-            socket.set_nonblocking(true)?;
-            if has_peer_closed(&socket) {
-                send_refusal(&socket, LOADING);
-            } else if let Some(peer) = peer.as_socket() {
-                self.accept_tcp(TcpStream::from_std(socket.into())?, peer, Protocol::Plain);
-            } else if let Some(path) = address.as_pathname() {
-                self.accept_unix(UnixStream::from_std(OwnedFd::from(socket).into())?, path);
-            }
+        socket.set_nonblocking(true)?;
+        if let Some(peer) = peer.as_socket() {
+            self.accept_tcp(TcpStream::from_std(socket.into())?, peer, protocol);
+        } else if let Some(path) = socket.local_addr()?.as_pathname() {
+            self.accept_unix(UnixStream::from_std(OwnedFd::from(socket).into())?, path);
         }
         Ok(())
     }
@@ -329,13 +319,8 @@ impl Acceptor {
 }
 
 /// If this fails, the client only sees a closed connection.
-fn send_refusal(socket: &impl AsFd, error: &[u8]) {
+pub(super) fn send_refusal(socket: &impl AsFd, error: &[u8]) {
     let _ = SockRef::from(socket).send(error);
-}
-
-/// Whether the client has closed at least its sending side, even if some of its input is not read yet.
-fn has_peer_closed(socket: &Socket) -> bool {
-    poll(&mut [PollFd::new(socket, PollFlags::RDHUP)], Some(&Timespec::default())).is_ok_and(|count| count > 0)
 }
 
 fn set_tcp_options(stream: &TcpStream, keepalive_s: u64) -> io::Result<()> {

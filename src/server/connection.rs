@@ -3,19 +3,18 @@
 //! A hand-written state machine that the [event loop](super::event_loop) of its thread polls. An idle connection takes
 //! the memory of this struct and no saved stack. All connections of a thread share one read buffer.
 
-use super::shared::{ClientPermit, Shared};
-use super::stream::{Reader, Writer};
+use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
+use super::shared::Shared;
+use super::stream::Reader;
 use crate::engine::Flow;
 use crate::reply::Sink;
-use crate::resp::{Encoder, Limits, Parsed, Parser};
+use crate::resp::{Encoder, Limits, Parsed, Parser, ProtocolError};
 use crate::session::{Client, Session, SessionFlags};
 use smallvec::SmallVec;
 use std::cell::RefCell;
-use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
 
 const READ_BUFFER_BYTES: usize = 64 * 1024;
 
@@ -27,137 +26,21 @@ thread_local! {
 /// A turn ends after this much time, or this many bytes of requests, so that one client cannot block the others.
 const TURN_US: i64 = 1000;
 const TURN_BYTES: usize = 1024 * 1024;
+/// The turn of a client that must log in ends after this many requests, including empty ones. Thousands of such clients
+/// could otherwise delay all others for seconds.
+const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
+/// Such a client also has these limits for one read and one inline request, because the parser splits words slowly.
+const UNAUTHENTICATED_READ_BYTES: usize = 4 * 1024;
+const UNAUTHENTICATED_LINE_BYTES: usize = 16 * 1024;
 
 /// How often a connection reads before other connections are served.
 const READS_PER_TURN: usize = 2;
-
-/// An idle connection keeps buffers up to this size.
-const MAX_IDLE_BUFFER_BYTES: usize = 512;
 
 /// A client with more unsent output than this must receive some of it before its next request runs.
 const MAX_UNSENT_BYTES: usize = 64 * 1024 * 1024;
 
 /// The query buffer limit of a client that must log in. During CLIENT PAUSE its requests are not parsed.
 const MAX_UNAUTHENTICATED_INPUT_BYTES: usize = 256 * 1024;
-
-/// The half of a connection that all threads can use: they put bytes into the session's outbox and call
-/// [`Link::flush`].
-pub(super) struct Link {
-    pub(super) session: Arc<Session>,
-    writer: Writer,
-    /// The send buffer of the socket was full, and the connection does not wait for space yet.
-    full: AtomicBool,
-    waker: OnceLock<Waker>,
-    /// Dropped after `writer`, because the socket takes a file descriptor until then.
-    _permit: ClientPermit,
-}
-
-/// The result of a flush.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Flushed {
-    /// All output is sent, except output that waits for the journal.
-    Done,
-    /// The send buffer of the socket is full.
-    Full,
-    /// The connection is closed or must close.
-    Closed,
-}
-
-impl Link {
-    pub(super) fn new(session: Arc<Session>, writer: Writer, permit: ClientPermit) -> Self {
-        Self { session, writer, full: AtomicBool::new(false), waker: OnceLock::new(), _permit: permit }
-    }
-
-    /// Sends the output that does not wait for the journal, as far as the socket accepts it. Schedules another flush
-    /// for the output that does.
-    pub(super) fn flush(&self, shared: &Shared) -> Flushed {
-        let mut outbox = self.session.outbox.lock();
-        if self.session.has(SessionFlags::KILLED) {
-            // The journal may have lost entries. A client must not take the next reply for one that is missing.
-            outbox.drop_all();
-            return Flushed::Closed;
-        }
-        let committed = shared.committed();
-        loop {
-            let ready = outbox.ready(committed);
-            let done = ready.is_empty();
-            let wrote = if done { self.writer.try_flush().map(|()| 0) } else { self.writer.try_write(ready) };
-            match wrote {
-                Ok(_) if done => {
-                    outbox.shrink(MAX_IDLE_BUFFER_BYTES);
-                    let schedule = outbox.has_delayed() && !std::mem::replace(&mut outbox.flush_scheduled, true);
-                    drop(outbox);
-                    if schedule {
-                        shared.flush_after_commit(&self.session, committed);
-                    }
-                    return Flushed::Done;
-                }
-                Ok(count) => {
-                    shared.count_output(count);
-                    outbox.advance(count);
-                    // A client that receives a long reply is not idle.
-                    self.session.activity.touch(shared.clock.now());
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.full.store(true, Ordering::Relaxed);
-                    return Flushed::Full;
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => {
-                    self.note_error(&error);
-                    outbox.drop_all();
-                    return Flushed::Closed;
-                }
-            }
-        }
-    }
-
-    /// Must be called after an error of the socket. A client that has sent invalid TLS data has not left. A node that
-    /// forwards a client closes the connection normally only if that client has left. A broken pipe follows that close.
-    fn note_error(&self, error: &io::Error) {
-        let has_node_failed =
-            error.kind() != io::ErrorKind::BrokenPipe && self.session.info.lock().forwarded_by.is_some();
-        if has_node_failed || error.kind() == io::ErrorKind::InvalidData {
-            self.session.set_flags(SessionFlags::INTERRUPTED);
-        }
-    }
-
-    /// Whether some output is not sent yet.
-    fn has_output(&self) -> bool {
-        !self.session.outbox.lock().is_empty() || self.writer.has_output()
-    }
-
-    /// Whether the client can receive output that is not sent yet. False for a client that does not read.
-    pub(super) fn owes_output(&self) -> bool {
-        !self.full.load(Ordering::Relaxed) && !self.session.has(SessionFlags::KILLED) && self.has_output()
-    }
-
-    /// From now on the connection closes if the machine of the client has not answered for `lock-session-timeout`.
-    fn shorten_keepalive(&self, shared: &Shared) {
-        let timeout = Duration::from_millis(shared.atomics.lock_session_timeout_ms.load(Ordering::Relaxed));
-        if let Err(error) = self.writer.close_after_silence(timeout) {
-            tracing::debug!("Cannot set options of a socket: {error}");
-        }
-    }
-
-    /// Whether the TLS handshake has not finished.
-    pub(super) fn is_handshaking(&self) -> bool {
-        self.writer.is_handshaking()
-    }
-
-    /// Sets the waker of the connection. Called once, before its first turn.
-    pub(super) fn set_waker(&self, waker: Waker) {
-        let set = self.waker.set(waker);
-        debug_assert!(set.is_ok(), "a connection is registered once");
-    }
-
-    /// Makes the event loop poll the connection.
-    pub(super) fn wake(&self) {
-        if let Some(waker) = self.waker.get() {
-            waker.wake_by_ref();
-        }
-    }
-}
 
 /// The half of a connection that only its I/O thread uses.
 pub(super) struct Connection {
@@ -179,6 +62,8 @@ pub(super) struct Connection {
     has_read_all: bool,
     /// The last turn has run LOCK with SESSION or BLOCK.
     last_turn_ran_lock: bool,
+    /// The number of requests that the running turn has tried to parse.
+    turn_requests: usize,
     /// The connection closes when its output is sent. It reads nothing more.
     closing: bool,
 }
@@ -209,6 +94,7 @@ impl Connection {
             was_backlogged: false,
             has_read_all: false,
             last_turn_ran_lock: false,
+            turn_requests: 0,
             closing: false,
         }
     }
@@ -312,7 +198,7 @@ impl Connection {
         &self.link.session
     }
 
-    fn must_log_in(&self) -> bool {
+    pub(super) fn must_log_in(&self) -> bool {
         !self.client.authenticated && self.shared.atomics.auth_required.load(Ordering::Relaxed)
     }
 
@@ -357,7 +243,8 @@ impl Connection {
     /// Reads once and runs the requests. Ready with false when the connection must close.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         READ_BUFFER.with_borrow_mut(|buffer| {
-            let count = match self.reader.poll_read(cx, buffer) {
+            let bytes_max = if self.must_log_in() { UNAUTHENTICATED_READ_BYTES } else { READ_BUFFER_BYTES };
+            let count = match self.reader.poll_read(cx, buffer, bytes_max) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(0)) if self.was_backlogged && self.may_have_request && !self.is_suspended() => {
                     // The connection reads the end again after the requests have run.
@@ -443,9 +330,11 @@ impl Connection {
     /// Runs the requests at the start of `bytes`. Also returns how many bytes they took.
     fn run(&mut self, bytes: &[u8]) -> (Stopped, usize) {
         // The first request is parsed before the engine is locked: there may be no complete one.
+        self.turn_requests = 0;
         let mut skipped = 0;
         let parsed = loop {
-            match self.parser.parse(&bytes[skipped..], &self.limits()) {
+            let Some(parsed) = self.parse(&bytes[skipped..]) else { return (Stopped::TurnLimit, skipped) };
+            match parsed {
                 Ok(Parsed::Incomplete) => return (Stopped::NoRequest, skipped),
                 Ok(Parsed::Empty { consumed }) => skipped += consumed,
                 parsed => break parsed,
@@ -480,12 +369,24 @@ impl Connection {
         self.closing = true;
     }
 
-    fn limits(&self) -> Limits {
-        Limits {
+    /// Parses the request at the start of `bytes`. `None` if the turn must end, because the client has not logged in.
+    #[inline]
+    fn parse(&mut self, bytes: &[u8]) -> Option<Result<Parsed, ProtocolError>> {
+        self.turn_requests += 1;
+        let mut limits = Limits {
             proto_max_bulk_len: self.shared.proto_max_bulk_len(),
             authenticated: self.client.authenticated,
             ..Limits::default()
+        };
+        if self.must_log_in() {
+            if self.turn_requests > TURN_UNAUTHENTICATED_REQUESTS {
+                // The parser keeps the arguments of the last request.
+                self.parser = Parser::new();
+                return None;
+            }
+            limits.max_line = UNAUTHENTICATED_LINE_BYTES;
         }
+        Some(self.parser.parse(bytes, &limits))
     }
 
     /// Runs requests on the locked engine. `parsed` is the first one.
@@ -493,7 +394,7 @@ impl Connection {
         &mut self,
         engine: &mut crate::engine::Engine,
         bytes: &[u8],
-        mut parsed: Result<Parsed, crate::resp::ProtocolError>,
+        mut parsed: Result<Parsed, ProtocolError>,
     ) -> (Stopped, usize) {
         let mut used = 0;
         loop {
@@ -536,16 +437,13 @@ impl Connection {
             if backlogged || used > TURN_BYTES || engine.turn_us() > TURN_US {
                 return (Stopped::TurnLimit, used);
             }
-            parsed = self.parser.parse(&bytes[used..], &self.limits());
+            let Some(next) = self.parse(&bytes[used..]) else { return (Stopped::TurnLimit, used) };
+            parsed = next;
         }
     }
 
     /// Passes requests to the busy handler while a slow script holds the engine.
-    fn run_while_busy(
-        &mut self,
-        bytes: &[u8],
-        mut parsed: Result<Parsed, crate::resp::ProtocolError>,
-    ) -> (Stopped, usize) {
+    fn run_while_busy(&mut self, bytes: &[u8], mut parsed: Result<Parsed, ProtocolError>) -> (Stopped, usize) {
         let mut used = 0;
         let mut reply = Vec::new();
         let stopped = loop {
@@ -577,7 +475,8 @@ impl Connection {
                     break Stopped::Suspended;
                 }
             }
-            parsed = self.parser.parse(&bytes[used..], &self.limits());
+            let Some(next) = self.parse(&bytes[used..]) else { break Stopped::TurnLimit };
+            parsed = next;
         };
         let mut outbox = self.session().outbox.lock();
         outbox.push(&reply, None);

@@ -9,7 +9,8 @@
 //! When a connection runs a slow script, its thread keeps only that connection. A new task on another thread serves all
 //! others.
 
-use super::connection::{Connection, Link};
+use super::connection::Connection;
+use super::link::Link;
 use super::shared::Shared;
 use crate::session::{Session, SessionFlags};
 use parking_lot::Mutex;
@@ -26,8 +27,8 @@ use std::time::Duration;
 /// first replies of a thousand requests do not wait for the last one.
 const CONNECTIONS_PER_ROUND: usize = 64;
 const ROUND_US: i64 = 1_000;
-/// A round starts no further step of a TLS handshake after it has spent this time on them.
-const HANDSHAKES_US_MAX: i64 = 5_000;
+/// The longest time that a round spends on logins, and on TLS handshakes.
+const NEW_CLIENTS_US_MAX: i64 = 5_000;
 /// Connections served between two reads of the clock.
 const CONNECTIONS_PER_CLOCK_READ: usize = 8;
 /// Sessions that are sent their messages in one round.
@@ -58,8 +59,11 @@ pub(super) struct EventLoop {
 struct Queues {
     /// Connections to serve, in order of arrival.
     runnable: VecDeque<Arc<RegisteredConnection>>,
-    /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond. In the
-    /// other queue, a thousand clients that reconnect at once would delay all others for seconds.
+    /// Connections whose client must log in, in order of arrival. In `runnable`, thousands of clients without the
+    /// password could delay the renewal of a lease for seconds.
+    logins: VecDeque<Arc<RegisteredConnection>>,
+    /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond. In
+    /// `runnable`, a thousand clients that reconnect at once would delay all others for seconds.
     handshakes: Vec<Arc<RegisteredConnection>>,
     /// Connections served in this round that have output.
     replies: Vec<Arc<Link>>,
@@ -95,8 +99,10 @@ impl UnwrittenEntries {
 struct RegisteredConnection {
     shared: Arc<Shared>,
     session: Arc<Session>,
-    /// Whether it is in [`Queues::runnable`] or [`Queues::handshakes`].
+    /// Whether it is in [`Queues::runnable`], [`Queues::logins`] or [`Queues::handshakes`].
     is_runnable: AtomicBool,
+    /// Whether its client needs a password, and has never logged in.
+    must_log_in: AtomicBool,
     /// Whether its TLS handshake has not finished.
     is_handshaking: AtomicBool,
     /// `None` once closed.
@@ -123,6 +129,8 @@ impl Wake for RegisteredConnection {
             event_loop.update(|queues| {
                 if is_handshaking && !is_killed() {
                     queues.handshakes.push(Arc::clone(self));
+                } else if self.must_log_in.load(Ordering::Relaxed) && !is_killed() {
+                    queues.logins.push_back(Arc::clone(self));
                 } else {
                     queues.runnable.push_back(Arc::clone(self));
                 }
@@ -145,8 +153,13 @@ impl RegisteredConnection {
         if connection.poll(&mut Context::from_waker(waker)).is_ready() {
             connection.close();
             *open = None;
-        } else if self.is_handshaking.load(Ordering::Relaxed) {
+            return;
+        }
+        if self.is_handshaking.load(Ordering::Relaxed) {
             self.is_handshaking.store(connection.link().is_handshaking(), Ordering::Relaxed);
+        }
+        if self.must_log_in.load(Ordering::Relaxed) {
+            self.must_log_in.store(connection.must_log_in(), Ordering::Relaxed);
         }
     }
 }
@@ -158,6 +171,7 @@ pub(super) fn register(shared: &Arc<Shared>, connection: Connection) {
         shared: Arc::clone(shared),
         session: Arc::clone(&link.session),
         is_runnable: AtomicBool::new(false),
+        must_log_in: AtomicBool::new(connection.must_log_in()),
         is_handshaking: AtomicBool::new(link.is_handshaking()),
         open: Mutex::new(None),
     });
@@ -219,8 +233,8 @@ impl EventLoop {
         self.send(shared, start_us);
         let mut queues = self.queues.lock();
         let write = queues.unwritten.since_us.is_some() && queues.unwritten.take_due(shared.clock.now_us());
-        let served_all = queues.runnable.is_empty() && queues.handshakes.is_empty() && queues.messages.is_empty();
-        let done = served_all && queues.unwritten.since_us.is_none();
+        let served_all = queues.runnable.is_empty() && queues.logins.is_empty() && queues.handshakes.is_empty();
+        let done = served_all && queues.messages.is_empty() && queues.unwritten.since_us.is_none();
         // Compared under the lock, because a new task may have set its own waker.
         if done && self.current_task.load(Ordering::Relaxed) == task {
             queues.idle = Some(cx.waker().clone());
@@ -246,14 +260,25 @@ impl EventLoop {
                 break;
             }
         }
-        // Handshakes get one step, or as much time as the other connections have taken. With less, busy clients would
-        // keep new ones out, and closed connections would stay in the queue and count for `maxclients`.
+        self.serve_new_clients(shared, task, start_us, |queues| queues.logins.pop_front())?;
+        self.serve_new_clients(shared, task, start_us, |queues| queues.handshakes.pop())
+    }
+
+    /// Serves one connection that `next` returns, or several for as much time as the round has taken so far. With less,
+    /// busy clients would keep new ones out, and closed connections would stay in the queue and count for `maxclients`.
+    fn serve_new_clients(
+        &self,
+        shared: &Shared,
+        task: u32,
+        start_us: i64,
+        next: impl Fn(&mut Queues) -> Option<Arc<RegisteredConnection>>,
+    ) -> ControlFlow<()> {
         let mut end_us = None;
         loop {
-            let Some(connection) = self.queues.lock().handshakes.pop() else { break };
+            let Some(connection) = next(&mut self.queues.lock()) else { break };
             let end_us = *end_us.get_or_insert_with(|| {
                 let now_us = shared.clock.now_us();
-                now_us + (now_us - start_us).min(HANDSHAKES_US_MAX)
+                now_us + (now_us - start_us).min(NEW_CLIENTS_US_MAX)
             });
             self.serve_connection(&connection, task)?;
             if shared.clock.now_us() >= end_us {
@@ -355,20 +380,41 @@ mod tests {
         }
     }
 
+    fn new_shared() -> Arc<Shared> {
+        let engine = Stage::with_journal(Config::default(), Box::new(Memory::new())).engine;
+        Arc::new(Shared::new(engine, 1, Timer::new().expect("a descriptor"), None))
+    }
+
+    /// Adds a connection without a socket to the queue that these flags select.
+    fn connect(shared: &Arc<Shared>, is_handshaking: bool, must_log_in: bool) -> Arc<RegisteredConnection> {
+        let connection = Arc::new(RegisteredConnection {
+            shared: Arc::clone(shared),
+            session: Session::new(1, 0, Millis(0), ClientInfo::default()),
+            is_runnable: AtomicBool::new(false),
+            must_log_in: AtomicBool::new(must_log_in),
+            is_handshaking: AtomicBool::new(is_handshaking),
+            open: Mutex::new(None),
+        });
+        connection.wake_by_ref();
+        connection
+    }
+
+    #[test]
+    fn many_logins_do_not_delay_other_connections() {
+        let shared = new_shared();
+        let logins: Vec<_> = (0..1000).map(|_| connect(&shared, false, true)).collect();
+        let (handshake, other) = (connect(&shared, true, true), connect(&shared, false, false));
+        let mut serving = pin!(serve(Arc::clone(&shared), 0, 0));
+        assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let waits = [&other, &handshake, &logins[0], &logins[1]].map(|it| it.is_runnable.load(Ordering::Relaxed));
+        assert_eq!(waits, [false, false, false, true], "a round serves the oldest login, and the other queues");
+    }
+
     #[test]
     fn many_handshakes_do_not_delay_other_connections() {
-        let engine = Stage::with_journal(Config::default(), Box::new(Memory::new())).engine;
-        let shared = Arc::new(Shared::new(engine, 1, Timer::new().expect("a descriptor"), None));
-        let connect = |is_handshaking| {
-            let (is_runnable, is_handshaking) = (AtomicBool::new(false), AtomicBool::new(is_handshaking));
-            let (shared, open) = (Arc::clone(&shared), Mutex::new(None));
-            let session = Session::new(1, 0, Millis(0), ClientInfo::default());
-            let connection = Arc::new(RegisteredConnection { shared, session, is_runnable, is_handshaking, open });
-            connection.wake_by_ref();
-            connection
-        };
-        let handshakes: Vec<_> = (0..1000).map(|_| connect(true)).collect();
-        let other = connect(false);
+        let shared = new_shared();
+        let handshakes: Vec<_> = (0..1000).map(|_| connect(&shared, true, false)).collect();
+        let other = connect(&shared, false, false);
         let mut serving = pin!(serve(Arc::clone(&shared), 0, 0));
         let mut serve_round = || assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         let waiting = || handshakes.iter().filter(|it| it.is_runnable.load(Ordering::Relaxed)).count();
@@ -385,8 +431,7 @@ mod tests {
 
     #[test]
     fn slow_round_sends_more_messages() {
-        let engine = Stage::with_journal(Config::default(), Box::new(Memory::new())).engine;
-        let shared = Shared::new(engine, 1, Timer::new().expect("a descriptor"), None);
+        let shared = new_shared();
         let event_loop = shared.event_loop(0);
         event_loop.queue_messages((0..1000).map(|id| Session::new(id, 0, Millis(0), ClientInfo::default())));
         for (rounds, left) in [(0, 1000 - MESSAGE_RECEIVERS_PER_ROUND), (100, 0)] {
@@ -398,8 +443,7 @@ mod tests {
     /// A transaction with two slow scripts starts two tasks. The first may be in the middle of a round at that time.
     #[test]
     fn replaced_task_wakes_the_next_one_and_ends() {
-        let engine = Stage::with_journal(Config::default(), Box::new(Memory::new())).engine;
-        let shared = Arc::new(Shared::new(engine, 1, Timer::new().expect("a descriptor"), None));
+        let shared = new_shared();
         let event_loop = shared.event_loop(0);
         let woken = [(); 2].map(|()| Arc::new(WakeFlag::default()));
         let [first_waker, second_waker] = woken.clone().map(Waker::from);

@@ -1,8 +1,10 @@
 //! Tasks that run without a request: expiry and time-outs, a check of all connections once a second, and sending
 //! replies that the journal has committed.
 
+use super::link::{Link, MAX_IDLE_BUFFER_BYTES};
 use super::shared::Shared;
 use super::tls::HANDSHAKE_TIMEOUT;
+use crate::config::OutputLimits;
 use crate::engine::Engine;
 use crate::session::{SessionFlags, Verdict};
 use crate::time::{Clock, Millis};
@@ -21,6 +23,10 @@ const BUSY_RETRY: Duration = Duration::from_millis(5);
 
 /// The time between two checks of all connections.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// After this many connections a check lets other tasks run. Ten thousand take 3 ms.
+const CHECKS_PER_SLICE: usize = 1000;
+/// A check frees the output buffer of a connection that has been idle for this time.
+const IDLE_BUFFER_MS: i64 = 2000;
 /// A check that is late by more than this closes no idle clients: the server stood still, for example because its
 /// process was stopped, and has not read the requests that have arrived meanwhile.
 const STANDSTILL_MS: i64 = 200;
@@ -85,7 +91,7 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
 }
 
 /// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an
-/// output buffer limit, or have not finished their TLS handshake in time.
+/// output buffer limit, or have not finished their TLS handshake in time. Frees the output buffers of idle clients.
 async fn check_connections(shared: Arc<Shared>) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -95,7 +101,6 @@ async fn check_connections(shared: Arc<Shared>) {
         let now = shared.clock.now();
         let stood_still = now.since(last_check) > CHECK_INTERVAL.as_millis() as i64 + STANDSTILL_MS;
         last_check = now;
-        let idle_ms = shared.atomics.timeout_s.load(Ordering::Relaxed) as i64 * 1000;
         let (mut limits, mut must_leave) = (None, false);
         shared.with_engine(|engine| {
             engine.tick();
@@ -103,42 +108,51 @@ async fn check_connections(shared: Arc<Shared>) {
             must_leave = shared.cluster.as_ref().is_some_and(|cluster| cluster.check_disk(engine));
         });
         let Some(limits) = limits else { continue };
-        shared.for_each_link(|link| {
-            let session = &link.session;
-            if must_leave {
-                session.interrupt();
-                return link.wake();
-            }
-            // As in Redis 7.0, `timeout` does not apply to subscribers and blocked clients. Paused clients are blocked.
-            let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED;
-            let listens = SessionFlags::SUBSCRIBED | SessionFlags::MONITOR | SessionFlags::SYNC_STREAM;
-            let exempt = session.has(waits | listens | SessionFlags::SESSION_LOCK);
-            let inactive_ms = now.since(session.last_active());
-            let idle = idle_ms > 0 && !exempt && !stood_still && inactive_ms > idle_ms;
-            let no_handshake =
-                !stood_still && inactive_ms > HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking();
-            let limit = session.output_limit(&limits);
-            let overrun = session.outbox.lock().verdict(limit, now) == Verdict::Overrun;
-            if idle || overrun || no_handshake {
-                let addr = session.info.lock().addr.clone();
-                if no_handshake {
-                    tracing::warn!(
-                        limited = true,
-                        "Error accepting a client connection: no handshake in time (addr={addr})"
-                    );
-                } else if overrun {
-                    tracing::warn!(
-                        limited = true,
-                        "Client {addr} scheduled to be closed ASAP for overcoming of output buffer limits."
-                    );
-                } else {
-                    tracing::debug!("Closing idle client {addr}");
+        for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
+            for link in ids.iter().filter_map(|id| shared.link(*id)) {
+                if must_leave || breaks_limit(&shared, &link, &limits, now, stood_still) {
+                    link.session.interrupt();
+                    link.wake();
+                } else if now.since(link.session.last_active()) > IDLE_BUFFER_MS {
+                    link.session.outbox.lock().shrink(MAX_IDLE_BUFFER_BYTES);
                 }
-                session.interrupt();
-                link.wake();
             }
-        });
+            // Not without end: slow tasks would delay the next check, and then it would close no idle clients.
+            if shared.clock.now().since(now) < STANDSTILL_MS {
+                tokio::task::yield_now().await;
+            }
+        }
     }
+}
+
+/// Whether a connection must close because of a time limit or an output buffer limit. Logs the reason.
+fn breaks_limit(shared: &Shared, link: &Link, limits: &OutputLimits, now: Millis, stood_still: bool) -> bool {
+    let session = &link.session;
+    // As in Redis 7.0, `timeout` does not apply to subscribers and blocked clients. Paused clients are blocked.
+    let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED;
+    let listens = SessionFlags::SUBSCRIBED | SessionFlags::MONITOR | SessionFlags::SYNC_STREAM;
+    let exempt = session.has(waits | listens | SessionFlags::SESSION_LOCK);
+    let inactive_ms = now.since(session.last_active());
+    let idle_ms = shared.atomics.timeout_s.load(Ordering::Relaxed) as i64 * 1000;
+    let idle = idle_ms > 0 && !exempt && !stood_still && inactive_ms > idle_ms;
+    let no_handshake = !stood_still && inactive_ms > HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking();
+    let limit = session.output_limit(limits);
+    let overrun = session.outbox.lock().verdict(limit, now) == Verdict::Overrun;
+    if !(idle || overrun || no_handshake) {
+        return false;
+    }
+    let addr = session.info.lock().addr.clone();
+    if no_handshake {
+        tracing::warn!(limited = true, "Error accepting a client connection: no handshake in time (addr={addr})");
+    } else if overrun {
+        tracing::warn!(
+            limited = true,
+            "Client {addr} scheduled to be closed ASAP for overcoming of output buffer limits."
+        );
+    } else {
+        tracing::debug!("Closing idle client {addr}");
+    }
+    true
 }
 
 /// Sends delayed output when the journal has committed the entries that it depends on.

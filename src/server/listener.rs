@@ -2,6 +2,7 @@
 //! clear error.
 
 use super::acceptor::{Acceptor, ListeningSocket, Protocol};
+use super::early_clients::EarlyClients;
 use super::process::StartError;
 use super::shared::Shared;
 use super::tls::{PeerTls, ServerConfig, server_config};
@@ -18,7 +19,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-/// Sockets that are bound but accept no connections yet.
+/// Sockets that are bound while the server loads its data.
 pub(super) struct BoundListeners {
     tcp: Vec<(ListenAddress, Vec<std::net::TcpListener>)>,
     tls: Option<Arc<ServerConfig>>,
@@ -76,24 +77,36 @@ impl BoundListeners {
         Ok(Self { tcp, tls, unix })
     }
 
+    /// Accepts clients on another thread until [`BoundListeners::serve`] is called.
+    pub(super) fn accept_early_clients(&self, config: &Config) -> io::Result<EarlyClients> {
+        let listeners = (self.tcp.iter())
+            .filter(|(address, _)| matches!(address.protocol, Protocol::Plain | Protocol::Tls))
+            .flat_map(|(address, sockets)| sockets.iter().map(|socket| (SockRef::from(socket), address.protocol)))
+            .chain(self.unix.iter().map(|(socket, _)| (SockRef::from(socket), Protocol::Plain)))
+            .map(|(socket, protocol)| Ok((socket.try_clone()?, protocol)));
+        EarlyClients::accept(listeners.collect::<io::Result<_>>()?, config.maxclients as usize)
+    }
+
     /// Starts accepting connections and distributes them evenly among the I/O `threads`. The caller must lock the
     /// engine, so that no request runs meanwhile. A request could change the port or stop the server. And after its
     /// reply, the next connection of its client could count as one that has waited for the start.
-    pub(super) fn serve(self, shared: &Arc<Shared>, threads: &[Handle], handle: &ListenerHandle) -> io::Result<()> {
+    pub(super) fn serve(
+        self,
+        early_clients: EarlyClients,
+        shared: &Arc<Shared>,
+        threads: &[Handle],
+        handle: &ListenerHandle,
+    ) -> io::Result<()> {
         let acceptor = Acceptor::new(shared, threads, self.tls);
+        early_clients.finish()?.into_iter().try_for_each(|client| acceptor.accept_early(client))?;
         let mut listeners = Vec::new();
         for (address, bound) in self.tcp {
-            // Clients of TLS send no request before the server has answered.
-            if address.protocol == Protocol::Plain {
-                bound.iter().try_for_each(|socket| acceptor.accept_waiting(socket))?;
-            }
             let mut listener = Listener { address, sockets: Vec::new(), tasks: Vec::new() };
             listener.serve(bound, &acceptor)?;
             listeners.push(listener);
         }
         *handle.0.lock() = Some(ActiveListeners { listeners, acceptor: Arc::clone(&acceptor) });
         if let Some((listener, path)) = self.unix {
-            acceptor.accept_waiting(&listener)?;
             let _context = acceptor.accepting_thread().enter();
             let listener = UnixListener::from_std(listener)?;
             tracing::info!("The server is now ready to accept connections at {}", path.display());

@@ -7,11 +7,13 @@ mod abort;
 mod acceptor;
 mod cluster;
 mod connection;
+mod early_clients;
 mod environment;
 mod event_loop;
 mod export;
 mod housekeeping;
 mod http;
+mod link;
 mod listener;
 mod log_output;
 mod logging;
@@ -62,6 +64,7 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
     // First, because binding removes the Unix socket of a server that runs in the same directory.
     let (locks, guard) = process::lock_directories(&config)?;
     let listeners = BoundListeners::bind(&config)?;
+    let early_clients = listeners.accept_early_clients(&config)?;
     // After the ports are bound, because the file may belong to a server that uses them.
     process::write_pid_file(&config);
     let threads = config.io_threads.max(1);
@@ -92,7 +95,7 @@ pub fn run(mut config: Config) -> Result<i32, StartError> {
         abort::report_on_signal(&shared)?;
         let signals = ShutdownSignals::receive()?;
         let engine = shared.lock();
-        listeners.serve(&shared, &handles, &process.listeners)?;
+        listeners.serve(early_clients, &shared, &handles, &process.listeners)?;
         drop(engine);
         if let Some(cluster) = &shared.cluster {
             cluster.form(&shared);

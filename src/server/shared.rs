@@ -2,15 +2,15 @@
 //! links through which messages reach their sockets, and the timer.
 
 use super::cluster::Cluster;
-use super::connection::{Flushed, Link};
 use super::event_loop::EventLoop;
+use super::link::{Flushed, Link};
 use super::timer::Timer;
 use crate::engine::{BusyHandler, Engine, SharedAtomics};
 use crate::journal::{Callback, ReadCommitted, Ticket};
 use crate::request::ClientId;
 use crate::server_commands;
 use crate::session::{Client, Registry, Session, SessionFlags};
-use crate::time::Clock;
+use crate::time::{Clock, Millis};
 use dashmap::DashMap;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
@@ -27,6 +27,16 @@ const MAX_DIRECT_RECEIVERS: usize = 8;
 
 /// So many connections beyond `maxclients` may exist while older ones close to make room for them.
 const REPLACED_AT_ONCE: u64 = 16;
+/// At `maxclients`, the server ends an older [`Replaceable`] task rather than a login that is younger than this.
+const LOGIN_MS: i64 = 2000;
+
+/// A task of [`Shared::spawn_replaceable`].
+struct Replaceable {
+    task: AbortHandle,
+    /// Has no strong reference if the task has ended, or must no longer be replaced.
+    is_replaceable: Weak<()>,
+    created: Millis,
+}
 
 /// The permission to be one of `maxclients` connections. Dropping it admits another client.
 pub(super) struct ClientPermit {
@@ -92,7 +102,7 @@ pub(super) struct Shared {
     /// Connections that had to log in when they were accepted, oldest first. Some have done so since, or are closed.
     logins: Mutex<VecDeque<Weak<Link>>>,
     /// See [`Shared::spawn_replaceable`]; oldest first. Some have ended.
-    replaceable: Mutex<VecDeque<(AbortHandle, Weak<()>)>>,
+    replaceable: Mutex<VecDeque<Replaceable>>,
     pub(super) stopping: AtomicBool,
     /// `None` on a single server.
     pub(super) cluster: Option<Arc<Cluster>>,
@@ -240,8 +250,7 @@ impl Shared {
         for session in sessions {
             // Cleared first, so that a message which arrives during the flush schedules another one.
             session.outbox.lock().flush_scheduled = false;
-            let link = self.links.get(&session.id).map(|link| Arc::clone(&link));
-            if let Some(link) = link {
+            if let Some(link) = self.link(session.id) {
                 self.send(&link);
             }
         }
@@ -350,36 +359,21 @@ impl Shared {
         serve: impl FnOnce(Arc<()>) -> F,
     ) {
         let replaceable = Arc::new(());
-        let is_replaceable = Arc::downgrade(&replaceable);
+        let (is_replaceable, created) = (Arc::downgrade(&replaceable), self.clock.now());
         let task = runtime.spawn(serve(replaceable)).abort_handle();
         let mut tasks = self.replaceable.lock();
         if tasks.len() >= 2 * self.permits.load(Ordering::Relaxed) {
-            tasks.retain(|(_, is_replaceable)| is_replaceable.strong_count() > 0);
+            tasks.retain(|task| task.is_replaceable.strong_count() > 0);
         }
-        tasks.push_back((task, is_replaceable));
+        tasks.push_back(Replaceable { task, is_replaceable, created });
     }
 
-    /// Ends the oldest task that others may replace. False if there is none.
-    fn end_oldest_replaceable(&self) -> bool {
-        let mut tasks = self.replaceable.lock();
-        while let Some((task, is_replaceable)) = tasks.pop_front() {
-            if is_replaceable.strong_count() > 0 {
-                tracing::warn!(limited = true, "Closed a silent or a Sentinel connection: maxclients is reached");
-                task.abort();
-                return true;
-            }
-        }
-        false
-    }
-
-    /// `None` if there are `maxclients` connections and none can be closed for a new one. Closes the connection that
-    /// has waited longest for its login; if there is none, the oldest one of [`Shared::spawn_replaceable`]. So
-    /// strangers cannot keep others out.
+    /// `None` if there are `maxclients` connections and none can be closed for a new one.
     pub(super) fn acquire_permit(self: &Arc<Self>) -> Option<ClientPermit> {
         let max = self.permit_limit();
         self.acquire_permit_below(max).or_else(|| {
             let permit = self.acquire_permit_below(max + REPLACED_AT_ONCE)?;
-            (self.close_oldest_login() || self.end_oldest_replaceable()).then_some(permit)
+            self.close_replaceable().then_some(permit)
         })
     }
 
@@ -389,12 +383,34 @@ impl Shared {
         Some(ClientPermit { shared: Arc::clone(self), is_extra: false })
     }
 
-    /// Closes the oldest connection whose client has not logged in. False if there is none.
-    fn close_oldest_login(&self) -> bool {
+    /// Closes a connection for a new one, so that strangers cannot keep others out; false if there is none. That is the
+    /// connection that has waited longest for its login, or the oldest one of [`Shared::spawn_replaceable`].
+    fn close_replaceable(&self) -> bool {
+        let mut tasks = self.replaceable.lock();
+        while tasks.front().is_some_and(|task| task.is_replaceable.strong_count() == 0) {
+            tasks.pop_front();
+        }
+        let created_before = tasks.front().map(|task| task.created.max(Millis(self.clock.now().0 - LOGIN_MS)));
+        if self.close_oldest_login(created_before) {
+            return true;
+        }
+        let Some(oldest) = tasks.pop_front() else { return false };
+        tracing::warn!(limited = true, "Closed a silent or a Sentinel connection: maxclients is reached");
+        oldest.task.abort();
+        true
+    }
+
+    /// Closes the oldest connection whose client has not logged in. False if there is none, or if it was not created
+    /// before this time.
+    fn close_oldest_login(&self, created_before: Option<Millis>) -> bool {
         let mut logins = self.logins.lock();
         while let Some(login) = logins.pop_front() {
             let stranger = login.upgrade().filter(|link| !link.session.has(SessionFlags::KILLED));
             let Some(link) = stranger.filter(|link| self.must_log_in(link)) else { continue };
+            if created_before.is_some_and(|created_before| link.session.created >= created_before) {
+                logins.push_front(login);
+                break;
+            }
             let addr = link.session.info.lock().addr.clone();
             tracing::warn!(limited = true, "Closed {addr}, which has not logged in: maxclients is reached");
             link.session.set_flags(SessionFlags::KILLED);
@@ -438,10 +454,13 @@ impl Shared {
         while !self.with_engine(|engine| engine.disconnect(client)) && !self.busy_handler.disconnect(client) {}
     }
 
-    pub(super) fn for_each_link(&self, mut visit: impl FnMut(&Arc<Link>)) {
-        for link in &self.links {
-            visit(&link);
-        }
+    pub(super) fn client_ids(&self) -> Vec<ClientId> {
+        self.links.iter().map(|link| *link.key()).collect()
+    }
+
+    /// `None` if the connection is closed.
+    pub(super) fn link(&self, id: ClientId) -> Option<Arc<Link>> {
+        self.links.get(&id).map(|link| Arc::clone(&link))
     }
 
     /// Whether replies or messages are not sent yet to clients that can receive them.

@@ -82,22 +82,33 @@ pub(super) fn close_after_silence(socket: &impl AsFd, timeout: Duration) -> io::
     socket.set_tcp_user_timeout(Some(timeout))
 }
 
+/// Whether a client has left if its connection ends with `error`. False after invalid TLS data, and after silence.
+pub(super) fn has_left(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof)
+}
+
 impl Reader {
     /// At most so many bytes were received and wait for the rest of their TLS message.
     pub(super) fn buffered_bytes(&self) -> usize {
         if let Self::Tls(reader) = self { reader.buffered_bytes } else { 0 }
     }
 
-    /// Reads available bytes; 0 at the end of the stream. Uses tokio's `poll_read` because, unlike `try_read`, it makes
-    /// no second system call after a read that did not fill the buffer.
-    pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        let mut buf = ReadBuf::new(buf);
+    /// Reads available bytes, at most `bytes_max` from the socket; 0 at the end of the stream. Uses tokio's `poll_read`
+    /// because, unlike `try_read`, it makes no second system call after a read that did not fill the buffer.
+    pub(super) fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+        bytes_max: usize,
+    ) -> Poll<io::Result<usize>> {
+        let mut part = ReadBuf::new(&mut buf[..bytes_max]);
         let done = match self {
-            Self::Tcp(half) => Pin::new(half).poll_read(cx, &mut buf),
-            Self::Unix(half) => Pin::new(half).poll_read(cx, &mut buf),
-            Self::Tls(half) => return half.poll_read(cx, buf.initialized_mut()),
+            Self::Tcp(half) => Pin::new(half).poll_read(cx, &mut part),
+            Self::Unix(half) => Pin::new(half).poll_read(cx, &mut part),
+            Self::Tls(half) => return half.poll_read(cx, buf, bytes_max),
         };
-        done.map_ok(|()| buf.filled().len())
+        done.map_ok(|()| part.filled().len())
     }
 
     /// Ready when more can be written.

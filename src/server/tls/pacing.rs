@@ -1,12 +1,14 @@
-//! Keeps TLS handshakes from delaying the other tasks of their thread. One step of a handshake can take several
-//! milliseconds, and a stranger can start hundreds of them at the same time. I/O threads have their own queue for
-//! handshakes (`event_loop.rs`).
+//! Keeps TLS handshakes and key updates from delaying the other tasks of their thread. One step of a handshake can take
+//! several milliseconds, and a stranger can start hundreds of them at the same time. I/O threads have their own queue
+//! for handshakes (`event_loop.rs`).
 
 use crate::time::Clock;
-use std::pin::pin;
+use std::io;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::{Mutex, Notify};
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -51,11 +53,43 @@ pub(in crate::server) async fn pace<T>(handshake: impl Future<Output = T>) -> T 
     }
 }
 
+/// Lets other tasks run after each read that fills the buffer. tokio-rustls reads until it has plaintext, so a peer
+/// that sends only key updates would occupy the thread.
+pub(super) struct YieldingReader<R> {
+    reader: R,
+    must_yield: bool,
+}
+
+impl<R> YieldingReader<R> {
+    pub(super) fn new(reader: R) -> Self {
+        Self { reader, must_yield: false }
+    }
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for YieldingReader<R> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if std::mem::take(&mut self.must_yield) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        ready!(Pin::new(&mut self.reader).poll_read(cx, buffer))?;
+        self.must_yield = buffer.remaining() == 0;
+        Poll::Ready(Ok(()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::sync::watch;
+
+    #[test]
+    fn reader_yields_after_a_read_that_fills_the_buffer() {
+        let (mut reader, cx) = (pin!(YieldingReader::new(&b"abc"[..])), &mut Context::from_waker(Waker::noop()));
+        let reads = [(); 4].map(|()| reader.as_mut().poll_read(cx, &mut ReadBuf::new(&mut [0; 2])).is_ready());
+        assert_eq!(reads, [true, false, true, true]);
+    }
 
     #[tokio::test]
     async fn other_tasks_run_between_the_steps_of_handshakes() {

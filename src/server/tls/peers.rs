@@ -7,8 +7,9 @@ use super::certificates::{client_config, server_config};
 use crate::config::{ClientCerts, Config, Tls};
 use rustls::pki_types::ServerName;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
@@ -37,7 +38,11 @@ impl PeerTls {
     }
 
     pub(in crate::server) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let any_name = ServerName::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        // A resumed session needs no signatures, which take milliseconds with RSA. rustls keeps only eight tickets for
+        // each name, and a follower opens more connections at the same time. So it uses several names in turn.
+        const NAMES: u32 = 4;
+        static CONNECTIONS: AtomicU32 = AtomicU32::new(0);
+        let any_name = ServerName::from(Ipv4Addr::from_bits(CONNECTIONS.fetch_add(1, Ordering::Relaxed) % NAMES));
         Ok(self.connector.connect(any_name, stream).await?.into())
     }
 }

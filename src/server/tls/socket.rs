@@ -69,17 +69,22 @@ pub(in crate::server) async fn refuse(stream: TcpStream, config: Arc<ServerConfi
     writer.try_write(error)?;
     let mut ignored = vec![0; 2 * MAX_RECORD_BYTES];
     // The session sends the error at the end of the handshake, that is, before this read can return a request.
-    poll_fn(|cx| reader.poll_read(cx, &mut ignored)).await.map(drop)
+    poll_fn(|cx| reader.poll_read(cx, &mut ignored, MAX_READ_BYTES)).await.map(drop)
 }
 
 impl TlsReader {
     /// Reads available plaintext; 0 bytes at the end of the stream. Also answers messages of the TLS protocol. `out`
-    /// must be larger than a record. Logs a failed handshake.
-    pub(in crate::server) fn poll_read(&mut self, cx: &mut Context<'_>, out: &mut [u8]) -> Poll<io::Result<usize>> {
+    /// must be larger than a record. Reads at most `bytes_max` from the socket. Logs a failed handshake.
+    pub(in crate::server) fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        out: &mut [u8],
+        bytes_max: usize,
+    ) -> Poll<io::Result<usize>> {
         // `out` has space for this read and for a record that was incomplete before it, so no plaintext stays in the
         // session.
         debug_assert!(out.len() > MAX_RECORD_BYTES, "the buffer is larger than a record");
-        let room = out.len().saturating_sub(MAX_RECORD_BYTES).min(MAX_READ_BYTES);
+        let room = out.len().saturating_sub(MAX_RECORD_BYTES).min(MAX_READ_BYTES).min(bytes_max);
         while !self.ended {
             let mut has_more = false;
             let count = CIPHERTEXT.with_borrow_mut(|bytes| {
@@ -267,7 +272,11 @@ mod tests {
         let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(no_certificate);
         let (mut reader, writer) = split(stream, Arc::new(config))?;
         // With this buffer, each read from the socket takes one byte.
-        assert!(reader.poll_read(&mut Context::from_waker(Waker::noop()), &mut [0; MAX_RECORD_BYTES + 1]).is_pending());
+        assert!(
+            reader
+                .poll_read(&mut Context::from_waker(Waker::noop()), &mut [0; MAX_RECORD_BYTES + 1], MAX_READ_BYTES)
+                .is_pending()
+        );
         assert_eq!(writer.socket().try_read(&mut [0; 100])?, start_of_record.len() - 1);
         Ok(())
     }
