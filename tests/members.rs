@@ -232,6 +232,23 @@ fn a_removed_node_stops_although_other_old_members_are_gone() {
 }
 
 #[test]
+fn nodes_forget_a_removed_node_that_has_connected_while_none_led() {
+    let mut cluster = Cluster::start("members-forgotten", Vec::new());
+    cluster.leader();
+    let removed = cluster.id(0);
+    cluster.kill(0);
+    assert_eq!(cluster.administer(1, &format!("CLUSTER FORGET {removed}")), "+OK");
+    [1, 2].into_iter().for_each(|node| cluster.wait_for_voters(node, 2));
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    [1, 0].into_iter().for_each(|node| cluster.start_node(node));
+    // Node 1 cannot know whether it has missed the entry that adds node 0.
+    cluster.wait_for_members(1, 3, "master");
+    cluster.start_node(2);
+    [1, 2].into_iter().for_each(|node| cluster.wait_for_voters(node, 2));
+    cluster.wait_for_exit(0);
+}
+
+#[test]
 fn a_removed_learner_stops() {
     let Some(disk) = SmallDisk::new("members-learner-disk") else { return };
     let mut cluster = Cluster::start("members-learner", Vec::new());
@@ -371,10 +388,29 @@ fn no_cluster_is_founded_with_a_log_that_cannot_be_loaded() {
     let mut client = server.connect();
     assert_eq!([client.ask("SELECT 20"), client.ask("SET lock a")], ["+OK", "+OK"]);
     drop(server);
+    let error = refusal_of_single_node(dir.text());
+    assert!(error.contains("`databases` must be at least 21"), "{error}");
+    assert!(Server::start(&single).connect().ask("INFO keyspace").contains("db20:keys=1"));
+}
+
+#[test]
+fn a_node_does_not_start_with_its_log_but_without_its_id() {
+    let mut cluster = Cluster::start("members-no-id", Vec::new());
+    let node = cluster.leader();
+    cluster.kill(node);
+    let dir = cluster.dir.path().join(node.to_string());
+    std::fs::rename(dir.join("nodes.conf"), dir.join("moved")).expect("a file");
+    let error = refusal_of_single_node(dir.to_str().expect("a plain name"));
+    assert!(error.contains("nodes.conf is not the file of that node"), "{error}");
+    std::fs::rename(dir.join("moved"), dir.join("nodes.conf")).expect("a file");
+    cluster.start_node(node);
+    cluster.wait_for_members(node, 3, "disconnected");
+}
+
+/// Why the only node of a new cluster does not start in `dir`.
+fn refusal_of_single_node(dir: &str) -> String {
     let [port, cluster_port, sentinel_port] = [(); 3].map(|()| free_port().to_string());
     let nodes = format!("127.0.0.1:{port}@{cluster_port}");
     let ports = ["--port", &port, "--cluster-port", &cluster_port, "--sentinel-port", &sentinel_port];
-    let error = refusal(&[&["--dir", dir.text(), "--cluster-nodes", &nodes][..], &ports].concat());
-    assert!(error.contains("`databases` must be at least 21"), "{error}");
-    assert!(Server::start(&single).connect().ask("INFO keyspace").contains("db20:keys=1"));
+    refusal(&[&["--dir", dir, "--cluster-nodes", &nodes][..], &ports].concat())
 }

@@ -133,6 +133,18 @@ fn long_script_is_not_sent_to_full_followers() {
 }
 
 #[test]
+fn long_setting_is_not_sent_to_full_followers() {
+    let Some((cluster, _disks)) = with_full_followers("setting-followers") else { return };
+    let (mut client, pattern) = (cluster.connect_to_leader(), "x".repeat(36_000_000));
+    std::thread::sleep(Duration::from_secs(1));
+    for request in [["CONFIG", "SET", "lock-names", &pattern], ["ACL", "SETUSER", "user", &format!("~{pattern}")]] {
+        client.send_raw(&redis::Cmd::new().arg(&request).get_packed_command());
+        assert!(client.reply_within(SOON).is_some_and(|reply| reply.starts_with("-MISCONF")));
+    }
+    assert_eq!(client.ask("SET lock a IFEQ a PX 60000"), "+OK");
+}
+
+#[test]
 fn full_follower_does_not_keep_new_entries_in_memory() {
     let Some((cluster, [full, other])) = with_full_followers("full-follower") else { return };
     mount(None::<&str>, other.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some("size=2g")).expect("more space");
@@ -223,4 +235,29 @@ fn sentinel_port_closes_a_stranger_after_many_requests() {
     stranger.try_send_raw(&b"a\n".repeat(10_000));
     let replies = (0..10_000).map_while(|_| stranger.reply_within(SOON)).count();
     assert!(replies < 2000, "{replies} replies");
+}
+
+#[test]
+fn sentinel_port_takes_no_long_inline_request() {
+    let mut cluster = Cluster::new("sentinel-words", vec![]);
+    cluster.start_node(0);
+    let mut client = Connection::to(cluster.sentinel_ports[0]);
+    client.send_raw(&[b'a'; 4097]);
+    assert_eq!(client.reply(), "-ERR Protocol error: too big inline request");
+}
+
+#[test]
+fn silent_sentinel_connections_close_no_login_that_has_just_begun() {
+    let cluster = Cluster::start("sentinel-silent", ["--maxclients", "20"].map(str::to_owned).to_vec());
+    let leader = cluster.leader();
+    assert_eq!(Connection::to(cluster.ports[leader].0).ask("CONFIG SET requirepass secret"), "+OK");
+    let connect = |port| {
+        let mut connection = Connection::to(port);
+        assert!(connection.ask("PING").starts_with("-NOAUTH"));
+        connection
+    };
+    let _strangers = [cluster.sentinel_ports[leader]; 30].map(connect);
+    let mut client = connect(cluster.ports[leader].0);
+    let _next_strangers = [cluster.sentinel_ports[leader]; 3].map(connect);
+    assert_eq!(client.ask("AUTH secret"), "+OK");
 }

@@ -13,6 +13,7 @@ use crate::reply::Sink;
 use crate::time::{Deadline, LoggedTime, Millis};
 use std::fs::DirEntry;
 use std::io::{self, ErrorKind::NotADirectory};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[BGREWRITEAOF];
@@ -129,7 +130,7 @@ pub enum EarlierData {
     Absent,
     /// The log of holdfast.
     Log,
-    /// Only `dump.rdb`, or files of redis-server.
+    /// Files of redis-server, or `dump.rdb` without a log or with an older one.
     Other,
 }
 
@@ -140,7 +141,7 @@ impl EarlierData {
         let (log_dir, has_aof) = (config.log_dir(), aof_files(config).iter().any(may_exist));
         // A failed import leaves an empty log.
         let is_log_empty = || WalReader::open(&log_dir).and_then(|log| log.logged_time()).is_ok_and(|it| it.is_none());
-        if Wal::exists(&log_dir) && !(has_aof && is_log_empty()) {
+        if Wal::exists(&log_dir) && !(has_aof && is_log_empty()) && !is_image_newer(config) {
             Self::Log
         } else if has_aof || has_log_files(config) || may_exist(&config.dir.join(&config.dbfilename)) {
             Self::Other
@@ -166,6 +167,15 @@ fn aof_files(config: &Config) -> [PathBuf; 2] {
 fn has_log_files(config: &Config) -> bool {
     let is_log = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() != LOCK_FILE);
     std::fs::read_dir(config.log_dir()).is_ok_and(|mut files| files.any(is_log))
+}
+
+/// Whether `dump.rdb` is newer than all files of the log. Then the server has probably continued without the log.
+fn is_image_newer(config: &Config) -> bool {
+    let Ok(image) = config.dir.join(&config.dbfilename).metadata() else { return false };
+    let files = std::fs::read_dir(config.log_dir()).into_iter().flatten().flatten();
+    let log_times = files.filter(|file| file.file_name() != LOCK_FILE).filter_map(|file| file.metadata().ok());
+    // In a copy of the directory, `dump.rdb` can have a slightly later time.
+    log_times.map(|file| file.mtime()).max().is_some_and(|log_s| image.mtime() > log_s + 1)
 }
 
 /// Warns that the server starts without the data in `file`.
@@ -480,6 +490,7 @@ impl Engine {
 mod tests {
     use super::*;
     use crate::transcript::{Scratch, config_of};
+    use std::time::Duration;
 
     #[test]
     fn file_of_redis_counts_as_data_until_it_is_imported() {
@@ -493,5 +504,18 @@ mod tests {
         log.append(&crate::journal::Entry { at: Millis(1), effects: Default::default() });
         log.close().expect("a sound disk");
         assert_eq!(EarlierData::find(&config), EarlierData::Log);
+    }
+
+    #[test]
+    fn log_does_not_count_if_the_image_is_newer() {
+        let dir = Scratch::new();
+        let config = config_of(&["--dir", dir.text()]);
+        Wal::open(&config.log_dir(), &WalOptions::default(), 0).expect("a directory").close().expect("a sound disk");
+        let image = std::fs::File::create(config.dir.join("dump.rdb")).expect("a file");
+        let (now, minute) = (image.metadata().and_then(|it| it.modified()).expect("a time"), Duration::from_secs(60));
+        for (time, expected) in [(now - minute, EarlierData::Log), (now + minute, EarlierData::Other)] {
+            image.set_modified(time).expect("a file");
+            assert_eq!(EarlierData::find(&config), expected);
+        }
     }
 }

@@ -69,7 +69,7 @@ impl Cluster {
     pub(super) async fn find_address(self: &Arc<Self>, node: NodeId) {
         while self.address(node).is_none() {
             // A leader that was stopped for a long time does not know yet that it leads no more.
-            if !self.has_removed(node)
+            if !self.has_leader_removed(node).await
                 && let Some(address) = self.ask_for_address(node).await
             {
                 if let Some(membership) = &mut self.statement.lock().membership {
@@ -78,6 +78,15 @@ impl Cluster {
                 self.update_queues();
             }
             sleep(QUESTION_PAUSE).await;
+        }
+    }
+
+    /// Must be called while another node is connected. Finds its address again if this node has forgotten it, because
+    /// an outdated leader did not know the other node.
+    pub(super) async fn keep_address(self: &Arc<Self>, node: NodeId) -> ! {
+        loop {
+            sleep(QUESTION_PAUSE).await;
+            self.find_address(node).await;
         }
     }
 

@@ -13,7 +13,6 @@ use crate::server::tls::pace;
 use parking_lot::Mutex;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use std::future::pending;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,14 +21,14 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::select;
 use tokio::sync::oneshot;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 /// The greatest number of handshakes at the same time with known addresses, and also with strangers.
 pub(super) const HANDSHAKES_MAX: usize = 64;
 
-/// The pause between the starts of TLS handshakes of strangers. Each takes a millisecond of this thread, and heartbeats
-/// must not wait.
+/// The pause between the starts of TLS handshakes of strangers. Each takes a millisecond or more, and the
+/// handshakes of nodes must not wait.
 const STRANGER_PAUSE: Duration = Duration::from_millis(10);
 
 /// The handshakes under way.
@@ -43,10 +42,7 @@ pub(super) struct Handshakes {
 
 /// The addresses from which nodes connect. In a cluster without a secret, no other one may.
 #[derive(Default)]
-pub(super) struct KnownAddresses {
-    known: Mutex<Vec<IpAddr>>,
-    resolving: tokio::sync::Mutex<()>,
-}
+pub(super) struct KnownAddresses(Mutex<Vec<IpAddr>>);
 
 impl Handshakes {
     fn add(&self, handshake: AbortHandle, is_node: bool) {
@@ -63,11 +59,11 @@ impl Handshakes {
 
 impl KnownAddresses {
     fn contains(&self, ip: IpAddr) -> bool {
-        self.known.lock().contains(&ip)
+        self.0.lock().contains(&ip)
     }
 
     fn add(&self, ip: IpAddr) {
-        let mut known = self.known.lock();
+        let mut known = self.0.lock();
         if !known.contains(&ip) {
             known.push(ip);
         }
@@ -80,7 +76,8 @@ impl Cluster {
         let cluster = Arc::clone(self);
         let ip = peer.ip().to_canonical();
         let is_node = self.known_addresses.contains(ip);
-        let handshake = self.runtime.spawn(async move {
+        // The thread of the cluster still polls the socket, so other handshakes cannot delay its messages.
+        let handshake = self.handshakes_runtime.spawn(async move {
             let admitted = timeout(HANDSHAKE_TIMEOUT, cluster.admit(stream, ip, is_node)).await;
             match admitted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok((stream, node, purpose)) => {
@@ -115,23 +112,35 @@ impl Cluster {
         pace(PeerStream::accept(identity, stream)).await
     }
 
+    /// Notes that `node` will probably connect from the address where this node reaches it. After a start, its
+    /// handshakes would otherwise compete with those of strangers.
+    pub(super) fn expect_connection(self: &Arc<Self>, node: NodeId) {
+        if let Some(address) = self.address(node) {
+            let cluster = Arc::clone(self);
+            // A task of its own, because the lookup can take seconds.
+            self.runtime.spawn(async move {
+                resolve(&address.host).await.into_iter().for_each(|ip| cluster.known_addresses.add(ip));
+            });
+        }
+    }
+
     /// Whether a node has this address.
     async fn lists(&self, ip: IpAddr) -> bool {
-        let KnownAddresses { known, resolving } = &self.known_addresses;
         if self.known_addresses.contains(ip) {
             return true;
         }
-        // One at a time, because strangers cause this.
-        let _turn = resolving.lock().await;
-        let members = self.statement.lock().membership.clone();
-        let members = members.iter().flat_map(|membership| membership.nodes.values());
+        // All at once, because the lookup for a machine that is off can take seconds.
+        let hosts = self.listed.iter().cloned().chain(self.known_nodes().into_values()).map(|address| address.host);
+        let mut lookups: JoinSet<_> = hosts.map(|host| async move { resolve(&host).await }).collect();
         let mut found = Vec::new();
-        for address in self.listed.iter().chain(members) {
-            found.extend(resolve(&address.host).await);
+        while let Some(addresses) = lookups.join_next().await {
+            found.extend(addresses.into_iter().flatten());
+            if found.contains(&ip) {
+                return true;
+            }
         }
-        let is_listed = found.contains(&ip);
-        *known.lock() = found;
-        is_listed
+        *self.known_addresses.0.lock() = found;
+        false
     }
 
     /// Serves an authenticated connection of `node`, which comes from `ip`.
@@ -152,7 +161,7 @@ impl Cluster {
                     if let Ok(statement) = statement.await {
                         self.follow_address(&statement, ip).await;
                     }
-                    pending().await
+                    self.keep_address(node).await
                 };
                 let ended = select! {
                     ended = read_messages(self, node, stream, sender) => ended,
@@ -191,6 +200,7 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::future::pending;
 
     #[tokio::test]
     async fn strangers_end_only_handshakes_of_strangers() {

@@ -56,6 +56,7 @@ impl Cluster {
     /// Founds or joins a cluster, unless this node belongs to one. The server continues without one until then.
     pub(in crate::server) fn form(self: &Arc<Self>, shared: &Arc<Shared>) {
         self.watch_removal(shared);
+        self.runtime.spawn(Arc::clone(self).forget_removed_nodes());
         if self.restores_users {
             let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
             self.sentinel_runtime.spawn(async move { cluster.restore_users(&shared).await });

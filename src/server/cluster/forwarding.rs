@@ -14,7 +14,7 @@
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
 use crate::server::acceptor::{Acceptor, MAXCLIENTS_REACHED, NewClient};
-use crate::server::stream::{NewSocket, close_after_silence};
+use crate::server::stream::{NewSocket, close_after_silence, has_left};
 use crate::server::tls::{self, HANDSHAKE_TIMEOUT};
 use crate::session::{ClientInfo, SessionFlags};
 use socket2::SockRef;
@@ -82,7 +82,7 @@ pub(in crate::server) async fn serve(
     }
 }
 
-async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Cluster, replaceable: Arc<()>) -> io::Result<()> {
+async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Arc<Cluster>, replaceable: Arc<()>) -> io::Result<()> {
     let mut closes = cluster.closes_clients.subscribe();
     select! {
         has_request = has_request(&client.socket) => if !has_request? {
@@ -117,10 +117,21 @@ async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Cluster, replac
 }
 
 /// Connects to `node`. Returns when it serves clients.
-pub(super) async fn connect(cluster: &Cluster, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
-    let permit = CONNECTING.acquire().await;
-    let mut stream = timeout(LEADER_TIMEOUT, cluster.connect(node, purpose)).await??;
-    drop(permit);
+pub(super) async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
+    let (permit, cluster) = (CONNECTING.acquire().await, Arc::clone(cluster));
+    // The task keeps the permit if the client leaves, because the leader still works on the handshake. Otherwise a
+    // client without a password could start any number of handshakes.
+    let handshake = tokio::spawn(async move {
+        let (_permit, mut leadership) = (permit, cluster.leadership());
+        select! {
+            stream = timeout(LEADER_TIMEOUT, cluster.connect(node, purpose)) => stream?,
+            // The clients of the next leader need the permit.
+            _ = leadership.wait_for(|leader| *leader != Leadership::Peer(node)) => {
+                Err(io::Error::other("it no longer leads"))
+            }
+        }
+    });
+    let mut stream = handshake.await??;
     match timeout(LEADER_TIMEOUT, stream.read_u8()).await?? {
         SERVING => Ok(stream),
         _ => Err(io::ErrorKind::InvalidData.into()),
@@ -289,19 +300,13 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a client has left if its connection ends with `error`. False after invalid TLS data. Also false after
-/// silence, because only the leader knows `lock-session-timeout` for certain: this node may lack entries.
-fn has_left(error: &io::Error) -> bool {
-    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof};
-    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof)
-}
-
 /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection. It
 /// does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns
 /// if the future of `give_up` completes while the leader sends nothing.
 ///
 /// After an error, this function closes the connection to the leader normally only if the client [`has_left`].
-/// Otherwise the leader gets a reset, and keeps the session locks of the client.
+/// Otherwise the leader gets a reset, and keeps the session locks of the client. It also gets one if the client is
+/// silent, because only the leader knows `lock-session-timeout` for certain: this node may lack entries.
 async fn relay<F: Future<Output = ()>>(
     client: impl Stream,
     leader: impl Stream,

@@ -215,9 +215,9 @@ fn obstacle(
         }
         [(address, node)] if node.data == EarlierData::Other => {
             return Some(format!(
-                "{address} has data, but no log of holdfast. Start it without `cluster-nodes`: with `--appendonly yes` \
-                 if it has an append-only file of redis-server. If it has only an RDB file, send \
-                 `CONFIG SET appendonly yes`. Check that it has its keys, and stop it"
+                "{address} has data, but no log of holdfast, or a log that is older than its RDB file. Start it without \
+                 `cluster-nodes`: with `--appendonly yes` if it has last used an append-only file or the log. If it has \
+                 last used only the RDB file, send `CONFIG SET appendonly yes`. Check that it has its keys, and stop it"
             ));
         }
         _ => {}

@@ -16,6 +16,9 @@ pub(super) const REMOVED: &str = "This node was removed from its cluster. To add
 /// How long a node continues to run after it was removed or reset.
 pub(super) const REPLY_TIME: Duration = Duration::from_secs(1);
 
+/// The pause between two searches for removed nodes whose address this node still has.
+const FORGET_PAUSE: Duration = Duration::from_millis(500);
+
 impl Cluster {
     /// Follows the members that the log knows. Must be called after each change of the journal; cheap if they
     /// have not changed.
@@ -60,6 +63,32 @@ impl Cluster {
     /// Whether this node leads, and knows that `node` is no member. Other nodes may not know the newest members.
     pub(super) fn has_removed(&self, node: NodeId) -> bool {
         *self.leadership.borrow() == Leadership::Own && self.log.get().is_some_and(|log| !log.members().contains(node))
+    }
+
+    /// Whether the leader states that `node` is no member. False if no leader answers.
+    pub(super) async fn has_leader_removed(&self, node: NodeId) -> bool {
+        let Leadership::Peer(leader) = *self.leadership.borrow() else { return self.has_removed(node) };
+        let Some(address) = self.address(leader) else { return false };
+        let Answer::Other(statement) = self.ask(&address).await else { return false };
+        statement.node == leader && statement.membership.is_some_and(|it| !it.nodes.contains_key(&node))
+    }
+
+    /// Forgets the addresses of removed nodes, until the process ends. While no node leads, [`Cluster::find_address`]
+    /// cannot tell a removed node from a new one.
+    pub(super) async fn forget_removed_nodes(self: Arc<Self>) {
+        let is_unknown = |node| node != self.node && self.log.get().is_some_and(|log| !log.members().contains(node));
+        loop {
+            sleep(FORGET_PAUSE).await;
+            for node in self.known_nodes().into_keys().filter(|node| is_unknown(*node)) {
+                if self.has_leader_removed(node).await {
+                    // The log may have added the node during the question.
+                    if let Some(membership) = self.statement.lock().membership.as_mut().filter(|_| is_unknown(node)) {
+                        membership.nodes.remove(&node);
+                    }
+                    self.update_queues();
+                }
+            }
+        }
     }
 
     /// If `node` is no member, the number of a committed entry as of which this is so.

@@ -17,7 +17,8 @@
 //!   helps if no user may do it any more.
 //!
 //! All of this has its own thread: heartbeats must arrive while a slow script or a burst of requests occupies the I/O
-//! threads. The Sentinel port has another one, and so have clients that are accepted or forwarded.
+//! threads. Other threads serve the Sentinel port, do the handshakes on the cluster port, and accept and forward
+//! clients.
 
 mod addresses;
 mod admission;
@@ -44,7 +45,7 @@ pub(in crate::server) use stream::PeerStream;
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
-use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal};
+use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal, WalReader};
 use crate::server::export::load_data;
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;
@@ -148,6 +149,9 @@ pub(in crate::server) struct Cluster {
     announced_stops: Mutex<HashMap<NodeId, Millis>>,
     /// The thread of the cluster.
     runtime: Handle,
+    /// The thread that does the handshakes on the cluster port. Any client of another node can cause one, and with TLS
+    /// they would delay heartbeats.
+    handshakes_runtime: Handle,
     /// The thread of the Sentinel port. It serves clients and administrators while a slow script blocks I/O threads.
     sentinel_runtime: Handle,
     /// The thread that runs operations. All requests wait during a FAILOVER, so no client may delay it.
@@ -209,6 +213,7 @@ impl Cluster {
             closes_clients: watch::Sender::default(),
             announced_stops: Mutex::default(),
             runtime: start("cluster")?,
+            handshakes_runtime: start("handshakes")?,
             sentinel_runtime: start("sentinel")?,
             operations_runtime: start("operations")?,
             forwarding_runtime: start("forwarding")?,
@@ -274,6 +279,16 @@ impl Cluster {
         guard: &DirectoryGuard,
     ) -> Result<(Box<dyn Journal>, LoggedTime), String> {
         if self.statement.lock().membership.is_none() {
+            if Wal::exists(&config.log_dir())
+                && WalReader::open(&config.log_dir()).is_ok_and(|log| log.belongs_to_node())
+            {
+                return Err(format!(
+                    "The log in {} belongs to a node, but {} is not the file of that node. Restore the file. Or empty \
+                     `dir`, start the node, and send the command CLUSTER MEET that it logs",
+                    config.log_dir().display(),
+                    config.dir.join(&config.cluster.config_file).display()
+                ));
+            }
             // After the founding, no single server can use this log, and `databases` cannot change. So load it first.
             if self.statement.lock().data == EarlierData::Log {
                 load_data(config).map_err(|error| error.to_string())?;

@@ -123,6 +123,7 @@ impl Queued {
 async fn send_messages(cluster: Arc<Cluster>, node: NodeId, mut queue: Queued, reports: bool) {
     let (mut retry, mut is_known) = (RETRY, !reports);
     while !queue.receiver.is_closed() {
+        cluster.expect_connection(node);
         match cluster.connect(node, Purpose::Messages).await {
             Ok(stream) => {
                 if reports {
@@ -152,6 +153,8 @@ async fn send_messages(cluster: Arc<Cluster>, node: NodeId, mut queue: Queued, r
                 }
             }
         }
+        // The messages would count for `maxmemory` while the other node is down.
+        queue.discard_all();
         sleep(retry).await;
         retry = (retry * 2).min(RETRY_MAX);
     }

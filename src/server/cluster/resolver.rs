@@ -1,17 +1,13 @@
-//! Looks up the host names of nodes. If DNS is slow or fails, the last known addresses stay in use, because a node
-//! needs a new connection for each client that it forwards.
+//! Looks up the host names of nodes. Only the first lookup of a name makes its caller wait, because a node needs a new
+//! connection for each client that it forwards. Later callers get the last known addresses, and start a new lookup.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
-/// How long a lookup may take before its callers get the last known addresses.
-const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
 /// With more names than this, the resolver forgets all names. Commands can contain any name.
 const HOSTS_MAX: usize = 1024;
 
@@ -25,27 +21,7 @@ struct Host {
     addresses: Vec<SocketAddr>,
     /// The error of the last lookup that failed.
     error: String,
-    lookup: Lookup,
-}
-
-#[derive(Default, Clone, Copy, PartialEq, Eq)]
-enum Lookup {
-    #[default]
-    Ended,
-    Running,
-    /// It still runs after [`LOOKUP_TIMEOUT`].
-    Slow,
-}
-
-impl Host {
-    /// Returns false without a change if the state of the lookup is not `from`.
-    fn change_lookup(&mut self, from: Lookup, to: Lookup) -> bool {
-        let is_changed = self.lookup == from;
-        if is_changed {
-            self.lookup = to;
-        }
-        is_changed
-    }
+    has_running_lookup: bool,
 }
 
 /// The addresses of `host`, each with this port.
@@ -68,7 +44,8 @@ pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
 }
 
 impl Resolver {
-    /// Starts `look_up` unless a lookup of `name` runs. The lookup continues if the caller stops waiting.
+    /// Starts `look_up` unless a lookup of `name` runs. Waits for it only if no address is known. The lookup
+    /// continues if the caller stops waiting.
     async fn resolve(
         &self,
         name: &str,
@@ -76,12 +53,12 @@ impl Resolver {
     ) -> io::Result<Vec<SocketAddr>> {
         let host = self.host(name);
         let mut changes = host.subscribe();
-        if host.send_if_modified(|host| host.change_lookup(Lookup::Ended, Lookup::Running)) {
+        if host.send_if_modified(|host| !std::mem::replace(&mut host.has_running_lookup, true)) {
             let host = host.clone();
             spawn_blocking(move || {
                 let found = look_up();
                 host.send_modify(|host| {
-                    host.lookup = Lookup::Ended;
+                    host.has_running_lookup = false;
                     match found {
                         Ok(addresses) => host.addresses = addresses,
                         Err(error) => host.error = error.to_string(),
@@ -89,10 +66,7 @@ impl Resolver {
                 });
             });
         }
-        if timeout(LOOKUP_TIMEOUT, changes.wait_for(|host| host.lookup != Lookup::Running)).await.is_err() {
-            host.send_if_modified(|host| host.change_lookup(Lookup::Running, Lookup::Slow));
-        }
-        let host = changes.wait_for(|host| host.lookup == Lookup::Ended || !host.addresses.is_empty()).await;
+        let host = changes.wait_for(|host| !host.has_running_lookup || !host.addresses.is_empty()).await;
         let host = host.map_err(io::Error::other)?;
         if host.addresses.is_empty() { Err(io::Error::other(host.error.clone())) } else { Ok(host.addresses.clone()) }
     }
@@ -110,6 +84,8 @@ impl Resolver {
 mod tests {
     use super::*;
     use std::sync::mpsc::channel;
+    use std::time::Duration;
+    use tokio::time::timeout;
 
     fn addresses(last_byte: u8) -> Vec<SocketAddr> {
         vec![SocketAddr::from(([10, 0, 0, last_byte], 0))]
@@ -123,18 +99,18 @@ mod tests {
 
         let (answer, wait) = channel();
         let first = resolver.resolve("node", move || wait.recv().map_err(io::Error::other));
-        assert!(timeout(2 * LOOKUP_TIMEOUT, first).await.is_err(), "no address is known");
+        assert!(timeout(Duration::from_millis(100), first).await.is_err(), "no address is known");
         answer.send(addresses(1)).expect("the lookup continues");
         assert_eq!(resolver.resolve("node", fail).await.ok(), Some(addresses(1)));
         let mut host = resolver.host("node").subscribe();
-        assert!(host.wait_for(|host| host.lookup == Lookup::Ended).await.is_ok());
+        assert!(host.wait_for(|host| !host.has_running_lookup).await.is_ok());
 
         let (answer, wait) = channel();
         let slow = resolver.resolve("node", move || wait.recv().map_err(io::Error::other));
-        assert_eq!(slow.await.ok(), Some(addresses(1)));
+        assert_eq!(timeout(Duration::ZERO, slow).await.expect("it does not wait").ok(), Some(addresses(1)));
         assert_eq!(resolver.resolve("node", || Ok(addresses(9))).await.ok(), Some(addresses(1)), "one lookup runs");
         answer.send(addresses(2)).expect("the lookup continues");
-        assert!(host.wait_for(|host| host.lookup == Lookup::Ended).await.is_ok());
+        assert!(host.wait_for(|host| !host.has_running_lookup).await.is_ok());
         assert_eq!(resolver.resolve("node", fail).await.ok(), Some(addresses(2)));
     }
 }

@@ -30,7 +30,7 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use view::View;
 
-/// No request has more or longer arguments.
+/// No request has more or longer arguments. An inline request has the limit of one argument.
 const ARGS_MAX: usize = 100;
 const ARG_BYTES_MAX: usize = 4096;
 
@@ -101,7 +101,7 @@ async fn serve_requests(
                 Ok(Parsed::Request { consumed }) => {
                     let source = parser.source(&input[used..]);
                     let argv: Vec<&[u8]> = parser.args().iter().map(|at| &source[at.clone()]).collect();
-                    if asks_for_leader(&argv) {
+                    if client.is_authenticated() && asks_for_leader(&argv) {
                         cluster.wait_for_leader().await;
                     }
                     if let Some(operation) = client.operation(&argv, &shared.busy_handler) {
@@ -132,7 +132,7 @@ async fn serve_requests(
 
 fn limits(client: &Subscriber) -> Limits {
     let authenticated = client.is_authenticated();
-    Limits { max_multibulk: ARGS_MAX, proto_max_bulk_len: ARG_BYTES_MAX, authenticated, ..Limits::default() }
+    Limits { max_multibulk: ARGS_MAX, proto_max_bulk_len: ARG_BYTES_MAX, max_line: ARG_BYTES_MAX, authenticated }
 }
 
 impl Cluster {
