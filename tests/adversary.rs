@@ -114,9 +114,11 @@ fn holder_that_is_closed_for_a_new_connection_keeps_its_session_lock() {
     assert!(holder.ask("PING").starts_with("-NOAUTH"));
     assert_eq!(operator.ask("ACL SETUSER default nopass"), "+OK");
     assert!(holder.ask("LOCK lock holder SESSION").starts_with(':'));
-    assert_eq!(operator.ask("CONFIG SET requirepass secret"), "+OK");
+    assert_eq!(operator.ask("CONFIG SET requirepass other"), "+OK");
     let _stranger = server.connect();
-    assert!(holder.reply_within(Duration::from_secs(10)).is_none());
+    assert!(holder.is_closed_within(Duration::from_secs(10)));
+    // The release would follow the close.
+    std::thread::sleep(Duration::from_millis(200));
     assert_eq!(operator.ask("EXISTS lock"), ":1");
 }
 

@@ -27,7 +27,7 @@ thread_local! {
 const TURN_US: i64 = 1000;
 const TURN_BYTES: usize = 1024 * 1024;
 /// The turn of a client that must log in ends after this many requests, including empty ones. Thousands of such clients
-/// could otherwise delay all others for seconds.
+/// could otherwise delay other logins for seconds.
 const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
 /// Such a client also has these limits for one read and one inline request, because the parser splits words slowly.
 const UNAUTHENTICATED_READ_BYTES: usize = 4 * 1024;
@@ -483,7 +483,7 @@ impl Connection {
         let unsent = outbox.len();
         drop(outbox);
         if self.must_log_in() && unsent > crate::engine::UNAUTHENTICATED_OUTPUT_MAX {
-            self.session().set_flags(SessionFlags::KILLED);
+            self.session().interrupt();
         }
         self.shared.limit_clients(self.session());
         self.queue_replies(unsent);

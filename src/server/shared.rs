@@ -413,7 +413,8 @@ impl Shared {
             }
             let addr = link.session.info.lock().addr.clone();
             tracing::warn!(limited = true, "Closed {addr}, which has not logged in: maxclients is reached");
-            link.session.set_flags(SessionFlags::KILLED);
+            // It can hold a session lock from a time without a password.
+            link.session.interrupt();
             link.wake();
             return true;
         }
