@@ -48,3 +48,25 @@ impl Engine {
         self.local.request_timer(self.replica.now);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::engine::Flow;
+    use crate::resp::ProtocolError;
+    use crate::session::{Client, ClientInfo, Session};
+    use crate::time::Millis;
+    use crate::transcript::Stage;
+
+    #[test]
+    fn protocol_error_gets_its_reply_after_the_transfer() {
+        let mut engine = Stage::new().engine;
+        let mut client = Client::new(Session::new(1, 0, Millis(0), ClientInfo::default()), true);
+        engine.hold_requests();
+        assert_eq!(engine.protocol_error(&mut client, &ProtocolError::InvalidBulkLength), Flow::Paused);
+        assert_eq!(engine.finish_turn(&mut client), 0);
+        engine.end_transfer();
+        assert_eq!(engine.take_ready().len(), 1, "the engine wakes the connection");
+        assert_eq!(engine.protocol_error(&mut client, &ProtocolError::InvalidBulkLength), Flow::Close);
+        assert_eq!(engine.finish_turn(&mut client), "-ERR Protocol error: invalid bulk length\r\n".len());
+    }
+}

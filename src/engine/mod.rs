@@ -404,12 +404,18 @@ impl Engine {
         self.replica.advance_to(self.read_us);
     }
 
-    /// Writes the error for a request that cannot be parsed. The caller must close the connection afterwards.
-    pub fn protocol_error(&mut self, client: &mut Client, error: &ProtocolError) {
+    /// Writes the error for a request that cannot be parsed. Returns [`Flow::Close`], or like
+    /// [`Engine::execute`] [`Flow::Paused`] during a transfer of the leadership.
+    pub fn protocol_error(&mut self, client: &mut Client, error: &ProtocolError) -> Flow {
+        if self.local.pause.is_transferring() {
+            self.local.pause.delay(client);
+            return Flow::Paused;
+        }
         self.local.stats.error(b"ERR");
         if !client.is_muted() {
             Encoder::new(&mut client.reply, client.resp3).error(&error.wire_text());
         }
+        Flow::Close
     }
 
     /// Makes the server exit with this status.

@@ -411,11 +411,7 @@ impl Connection {
                     match flow {
                         Flow::Next => consumed,
                         Flow::Blocked => return (Stopped::Suspended, used + consumed),
-                        Flow::Paused => {
-                            // The same request is parsed again after the pause.
-                            self.parser = Parser::new();
-                            return (Stopped::Suspended, used);
-                        }
+                        Flow::Paused => break,
                         Flow::Close => {
                             self.closing = true;
                             return (Stopped::Suspended, used + consumed);
@@ -423,7 +419,9 @@ impl Connection {
                     }
                 }
                 Err(error) => {
-                    engine.protocol_error(&mut self.client, &error);
+                    if engine.protocol_error(&mut self.client, &error) == Flow::Paused {
+                        break;
+                    }
                     self.close_after_protocol_error();
                     return (Stopped::Suspended, bytes.len());
                 }
@@ -440,6 +438,9 @@ impl Connection {
             let Some(next) = self.parse(&bytes[used..]) else { return (Stopped::TurnLimit, used) };
             parsed = next;
         }
+        // The same request is parsed again after the pause.
+        self.parser = Parser::new();
+        (Stopped::Suspended, used)
     }
 
     /// Passes requests to the busy handler while a slow script holds the engine.
