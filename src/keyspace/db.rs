@@ -60,8 +60,8 @@ pub struct Db {
     table: Table,
     pub(super) items: Slab<Item>,
     wheel: Wheel,
-    /// The timers of deadlines that follow the wall clock. They and this wheel use wall time, so a step of that clock
-    /// changes none of them. `None` until a key has such a deadline.
+    /// The timers of deadlines that follow the wall clock. This wheel uses wall time, so a step of that clock moves no
+    /// timer. `None` until a key has such a deadline.
     wall_wheel: Option<Box<Wheel>>,
     /// Wall time minus server time, as in `State`.
     wall_offset_ms: i64,

@@ -92,8 +92,9 @@ impl State {
 
     /// Deletes one expired key, the earliest of its timer wheel first. Returns false if there is none.
     pub fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
-        // Not each key of a mass expiry may visit all databases. But the others must not wait for its end.
-        let first = if self.last_expiry.0 == now { self.last_expiry.1 } else { 0 };
+        // Not each key of a mass expiry may visit all databases. But the others must not wait for its end, so
+        // each millisecond begins with the next one.
+        let first = self.last_expiry.1 + usize::from(self.last_expiry.0 != now);
         for db in (first..self.dbs.len()).chain(0..first) {
             if let Some(handle) = self.dbs[db].pop_due(now) {
                 self.last_expiry = (now, db);

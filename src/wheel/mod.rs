@@ -50,7 +50,7 @@ pub trait Timers {
 /// A hierarchical timer wheel with a resolution of 1 ms. An empty wheel allocates nothing.
 #[derive(Debug)]
 pub struct Wheel {
-    /// The sum of all calls of [`Wheel::rewind`]. Times in the other fields are later than the caller's by this much,
+    /// The sum of all steps of [`Wheel::rewind`]. Times in the other fields are later than the caller's by this much,
     /// so they never decrease. Timers store the caller's time.
     rewound_ms: u64,
     now: u64,

@@ -170,6 +170,19 @@ fn deadlines_replay() {
 }
 
 #[test]
+fn mass_expiry_does_not_delay_other_databases() {
+    let mut stage = crate::transcript::Stage::new();
+    (0..10).for_each(|n| stage.play(&format!("A: SET key{n} 1 PX 10\nA= +OK")));
+    stage.play("A: SELECT 1\nA= +OK\nA: SET lock 1 PX 10\nA= +OK");
+    for _ in 0..2 {
+        stage.clock.advance_us(20_000);
+        stage.engine.replica.read_clock();
+        assert!(stage.engine.replica.expire_one());
+    }
+    assert!(stage.engine.replica.state.db(1).is_empty());
+}
+
+#[test]
 fn expiry_of_a_key_does_not_visit_all_databases() {
     let mut stage = crate::transcript::Stage::with_options(&["--databases", "100000"]);
     stage.play("A: SELECT 99999\nA= +OK");

@@ -166,8 +166,8 @@ fn without_a_log_leases_follow_the_wall_clock_after_a_reboot() {
 #[test]
 fn a_step_of_the_wall_clock_visits_no_key() {
     let mut stage = Stage::new();
-    let pairs: String = (0..50_000).map(|n| format!(" key{n} value")).collect();
-    stage.play(&format!("A: MSET{pairs}\nA= +OK\nA: PEXPIREAT key0 1800000000000\nA= :1"));
+    let script = "for n = 1, 50000 do redis.call('SET', n, 1, 'PXAT', '4000000000000') end return 1";
+    stage.play(&format!("A: EVAL \"{script}\" 0\nA= :1"));
     let (state, clock) = (&mut stage.engine.replica.state, Clock::system());
     let start_us = clock.now_us();
     for step in 0..10_000 {
