@@ -27,7 +27,7 @@ use std::time::Duration;
 /// first replies of a thousand requests do not wait for the last one.
 const CONNECTIONS_PER_ROUND: usize = 64;
 const ROUND_US: i64 = 1_000;
-/// The longest time that a round spends on logins, and on TLS handshakes.
+/// The longest time that a round spends on logins. It can spend as much on TLS handshakes.
 const NEW_CLIENTS_US_MAX: i64 = 5_000;
 /// Connections served between two reads of the clock.
 const CONNECTIONS_PER_CLOCK_READ: usize = 8;
@@ -101,7 +101,7 @@ struct RegisteredConnection {
     session: Arc<Session>,
     /// Whether it is in [`Queues::runnable`], [`Queues::logins`] or [`Queues::handshakes`].
     is_runnable: AtomicBool,
-    /// Whether its client needs a password, and has never logged in.
+    /// Whether its client has had to log in after each of its turns.
     must_log_in: AtomicBool,
     /// Whether its TLS handshake has not finished.
     is_handshaking: AtomicBool,
@@ -123,21 +123,24 @@ impl Wake for RegisteredConnection {
     fn wake_by_ref(self: &Arc<Self>) {
         let event_loop = self.shared.event_loop(self.session.thread);
         let is_handshaking = self.is_handshaking.load(Ordering::Relaxed);
-        // A killed connection counts for `maxclients` until it is served. So it must not wait for newer handshakes.
+        let must_log_in = self.must_log_in.load(Ordering::Relaxed);
+        // A killed connection counts for `maxclients` until it is served. So it must not wait for other new clients.
         let is_killed = || self.session.has(SessionFlags::KILLED);
         if !self.is_runnable.swap(true, Ordering::AcqRel) {
             event_loop.update(|queues| {
                 if is_handshaking && !is_killed() {
                     queues.handshakes.push(Arc::clone(self));
-                } else if self.must_log_in.load(Ordering::Relaxed) && !is_killed() {
+                } else if must_log_in && !is_killed() {
                     queues.logins.push_back(Arc::clone(self));
                 } else {
                     queues.runnable.push_back(Arc::clone(self));
                 }
             });
-        } else if is_handshaking && is_killed() {
+        } else if (is_handshaking || must_log_in) && is_killed() {
             event_loop.update(|queues| {
                 queues.runnable.extend(queues.handshakes.extract_if(.., |other| Arc::ptr_eq(other, self)));
+                let login = queues.logins.iter().position(|other| Arc::ptr_eq(other, self));
+                queues.runnable.extend(login.and_then(|index| queues.logins.remove(index)));
             });
         }
     }
@@ -408,6 +411,10 @@ mod tests {
         assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         let waits = [&other, &handshake, &logins[0], &logins[1]].map(|it| it.is_runnable.load(Ordering::Relaxed));
         assert_eq!(waits, [false, false, false, true], "a round serves the oldest login, and the other queues");
+        logins[999].session.interrupt();
+        logins[999].wake_by_ref();
+        assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert!(!logins[999].is_runnable.load(Ordering::Relaxed), "a killed connection is served at once");
     }
 
     #[test]

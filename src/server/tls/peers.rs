@@ -39,7 +39,7 @@ impl PeerTls {
 
     pub(in crate::server) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         // A resumed session needs no signatures, which take milliseconds with RSA. rustls keeps only eight tickets for
-        // each name, and a follower opens more connections at the same time. So it uses several names in turn.
+        // each name, and a follower opens more connections at the same time. So the node uses several names in turn.
         const NAMES: u32 = 4;
         static CONNECTIONS: AtomicU32 = AtomicU32::new(0);
         let any_name = ServerName::from(Ipv4Addr::from_bits(CONNECTIONS.fetch_add(1, Ordering::Relaxed) % NAMES));
