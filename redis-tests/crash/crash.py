@@ -372,6 +372,17 @@ def failing_sync(directory):
     return f"{count} writes acknowledged before syncs failed, exit status {status}"
 
 
+def failing_stat(directory):
+    """stat of the lock file fails: the server starts, and holds the lock on that file."""
+    path = os.path.join(directory, "holdfast.lock")
+    server = started(directory, wrapper=["strace", "-f", "-o", "/dev/null", "-P", path, "-e", "inject=statx:error=EIO"])
+    expect(Client(server.port), "OK", "SET", "lock", "token", "NX", "PX", LEASE_MS)
+    if subprocess.run(["flock", "--nonblock", path, "true"]).returncode == 0:
+        raise AssertionError("another process could lock the file")
+    server.kill()
+    return "the server starts and locks the file"
+
+
 def slow_sync(directory):
     """fdatasync takes 0.4 s: replies and messages that depend on it are delayed until it is done, and no others."""
     prepared = started(directory)
@@ -558,6 +569,7 @@ def flipped_bits(directory):
 PARTS = {
     "kills": kills,
     "failing-sync": failing_sync,
+    "failing-stat": failing_stat,
     "slow-sync": slow_sync,
     "full-disk": full_disk,
     "filled-disk": filled_disk,

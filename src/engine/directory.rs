@@ -18,6 +18,9 @@ use std::sync::Arc;
 pub(super) const FILE: &str = "holdfast.lock";
 /// How much of the file is read.
 const TEXT_BYTES_MAX: u64 = 100;
+/// How often the server opens the file if it seems to be replaced. It always seems so if `stat` fails, or if the file
+/// system has no stable inode numbers.
+const ATTEMPTS_MAX: usize = 10;
 
 /// A lock on one directory, released when dropped.
 struct DirectoryLock {
@@ -105,19 +108,21 @@ impl DirectoryLocks {
 /// Locks the lock file of `dir`; `None` if the file system does not allow that.
 fn lock_file(dir: &Path) -> io::Result<Option<File>> {
     let path = dir.join(FILE);
+    let mut left = ATTEMPTS_MAX;
     let error = loop {
+        left -= 1;
         let file = match open(&path) {
             Ok(file) => file,
             Err(error) if path.exists() => return Err(error),
             Err(error) => break error,
         };
         match file.try_lock() {
-            Ok(()) if is_same(file.metadata(), path.metadata()) => {
+            // The last owner has removed the file that was opened here: try again.
+            Ok(()) if left > 0 && !is_same(file.metadata(), path.metadata()) => {}
+            Ok(()) => {
                 write_owner(&file);
                 return Ok(Some(file));
             }
-            // The last owner has removed the file that was opened here: try again.
-            Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(in_use_error(dir)),
             Err(TryLockError::Error(error)) => break error,
         }
