@@ -214,8 +214,7 @@ impl Engine {
     /// Executes one request, and appends its reply to `client.reply`. The caller must call [`Engine::finish_turn`]
     /// after the last request of the turn.
     pub fn execute(&mut self, client: &mut Client, argv: Argv<'_>) -> Flow {
-        if self.local.pause.is_transferring() {
-            self.local.pause.delay(client);
+        if self.local.pause.delay_if_transferring(client) {
             return Flow::Paused;
         }
         let begins_turn = self.turn_start_us.is_none();
@@ -407,8 +406,7 @@ impl Engine {
     /// Writes the error for a request that cannot be parsed. Returns [`Flow::Close`], or like
     /// [`Engine::execute`] [`Flow::Paused`] during a transfer of the leadership.
     pub fn protocol_error(&mut self, client: &mut Client, error: &ProtocolError) -> Flow {
-        if self.local.pause.is_transferring() {
-            self.local.pause.delay(client);
+        if self.local.pause.delay_if_transferring(client) {
             return Flow::Paused;
         }
         self.local.stats.error(b"ERR");

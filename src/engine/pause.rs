@@ -124,8 +124,16 @@ impl Pause {
         must_wait
     }
 
+    /// Returns whether the leadership is being transferred, and then makes the client wait for the end of that.
+    pub(crate) fn delay_if_transferring(&mut self, client: &Client) -> bool {
+        if self.transferring {
+            self.delay(client);
+        }
+        self.transferring
+    }
+
     /// Makes the client wait until the pause ends.
-    pub(crate) fn delay(&mut self, client: &Client) {
+    fn delay(&mut self, client: &Client) {
         if !client.session.has(SessionFlags::PAUSED) {
             client.session.set_flags(SessionFlags::PAUSED);
             self.paused_clients.push(Arc::clone(&client.session));
