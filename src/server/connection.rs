@@ -106,6 +106,7 @@ impl Connection {
     /// One turn: reads and runs requests up to the limits of a turn. The event loop sends the replies at the end of the
     /// round. Ready when the connection must close.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.turn_requests = 0;
         self.closing |= self.session().has(SessionFlags::CLOSE_AFTER_REPLY);
         if self.can_run() {
             let input = std::mem::take(&mut self.input);
@@ -330,7 +331,6 @@ impl Connection {
     /// Runs the requests at the start of `bytes`. Also returns how many bytes they took.
     fn run(&mut self, bytes: &[u8]) -> (Stopped, usize) {
         // The first request is parsed before the engine is locked: there may be no complete one.
-        self.turn_requests = 0;
         let mut skipped = 0;
         let parsed = loop {
             let Some(parsed) = self.parse(&bytes[skipped..]) else { return (Stopped::TurnLimit, skipped) };
