@@ -210,7 +210,10 @@ impl Db {
         self.remove_timer(handle);
         self.volatile -= 1;
         self.long_expiring_key_bytes -= self.long_key_bytes(handle);
-        debug_assert!(self.wheel.len() <= self.volatile, "each linked timer belongs to a key with a deadline");
+        debug_assert!(
+            self.wheel.len() + self.wall_wheel.as_ref().map_or(0, |wheel| wheel.len()) <= self.volatile,
+            "each linked timer belongs to a key with a deadline"
+        );
         self.lock_count -= usize::from(std::mem::take(&mut self.items[handle].lease).is_lock());
         debug_assert!(self.lock_count <= self.volatile, "each lock has a deadline");
         true

@@ -198,6 +198,22 @@ fn the_timer_deletes_keys_on_time_after_steps_of_the_wall_clock() {
 }
 
 #[test]
+fn flushed_database_follows_earlier_and_later_steps_of_the_wall_clock() {
+    for flush in ["FLUSHDB", "FLUSHALL ASYNC"] {
+        let mut host = Host::new();
+        host.stage.clock.step_wall_us(3_600_000_000);
+        host.request(flush);
+        host.request(&format!("SET lock a PXAT {}", host.wall_ms() + 5000));
+        host.stage.clock.step_wall_us(-2_000_000);
+        assert_eq!(host.request("PTTL lock"), 7000, "after {flush}");
+        for (seconds, keys) in [(7, 1), (1, 0)] {
+            host.run(seconds);
+            assert_eq!(host.request("DBSIZE"), keys, "after {flush}");
+        }
+    }
+}
+
+#[test]
 fn steps_of_the_wall_clock_do_not_change_the_queue_of_the_fair_recipe() {
     let run = |stage: &mut Stage, source: &str, args: &str| {
         let words = ["EVAL", source, "3", "lock", "queue", "deadlines"].into_iter().chain(args.split(' '));
