@@ -74,6 +74,37 @@ struct Queues {
     idle: Option<Waker>,
 }
 
+impl Queues {
+    /// Adds `connection` to the queue that its flags select. They are read under the lock of the queues, so that a
+    /// concurrent [`Queues::change_queue`] cannot miss the connection.
+    fn push(&mut self, connection: &Arc<RegisteredConnection>) {
+        // A killed connection counts for `maxclients` until it is served. So it must not wait for other new clients.
+        if !connection.is_new() || connection.session.has(SessionFlags::KILLED) {
+            self.runnable.push_back(Arc::clone(connection));
+        } else if connection.is_handshaking.load(Ordering::Relaxed) {
+            self.handshakes.push(Arc::clone(connection));
+        } else {
+            self.logins.push_back(Arc::clone(connection));
+        }
+    }
+
+    /// If `connection` waits among the new clients, moves it to the queue that its flags select now.
+    fn change_queue(&mut self, connection: &Arc<RegisteredConnection>) {
+        if !connection.is_runnable.load(Ordering::Relaxed) {
+            return;
+        }
+        let is_same = |other: &Arc<_>| Arc::ptr_eq(other, connection);
+        if let Some(index) = self.handshakes.iter().rposition(is_same) {
+            self.handshakes.remove(index);
+        } else if let Some(index) = self.logins.iter().rposition(is_same) {
+            self.logins.remove(index);
+        } else {
+            return;
+        }
+        self.push(connection);
+    }
+}
+
 /// Whether the journal has entries that it has not started to write.
 #[derive(Default)]
 struct UnwrittenEntries {
@@ -121,33 +152,25 @@ impl Wake for RegisteredConnection {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        let event_loop = self.shared.event_loop(self.session.thread);
-        let is_handshaking = self.is_handshaking.load(Ordering::Relaxed);
-        let must_log_in = self.must_log_in.load(Ordering::Relaxed);
-        // A killed connection counts for `maxclients` until it is served. So it must not wait for other new clients.
-        let is_killed = || self.session.has(SessionFlags::KILLED);
         if !self.is_runnable.swap(true, Ordering::AcqRel) {
-            event_loop.update(|queues| {
-                if is_handshaking && !is_killed() {
-                    queues.handshakes.push(Arc::clone(self));
-                } else if must_log_in && !is_killed() {
-                    queues.logins.push_back(Arc::clone(self));
-                } else {
-                    queues.runnable.push_back(Arc::clone(self));
-                }
-            });
-        } else if (is_handshaking || must_log_in) && is_killed() {
-            event_loop.update(|queues| {
-                queues.runnable.extend(queues.handshakes.extract_if(.., |other| Arc::ptr_eq(other, self)));
-                let login = queues.logins.iter().position(|other| Arc::ptr_eq(other, self));
-                queues.runnable.extend(login.and_then(|index| queues.logins.remove(index)));
-            });
+            self.event_loop().update(|queues| queues.push(self));
+        } else if self.is_new() && self.session.has(SessionFlags::KILLED) {
+            self.event_loop().update(|queues| queues.change_queue(self));
         }
     }
 }
 
 impl RegisteredConnection {
-    fn serve(&self) {
+    fn event_loop(&self) -> &EventLoop {
+        self.shared.event_loop(self.session.thread)
+    }
+
+    /// Whether it has not finished its handshake or its first login.
+    fn is_new(&self) -> bool {
+        self.is_handshaking.load(Ordering::Relaxed) || self.must_log_in.load(Ordering::Relaxed)
+    }
+
+    fn serve(self: &Arc<Self>) {
         // Cleared first, so that input which arrives from here on makes the connection runnable again.
         self.is_runnable.store(false, Ordering::Release);
         // Locked while another thread runs a slow script of this connection; that thread wakes it afterwards.
@@ -158,11 +181,18 @@ impl RegisteredConnection {
             *open = None;
             return;
         }
-        if self.is_handshaking.load(Ordering::Relaxed) {
-            self.is_handshaking.store(connection.link().is_handshaking(), Ordering::Relaxed);
+        if self.is_new() {
+            self.note_progress(connection.link().is_handshaking(), connection.must_log_in());
         }
-        if self.must_log_in.load(Ordering::Relaxed) {
-            self.must_log_in.store(connection.must_log_in(), Ordering::Relaxed);
+    }
+
+    /// Must be called after each turn of a new connection. If the turn has made it runnable again, it is in the queue
+    /// of a step that it may have finished. There, newer handshakes could delay it without limit.
+    fn note_progress(self: &Arc<Self>, is_handshaking: bool, must_log_in: bool) {
+        let has_ended_handshake = !is_handshaking && self.is_handshaking.swap(false, Ordering::Relaxed);
+        let has_logged_in = !must_log_in && self.must_log_in.swap(false, Ordering::Relaxed);
+        if has_ended_handshake || has_logged_in {
+            self.event_loop().update(|queues| queues.change_queue(self));
         }
     }
 }
@@ -434,6 +464,24 @@ mod tests {
         assert!(!handshakes[1].is_runnable.load(Ordering::Relaxed), "a killed connection is served at once");
         (0..998).for_each(|_| serve_round());
         assert_eq!(waiting(), 0);
+    }
+
+    /// `connect` makes the connection runnable, as a turn does that reaches its limit.
+    #[test]
+    fn connection_does_not_wait_in_the_queue_of_a_finished_step() {
+        for (was, is, expected) in [
+            ((true, true), (true, true), [0, 0, 1]),
+            ((true, true), (false, true), [0, 1, 0]),
+            ((true, true), (false, false), [1, 0, 0]),
+            ((true, false), (false, true), [1, 0, 0]),
+            ((false, true), (false, false), [1, 0, 0]),
+        ] {
+            let shared = new_shared();
+            connect(&shared, was.0, was.1).note_progress(is.0, is.1);
+            let queues = shared.event_loop(0).queues.lock();
+            let lengths = [queues.runnable.len(), queues.logins.len(), queues.handshakes.len()];
+            assert_eq!(lengths, expected, "from {was:?} to {is:?}");
+        }
     }
 
     #[test]
