@@ -2,7 +2,8 @@
 
 use crate::certificates::{Certificates, finish_handshake};
 use crate::cluster::{Cluster, SOON, ask};
-use crate::harness::{Connection, Server, command, free_port, wait_for_listener};
+use crate::harness::{Connection, Server, command, free_port, send_signal, wait_for_listener};
+use nix::sys::signal::Signal;
 use rustls::ClientConnection;
 use rustls::version::{TLS12, TLS13};
 use std::io::{Read, Write};
@@ -122,6 +123,35 @@ fn half_closed_client_gets_pending_replies() {
     rustls::Stream::new(&mut session, &mut socket).read_to_end(&mut received).expect("an orderly end");
     assert_eq!(received, b"+OK\r\n+PONG\r\n");
     assert_eq!(server.connect().ask("GET said"), "\"before\"");
+}
+
+#[test]
+fn key_updates_of_a_stranger_do_not_delay_a_login() {
+    let certificates = Certificates::new();
+    let (server, port) = start(&certificates, "no", &["--requirepass", "secret"]);
+    let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
+    socket.set_nodelay(true).expect("a TCP socket");
+    let mut session = certificates.session(None, &[&TLS13]);
+    let mut stranger = rustls::Stream::new(&mut session, &mut socket);
+    stranger.write_all(b"PING\r\n").expect("the server reads");
+    assert!(stranger.read(&mut [0; 100]).expect("the reply NOAUTH") > 0);
+    let mut client = server.connect();
+    assert!(client.ask("PING").starts_with("-NOAUTH"));
+    send_signal(server.pid(), Signal::SIGSTOP);
+    // Time for all threads to stop.
+    std::thread::sleep(Duration::from_millis(200));
+    for _ in 0..4 {
+        (0..30).for_each(|_| stranger.conn.refresh_traffic_keys().expect("TLS 1.3"));
+        stranger.write_all(b"\r\n").expect("the socket has space");
+    }
+    // The lock shows whose requests run first.
+    stranger.write_all(b"AUTH secret\r\nSET lock stranger NX\r\n").expect("the socket has space");
+    client.send_raw(b"AUTH secret\r\nSET lock client NX\r\n");
+    send_signal(server.pid(), Signal::SIGCONT);
+    assert_eq!([client.reply(), client.reply()], ["+OK", "+OK"]);
+    let mut replies = [0; 10];
+    stranger.read_exact(&mut replies).expect("the connection stays open");
+    assert_eq!(&replies, b"+OK\r\n$-1\r\n");
 }
 
 #[test]

@@ -32,6 +32,8 @@ const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
 /// Such a client also has these limits for one read and one inline request, because the parser splits words slowly.
 const UNAUTHENTICATED_READ_BYTES: usize = 4 * 1024;
 const UNAUTHENTICATED_LINE_BYTES: usize = 16 * 1024;
+/// Its limit for one read after a TLS handshake. A key update has only 27 bytes, and takes as long as several requests.
+const UNAUTHENTICATED_TLS_READ_BYTES: usize = 512;
 
 /// How often a connection reads before other connections are served.
 const READS_PER_TURN: usize = 2;
@@ -244,7 +246,11 @@ impl Connection {
     /// Reads once and runs the requests. Ready with false when the connection must close.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         READ_BUFFER.with_borrow_mut(|buffer| {
-            let bytes_max = if self.must_log_in() { UNAUTHENTICATED_READ_BYTES } else { READ_BUFFER_BYTES };
+            let bytes_max = match self.must_log_in() {
+                false => READ_BUFFER_BYTES,
+                true if self.reader.is_tls() && !self.link.is_handshaking() => UNAUTHENTICATED_TLS_READ_BYTES,
+                true => UNAUTHENTICATED_READ_BYTES,
+            };
             let count = match self.reader.poll_read(cx, buffer, bytes_max) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(0)) if self.was_backlogged && self.may_have_request && !self.is_suspended() => {

@@ -89,6 +89,10 @@ pub(super) fn has_left(error: &io::Error) -> bool {
 }
 
 impl Reader {
+    pub(super) fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(_))
+    }
+
     /// At most so many bytes were received and wait for the rest of their TLS message.
     pub(super) fn buffered_bytes(&self) -> usize {
         if let Self::Tls(reader) = self { reader.buffered_bytes } else { 0 }
