@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(super) const FILE: &str = "holdfast.lock";
 /// How much of the file is read.
 const TEXT_BYTES_MAX: u64 = 100;
-/// How often the server opens the file if it seems to be replaced. It always seems so if `stat` fails, or if the file
+/// The greatest number of attempts to lock the file. The file always appears replaced if `stat` fails, or if the file
 /// system has no stable inode numbers.
 const ATTEMPTS_MAX: usize = 10;
 
@@ -117,15 +117,15 @@ fn lock_file(dir: &Path) -> io::Result<Option<File>> {
             Err(error) => break error,
         };
         match file.try_lock() {
-            // The last owner has removed the file that was opened here: try again.
-            Ok(()) if left > 0 && !is_same(file.metadata(), path.metadata()) => {}
-            Ok(()) => {
-                write_owner(&file);
-                return Ok(Some(file));
-            }
+            Ok(()) if is_same(file.metadata(), path.metadata()) => {}
+            // The last owner has removed the file that was opened here.
+            Ok(()) if left > 0 => continue,
+            Ok(()) => warn_of_missing_lock(dir, &io::Error::other(format!("{FILE} always appears replaced"))),
             Err(TryLockError::WouldBlock) => return Err(in_use_error(dir)),
             Err(TryLockError::Error(error)) => break error,
         }
+        write_owner(&file);
+        return Ok(Some(file));
     };
     warn_of_missing_lock(dir, &error);
     Ok(None)
