@@ -124,7 +124,7 @@ impl Pause {
         must_wait
     }
 
-    /// Returns whether the leadership is being transferred, and then makes the client wait for the end of that.
+    /// During a transfer of the leadership, makes the client wait until the transfer ends, and returns true.
     pub(crate) fn delay_if_transferring(&mut self, client: &Client) -> bool {
         if self.transferring {
             self.delay(client);

@@ -32,7 +32,8 @@ const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
 /// Such a client also has these limits for one read and one inline request, because the parser splits words slowly.
 const UNAUTHENTICATED_READ_BYTES: usize = 4 * 1024;
 const UNAUTHENTICATED_LINE_BYTES: usize = 16 * 1024;
-/// Its limit for one read after a TLS handshake. A key update has only 27 bytes, and takes as long as several requests.
+/// The limit for one read from a client that has finished its TLS handshake and must log in. A TLS key update has only
+/// 27 bytes, and takes as long as several requests.
 const UNAUTHENTICATED_TLS_READ_BYTES: usize = 512;
 
 /// How often a connection reads before other connections are served.

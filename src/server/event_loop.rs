@@ -165,7 +165,7 @@ impl RegisteredConnection {
         self.shared.event_loop(self.session.thread)
     }
 
-    /// Whether it has not finished its handshake or its first login.
+    /// Whether the connection has not finished its handshake or its first login.
     fn is_new(&self) -> bool {
         self.is_handshaking.load(Ordering::Relaxed) || self.must_log_in.load(Ordering::Relaxed)
     }
@@ -186,8 +186,8 @@ impl RegisteredConnection {
         }
     }
 
-    /// Must be called after each turn of a new connection. If the turn has made it runnable again, it is in the queue
-    /// of a step that it may have finished. There, newer handshakes could delay it without limit.
+    /// Must be called after each turn of a new connection. The turn may have queued the connection among the handshakes
+    /// or logins, although it has finished its own. There, newer handshakes could delay the connection without limit.
     fn note_progress(self: &Arc<Self>, is_handshaking: bool, must_log_in: bool) {
         let has_ended_handshake = !is_handshaking && self.is_handshaking.swap(false, Ordering::Relaxed);
         let has_logged_in = !must_log_in && self.must_log_in.swap(false, Ordering::Relaxed);
@@ -468,7 +468,7 @@ mod tests {
 
     /// `connect` makes the connection runnable, as a turn does that reaches its limit.
     #[test]
-    fn connection_does_not_wait_in_the_queue_of_a_finished_step() {
+    fn connection_changes_its_queue_after_its_handshake_or_login() {
         for (was, is, expected) in [
             ((true, true), (true, true), [0, 0, 1]),
             ((true, true), (false, true), [0, 1, 0]),
