@@ -331,16 +331,17 @@ fn background_save_on_a_disk_that_hangs_delays_no_client() {
 #[test]
 fn client_that_has_not_logged_in_gets_short_turns() {
     let server = Server::start(&["--requirepass", "secret"]);
-    for requests in ["\n".repeat(100), "RESET\n".repeat(100), ("a".repeat(4000) + "\n").repeat(4)] {
+    let floods = ["\n".repeat(100), "RESET\n".repeat(100), ("a".repeat(4000) + "\n").repeat(4)];
+    // Each flood has its own lock, because the requests of the previous stranger may still run.
+    for (lock, requests) in floods.into_iter().enumerate() {
         let [mut stranger, mut holder] = [(); 2].map(|()| server.connect());
         assert!(stranger.ask("PING").starts_with("-NOAUTH"));
         assert_eq!(holder.ask("AUTH secret"), "+OK");
-        holder.ask("DEL lock");
         // So that the server finds the requests of both, those of the stranger first.
         send_signal(server.pid(), Signal::SIGSTOP);
         std::thread::sleep(Duration::from_millis(100));
-        stranger.send_raw((requests + "AUTH secret\nSET lock stranger NX\n").as_bytes());
-        holder.send("SET lock holder NX");
+        stranger.send_raw(format!("{requests}AUTH secret\nSET {lock} stranger NX\n").as_bytes());
+        holder.send(&format!("SET {lock} holder NX"));
         send_signal(server.pid(), Signal::SIGCONT);
         assert_eq!(holder.reply(), "+OK");
     }
