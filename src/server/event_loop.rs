@@ -27,8 +27,10 @@ use std::time::Duration;
 /// first replies of a thousand requests do not wait for the last one.
 const CONNECTIONS_PER_ROUND: usize = 64;
 const ROUND_US: i64 = 1_000;
-/// The longest time that a round spends on logins. It can spend as much on TLS handshakes.
+/// The longest time that a round spends on each queue of new clients.
 const NEW_CLIENTS_US_MAX: i64 = 5_000;
+/// A client with the password needs fewer turns than this for its login, unless it sends a long pipeline over TLS.
+const LOGIN_TURNS: u32 = 4;
 /// Connections served between two reads of the clock.
 const CONNECTIONS_PER_CLOCK_READ: usize = 8;
 /// Sessions that are sent their messages in one round.
@@ -62,6 +64,9 @@ struct Queues {
     /// Connections whose client must log in, in order of arrival. In `runnable`, thousands of clients without the
     /// password could delay the renewal of a lease for seconds.
     logins: VecDeque<Arc<RegisteredConnection>>,
+    /// Like `logins`, for clients that have not logged in during [`LOGIN_TURNS`]. In `logins`, thousands of them could
+    /// delay a holder that reconnects until its lease ends.
+    slow_logins: VecDeque<Arc<RegisteredConnection>>,
     /// Connections whose TLS handshake continues; the newest is served first. A step can take a millisecond. In
     /// `runnable`, a thousand clients that reconnect at once would delay all others for seconds.
     handshakes: Vec<Arc<RegisteredConnection>>,
@@ -83,8 +88,10 @@ impl Queues {
             self.runnable.push_back(Arc::clone(connection));
         } else if connection.is_handshaking.load(Ordering::Relaxed) {
             self.handshakes.push(Arc::clone(connection));
-        } else {
+        } else if connection.login_turns.load(Ordering::Relaxed) < LOGIN_TURNS {
             self.logins.push_back(Arc::clone(connection));
+        } else {
+            self.slow_logins.push_back(Arc::clone(connection));
         }
     }
 
@@ -98,10 +105,16 @@ impl Queues {
             self.handshakes.remove(index);
         } else if let Some(index) = self.logins.iter().rposition(is_same) {
             self.logins.remove(index);
+        } else if let Some(index) = self.slow_logins.iter().rposition(is_same) {
+            self.slow_logins.remove(index);
         } else {
             return;
         }
         self.push(connection);
+    }
+
+    fn has_connections(&self) -> bool {
+        self.runnable.len() + self.logins.len() + self.slow_logins.len() + self.handshakes.len() > 0
     }
 }
 
@@ -130,12 +143,14 @@ impl UnwrittenEntries {
 struct RegisteredConnection {
     shared: Arc<Shared>,
     session: Arc<Session>,
-    /// Whether it is in [`Queues::runnable`], [`Queues::logins`] or [`Queues::handshakes`].
+    /// Whether it is in one of the [`Queues`].
     is_runnable: AtomicBool,
     /// Whether its client has had to log in after each of its turns.
     must_log_in: AtomicBool,
     /// Whether its TLS handshake has not finished.
     is_handshaking: AtomicBool,
+    /// How many turns it has had between its handshake and its login.
+    login_turns: AtomicU32,
     /// `None` once closed.
     open: Mutex<Option<OpenConnection>>,
 }
@@ -189,6 +204,7 @@ impl RegisteredConnection {
     /// Must be called after each turn of a new connection. The turn may have queued the connection among the handshakes
     /// or logins, although it has finished its own. There, newer handshakes could delay the connection without limit.
     fn note_progress(self: &Arc<Self>, is_handshaking: bool, must_log_in: bool) {
+        self.login_turns.fetch_add(u32::from(!is_handshaking), Ordering::Relaxed);
         let has_ended_handshake = !is_handshaking && self.is_handshaking.swap(false, Ordering::Relaxed);
         let has_logged_in = !must_log_in && self.must_log_in.swap(false, Ordering::Relaxed);
         if has_ended_handshake || has_logged_in {
@@ -206,6 +222,7 @@ pub(super) fn register(shared: &Arc<Shared>, connection: Connection) {
         is_runnable: AtomicBool::new(false),
         must_log_in: AtomicBool::new(connection.must_log_in()),
         is_handshaking: AtomicBool::new(link.is_handshaking()),
+        login_turns: AtomicU32::new(0),
         open: Mutex::new(None),
     });
     let waker = Waker::from(Arc::clone(&registered));
@@ -266,8 +283,7 @@ impl EventLoop {
         self.send(shared, start_us);
         let mut queues = self.queues.lock();
         let write = queues.unwritten.since_us.is_some() && queues.unwritten.take_due(shared.clock.now_us());
-        let served_all = queues.runnable.is_empty() && queues.logins.is_empty() && queues.handshakes.is_empty();
-        let done = served_all && queues.messages.is_empty() && queues.unwritten.since_us.is_none();
+        let done = !queues.has_connections() && queues.messages.is_empty() && queues.unwritten.since_us.is_none();
         // Compared under the lock, because a new task may have set its own waker.
         if done && self.current_task.load(Ordering::Relaxed) == task {
             queues.idle = Some(cx.waker().clone());
@@ -293,6 +309,8 @@ impl EventLoop {
                 break;
             }
         }
+        // Each queue gets at least as much time as the one before.
+        self.serve_new_clients(shared, task, start_us, |queues| queues.slow_logins.pop_front())?;
         self.serve_new_clients(shared, task, start_us, |queues| queues.logins.pop_front())?;
         self.serve_new_clients(shared, task, start_us, |queues| queues.handshakes.pop())
     }
@@ -426,6 +444,7 @@ mod tests {
             is_runnable: AtomicBool::new(false),
             must_log_in: AtomicBool::new(must_log_in),
             is_handshaking: AtomicBool::new(is_handshaking),
+            login_turns: AtomicU32::new(0),
             open: Mutex::new(None),
         });
         connection.wake_by_ref();
@@ -445,6 +464,24 @@ mod tests {
         logins[999].wake_by_ref();
         assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         assert!(!logins[999].is_runnable.load(Ordering::Relaxed), "a killed connection is served at once");
+    }
+
+    #[test]
+    fn clients_that_never_log_in_do_not_delay_a_login() {
+        let shared = new_shared();
+        let mut serving = pin!(serve(Arc::clone(&shared), 0, 0));
+        let mut serve_round = || assert!(serving.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let strangers: Vec<_> = (0..100).map(|_| connect(&shared, false, true)).collect();
+        for stranger in strangers.iter().cycle().take(100 * LOGIN_TURNS as usize) {
+            serve_round();
+            stranger.note_progress(false, true);
+            stranger.wake_by_ref();
+        }
+        let login = connect(&shared, false, true);
+        serve_round();
+        assert!(!login.is_runnable.load(Ordering::Relaxed));
+        (0..100).for_each(|_| serve_round());
+        assert!(strangers.iter().all(|it| !it.is_runnable.load(Ordering::Relaxed)), "each gets its turn");
     }
 
     #[test]
