@@ -1,9 +1,10 @@
 //! Two servers cannot use one directory.
 
+use crate::full_disk::SmallDisk;
 use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal};
 use nix::sys::signal::Signal;
 use std::os::unix::fs::symlink;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -165,4 +166,42 @@ fn directory_changes_only_to_one_without_a_server() {
     let reply = client.ask(&format!("CONFIG SET dir {b}"));
     assert!(reply.ends_with("the log cannot be moved while appendonly is yes"), "{reply}");
     assert_eq!(client.ask(&format!("CONFIG SET dir {b} appendonly no")), "+OK");
+}
+
+/// All writes to this disk wait until the value is dropped.
+struct FrozenDisk<'a>(&'a SmallDisk);
+
+impl<'a> FrozenDisk<'a> {
+    fn new(disk: &'a SmallDisk) -> Self {
+        assert!(Command::new("fsfreeze").args(["--freeze", disk.0.text()]).status().expect("fsfreeze").success());
+        Self(disk)
+    }
+}
+
+impl Drop for FrozenDisk<'_> {
+    fn drop(&mut self) {
+        Command::new("fsfreeze").args(["--unfreeze", self.0.0.text()]).status().expect("fsfreeze");
+    }
+}
+
+#[test]
+fn locks_are_renewed_while_the_lock_file_waits_for_a_frozen_disk() {
+    let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q", 16) else { return };
+    let dir = disk.0.text();
+    let (on, off) = ("CONFIG SET save \"900 1\"", "CONFIG SET save \"\"");
+    for (save, first_request) in [("", on), ("900 1", off), ("", "BGSAVE")] {
+        let server = Server::start(&["--dir", dir, "--save", save]);
+        let mut client = server.connect();
+        assert_eq!(client.ask("SET lock a PX 30000"), "+OK");
+        let frozen = FrozenDisk::new(&disk);
+        for request in [first_request].into_iter().chain([off, on].repeat(100)) {
+            assert!(client.ask(request).starts_with('+'), "{request}");
+        }
+        assert_eq!(client.ask("PEXPIRE lock 30000"), ":1");
+        assert!(refusal(&["--dir", dir, "--save", "900 1"]).contains("is in use by another holdfast server"));
+        drop(frozen);
+        // With save points, FLUSHALL saves, even during a BGSAVE.
+        assert_eq!(client.ask("FLUSHALL"), "+OK");
+        assert!(refusal(&["--dir", dir, "--save", "900 1"]).contains(&format!("pid {} on", server.pid())));
+    }
 }

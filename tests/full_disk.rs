@@ -33,7 +33,7 @@ impl SmallDisk {
 
     /// A file system of `megabytes` in a file, which the command `mkfs` makes. `None` if this machine cannot make one.
     /// The test is then skipped.
-    fn in_file(mkfs: &str, megabytes: u32) -> Option<Self> {
+    pub(crate) fn in_file(mkfs: &str, megabytes: u32) -> Option<Self> {
         let place = Scratch::new(&format!("image-{megabytes}"));
         let script = format!("truncate -s {megabytes}M image && {mkfs} image && mount -o loop image .");
         let made = Command::new("sh").args(["-c", &script]).current_dir(place.path()).output().expect("a shell");

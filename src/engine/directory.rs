@@ -4,8 +4,11 @@
 //! and, if the file system supports it, between machines. The kernel releases it when the process ends, even after a
 //! crash. Someone can delete the file, so the server also locks the directory itself, which works on one machine only.
 //! redis-server does not use these locks.
+//!
+//! Creating and removing the file waits for the disk, which may hang. So the engine locks only the directory itself,
+//! and leaves the file to another thread. A thread must call [`DirectoryGuard::lock_files`] before it writes data.
 
-use super::Engine;
+use super::{Engine, Environment};
 use crate::config::Config;
 use parking_lot::Mutex;
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
@@ -13,6 +16,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::mpsc::channel;
 
 /// Contains the pid and the host name of the owner. After a crash the file remains, but it is not locked.
 pub(super) const FILE: &str = "holdfast.lock";
@@ -24,18 +28,61 @@ const ATTEMPTS_MAX: usize = 10;
 
 /// A lock on one directory, released when dropped.
 struct DirectoryLock {
-    path: PathBuf,
-    /// `None` if the server cannot create the file, for example on a full disk.
-    file: Option<File>,
+    /// The thread that holds the mutex may wait for the disk.
+    file: Arc<Mutex<LockFile>>,
     directory: File,
 }
 
-impl Drop for DirectoryLock {
-    fn drop(&mut self) {
-        if self.file.as_ref().is_some_and(|file| is_same(file.metadata(), self.path.metadata())) {
-            // After an error the file remains, and the next owner locks it again.
-            let _ = std::fs::remove_file(&self.path);
+impl DirectoryLock {
+    /// Lets another thread unlock the lock file. Returns false if that is not complete, because the disk is slow.
+    fn try_unlock_file(&self, env: &dyn Environment) -> bool {
+        if let Some(mut file) = self.file.try_lock_arc().filter(|file| !file.is_unlocked()) {
+            env.run_disk_access(Box::new(move || file.unlock()));
         }
+        self.file.try_lock().is_some_and(|file| file.is_unlocked())
+    }
+}
+
+/// The lock file of a directory, unlocked when dropped.
+struct LockFile {
+    dir: PathBuf,
+    state: FileState,
+}
+
+enum FileState {
+    Unlocked,
+    Locked(File),
+    /// The server cannot create or lock the file, for example on a full disk, and continues without it.
+    Unavailable,
+}
+
+impl LockFile {
+    fn is_unlocked(&self) -> bool {
+        matches!(self.state, FileState::Unlocked)
+    }
+
+    fn lock(&mut self) -> io::Result<()> {
+        if self.is_unlocked() {
+            self.state = lock_file(&self.dir)?.map_or(FileState::Unavailable, FileState::Locked);
+        }
+        Ok(())
+    }
+
+    /// Removes and unlocks the file.
+    fn unlock(&mut self) {
+        let path = self.dir.join(FILE);
+        if let FileState::Locked(file) = std::mem::replace(&mut self.state, FileState::Unlocked)
+            && is_same(file.metadata(), path.metadata())
+        {
+            // After an error the file remains, and the next owner locks it again.
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
+impl Drop for LockFile {
+    fn drop(&mut self) {
+        self.unlock();
     }
 }
 
@@ -47,8 +94,31 @@ pub struct DirectoryGuard {
     pub(super) log: Arc<Mutex<()>>,
 }
 
+impl DirectoryGuard {
+    /// Locks the lock files that are not locked yet. Waits for the disk.
+    ///
+    /// # Errors
+    /// As [`DirectoryLocks::lock_for`], or a lock file exists and cannot be opened.
+    pub fn lock_files(&self) -> io::Result<()> {
+        self.locks.iter().try_for_each(|lock| lock.file.lock().lock())
+    }
+
+    /// Like [`DirectoryGuard::lock_files`], but succeeds without waiting any longer if the disk is slow.
+    pub(super) fn try_lock_files(&self, env: &dyn Environment) -> io::Result<()> {
+        // A file whose mutex is locked has a thread already.
+        let files = self.locks.iter().filter_map(|lock| lock.file.try_lock_arc());
+        for mut file in files.filter(|file| file.is_unlocked()) {
+            let (sender, result) = channel();
+            // `send` fails if the engine has stopped waiting.
+            env.run_disk_access(Box::new(move || drop(sender.send(file.lock()))));
+            result.try_recv().unwrap_or(Ok(()))?;
+        }
+        Ok(())
+    }
+}
+
 /// All directory locks of this process, so that it can lock the same directory twice.
-/// [`DirectoryLocks::release_unused`] releases locks without a guard.
+/// [`Engine::release_unused_directories`] releases locks without a guard.
 #[derive(Default)]
 pub struct DirectoryLocks {
     locks: Vec<Arc<DirectoryLock>>,
@@ -68,14 +138,17 @@ impl DirectoryLocks {
         }
         if config.appendonly {
             let log = config.log_dir();
-            // If this fails, opening the log reports the error.
-            let _ = std::fs::create_dir_all(&log);
+            // On a frozen file system, creating a directory waits even if it exists.
+            if !log.is_dir() {
+                // If this fails, opening the log reports the error.
+                let _ = std::fs::create_dir_all(&log);
+            }
             guard.locks.append(&mut self.lock(&log)?.locks);
         }
         Ok(guard)
     }
 
-    /// Locks `dir`. If the file system does not support locks or is read-only, logs a warning and continues.
+    /// Locks `dir` itself, but not its lock file. If `dir` cannot be opened, logs a warning and continues.
     ///
     /// # Errors
     /// As [`DirectoryLocks::lock_for`].
@@ -90,18 +163,14 @@ impl DirectoryLocks {
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
             return Err(in_use_error(dir));
         }
-        let lock = Arc::new(DirectoryLock { path: dir.join(FILE), file: lock_file(dir)?, directory });
+        let file = Arc::new(Mutex::new(LockFile { dir: dir.to_owned(), state: FileState::Unlocked }));
+        let lock = Arc::new(DirectoryLock { file, directory });
         self.locks.push(Arc::clone(&lock));
         Ok(self.guard(vec![lock]))
     }
 
     fn guard(&self, locks: Vec<Arc<DirectoryLock>>) -> DirectoryGuard {
         DirectoryGuard { locks, log: Arc::clone(&self.log) }
-    }
-
-    /// Releases the locks whose guards are all dropped.
-    pub fn release_unused(&mut self) {
-        self.locks.retain(|lock| Arc::strong_count(lock) > 1);
     }
 }
 
@@ -176,14 +245,46 @@ impl Engine {
     /// # Errors
     /// As [`DirectoryLocks::lock_for`]; the previous locks stay.
     pub(crate) fn lock_directories(&mut self) -> io::Result<()> {
-        self.local.directory_guard = self.local.directory_locks.lock_for(&self.local.config)?;
+        let guard = self.local.directory_locks.lock_for(&self.local.config)?;
+        guard.try_lock_files(&*self.local.env)?;
+        self.local.directory_guard = guard;
         Ok(())
+    }
+
+    /// Releases the locks whose guards are all dropped. If the disk is slow, a later call completes that.
+    pub(crate) fn release_unused_directories(&mut self) {
+        let env = &*self.local.env;
+        self.local.directory_locks.locks.retain(|lock| Arc::strong_count(lock) > 1 || !lock.try_unlock_file(env));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::transcript::{Scratch, Stage};
+
+    /// The engine stops waiting before it has a result.
+    struct SlowDisk;
+
+    impl Environment for SlowDisk {
+        fn run_disk_access(&self, _: Box<dyn FnOnce() + Send>) {}
+    }
+
+    #[test]
+    fn server_with_a_slow_disk_does_not_write_to_the_directory_of_another_machine() {
+        let dir = Scratch::new();
+        // A server on another machine locks only the file.
+        let _file = lock_file(dir.path()).expect("it is free");
+        let mut stage = Stage::with_options(&["--dir", dir.text()]);
+        stage.play("A: BGSAVE\nA~ -ERR .* is in use .*\nA: CONFIG SET save \"900 1\"\nA~ -ERR .* is in use .*");
+        stage.engine.local.env = Arc::new(SlowDisk);
+        stage.play("A: SAVE\nA~ -ERR .* is in use .*\nA: BGSAVE\nA~ .*started\nA: CONFIG SET appendonly yes");
+        while stage.engine.running_snapshot().is_some() || stage.engine.local.log_start.is_some() {
+            stage.advance(1);
+        }
+        stage.play("A~ -ERR Unable to turn on AOF.*");
+        assert!(!dir.path().join("dump.rdb").exists());
+    }
 
     fn files(dir: &Scratch) -> usize {
         std::fs::read_dir(dir.path()).expect("a directory").count()

@@ -8,7 +8,9 @@ use super::directory::{DirectoryGuard, FILE as LOCK_FILE};
 use super::saving::Purpose;
 use crate::command::{CommandError, Flags, Group, Spec, args};
 use crate::config::{Config, Fsync};
-use crate::journal::{Callback, FsyncPolicy, Journal, Membership, Memory, Wal, WalOptions, WalReader, WriteClass};
+use crate::journal::{
+    Callback, FsyncPolicy, Journal, Membership, Memory, Wal, WalError, WalOptions, WalReader, WriteClass,
+};
 use crate::reply::Sink;
 use crate::time::{Deadline, LoggedTime, Millis};
 use std::fs::DirEntry;
@@ -202,7 +204,16 @@ pub(super) fn open_log(
     let (fsync, repair, other_data) = (fsync_policy(config.appendfsync), config.repair, term > 0);
     let options = WalOptions { fsync, repair, other_data, replaces_deleted, ..Default::default() };
     let (dir, access) = (config.log_dir(), guard.log.lock_arc());
-    let mut log = Wal::open(&dir, &options, term).map_err(|error| format!("{}: {error}", dir.display()))?;
+    guard.lock_files().map_err(|error| error.to_string())?;
+    let opened = match Wal::open(&dir, &options, term) {
+        // The new log replaces the old one, so damage must not keep the data of the server from the disk.
+        Err(WalError::Corrupt { .. } | WalError::Missing { .. }) if other_data => {
+            tracing::warn!("The old log in {} is damaged. The server replaces it", dir.display());
+            Wal::open(&dir, &WalOptions { replaces_deleted: true, ..options }, term)
+        }
+        opened => opened,
+    };
+    let mut log = opened.map_err(|error| format!("{}: {error}", dir.display()))?;
     log.keep((access, guard.clone()));
     Ok(log)
 }
@@ -481,7 +492,7 @@ impl Engine {
         self.journal.close()?;
         self.journal = Box::new(Memory::refusing(self.journal.last().term, "the server ends".to_owned()));
         self.local.directory_guard = DirectoryGuard::default();
-        self.local.directory_locks.release_unused();
+        self.release_unused_directories();
         Ok(())
     }
 }

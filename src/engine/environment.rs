@@ -31,6 +31,12 @@ pub trait Environment: Send + Sync {
         std::thread::Builder::new().spawn(work).map(drop)
     }
 
+    /// Runs a short access to the disk on a new thread, and waits a limited time for its end, because the disk may
+    /// hang. Drops the work if the system cannot start a thread.
+    fn run_disk_access(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
+
     /// Applies changed ports, addresses or TLS settings to the listening sockets. With `renew_tls`, reads certificates
     /// and keys again. Open connections stay open.
     ///

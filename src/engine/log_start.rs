@@ -117,7 +117,7 @@ impl Engine {
         }
         // If this fails, the log cannot be started, which reports the error.
         let _ = std::fs::create_dir_all(self.local.config.log_dir());
-        match self.lock_directories() {
+        match self.lock_directories().and_then(|()| self.local.directory_guard.lock_files()) {
             Ok(()) => {
                 self.local.pause.replacing_log_since = Some(self.replica.now);
                 self.start_log();
@@ -230,7 +230,7 @@ impl Engine {
         tracing::warn!("The log cannot be started, so appendonly is no again: {error}");
         self.drop_log(None);
         self.local.config.set(&[(b"appendonly", b"no")], false).expect("a value of the setting");
-        // This cannot fail: it locks no further directory, and releases the one of the log.
+        // Releases the directory of the log. If this fails, the next save reports the error.
         let _ = self.lock_directories();
         self.apply_config();
         let text = "ERR Unable to turn on AOF, so appendonly is no again. Check server logs.";

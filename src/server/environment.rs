@@ -7,9 +7,13 @@ use crate::engine::{Environment, ListenError, MigrateBatch, MigrateReply};
 use crate::keyspace::Garbage;
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::Builder;
+use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
+
+/// How long all clients wait for [`Environment::run_disk_access`].
+const DISK_WAIT_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct ServerProcess {
     pub(super) listeners: Arc<ListenerHandle>,
@@ -58,6 +62,18 @@ impl Environment for ServerProcess {
 
     fn run_in_background(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
         Builder::new().name("background".to_owned()).spawn(work).map(drop)
+    }
+
+    fn run_disk_access(&self, work: Box<dyn FnOnce() + Send>) {
+        let (running, ended) = channel::<()>();
+        // If the thread cannot start, `running` is dropped, too.
+        let _ = self.run_in_background(Box::new(move || {
+            work();
+            drop(running);
+        }));
+        if ended.recv_timeout(DISK_WAIT_MAX) == Err(RecvTimeoutError::Timeout) {
+            tracing::warn!(limited = true, "The disk has not answered within {DISK_WAIT_MAX:?}; the server continues");
+        }
     }
 
     fn listen(&self, config: &Config, renew_tls: bool) -> Result<(), ListenError> {

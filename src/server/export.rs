@@ -26,7 +26,8 @@ pub fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
     let mut engine = loaded?;
     // Only `dir` is locked, because a server may use the other directory.
     let written = std::fs::create_dir_all(dir).and_then(|()| {
-        let _guard = DirectoryLocks::default().lock(dir)?;
+        let guard = DirectoryLocks::default().lock(dir)?;
+        guard.lock_files()?;
         engine.export_aof(dir)
     });
     written.map_err(|error| StartError::Other(format!("Cannot write {}: {error}", dir.display())))

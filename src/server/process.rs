@@ -88,8 +88,8 @@ pub(super) fn raise_file_limit(config: &mut Config) -> Result<(), StartError> {
 /// Locks the directories that a server with these settings writes to.
 pub(super) fn lock_directories(config: &Config) -> Result<(DirectoryLocks, DirectoryGuard), StartError> {
     let mut locks = DirectoryLocks::default();
-    let guard = locks.lock_for(config).map_err(|error| StartError::Other(error.to_string()))?;
-    Ok((locks, guard))
+    let guard = locks.lock_for(config).and_then(|guard| guard.lock_files().map(|()| guard));
+    Ok((locks, guard.map_err(|error| StartError::Other(error.to_string()))?))
 }
 
 /// Makes the kernel allocate the table of open files in its final size. Otherwise the kernel doubles the table whenever

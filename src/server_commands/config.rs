@@ -104,11 +104,11 @@ fn set(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             let _ = std::env::set_current_dir(&before.dir);
         }
         (cx.engine.local.config, cx.engine.local.directory_guard) = (before, guard);
-        cx.engine.local.directory_locks.release_unused();
+        cx.engine.release_unused_directories();
         return Err(command_error(error));
     }
     drop(guard);
-    cx.engine.local.directory_locks.release_unused();
+    cx.engine.release_unused_directories();
     cx.engine.apply_config();
     cx.engine.store_settings(&pairs.iter().map(|(name, _)| *name).collect::<Vec<_>>());
     if cx.engine.local.log_start.is_some() && pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"appendonly")) {

@@ -439,3 +439,24 @@ fn loss_right_after_the_first_snapshot_ends_the_start_of_the_log() {
     assert!(stage.engine.recover_if_lost());
     assert!(stage.engine.local.log_start.is_none(), "the server would refuse to shut down");
 }
+
+#[test]
+fn damaged_old_log_is_replaced() {
+    for suffix in [".log", ".snapshot", ".manifest"] {
+        for is_removed in [false, true] {
+            let dir = Scratch::new();
+            let mut stage = Stage::with_options(&["--dir", dir.text()]);
+            stage.play("A: SET first a\nA= +OK\nA: CONFIG SET appendonly yes");
+            stage.finish_log_start();
+            stage.play("A= +OK\nB: SET second b\nC: CONFIG SET appendonly no");
+            let files = std::fs::read_dir(dir.path().join("appendonlydir")).expect("a log").flatten();
+            for path in files.map(|file| file.path()).filter(|path| path.to_string_lossy().ends_with(suffix)) {
+                if is_removed { std::fs::remove_file(path) } else { std::fs::write(path, [7; 100]) }.expect("a file");
+            }
+            stage.play("A: SET third c\nA= +OK\nA: CONFIG SET appendonly yes");
+            stage.finish_log_start();
+            stage.play("A= +OK");
+            assert_eq!(recovered(&dir), stage.engine.replica.state, "{suffix}, removed: {is_removed}");
+        }
+    }
+}

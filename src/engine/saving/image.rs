@@ -203,7 +203,7 @@ impl Engine {
         self.cancel_background_save();
         self.local.saves.count += 1;
         let written = self.write_image();
-        self.local.directory_locks.release_unused();
+        self.release_unused_directories();
         match written {
             Ok(()) => {
                 tracing::info!("DB saved on disk");
@@ -228,7 +228,8 @@ impl Engine {
     }
 
     fn write_image(&mut self) -> io::Result<()> {
-        let _guard = self.local.directory_locks.lock(&self.local.config.dir)?;
+        let guard = self.local.directory_locks.lock(&self.local.config.dir)?;
+        guard.lock_files()?;
         let (config, offset_ms) = (&self.local.config, self.replica.state.wall_offset_ms());
         let temporary = config.dir.join(unfinished_image());
         let mut image = ImageFile::create(&image_path(config), temporary, image_options(config), offset_ms)?;
@@ -276,10 +277,8 @@ impl Engine {
         self.local.stats.background_jobs += 1;
         let guard = self.local.directory_locks.lock(&self.local.config.dir);
         let started = guard.and_then(|guard| {
-            let write_locked = move |stream| {
-                let _guard = guard;
-                write(stream)
-            };
+            guard.try_lock_files(&*self.local.env)?;
+            let write_locked = move |stream| guard.lock_files().and_then(|()| write(stream));
             self.begin_snapshot(Purpose::Image, Box::new(write_locked))
         });
         match &started {

@@ -140,7 +140,8 @@ impl Contents {
             };
         }
         let newest = segments.last().copied().unwrap_or(expected + 1);
-        missing(newest, format!("is missing or too short: the log had {expected} records, and {} are left", end.last))
+        let text = format!("is missing or too short: the log had {expected} records, and {} are left", end.reached);
+        missing(newest, text)
     }
 }
 

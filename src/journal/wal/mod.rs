@@ -122,7 +122,8 @@ pub struct WalOptions {
     /// The server has other data than the log: appended records count once a snapshot of these data is finished. Until
     /// then a restart uses the earlier contents of the log, and no reply waits for the appended records.
     pub other_data: bool,
-    /// With `other_data`: files of the log were deleted. The server repairs the rest, and marks it as incomplete.
+    /// With `other_data`: files of the log were deleted or damaged. The server repairs the rest, and marks it as
+    /// incomplete.
     pub replaces_deleted: bool,
 }
 
