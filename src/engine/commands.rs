@@ -104,6 +104,8 @@ pub(crate) enum Function {
 /// One command or subcommand in the table.
 pub(crate) struct Row {
     pub(crate) spec: &'static Spec,
+    /// A copy of the flags of `spec`, because each call checks them many times.
+    flags: command::Flags,
     pub(crate) function: Function,
     /// The index of the command in statistics and in the ACL catalog.
     pub(crate) id: usize,
@@ -217,7 +219,8 @@ impl Commands {
         let id = self.names.len();
         self.names.push(full_name);
         let subcommands = command.subcommands.iter().map(|sub| self.row(sub, Some(name), kind)).collect();
-        Row { spec: &command.spec, function: kind(command.run), id, full_name, is_renamed: false, subcommands }
+        let (spec, function) = (&command.spec, kind(command.run));
+        Row { spec, flags: spec.flags, function, id, full_name, is_renamed: false, subcommands }
     }
 
     /// The top-level command with this name, in upper or lower case.
@@ -308,7 +311,7 @@ impl Row {
     }
 
     pub(crate) fn is(&self, flags: command::Flags) -> bool {
-        self.spec.flags.intersects(flags)
+        self.flags.intersects(flags)
     }
 
     /// All ACL categories. A command that only has subcommands is not in the category of its group (Redis 7.0).

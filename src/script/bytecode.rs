@@ -17,7 +17,7 @@ const EQ: u32 = 23;
 const FIRST_CONSTANT: u32 = 256;
 /// Globals that do not change a table that a script passes to them, and that do not lead to the table of globals or to
 /// code that the compiler has not seen. `error` adds fields to its argument.
-const HARMLESS: &[&[u8]] = &[b"redis", b"tonumber", b"tostring", b"type", b"math", b"string"];
+const HARMLESS: &[&[u8]] = &[b"tonumber", b"tostring", b"type", b"math", b"string"];
 const HEADER_LEN: usize = 12;
 
 /// Longer bytecode is not inspected. It repeats the name of a variable for each function that uses the variable.
@@ -35,11 +35,13 @@ unsafe extern "C-unwind" fn collect(_: *mut lua_State, piece: *const c_void, len
 }
 
 /// What a Lua function does, with the functions inside it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Behaviour {
     pub(super) assigns_global: bool,
     /// It may change a table, compare two, or do more with `KEYS` and `ARGV` than read single items.
     pub(super) may_change_table: bool,
+    /// It does more with `redis` than read fields.
+    pub(super) uses_redis_as_value: bool,
 }
 
 /// Inspects the function on top of the stack. Assumes the worst if its bytecode cannot be read.
@@ -51,9 +53,9 @@ pub(super) unsafe fn inspect(l: *mut lua_State) -> Behaviour {
     // SAFETY: lua_dump calls `collect` with this buffer only, and allocates nothing.
     let is_complete = unsafe { ffi::lua_dump_(l, collect, (&raw mut code).cast()) } == 0;
     let mut reader = Reader { rest: code.get(HEADER_LEN..).unwrap_or_default() };
-    let mut behaviour = Behaviour { assigns_global: false, may_change_table: false };
+    let mut behaviour = Behaviour::default();
     if !is_complete || reader.read_function(&mut behaviour).is_none() {
-        behaviour = Behaviour { assigns_global: true, may_change_table: true };
+        behaviour = Behaviour { assigns_global: true, may_change_table: true, uses_redis_as_value: true };
     }
     behaviour
 }
@@ -86,15 +88,18 @@ impl Instruction {
     }
 }
 
-/// Whether the code at `at`, which reads a global, gets only an item of `KEYS` or `ARGV`, or something harmless: the
-/// next instruction replaces the table by one of its items.
-fn reads_item(code: &[Instruction], at: usize, constants: &[&[u8]]) -> bool {
-    let name = constants.get(code[at].bx()).copied().unwrap_or_default();
-    let register = code[at].a();
-    let is_replaced = |next: &Instruction| next.opcode() == GET_TABLE && next.a() == register && next.b() == register;
-    match name {
-        b"KEYS" | b"ARGV" => code.get(at + 1).is_some_and(is_replaced),
-        _ => HARMLESS.contains(&name),
+impl Behaviour {
+    /// Adds what the instruction at `at` does, which reads a global.
+    fn add_global_read(&mut self, code: &[Instruction], at: usize, constants: &[&[u8]]) {
+        let register = code[at].a();
+        let replaces_by_item =
+            |next: &Instruction| next.opcode() == GET_TABLE && next.a() == register && next.b() == register;
+        let reads_item = code.get(at + 1).is_some_and(replaces_by_item);
+        match constants.get(code[at].bx()).copied().unwrap_or_default() {
+            b"KEYS" | b"ARGV" => self.may_change_table |= !reads_item,
+            b"redis" => self.uses_redis_as_value |= !reads_item,
+            name => self.may_change_table |= !HARMLESS.contains(&name),
+        }
     }
 }
 
@@ -140,12 +145,13 @@ impl<'a> Reader<'a> {
             });
         }
         for (at, instruction) in code.iter().enumerate() {
-            behaviour.assigns_global |= instruction.opcode() == SET_GLOBAL;
-            behaviour.may_change_table |= match instruction.opcode() {
-                GET_GLOBAL => !reads_item(&code, at, &constants),
-                EQ => instruction.b().max(instruction.c()) < FIRST_CONSTANT,
-                opcode => opcode == SET_TABLE,
-            };
+            match instruction.opcode() {
+                GET_GLOBAL => behaviour.add_global_read(&code, at, &constants),
+                SET_GLOBAL => behaviour.assigns_global = true,
+                SET_TABLE => behaviour.may_change_table = true,
+                EQ => behaviour.may_change_table |= instruction.b().max(instruction.c()) < FIRST_CONSTANT,
+                _ => {}
+            }
         }
         for _ in 0..self.count()? {
             self.read_function(behaviour)?;

@@ -10,8 +10,9 @@ use std::ptr;
 
 use mlua::ffi::{self, lua_State};
 
+use super::compile::compile_text;
 use super::stack::{bytes, push, set_field};
-use super::vm::{ARGV, ENVIRONMENT_METATABLE, KEYS, REDIS, set_arguments};
+use super::vm::{ARGV, ENVIRONMENT_METATABLE, KEYS, REDIS, SCRIPT_NAME, set_arguments};
 
 /// With more or longer arguments, a run gets new tables, which do not stay.
 const KEPT_ITEMS_MAX: usize = 32;
@@ -28,6 +29,29 @@ pub(super) struct Environment {
 /// Whether the arguments may stay after a run.
 fn are_small(items: &[&[u8]]) -> bool {
     items.len() <= KEPT_ITEMS_MAX && items.iter().map(|item| item.len()).sum::<usize>() <= KEPT_BYTES_MAX
+}
+
+/// Replaces the function on top, which was compiled from `source`, by one that looks up `redis`, `KEYS` and `ARGV` only
+/// once in each run. The script may only read items of these tables, because an error would call them locals.
+///
+/// # Safety
+/// As [`Environment::new`].
+pub(super) unsafe fn compile_with_locals(l: *mut lua_State, source: &[u8]) {
+    /// Has no line break, so that errors keep their line numbers.
+    const LOCALS: &[u8] = b"local redis, KEYS, ARGV = redis, KEYS, ARGV;";
+    /// For longer scripts, a second compilation takes too much time and memory.
+    const SOURCE_BYTES_MAX: usize = 4096;
+    if source.len() > SOURCE_BYTES_MAX {
+        return;
+    }
+    // SAFETY: by contract. `compile_text` raises no error.
+    unsafe {
+        match compile_text(l, &[LOCALS, source].concat(), SCRIPT_NAME.as_ptr()) {
+            0 => ffi::lua_replace(l, -2),
+            // The script needs almost all the locals, registers or upvalues that Lua allows.
+            _ => ffi::lua_pop(l, 1),
+        }
+    }
 }
 
 impl Environment {

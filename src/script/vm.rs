@@ -1,6 +1,6 @@
 //! The VM: compiles a script once, runs it often.
 
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 use std::fmt;
 use std::panic::resume_unwind;
 use std::ptr::NonNull;
@@ -9,7 +9,7 @@ use mlua::ffi::{self, lua_State};
 
 use super::cache::Cache;
 use super::compile::{compile_error, compile_text};
-use super::environment::Environment;
+use super::environment::{Environment, compile_with_locals};
 use super::proxy::unwrap_proxy;
 use super::sandbox::SandboxKind;
 use super::shebang::{self, Flags};
@@ -111,6 +111,8 @@ pub(super) const REDIS: c_int = 5;
 pub(super) const ENVIRONMENT_METATABLE: c_int = 6;
 const LAST: c_int = ENVIRONMENT_METATABLE;
 
+/// The name of each script in its errors.
+pub(super) const SCRIPT_NAME: &CStr = c"@user_script";
 const COMPILE_ERROR: &[u8] = b"ERR Error compiling script (new function): ";
 
 impl Vm {
@@ -314,13 +316,16 @@ impl Vm {
         unsafe {
             ffi::lua_checkstack(l, 16);
             self.state().meter.infallible.set(false);
-            let status = compile_text(l, body, c"@user_script".as_ptr());
+            let status = compile_text(l, body, SCRIPT_NAME.as_ptr());
             self.state().meter.infallible.set(true);
             if status == 0 {
                 // With the deprecated API, a script can read its environment, so it must not get the real table.
                 let behaviour = bytecode::inspect(l);
                 let mut environment = None;
                 if !self.limits.deprecated_api && !behaviour.assigns_global {
+                    if !behaviour.may_change_table && !behaviour.uses_redis_as_value {
+                        compile_with_locals(l, body);
+                    }
                     ffi::lua_pushvalue(l, GLOBALS);
                     ffi::lua_setfenv(l, -2);
                     environment = (!behaviour.may_change_table).then(|| Environment::new(l));

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::stub::Stub;
 use crate::reply::{Reply, Tree};
-use crate::script::{Limits, Vm};
+use crate::script::{Limits, Sha, Vm};
 
 /// Scripts that cannot change a table.
 const READING: [&str; 7] = [
@@ -84,5 +84,29 @@ fn large_arguments_do_not_stay_in_memory() {
         run(&mut vm, READING[3], argv, argv);
         assert!(used(&vm) < before + 10_000);
         assert_eq!(run(&mut vm, READING[3], &[], &[]), run(&mut Vm::new(Limits::default()), READING[3], &[], &[]));
+    }
+}
+
+#[test]
+fn locals_for_redis_and_the_arguments_change_no_reply() {
+    let all_locals = format!("local {}last = KEYS[1] return a", "a, ".repeat(199));
+    let special = [
+        &all_locals,
+        "",
+        "(redis.call)('echo', KEYS[1])",
+        "return redis()",
+        "return redis .. KEYS[1]",
+        "return redis.missing()",
+        "\n\nreturn KEYS[1] .. ARGV[9]",
+        "return (function() return ARGV[9].field end)()",
+        "local KEYS = KEYS[1] return {KEYS, ...}",
+    ];
+    for source in READING.into_iter().chain(special) {
+        // A long script gets no locals.
+        let [short, long] = [source.to_owned(), source.to_owned() + &" ".repeat(5000)].map(|source| {
+            let reply = run(&mut Vm::new(Limits::default()), &source, &[b"key"], &[b"argument"]);
+            format!("{reply:?}").replace(&Sha::of(source.as_bytes()).to_string(), "")
+        });
+        assert_eq!(short, long, "{source}");
     }
 }
