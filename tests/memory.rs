@@ -146,6 +146,32 @@ fn strangers_with_an_incomplete_request_keep_no_large_buffers() {
 }
 
 #[test]
+fn query_buffers_of_all_strangers_have_one_limit() {
+    let server = Server::start(&["--maxmemory", "45mb", "--requirepass", "secret"]);
+    let request = redis::cmd("AUTH").arg(vec!["x".repeat(16_000); 9]).get_packed_command();
+    let mut strangers = [(); 400].map(|()| server.connect());
+    for stranger in &mut strangers {
+        stranger.try_send_raw(&request[..request.len() - 1]);
+    }
+    let mut client = server.connect();
+    assert_eq!(client.ask("AUTH secret"), "+OK");
+    let mut wait_for_clients = |count: usize| {
+        let are_closed = |_| {
+            std::thread::sleep(Duration::from_millis(100));
+            client.ask("CLIENT LIST").matches(" addr=").count() <= count
+        };
+        assert!((0..300).any(are_closed));
+        assert_eq!(client.ask("SET lock token PX 1000"), "+OK");
+    };
+    wait_for_clients(1 + (16 << 20) / request.len());
+    drop(strangers);
+    wait_for_clients(1);
+    let mut stranger = server.connect();
+    stranger.send_raw(&request);
+    assert_eq!(stranger.reply(), "-ERR syntax error", "closed connections no longer count");
+}
+
+#[test]
 fn closing_connection_does_not_keep_the_arguments_of_its_last_request() {
     let server = Server::start(&[]);
     let (mut client, mut closing) = (server.connect(), server.connect());

@@ -44,6 +44,10 @@ const MAX_UNSENT_BYTES: usize = 64 * 1024 * 1024;
 
 /// The query buffer limit of a client that must log in. During CLIENT PAUSE its requests are not parsed.
 const MAX_UNAUTHENTICATED_INPUT_BYTES: usize = 256 * 1024;
+/// While the query buffers of all such clients exceed this sum, their limit is [`REDUCED_INPUT_BYTES`]. Otherwise
+/// clients without the password could take more than a gigabyte.
+const MAX_UNAUTHENTICATED_TOTAL_BYTES: usize = 16 * 1024 * 1024;
+const REDUCED_INPUT_BYTES: usize = 2 * UNAUTHENTICATED_READ_BYTES;
 
 /// The half of a connection that only its I/O thread uses.
 pub(super) struct Connection {
@@ -57,6 +61,8 @@ pub(super) struct Connection {
     input: Vec<u8>,
     /// How many bytes at the start of `input` belong to requests that have run since.
     consumed: usize,
+    /// The part of [`Shared::unauthenticated_input_bytes`] that belongs to this connection.
+    unauthenticated_bytes: usize,
     /// Whether `input` may contain a complete request.
     may_have_request: bool,
     /// Whether the outbox exceeded [`MAX_UNSENT_BYTES`] after the last requests. Saves a lock of the outbox.
@@ -93,6 +99,7 @@ impl Connection {
             parser,
             input: Vec::new(),
             consumed: 0,
+            unauthenticated_bytes: 0,
             may_have_request: false,
             was_backlogged: false,
             has_read_all: false,
@@ -195,6 +202,7 @@ impl Connection {
         }
         // The socket reports an error only once. A flush on another thread may have got it, so wait for that flush.
         drop(self.session().outbox.lock());
+        self.set_unauthenticated_bytes(0);
         self.shared.disconnect(&mut self.client);
     }
 
@@ -287,9 +295,7 @@ impl Connection {
             }
             self.publish_query_buffer_size();
             self.shared.limit_clients(self.session());
-            let limit =
-                if self.must_log_in() { MAX_UNAUTHENTICATED_INPUT_BYTES } else { self.shared.query_buffer_limit() };
-            if self.input.len() - self.consumed > limit {
+            if self.input.len() - self.consumed > self.query_buffer_limit() {
                 self.shared.report_query_buffer_overrun(self.session());
                 self.session().interrupt();
                 return Poll::Ready(false);
@@ -331,8 +337,27 @@ impl Connection {
         self.publish_query_buffer_size();
     }
 
-    fn publish_query_buffer_size(&self) {
-        self.session().set_query_buffer_bytes(self.input.len() - self.consumed + self.reader.buffered_bytes());
+    fn publish_query_buffer_size(&mut self) {
+        let bytes = self.input.len() - self.consumed;
+        self.session().set_query_buffer_bytes(bytes + self.reader.buffered_bytes());
+        self.set_unauthenticated_bytes(if self.must_log_in() { bytes } else { 0 });
+    }
+
+    fn set_unauthenticated_bytes(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.unauthenticated_bytes, bytes);
+        if bytes != before {
+            self.shared.unauthenticated_input_bytes.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+
+    fn query_buffer_limit(&self) -> usize {
+        if !self.must_log_in() {
+            self.shared.query_buffer_limit()
+        } else if self.shared.unauthenticated_input_bytes.load(Ordering::Relaxed) > MAX_UNAUTHENTICATED_TOTAL_BYTES {
+            REDUCED_INPUT_BYTES
+        } else {
+            MAX_UNAUTHENTICATED_INPUT_BYTES
+        }
     }
 
     /// Runs the requests at the start of `bytes`. Also returns how many bytes they took.

@@ -101,6 +101,8 @@ pub(super) struct Shared {
     extra_permits: AtomicU64,
     /// Connections that had to log in when they were accepted, oldest first. Some have done so since, or are closed.
     logins: Mutex<VecDeque<Weak<Link>>>,
+    /// The sum of the query buffers of all clients that must log in.
+    pub(super) unauthenticated_input_bytes: AtomicUsize,
     /// See [`Shared::spawn_replaceable`]; oldest first. Some have ended.
     replaceable: Mutex<VecDeque<Replaceable>>,
     pub(super) stopping: AtomicBool,
@@ -131,6 +133,7 @@ impl Shared {
             permits: AtomicUsize::new(0),
             extra_permits: AtomicU64::new(0),
             logins: Mutex::default(),
+            unauthenticated_input_bytes: AtomicUsize::new(0),
             replaceable: Mutex::default(),
             stopping: AtomicBool::new(false),
             cluster,
