@@ -205,3 +205,23 @@ fn locks_are_renewed_while_the_lock_file_waits_for_a_frozen_disk() {
         assert!(refusal(&["--dir", dir, "--save", "900 1"]).contains(&format!("pid {} on", server.pid())));
     }
 }
+
+#[test]
+fn server_continues_in_a_directory_that_it_may_not_change() {
+    // After 20 MB the next segment is prepared, and only its renaming fails.
+    for (megabytes_before, megabytes_after) in [(1, 40), (20, 14)] {
+        let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q", 200) else { return };
+        let options = ["--dir", disk.0.text(), "--appendonly", "yes"];
+        let server = Server::start(&options);
+        let mut client = server.connect();
+        for (megabytes, attribute) in [(megabytes_before, "+i"), (megabytes_after, "-i")] {
+            client.send_raw(&redis::cmd("SET").arg("large").arg(vec![b'x'; megabytes << 20]).get_packed_command());
+            assert_eq!(client.reply_within(3 * SOON).as_deref(), Some("+OK"));
+            assert_eq!(client.ask("PEXPIRE large 900000"), ":1");
+            let changed = Command::new("chattr").arg(attribute).arg(disk.0.path().join("appendonlydir")).status();
+            assert!(changed.expect("chattr").success());
+        }
+        drop(server);
+        assert_eq!(Server::start(&options).connect().ask("STRLEN large"), format!(":{}", megabytes_after << 20));
+    }
+}

@@ -207,8 +207,16 @@ pub(super) fn lacks_space(error: &io::Error) -> bool {
 /// Whether an operation failed because it [lacks space](lacks_space), or because too many files are open. It can
 /// succeed later.
 pub(super) fn is_full(error: &io::Error) -> bool {
-    let no_file = [Errno::EMFILE, Errno::ENFILE].map(|errno| Some(errno as i32));
-    lacks_space(error) || no_file.contains(&error.raw_os_error())
+    lacks_space(error) || lacks_descriptors(error)
+}
+
+fn lacks_descriptors(error: &io::Error) -> bool {
+    [Errno::EMFILE, Errno::ENFILE].map(|errno| Some(errno as i32)).contains(&error.raw_os_error())
+}
+
+/// Whether the server cannot create or rename a file, but may still write to its open files.
+pub(super) fn refuses_new_files(error: &io::Error) -> bool {
+    lacks_descriptors(error) || error.kind() == io::ErrorKind::PermissionDenied
 }
 
 /// Ignores the error if it only means that the disk is full.

@@ -1,9 +1,10 @@
 //! Writes batches to the newest segment, and begins the next one when that is full. The caller waits for the disk,
 //! except in [`Log::begin_background_sync`].
 
-use super::disk::{Disk, DiskFile, is_full, is_gone};
+use super::disk::{Disk, DiskFile, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, Tail, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD, segment_head};
+use super::log_warning;
 use super::manifest::Manifest;
 use super::snapshot::{rename_on_full_disk, reserve_space};
 use std::io;
@@ -155,6 +156,21 @@ impl Log {
         self.replace_prepared(self.segment_bytes.max(needed + self.segment_bytes / 2), file_bytes)
     }
 
+    /// Makes the newest segment long enough for a batch of `bytes` and for releases after it, because `error` prevents
+    /// a new segment. Returns `error` if that does not help. No file may have the name of the next segment.
+    pub(super) fn grow_segment(&mut self, bytes: usize, error: io::Error) -> io::Result<()> {
+        let segment = &mut self.segment;
+        let start = segment.reserved.max(segment.at);
+        let end = start.max(segment.at + (bytes + BATCH_HEAD) as u64 + self.segment_bytes / 2);
+        if !refuses_new_files(&error) || erase(&mut *segment.file, start, end).is_err() {
+            return Err(error);
+        }
+        log_warning(&format!("Cannot begin a new file of the log, so {} grows: {error}", segment_name(segment.first)));
+        (segment.reserved, self.dirty) = (end, true);
+        self.sync().map_err(without_retry)?;
+        self.manifest.name_segment(self.segment.first, end, self.last())
+    }
+
     /// Prepares a file of `wanted` bytes, or at least of `needed`. After an error the old file is still prepared.
     fn replace_prepared(&mut self, wanted: u64, needed: u64) -> io::Result<()> {
         let larger = create_largest(&*self.disk, LARGER, wanted, needed)?;
@@ -190,7 +206,13 @@ impl Log {
         let can_rotate = self.next > self.segment.first || self.segment.data_end == SEGMENT_HEAD as u64;
         let format = place.format(&batch[BATCH_HEAD..]).max(self.segment.format);
         if needed > self.segment.free_bytes() && can_rotate && !is_mark {
-            self.rotate(needed, format)?;
+            let lacks_file = |log: &Self| log.disk.open(&segment_name(log.next)).is_err_and(|error| is_gone(&error));
+            match self.rotate(needed, format) {
+                Err(error) if format == Format::SingleServer && lacks_file(self) => {
+                    self.grow_segment(batch.len(), error)?;
+                }
+                rotated => rotated?,
+            }
         }
         let segment = &mut self.segment;
         if format >= Format::Cluster && segment.format != format {

@@ -285,7 +285,8 @@ impl Writer {
         }
         let may_use_reserve = self.shared.is_admitted_for_reserve(self.log.last() + 1);
         let spare_bytes = if may_use_reserve { 0 } else { self.shared.segment_bytes() / 8 };
-        match self.log.reserve(self.batch.len(), spare_bytes) {
+        let bytes = self.batch.len();
+        match self.log.reserve(bytes, spare_bytes).or_else(|error| self.log.grow_segment(bytes, error)) {
             // The engine cannot recover from deleted files. It writes its data to a new log instead.
             Err(error) if lacks_space(&error) && self.log.deleted_file().is_none() => {}
             Err(error) if !is_full(&error) && !is_gone(&error) => return Err(error),

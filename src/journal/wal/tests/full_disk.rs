@@ -105,13 +105,12 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
 #[test]
 fn entry_that_has_waited_for_a_file_descriptor_is_lost_if_it_does_not_fit() {
     let disk = Simulated::default();
-    let mut wal = open_on_full_disk(&disk, 4 * LARGE);
+    let mut wal = open_on_full_disk(&disk, 0);
     disk.set_lacks_descriptors(true);
     wal.append(&entry_of(2 * LARGE));
     wal.shared.flush();
     wal.shared.wait_until_idle();
     assert!(!wal.is_lost());
-    disk.set_capacity(Some(disk.used()));
     disk.set_lacks_descriptors(false);
     wal.shared.wait_until_durable(wal.last()).expect_err("it is discarded");
     assert!(wal.is_lost());
