@@ -165,7 +165,8 @@ impl Outbox {
         let since = *self.soft_since.get_or_insert(now);
         // Redis counts whole seconds, so it also allows a little more than the limit.
         const EXTRA_MS: i64 = 100;
-        if now.since(since) > limit.soft_s as i64 * 1000 + EXTRA_MS { Verdict::Overrun } else { Verdict::Fine }
+        let limit_ms = (limit.soft_s as i64).saturating_mul(1000);
+        if now.since(since) - EXTRA_MS > limit_ms { Verdict::Overrun } else { Verdict::Fine }
     }
 }
 
@@ -180,6 +181,14 @@ mod tests {
         outbox.push(&[&vec![0; 1 << 20][..], b"end"].concat(), None);
         outbox.advance(1 << 20);
         assert_eq!((outbox.memory_usage(), outbox.ready(Ticket::MAX)), (3, &b"end"[..]));
+    }
+
+    #[test]
+    fn longest_soft_limit_does_not_overflow() {
+        let mut outbox = Outbox::default();
+        outbox.push(b"reply", None);
+        let limit = OutputLimit { hard_bytes: 0, soft_bytes: 1, soft_s: i64::MAX as u64 };
+        assert_eq!([0, 1 << 40].map(|now| outbox.verdict(limit, Millis(now))), [Verdict::Fine; 2]);
     }
 
     fn at(index: u64) -> Ticket {
