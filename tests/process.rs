@@ -349,3 +349,30 @@ fn client_that_has_not_logged_in_gets_short_turns() {
     stranger.send_raw(&[b'a'; 16 * 1024 + 1]);
     assert_eq!(stranger.reply(), "-ERR Protocol error: too big inline request");
 }
+
+#[test]
+fn library_with_deep_calls_is_loaded_with_a_small_stack() {
+    let dir = Scratch::new("small-stack");
+    let start = || start_with_limits("ulimit -s 512", &["--dir", dir.text(), "--appendonly", "yes"]);
+    let library = "#!lua name=deep\\n\
+                   local function f(n) if n > 0 then ('a'):gsub('.', function() f(n - 1) end) end end \
+                   f(190) redis.register_function('one', function() return 1 end)";
+    assert_eq!(start().connect().ask(&format!("FUNCTION LOAD \"{library}\"")), "\"deep\"");
+    assert_eq!(start().connect().ask("FCALL one 0"), ":1");
+}
+
+#[test]
+fn lock_is_renewed_after_a_large_write_without_free_descriptors() {
+    let dir = Scratch::new("no-descriptors");
+    let options = ["--dir", dir.text(), "--appendonly", "yes"];
+    let server = Server::start(&options);
+    let mut client = server.connect();
+    assert_eq!(client.ask("SET lock a PX 90000"), "+OK");
+    let args = ["--pid", &server.pid().to_string(), "--nofile=3"];
+    assert!(std::process::Command::new("prlimit").args(args).status().expect("util-linux").success());
+    client.send_raw(&redis::cmd("SET").arg("large").arg(vec![b'x'; 40 << 20]).get_packed_command());
+    assert_eq!(client.reply_within(Duration::from_secs(60)).as_deref(), Some("+OK"));
+    assert_eq!(client.ask("SET lock b IFEQ a PX 90000"), "+OK");
+    drop(server);
+    assert_eq!(Server::start(&options).connect().ask("GET lock"), "\"b\"");
+}

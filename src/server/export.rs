@@ -17,6 +17,10 @@ use std::sync::Arc;
 /// # Errors
 /// Missing or damaged data, or an error of the disk.
 pub fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
+    super::with_large_stack(|| load_and_export(config, dir))
+}
+
+fn load_and_export(config: &Config, dir: &Path) -> Result<usize, StartError> {
     /// A log that a server writes or compacts meanwhile can look damaged or incomplete for a moment.
     const READINGS_MAX: usize = 4;
     let mut loaded = load_data(config);

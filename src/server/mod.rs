@@ -56,7 +56,19 @@ const STACK_BYTES: usize = 16 << 20;
 ///
 /// # Errors
 /// The reason why the server could not start.
-pub fn run(mut config: Config) -> Result<i32, StartError> {
+pub fn run(config: Config) -> Result<i32, StartError> {
+    with_large_stack(|| serve(config))
+}
+
+/// Runs `work` on a thread with [`STACK_BYTES`]. Loading data runs Lua, and `ulimit -s` limits the main thread.
+fn with_large_stack<T: Send>(work: impl FnOnce() -> Result<T, StartError> + Send) -> Result<T, StartError> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+fn serve(mut config: Config) -> Result<i32, StartError> {
     process::raise_file_limit(&mut config)?;
     if config.set_proc_title {
         title::set_title(&config);
