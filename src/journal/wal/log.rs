@@ -27,6 +27,9 @@ pub(super) const PIECE_BYTES: usize = 2 << 20;
 /// The smallest segment that a new log begins with.
 const LEAST_BYTES: u64 = 64 << 10;
 
+/// [`Log::grow_segment`] extends no segment that is longer than this, because a start reads each one into memory.
+const GROWN_BYTES_MAX: u64 = 1 << 30;
+
 static ZEROS: [u8; FILLED_BYTES as usize] = [0; FILLED_BYTES as usize];
 
 /// The log as it is written.
@@ -156,19 +159,27 @@ impl Log {
         self.replace_prepared(self.segment_bytes.max(needed + self.segment_bytes / 2), file_bytes)
     }
 
-    /// Makes the newest segment long enough for a batch of `bytes` and for releases after it, because `error` prevents
-    /// a new segment. Returns `error` if that does not help. No file may have the name of the next segment.
+    /// Must be called after `error` has prevented a new segment. Makes the newest segment long enough for `bytes` and
+    /// for releases after them. No file may have the name of the next segment.
+    ///
+    /// # Errors
+    /// `error` itself, unless it only [refuses new files](refuses_new_files); or an error of the disk.
     pub(super) fn grow_segment(&mut self, bytes: usize, error: io::Error) -> io::Result<()> {
         let segment = &mut self.segment;
         let start = segment.reserved.max(segment.at);
         let end = start.max(segment.at + (bytes + BATCH_HEAD) as u64 + self.segment_bytes / 2);
-        if !refuses_new_files(&error) || erase(&mut *segment.file, start, end).is_err() {
+        if !refuses_new_files(&error) || start > GROWN_BYTES_MAX {
             return Err(error);
         }
+        match erase(&mut *segment.file, start, end) {
+            // For a lack of space the writer discards the batch, and the engine needs descriptors to load the log.
+            Err(failure) if is_full(&failure) && is_full(&error) => return Err(error),
+            erased => erased?,
+        }
         log_warning(&format!("Cannot begin a new file of the log, so {} grows: {error}", segment_name(segment.first)));
-        (segment.reserved, self.dirty) = (end, true);
-        self.sync().map_err(without_retry)?;
-        self.manifest.name_segment(self.segment.first, end, self.last())
+        self.finish_background_sync().and_then(|()| self.segment.file.sync()).map_err(without_retry)?;
+        self.segment.reserved = end;
+        self.manifest.name_segment(self.segment.first, end, self.durable)
     }
 
     /// Prepares a file of `wanted` bytes, or at least of `needed`. After an error the old file is still prepared.
@@ -562,30 +573,4 @@ fn erase(file: &mut dyn DiskFile, at: u64, mut end: u64) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::journal::wal::manifest::Parts;
-    use crate::journal::wal::simulated::Simulated;
-
-    #[test]
-    fn small_prepared_file_stays_if_the_disk_has_no_space_for_a_larger_one() {
-        let disk = Simulated::default();
-        disk.set_capacity(Some(300 << 10));
-        let manifest = Manifest::open(Arc::new(disk.clone()), Parts::default()).expect("there is space");
-        let mut log = Log::begin(Arc::new(disk.clone()), Arc::new(manifest), 4 << 20, 1).expect("there is space");
-        disk.set_capacity(Some(disk.used() + (100 << 10)));
-        log.prepare_continuation().expect("there is space");
-        assert!(log.prepare().is_err());
-        assert_eq!(log.continue_after_snapshot(10).ok(), Some(LEAST_BYTES));
-    }
-
-    #[test]
-    fn interrupted_erase_keeps_the_head() {
-        let (disk, len) = (Simulated::default(), 3 * FILLED_BYTES);
-        let mut file = disk.create("segment", len).expect("there is space");
-        file.write_at(&vec![7; len as usize], 0).expect("there is space");
-        disk.fail_after(1);
-        assert!(erase(&mut *file, 0, len).is_err());
-        assert_eq!(disk.copy().read_at("segment", 0, 1).expect("a file"), [7]);
-    }
-}
+mod tests;

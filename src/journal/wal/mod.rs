@@ -281,7 +281,7 @@ impl Wal {
         shared.set_has_spare_files(!contents.files.snapshots.is_empty());
         let cluster = member.as_ref().map(Member::cluster);
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
-        writer.prepare();
+        writer.prepare().map_err(io("the newest segment"))?;
         reserve_space(&*disk, options.segment_bytes, snapshot_bytes);
         let (thread, checked, anchor, lock) = (None, snapshot, logged_time.anchor, None);
         // A node of a cluster counts only what is committed.

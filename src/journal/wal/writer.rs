@@ -3,7 +3,7 @@
 //! A [`Writer`] decides what comes next and does it ([`Writer::perform`]); its clock is passed in. A thread of its own
 //! repeats the two ([`Writer::run`]). A simulator calls them itself, and lets virtual time pass between them.
 
-use super::disk::{is_full, is_gone, lacks_space, unless_full};
+use super::disk::{is_full, is_gone, lacks_space, refuses_new_files, unless_full};
 use super::frame::{BATCH_HEAD, Place};
 use super::log::Log;
 use super::member::{Input, Member};
@@ -239,10 +239,7 @@ impl Writer {
             Task::BeginBackgroundSync => self.begin_background_sync().or_else(|_| self.sync()),
             Task::FinishBackgroundSync => self.log.finish_background_sync().and_then(|()| self.report_durable()),
             Task::Mark => self.log.mark().or_else(unless_full),
-            Task::Prepare => {
-                self.prepare();
-                Ok(())
-            }
+            Task::Prepare => self.prepare(),
             Task::Check if self.member.is_some() => {
                 self.last_check_us = self.clock.now_us();
                 Member::fail_if_deleted(self.log.deleted_file())
@@ -289,7 +286,7 @@ impl Writer {
         match self.log.reserve(bytes, spare_bytes).or_else(|error| self.log.grow_segment(bytes, error)) {
             // The engine cannot recover from deleted files. It writes its data to a new log instead.
             Err(error) if lacks_space(&error) && self.log.deleted_file().is_none() => {}
-            Err(error) if !is_full(&error) && !is_gone(&error) => return Err(error),
+            Err(error) if !can_succeed_later(&error) => return Err(error),
             _ => return Ok(false),
         }
         // Before the loss is reported, so that the engine recovers with all written records.
@@ -302,7 +299,7 @@ impl Writer {
             "The disk has no space for changes of {} bytes. They are discarded; no client has a reply for them",
             self.batch.len() - BATCH_HEAD
         ));
-        self.end_batch();
+        self.end_batch()?;
         self.report_progress();
         Ok(true)
     }
@@ -319,8 +316,7 @@ impl Writer {
             self.has_begun_batch = true;
             self.log.write(&mut self.batch, self.unwritten, Place::default())
         });
-        let can_wait =
-            |error: &io::Error| self.shared.committed(u64::MAX) <= last && (is_full(error) || is_gone(error));
+        let can_wait = |error: &io::Error| self.shared.committed(u64::MAX) <= last && can_succeed_later(error);
         match written {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
                 self.last_full_us = self.clock.now_us();
@@ -337,18 +333,18 @@ impl Writer {
         if sync {
             self.sync()?;
         }
-        self.end_batch();
-        Ok(())
+        self.end_batch()
     }
 
     /// Empties the buffer, and reserves space for the next batch.
-    fn end_batch(&mut self) {
+    fn end_batch(&mut self) -> io::Result<()> {
         (self.unwritten, self.has_begun_batch) = (0, false);
         self.shared.set_waits_for_space(false);
         self.batch.truncate(BATCH_HEAD);
         self.batch.shrink_to(KEPT_BYTES);
-        self.prepare();
+        self.prepare()?;
         self.shared.reset_backlog();
+        Ok(())
     }
 
     /// Passes all input to the Raft node.
@@ -388,8 +384,7 @@ impl Writer {
             self.shared.refuse_writes(super::NO_SPACE.to_owned(), 0);
         }
         self.report_progress();
-        self.end_batch();
-        Ok(())
+        self.end_batch()
     }
 
     /// Wakes all that wait for what the last task has changed.
@@ -429,30 +424,48 @@ impl Writer {
         self.log.fill().or_else(unless_full)
     }
 
-    /// Reserves space for later records, if little is left.
-    pub(super) fn prepare(&mut self) {
+    /// Reserves space for later records, if little is left. Refuses writes if it gets none. After an error the log must
+    /// fail.
+    pub(super) fn prepare(&mut self) -> io::Result<()> {
         let refuses = self.shared.refuses_writes();
         if !refuses && !self.log.runs_low() {
-            return;
+            return Ok(());
         }
         if refuses && self.left_us(self.last_full_us, RETRY_US) > 0 {
             self.shared.set_free(self.free_bytes());
-            return;
+            return Ok(());
         }
         self.last_full_us = self.clock.now_us();
-        match self.log.prepare() {
+        let prepared = match self.log.prepare() {
+            Err(error) if self.member.is_none() && refuses_new_files(&error) => {
+                // Otherwise no task would report the result of a running background sync.
+                self.sync()?;
+                match self.log.grow_segment(self.shared.segment_bytes() as usize, error) {
+                    Err(error) if !can_succeed_later(&error) => return Err(error),
+                    grown => grown,
+                }
+            }
+            prepared => prepared,
+        };
+        match prepared {
             Ok(()) => {
                 self.last_full_us = i64::MIN;
                 self.shared.admit_writes();
             }
             Err(error) => self.shared.refuse_writes(error_text(&error), self.free_bytes()),
         }
+        Ok(())
     }
 
     /// Bytes that the log can take without more space on the disk; 0 if an entry waits for that.
     fn free_bytes(&self) -> u64 {
         if self.member.as_ref().is_some_and(Member::wants_space) { 0 } else { self.log.free_bytes() }
     }
+}
+
+/// Whether the log stays usable after this error of an attempt to get space.
+fn can_succeed_later(error: &io::Error) -> bool {
+    is_full(error) || is_gone(error) || refuses_new_files(error)
 }
 
 fn wait_us(us: i64) -> Next {

@@ -117,6 +117,29 @@ fn entry_that_has_waited_for_a_file_descriptor_is_lost_if_it_does_not_fit() {
 }
 
 #[test]
+fn segment_grows_without_file_descriptors_and_survives_a_power_failure() {
+    let mut longest = 0;
+    for seed in 0..100 {
+        let (random, disk) = (&mut SmallRng::seed_from_u64(seed), Simulated::default());
+        let mut wal = open_large(&disk).expect("an empty directory");
+        disk.set_lacks_descriptors(true);
+        disk.fail_after(seed);
+        let mut appended = Vec::new();
+        while wal.shared.wait_until_durable(wal.last()).is_ok() {
+            assert!(!wal.shared.refuses_writes() || disk.has_failed());
+            appended.push(entry_of(random.random_range(0..LARGE)));
+            wal.append(&appended[appended.len() - 1]);
+        }
+        let committed = wal.shared.durable() as usize;
+        drop(wal);
+        let found = recovered(&mut open_large(&disk.after_power_failure(random, 0.5)).expect("a sound log"));
+        assert!(found.len() >= committed && appended.starts_with(&found), "seed {seed}");
+        longest = longest.max(committed);
+    }
+    assert!(longest > 10, "{longest}");
+}
+
+#[test]
 fn snapshot_without_a_file_descriptor_keeps_the_space_for_the_next_one() {
     let disk = Simulated::default();
     let mut wal = open_on_full_disk(&disk, 0);

@@ -1,0 +1,39 @@
+//! Reserved space of the log on a simulated disk.
+
+use super::*;
+use crate::journal::wal::manifest::Parts;
+use crate::journal::wal::simulated::Simulated;
+
+#[test]
+fn small_prepared_file_stays_if_the_disk_has_no_space_for_a_larger_one() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(300 << 10));
+    let manifest = Manifest::open(Arc::new(disk.clone()), Parts::default()).expect("there is space");
+    let mut log = Log::begin(Arc::new(disk.clone()), Arc::new(manifest), 4 << 20, 1).expect("there is space");
+    disk.set_capacity(Some(disk.used() + (100 << 10)));
+    log.prepare_continuation().expect("there is space");
+    assert!(log.prepare().is_err());
+    assert_eq!(log.continue_after_snapshot(10).ok(), Some(LEAST_BYTES));
+}
+
+#[test]
+fn length_of_a_grown_segment_is_durable_even_after_a_background_sync() -> io::Result<()> {
+    let disk = Simulated::default();
+    let manifest = Arc::new(Manifest::open(Arc::new(disk.clone()), Parts::default()).expect("there is space"));
+    let mut log = Log::begin(Arc::new(disk.clone()), Arc::clone(&manifest), 4096, 1)?;
+    log.begin_background_sync(|_| Ok(()))?;
+    log.grow_segment(8192, io::ErrorKind::PermissionDenied.into())?;
+    let len = disk.after_power_failure(&mut rand::SeedableRng::seed_from_u64(0), 0.0).len(&segment_name(1));
+    assert!(len > 8192 && len as u64 == manifest.parts().newest_bytes, "{len}");
+    Ok(())
+}
+
+#[test]
+fn interrupted_erase_keeps_the_head() {
+    let (disk, len) = (Simulated::default(), 3 * FILLED_BYTES);
+    let mut file = disk.create("segment", len).expect("there is space");
+    file.write_at(&vec![7; len as usize], 0).expect("there is space");
+    disk.fail_after(1);
+    assert!(erase(&mut *file, 0, len).is_err());
+    assert_eq!(disk.copy().read_at("segment", 0, 1).expect("a file"), [7]);
+}
