@@ -164,6 +164,7 @@ impl Connection {
         }
         if self.input.capacity() > 2 * self.input.len() + MAX_IDLE_BUFFER_BYTES {
             self.input.shrink_to_fit();
+            self.publish_query_buffer_size();
         }
         if self.reader.buffered_bytes() > 0 {
             self.publish_query_buffer_size();
@@ -338,9 +339,8 @@ impl Connection {
     }
 
     fn publish_query_buffer_size(&mut self) {
-        let bytes = self.input.len() - self.consumed;
-        self.session().set_query_buffer_bytes(bytes + self.reader.buffered_bytes());
-        self.set_unauthenticated_bytes(if self.must_log_in() { bytes } else { 0 });
+        self.session().set_query_buffer_bytes(self.input.len() - self.consumed + self.reader.buffered_bytes());
+        self.set_unauthenticated_bytes(if self.must_log_in() { self.input.capacity() } else { 0 });
     }
 
     fn set_unauthenticated_bytes(&mut self, bytes: usize) {

@@ -17,7 +17,7 @@ const DISK_WAIT_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct ServerProcess {
     pub(super) listeners: Arc<ListenerHandle>,
-    /// Sends the exit status to the main thread.
+    /// Sends the exit status to the thread that has started the server.
     exit: UnboundedSender<i32>,
     /// Sends large values to a thread that frees them, so that clients do not wait.
     lazy_free: Sender<Garbage>,

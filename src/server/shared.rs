@@ -101,7 +101,7 @@ pub(super) struct Shared {
     extra_permits: AtomicU64,
     /// Connections that had to log in when they were accepted, oldest first. Some have done so since, or are closed.
     logins: Mutex<VecDeque<Weak<Link>>>,
-    /// The sum of the query buffers of all clients that must log in.
+    /// The capacity of the query buffers of all clients that must log in.
     pub(super) unauthenticated_input_bytes: AtomicUsize,
     /// See [`Shared::spawn_replaceable`]; oldest first. Some have ended.
     replaceable: Mutex<VecDeque<Replaceable>>,
