@@ -144,6 +144,8 @@
 //!   are part of State.
 //! - Messages are sent when the command ends, not when it publishes them, because a message must wait for the
 //!   journal entry that it depends on.
+//! - When a command locks a directory, the engine waits up to half a second for the thread that locks the file in it.
+//!   So the reply can name the server that uses the directory, and a hanging disk does not stop all clients.
 //! - A connection is a hand-written state machine. An idle connection costs its struct and no saved stack.
 //! - The two halves of a TLS connection share one session under a lock, so that each thread can encrypt and send a
 //!   message itself.

@@ -200,9 +200,11 @@ fn locks_are_renewed_while_the_lock_file_waits_for_a_frozen_disk() {
         assert_eq!(client.ask("PEXPIRE lock 30000"), ":1");
         assert!(refusal(&["--dir", dir, "--save", "900 1"]).contains("is in use by another holdfast server"));
         drop(frozen);
-        // With save points, FLUSHALL saves, even during a BGSAVE.
-        assert_eq!(client.ask("FLUSHALL"), "+OK");
-        assert!(refusal(&["--dir", dir, "--save", "900 1"]).contains(&format!("pid {} on", server.pid())));
+        let names_the_owner = |_| {
+            std::thread::sleep(Duration::from_millis(200));
+            refusal(&["--dir", dir, "--save", "900 1"]).contains(&format!("pid {} on", server.pid()))
+        };
+        assert!((0..100).any(names_the_owner), "the server has a lock file again");
     }
 }
 

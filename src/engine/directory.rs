@@ -6,7 +6,8 @@
 //! redis-server does not use these locks.
 //!
 //! Creating and removing the file waits for the disk, which may hang. So the engine locks only the directory itself,
-//! and leaves the file to another thread. A thread must call [`DirectoryGuard::lock_files`] before it writes data.
+//! and waits only briefly for the thread that locks the file. A thread must call [`DirectoryGuard::lock_files`] before
+//! it writes data. The engine does that only for SAVE, and before it replaces a deleted log.
 
 use super::{Engine, Environment};
 use crate::config::Config;
@@ -104,8 +105,8 @@ impl DirectoryGuard {
     }
 
     /// Like [`DirectoryGuard::lock_files`], but succeeds without waiting any longer if the disk is slow.
-    pub(super) fn try_lock_files(&self, env: &dyn Environment) -> io::Result<()> {
-        // A file whose mutex is locked has a thread already.
+    pub(super) fn begin_locking_files(&self, env: &dyn Environment) -> io::Result<()> {
+        // If a mutex is locked, another thread waits for the disk. The next tick tries again.
         let files = self.locks.iter().filter_map(|lock| lock.file.try_lock_arc());
         for mut file in files.filter(|file| file.is_unlocked()) {
             let (sender, result) = channel();
@@ -246,9 +247,17 @@ impl Engine {
     /// As [`DirectoryLocks::lock_for`]; the previous locks stay.
     pub(crate) fn lock_directories(&mut self) -> io::Result<()> {
         let guard = self.local.directory_locks.lock_for(&self.local.config)?;
-        guard.try_lock_files(&*self.local.env)?;
+        guard.begin_locking_files(&*self.local.env)?;
         self.local.directory_guard = guard;
         Ok(())
+    }
+
+    /// Completes the locking and unlocking that a slow disk has delayed. Must be called regularly.
+    pub(super) fn update_directory_locks(&mut self) {
+        self.release_unused_directories();
+        if let Err(error) = self.local.directory_guard.begin_locking_files(&*self.local.env) {
+            tracing::warn!(limited = true, "The server cannot save its data: {error}");
+        }
     }
 
     /// Releases the locks whose guards are all dropped. If the disk is slow, a later call completes that.

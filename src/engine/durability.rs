@@ -206,7 +206,7 @@ pub(super) fn open_log(
     let (dir, access) = (config.log_dir(), guard.log.lock_arc());
     guard.lock_files().map_err(|error| error.to_string())?;
     let opened = match Wal::open(&dir, &options, term) {
-        // The new log replaces the old one, so damage must not keep the data of the server from the disk.
+        // The server needs no data of the old log, because its first snapshot replaces them.
         Err(WalError::Corrupt { .. } | WalError::Missing { .. }) if other_data => {
             tracing::warn!("The old log in {} is damaged. The server replaces it", dir.display());
             Wal::open(&dir, &WalOptions { replaces_deleted: true, ..options }, term)

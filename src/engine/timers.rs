@@ -138,7 +138,7 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         self.resume_deferred();
-        self.release_unused_directories();
+        self.update_directory_locks();
         if !self.local.tick_paused {
             self.sample_rates();
             self.used_memory();

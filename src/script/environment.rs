@@ -32,7 +32,8 @@ fn are_small(items: &[&[u8]]) -> bool {
 }
 
 /// Replaces the function on top, which was compiled from `source`, by one that looks up `redis`, `KEYS` and `ARGV` only
-/// once in each run. The script may only read items of these tables, because an error would call them locals.
+/// once in each run. The script may only read items of these tables. Otherwise the text of an error could change from
+/// "global 'redis'" to "local 'redis'".
 ///
 /// # Safety
 /// As [`Environment::new`].

@@ -277,7 +277,7 @@ impl Engine {
         self.local.stats.background_jobs += 1;
         let guard = self.local.directory_locks.lock(&self.local.config.dir);
         let started = guard.and_then(|guard| {
-            guard.try_lock_files(&*self.local.env)?;
+            guard.begin_locking_files(&*self.local.env)?;
             let write_locked = move |stream| guard.lock_files().and_then(|()| write(stream));
             self.begin_snapshot(Purpose::Image, Box::new(write_locked))
         });

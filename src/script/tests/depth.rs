@@ -8,8 +8,7 @@ use crate::script::{Host, Interrupt, Limits, LogLevel, Vm};
 /// With 80 bytes for each level, unlimited recursion would overflow the stack.
 const DEPTH: usize = 100_000;
 
-/// Runs `test` on a thread with the smallest stack that runs scripts in the server: that of the main thread, which
-/// loads function libraries at start. I/O threads have twice as much.
+/// Runs `test` on a thread with half the stack of the threads that run scripts in the server.
 fn run_on_server_stack(test: impl FnOnce() + Send + 'static) {
     std::thread::Builder::new().stack_size(8 << 20).spawn(test).expect("a thread").join().expect("no panic");
 }
