@@ -119,7 +119,7 @@ impl DirectoryGuard {
 }
 
 /// All directory locks of this process, so that it can lock the same directory twice.
-/// [`Engine::release_unused_directories`] releases locks without a guard.
+/// The engine releases locks without a guard.
 #[derive(Default)]
 pub struct DirectoryLocks {
     locks: Vec<Arc<DirectoryLock>>,

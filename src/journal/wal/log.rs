@@ -45,6 +45,8 @@ pub(super) struct Log {
     /// Whether something was written since the last sync.
     dirty: bool,
     prepared: Option<Reserved>,
+    /// The next segment has its name, but an error has interrupted [`Log::rotate`]. `segment` must get no more records.
+    is_rotating: bool,
     background_sync: Option<BackgroundSync>,
     /// Batches in earlier segments, or of an earlier process, that [`Log::overwritten_segment`] looks for.
     earlier_batches: Vec<BatchStart>,
@@ -98,6 +100,7 @@ impl Log {
     ) -> io::Result<Self> {
         let segment =
             Segment::begin(&*disk, create_first(&*disk, segment_bytes)?, segment_bytes, next, Format::SingleServer)?;
+        disk.sync_directory()?;
         manifest.name_segment(next, segment.reserved, next - 1)?;
         Ok(Self::in_segment(segment, disk, manifest, segment_bytes, next))
     }
@@ -142,6 +145,7 @@ impl Log {
             durable,
             dirty: false,
             prepared,
+            is_rotating: false,
             background_sync,
             earlier_batches,
         }
@@ -160,7 +164,7 @@ impl Log {
     }
 
     /// Must be called after `error` has prevented a new segment. Makes the newest segment long enough for `bytes` and
-    /// for releases after them. No file may have the name of the next segment.
+    /// for releases after them.
     ///
     /// # Errors
     /// `error` itself, unless it only [refuses new files](refuses_new_files); or an error of the disk.
@@ -168,13 +172,16 @@ impl Log {
         let segment = &mut self.segment;
         let start = segment.reserved.max(segment.at);
         let end = start.max(segment.at + (bytes + BATCH_HEAD) as u64 + self.segment_bytes / 2);
-        if !refuses_new_files(&error) || start > GROWN_BYTES_MAX {
+        if !refuses_new_files(&error) || self.is_rotating || start > GROWN_BYTES_MAX {
             return Err(error);
         }
-        match erase(&mut *segment.file, start, end) {
-            // For a lack of space the writer discards the batch, and the engine needs descriptors to load the log.
-            Err(failure) if is_full(&failure) && is_full(&error) => return Err(error),
-            erased => erased?,
+        // A compaction frees the space of this segment only after the next one has begun.
+        if self.disk.free_bytes().is_some_and(|free| free < end - start + 2 * self.segment_bytes) {
+            return Err(nix::errno::Errno::ENOSPC.into());
+        }
+        // Forwards, so that an error leaves no hole, which the next start would have to fill.
+        for at in (start..end).step_by(ZEROS.len()) {
+            erase(&mut *segment.file, at, end.min(at + FILLED_BYTES))?;
         }
         log_warning(&format!("Cannot begin a new file of the log, so {} grows: {error}", segment_name(segment.first)));
         self.finish_background_sync().and_then(|()| self.segment.file.sync()).map_err(without_retry)?;
@@ -217,11 +224,8 @@ impl Log {
         let can_rotate = self.next > self.segment.first || self.segment.data_end == SEGMENT_HEAD as u64;
         let format = place.format(&batch[BATCH_HEAD..]).max(self.segment.format);
         if needed > self.segment.free_bytes() && can_rotate && !is_mark {
-            let lacks_file = |log: &Self| log.disk.open(&segment_name(log.next)).is_err_and(|error| is_gone(&error));
             match self.rotate(needed, format) {
-                Err(error) if format == Format::SingleServer && lacks_file(self) => {
-                    self.grow_segment(batch.len(), error)?;
-                }
+                Err(error) if format == Format::SingleServer => self.grow_segment(batch.len(), error)?,
                 rotated => rotated?,
             }
         }
@@ -382,7 +386,10 @@ impl Log {
         let begun = Segment::begin(&*self.disk, file, self.segment_bytes, self.next, format);
         // On a full disk, the next attempt has no other space.
         let segment = begun.inspect_err(|_| self.prepared = self.disk.open(NEXT).ok().zip(prepared_bytes))?;
+        self.is_rotating = true;
+        self.disk.sync_directory()?;
         self.manifest.name_segment(self.next, segment.reserved, self.next - 1)?;
+        self.is_rotating = false;
         let old = std::mem::replace(&mut self.segment, segment);
         if old.first < self.next {
             self.earlier_batches.extend(old.sample_batches());
@@ -404,6 +411,7 @@ impl Log {
         let prepared = self.prepared.take().expect("the caller has reserved the space");
         let format = self.segment.format.max(Format::Cluster);
         self.segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, next, format)?;
+        self.disk.sync_directory()?;
         (self.next, self.durable, self.dirty) = (next, next - 1, false);
         self.earlier_batches.clear();
         Ok(self.segment.reserved)
@@ -435,6 +443,12 @@ impl Log {
         (!self.disk.has(&name, &*self.segment.file).ok()?).then_some(name)
     }
 
+    /// Whether the engine could load the log now: it has all its files, and the process can open them.
+    pub(super) fn can_be_loaded(&mut self) -> bool {
+        let opened = self.disk.list().and_then(|_| self.disk.open(&segment_name(self.segment.first)));
+        !opened.is_err_and(|error| refuses_new_files(&error)) && self.deleted_file().is_none()
+    }
+
     pub(super) fn disk(&self) -> &dyn Disk {
         &*self.disk
     }
@@ -452,7 +466,7 @@ impl Log {
 
 impl Segment {
     /// Makes the segment that begins with record `next` from the file [`NEXT`]. The file gets its name once its head is
-    /// durable.
+    /// durable. The caller must sync the directory.
     fn begin(disk: &dyn Disk, prepared: Reserved, segment_bytes: u64, next: u64, format: Format) -> io::Result<Self> {
         let (file, reserved) = prepared;
         let mut segment = Self::after(next, format, file, reserved, 0, 0);
@@ -460,7 +474,6 @@ impl Segment {
         segment.file.write_at(&segment_head(format, next), 0)?;
         segment.file.sync()?;
         rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes)?;
-        disk.sync_directory()?;
         Ok(Self { filled: segment.filled, ..Self::after(next, format, segment.file, reserved, SEGMENT_HEAD as u64, 0) })
     }
 

@@ -38,6 +38,8 @@ struct Inner {
     sync_fails: bool,
     /// No file can be opened for writing.
     lacks_descriptors: bool,
+    /// The process may not open, create or rename files.
+    denies_access: bool,
     /// A sync does not begin while this is locked.
     sync_lock: Arc<Mutex<()>>,
     capacity: Option<usize>,
@@ -74,7 +76,12 @@ impl Inner {
         Ok(())
     }
 
+    fn check_access(&self) -> io::Result<()> {
+        if self.denies_access { Err(io::ErrorKind::PermissionDenied.into()) } else { Ok(()) }
+    }
+
     fn check_descriptors(&self) -> io::Result<()> {
+        self.check_access()?;
         if self.lacks_descriptors { Err(nix::errno::Errno::EMFILE.into()) } else { Ok(()) }
     }
 
@@ -122,6 +129,10 @@ impl Simulated {
 
     pub(super) fn set_lacks_descriptors(&self, lacks: bool) {
         self.0.lock().lacks_descriptors = lacks;
+    }
+
+    pub(super) fn set_denies_access(&self, denies: bool) {
+        self.0.lock().denies_access = denies;
     }
 
     pub(super) fn set_sync_fails(&self, fails: bool) {
@@ -265,6 +276,7 @@ impl Disk for Simulated {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut inner = self.0.lock();
+        inner.check_access()?;
         inner.operate()?;
         let content = inner.content(from)?;
         // Both or none, as the journal of a file system does it.

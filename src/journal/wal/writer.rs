@@ -275,6 +275,12 @@ impl Writer {
         self.log.end()
     }
 
+    /// Reserves space for the batch and for `spare_bytes` after it.
+    fn reserve(&mut self, spare_bytes: u64) -> io::Result<()> {
+        let bytes = self.batch.len();
+        self.log.reserve(bytes, spare_bytes).or_else(|error| self.log.grow_segment(bytes, error))
+    }
+
     /// Discards the batch with all later records if it would leave no space for releases. Returns whether it did.
     fn discard_if_too_large(&mut self) -> io::Result<bool> {
         if self.has_begun_batch || self.log.free_bytes() < self.shared.release_bytes_min() {
@@ -282,10 +288,9 @@ impl Writer {
         }
         let may_use_reserve = self.shared.is_admitted_for_reserve(self.log.last() + 1);
         let spare_bytes = if may_use_reserve { 0 } else { self.shared.segment_bytes() / 8 };
-        let bytes = self.batch.len();
-        match self.log.reserve(bytes, spare_bytes).or_else(|error| self.log.grow_segment(bytes, error)) {
-            // The engine cannot recover from deleted files. It writes its data to a new log instead.
-            Err(error) if lacks_space(&error) && self.log.deleted_file().is_none() => {}
+        match self.reserve(spare_bytes) {
+            // After a loss the engine loads the log. If files were deleted, it writes its data to a new log instead.
+            Err(error) if lacks_space(&error) && self.log.can_be_loaded() => {}
             Err(error) if !can_succeed_later(&error) => return Err(error),
             _ => return Ok(false),
         }
@@ -312,7 +317,7 @@ impl Writer {
             return Ok(());
         }
         let last = self.log.last();
-        let written = self.log.reserve(self.batch.len(), 0).and_then(|()| {
+        let written = self.reserve(0).and_then(|()| {
             self.has_begun_batch = true;
             self.log.write(&mut self.batch, self.unwritten, Place::default())
         });

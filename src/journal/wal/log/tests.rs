@@ -37,3 +37,14 @@ fn interrupted_erase_keeps_the_head() {
     assert!(erase(&mut *file, 0, len).is_err());
     assert_eq!(disk.copy().read_at("segment", 0, 1).expect("a file"), [7]);
 }
+
+#[test]
+fn grown_segment_leaves_space_for_the_next_one() -> io::Result<()> {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(100_000));
+    let manifest = Manifest::open(Arc::new(disk.clone()), Parts::default()).expect("there is space");
+    let mut log = Log::begin(Arc::new(disk.clone()), Arc::new(manifest), 8192, 1)?;
+    let grown = (0..).take_while(|kb| log.grow_segment(kb << 10, io::ErrorKind::PermissionDenied.into()).is_ok());
+    assert!(grown.count() > 50);
+    log.rotate(4096, Format::SingleServer)
+}

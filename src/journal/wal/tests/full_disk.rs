@@ -103,30 +103,33 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
 }
 
 #[test]
-fn entry_that_has_waited_for_a_file_descriptor_is_lost_if_it_does_not_fit() {
-    let disk = Simulated::default();
-    let mut wal = open_on_full_disk(&disk, 0);
-    disk.set_lacks_descriptors(true);
-    wal.append(&entry_of(2 * LARGE));
-    wal.shared.flush();
-    wal.shared.wait_until_idle();
-    assert!(!wal.is_lost());
-    disk.set_lacks_descriptors(false);
-    wal.shared.wait_until_durable(wal.last()).expect_err("it is discarded");
-    assert!(wal.is_lost());
+fn entry_that_does_not_fit_is_lost_only_once_the_log_can_be_opened() {
+    for set_fault in [Simulated::set_lacks_descriptors, Simulated::set_denies_access] {
+        let disk = Simulated::default();
+        let mut wal = open_on_full_disk(&disk, 0);
+        set_fault(&disk, true);
+        wal.append(&entry_of(2 * LARGE));
+        wal.shared.flush();
+        wal.shared.wait_until_idle();
+        assert!(!wal.is_lost());
+        set_fault(&disk, false);
+        wal.shared.wait_until_durable(wal.last()).expect_err("it is discarded");
+        assert!(wal.is_lost());
+    }
 }
 
 #[test]
-fn segment_grows_without_file_descriptors_and_survives_a_power_failure() {
+fn segment_grows_without_new_files_and_survives_a_power_failure() {
     let mut longest = 0;
     for seed in 0..100 {
         let (random, disk) = (&mut SmallRng::seed_from_u64(seed), Simulated::default());
         let mut wal = open_large(&disk).expect("an empty directory");
-        disk.set_lacks_descriptors(true);
+        disk.set_lacks_descriptors(seed % 3 == 0);
         disk.fail_after(seed);
         let mut appended = Vec::new();
-        while wal.shared.wait_until_durable(wal.last()).is_ok() {
-            assert!(!wal.shared.refuses_writes() || disk.has_failed());
+        while !disk.has_failed() {
+            assert!(wal.wait_until_durable() && !wal.shared.refuses_writes() || disk.has_failed(), "seed {seed}");
+            disk.set_denies_access(random.random());
             appended.push(entry_of(random.random_range(0..LARGE)));
             wal.append(&appended[appended.len() - 1]);
         }
