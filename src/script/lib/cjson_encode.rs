@@ -100,6 +100,8 @@ unsafe fn append_list(
 ) -> Result<(), LibraryError> {
     json.extend(b"[")?;
     for index in 1..=len {
+        // A sparse array with one item can have a length of two billion.
+        json.check_killed()?;
         if index > 1 {
             json.extend(b",")?;
         }

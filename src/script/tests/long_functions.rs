@@ -24,6 +24,7 @@ fn killed_script_leaves_long_library_functions() {
         "local function f(n) for i = 1, n > 0 and 2 or 0 do coroutine.wrap(f)(n - 1) end end f(16)",
         "local function f(n) for i = 1, n > 0 and 2 or 0 do coroutine.resume(coroutine.create(f), n - 1) end end f(16)",
         "local t = {} for i = 1, 40 do t = {t, t} end return cjson.encode(t)",
+        "cjson.encode_sparse_array(false, 0) return cjson.encode{[2^31 - 1] = 1}",
         "local t = {} for i = 1, 9 do t = {t, t, t, t, t, t, t, t, t, t} end return cmsgpack.pack(t)",
     ];
     let mut vm = Vm::new(Limits::default());
