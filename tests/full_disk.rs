@@ -232,3 +232,18 @@ fn full_btrfs_allows_renewals() {
         assert_eq!(client.ask("PEXPIRE lock 700000"), ":1");
     }
 }
+
+#[test]
+fn prepared_segment_that_cannot_be_renamed_does_not_count_as_reserve() {
+    let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q", 140) else { return };
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask("SET lock a PX 900000"), "+OK");
+    let (log, request) = (disk.0.path().join("appendonlydir"), format!("SET filler0 {}", "x".repeat(100_000)));
+    // The log prepares the next segment after 16 MB.
+    (0..200).for_each(|_| assert_eq!(client.ask(&request), "+OK"));
+    assert!(log.join("holdfast.next.part").exists());
+    assert!(Command::new("chattr").arg("+i").arg(log).status().expect("chattr").success());
+    write_until_full(&mut client, 1);
+    assert_eq!(client.ask("PEXPIRE lock 900000"), ":1");
+}

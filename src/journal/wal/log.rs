@@ -176,7 +176,8 @@ impl Log {
             return Err(error);
         }
         // A compaction frees the space of this segment only after the next one has begun.
-        if self.disk.free_bytes().is_some_and(|free| free < end - start + 2 * self.segment_bytes) {
+        let spare_bytes = if self.prepared.is_some() { 0 } else { 2 * self.segment_bytes };
+        if self.disk.free_bytes().is_some_and(|free| free < end - start + spare_bytes) {
             return Err(nix::errno::Errno::ENOSPC.into());
         }
         // Forwards, so that an error leaves no hole, which the next start would have to fill.
@@ -185,7 +186,8 @@ impl Log {
         }
         log_warning(&format!("Cannot begin a new file of the log, so {} grows: {error}", segment_name(segment.first)));
         self.finish_background_sync().and_then(|()| self.segment.file.sync()).map_err(without_retry)?;
-        self.segment.reserved = end;
+        // The log may be unable to rename the prepared file, so that file must not count as space for releases.
+        (self.segment.reserved, self.prepared) = (end, None);
         self.manifest.name_segment(self.segment.first, end, self.durable)
     }
 
@@ -366,7 +368,11 @@ impl Log {
             if self.prepared.is_some() {
                 return self.replace_prepared(wanted, needed);
             }
-            self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?);
+            // In a directory that the process may not change, it could open an old file, but not rename it.
+            match self.disk.remove(NEXT) {
+                Err(error) if refuses_new_files(&error) => return Err(error),
+                _ => self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?),
+            }
         }
         Ok(())
     }
