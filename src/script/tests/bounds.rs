@@ -219,6 +219,10 @@ fn collection_for_a_new_script_leaves_a_margin_below_the_limit() {
 
 #[test]
 fn random_input_never_crashes_a_library() {
+    super::depth::run_on_server_stack(call_libraries_with_random_input);
+}
+
+fn call_libraries_with_random_input() {
     let mut vm = Vm::new(Limits { memory_bytes: 4 << 20, ..Limits::default() });
     let source = b"local f = ({cjson.decode, cmsgpack.unpack, struct.unpack, cmsgpack.unpack_limit, loadstring, \
                  struct.size, struct.pack, cjson.encode, cmsgpack.pack})[tonumber(ARGV[1])] \

@@ -9,7 +9,7 @@ use crate::script::{Host, Interrupt, Limits, LogLevel, Vm};
 const DEPTH: usize = 100_000;
 
 /// Runs `test` on a thread with half the stack of the threads that run scripts in the server.
-fn run_on_server_stack(test: impl FnOnce() + Send + 'static) {
+pub(super) fn run_on_server_stack(test: impl FnOnce() + Send + 'static) {
     std::thread::Builder::new().stack_size(8 << 20).spawn(test).expect("a thread").join().expect("no panic");
 }
 
