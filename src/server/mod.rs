@@ -159,9 +159,7 @@ fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
     let forever = Duration::from_secs(u32::MAX.into());
     let runtime = builder.thread_stack_size(STACK_BYTES).thread_keep_alive(forever).enable_all().build()?;
     // Starts a spare thread for slow scripts, lookups of host names and other blocking work. tokio would panic if it
-    // needed such a thread, and the system could start none. The thread sanitizer would report a data race: it does not
-    // see the locks of the standard library.
-    #[cfg(not(tsan))]
+    // needed such a thread, and the system could start none.
     runtime.spawn_blocking(|| ());
     Ok(runtime)
 }
