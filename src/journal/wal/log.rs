@@ -1,19 +1,18 @@
 //! Writes batches to the newest segment, and begins the next one when that is full. The caller waits for the disk,
 //! except in [`Log::begin_background_sync`].
 
+mod segment;
+
 use super::disk::{Disk, DiskFile, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, Tail, segment_name, trim_zeros};
-use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD, segment_head};
+use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
-use super::snapshot::{rename_on_full_disk, reserve_space};
+use super::snapshot::reserve_space;
+use segment::Segment;
 use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-
-/// Zeros are written ahead of the records in pieces of this size. If space was only reserved, each sync also waits for
-/// the journal of the file system, which has to note that the space is in use now. That doubles the time of a sync.
-const FILLED_BYTES: u64 = 256 << 10;
 
 /// The file that is prepared for the next segment.
 pub(super) const NEXT: &str = "holdfast.next.part";
@@ -29,8 +28,6 @@ const LEAST_BYTES: u64 = 64 << 10;
 
 /// [`Log::grow_segment`] extends no segment that is longer than this, because a start reads each one into memory.
 const GROWN_BYTES_MAX: u64 = 1 << 30;
-
-static ZEROS: [u8; FILLED_BYTES as usize] = [0; FILLED_BYTES as usize];
 
 /// The log as it is written.
 pub(super) struct Log {
@@ -62,32 +59,6 @@ struct BackgroundSync {
 
 /// A file for a segment, and the bytes reserved for it.
 type Reserved = (Box<dyn DiskFile>, u64);
-
-/// The newest segment.
-struct Segment {
-    /// Index of its first record.
-    first: u64,
-    format: Format,
-    file: Box<dyn DiskFile>,
-    /// Bytes reserved for the file.
-    reserved: u64,
-    /// Offset of the next batch.
-    at: u64,
-    /// Offset at which the zeros end that were written.
-    filled: u64,
-    /// Checksum of the last batch.
-    before: u32,
-    /// Offset up to which all is durable, and the one that the last batch notes.
-    durable: u64,
-    noted: u64,
-    /// Offset after the last batch that is not a mark.
-    data_end: u64,
-    last_batch: Option<BatchStart>,
-    /// The value of `last_batch` at the last call of [`Log::overwritten_segment`].
-    checked_batch: Option<BatchStart>,
-    /// The first batch after that call.
-    unchecked_batch: Option<BatchStart>,
-}
 
 impl Log {
     /// Begins a segment with record `next`; all records before it are durable. On a nearly full disk the segment is
@@ -180,10 +151,7 @@ impl Log {
         if self.disk.free_bytes().is_some_and(|free| free < end - start + spare_bytes) {
             return Err(nix::errno::Errno::ENOSPC.into());
         }
-        // Forwards, so that an error leaves no hole, which the next start would have to fill.
-        for at in (start..end).step_by(ZEROS.len()) {
-            erase(&mut *segment.file, at, end.min(at + FILLED_BYTES))?;
-        }
+        segment.extend(start, end)?;
         log_warning(&format!("Cannot begin a new file of the log, so {} grows: {error}", segment_name(segment.first)));
         self.finish_background_sync().and_then(|()| self.segment.file.sync()).map_err(without_retry)?;
         // The log may be unable to rename the prepared file, so that file must not count as space for releases.
@@ -470,81 +438,6 @@ impl Log {
     }
 }
 
-impl Segment {
-    /// Makes the segment that begins with record `next` from the file [`NEXT`]. The file gets its name once its head is
-    /// durable. The caller must sync the directory.
-    fn begin(disk: &dyn Disk, prepared: Reserved, segment_bytes: u64, next: u64, format: Format) -> io::Result<Self> {
-        let (file, reserved) = prepared;
-        let mut segment = Self::after(next, format, file, reserved, 0, 0);
-        segment.fill()?;
-        segment.file.write_at(&segment_head(format, next), 0)?;
-        segment.file.sync()?;
-        rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes)?;
-        Ok(Self { filled: segment.filled, ..Self::after(next, format, segment.file, reserved, SEGMENT_HEAD as u64, 0) })
-    }
-
-    /// A segment of which `at` bytes are written and durable.
-    fn after(first: u64, format: Format, file: Box<dyn DiskFile>, reserved: u64, at: u64, before: u32) -> Self {
-        Self {
-            first,
-            format,
-            file,
-            reserved,
-            at,
-            filled: at,
-            before,
-            durable: at,
-            noted: at,
-            data_end: at,
-            last_batch: None,
-            checked_batch: None,
-            unchecked_batch: None,
-        }
-    }
-
-    /// The batches that [`Log::overwritten_segment`] looks for.
-    fn sample_batches(&self) -> impl Iterator<Item = BatchStart> + use<> {
-        [self.checked_batch, self.unchecked_batch, self.last_batch].into_iter().flatten()
-    }
-
-    fn change_format(&mut self, format: Format) -> io::Result<()> {
-        self.file.write_at(&segment_head(format, self.first), 0)?;
-        self.file.sync().map_err(without_retry)?;
-        self.format = format;
-        Ok(())
-    }
-
-    fn resume(disk: &dyn Disk, tail: &Tail) -> io::Result<Self> {
-        let name = segment_name(tail.first);
-        let mut file = disk.open(&name)?;
-        let mut reserved = tail.len;
-        match erase(&mut *file, tail.at, tail.torn_until).and_then(|()| file.fill_holes()) {
-            // A file system that copies on write needs space even for the zeros.
-            Err(error) if is_full(&error) => {
-                file.punch_hole(tail.at, tail.len - tail.at)?;
-                reserved = tail.at;
-            }
-            erased => erased?,
-        }
-        file.sync()?;
-        Ok(Self::after(tail.first, tail.format, file, reserved, tail.at, tail.before))
-    }
-
-    fn free_bytes(&self) -> u64 {
-        self.reserved.saturating_sub(self.at)
-    }
-
-    fn fill(&mut self) -> io::Result<()> {
-        self.filled = self.filled.max(self.at);
-        let end = (self.filled + FILLED_BYTES).min(self.reserved);
-        if self.at + FILLED_BYTES / 2 > self.filled && self.filled < end {
-            erase(&mut *self.file, self.filled, end)?;
-            self.filled = end;
-        }
-        Ok(())
-    }
-}
-
 /// The file that an earlier process has prepared. On a full disk the log may not get its space a second time. Refuses a
 /// file with data: after a power loss during its renaming, it can be the newest segment under a second name.
 fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
@@ -578,17 +471,6 @@ fn create_largest(disk: &dyn Disk, name: &str, wanted: u64, needed: u64) -> io::
             created => return Ok((created?, reserved)),
         }
     }
-}
-
-/// Writes zeros from `at` to `end`, backwards. So after a crash the head of an unfinished batch still shows which bytes
-/// are its records. They could look like a later batch.
-fn erase(file: &mut dyn DiskFile, at: u64, mut end: u64) -> io::Result<()> {
-    while at < end {
-        let length = FILLED_BYTES.min(end - at);
-        end -= length;
-        file.write_at(&ZEROS[..length as usize], end)?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

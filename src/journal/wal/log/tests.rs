@@ -29,16 +29,6 @@ fn length_of_a_grown_segment_is_durable_even_after_a_background_sync() -> io::Re
 }
 
 #[test]
-fn interrupted_erase_keeps_the_head() {
-    let (disk, len) = (Simulated::default(), 3 * FILLED_BYTES);
-    let mut file = disk.create("segment", len).expect("there is space");
-    file.write_at(&vec![7; len as usize], 0).expect("there is space");
-    disk.fail_after(1);
-    assert!(erase(&mut *file, 0, len).is_err());
-    assert_eq!(disk.copy().read_at("segment", 0, 1).expect("a file"), [7]);
-}
-
-#[test]
 fn grown_segment_leaves_space_for_the_next_one() -> io::Result<()> {
     let disk = Simulated::default();
     disk.set_capacity(Some(100_000));

@@ -1,0 +1,154 @@
+//! The file of the newest segment, and the space that is reserved in it.
+
+use super::{NEXT, Reserved, without_retry};
+use crate::journal::wal::disk::{Disk, DiskFile, is_full};
+use crate::journal::wal::files::{BatchStart, Tail, segment_name};
+use crate::journal::wal::frame::{Format, SEGMENT_HEAD, segment_head};
+use crate::journal::wal::snapshot::rename_on_full_disk;
+use std::io;
+
+/// Zeros are written ahead of the records in pieces of this size. If space was only reserved, each sync also waits for
+/// the journal of the file system, which has to note that the space is in use now. That doubles the time of a sync.
+const FILLED_BYTES: u64 = 256 << 10;
+
+static ZEROS: [u8; FILLED_BYTES as usize] = [0; FILLED_BYTES as usize];
+
+/// The newest segment.
+pub(super) struct Segment {
+    /// Index of its first record.
+    pub(super) first: u64,
+    pub(super) format: Format,
+    pub(super) file: Box<dyn DiskFile>,
+    /// Bytes reserved for the file.
+    pub(super) reserved: u64,
+    /// Offset of the next batch.
+    pub(super) at: u64,
+    /// Offset at which the zeros end that were written.
+    filled: u64,
+    /// Checksum of the last batch.
+    pub(super) before: u32,
+    /// Offset up to which all is durable, and the one that the last batch notes.
+    pub(super) durable: u64,
+    pub(super) noted: u64,
+    /// Offset after the last batch that is not a mark.
+    pub(super) data_end: u64,
+    pub(super) last_batch: Option<BatchStart>,
+    /// The value of `last_batch` at the last call of [`super::Log::overwritten_segment`].
+    pub(super) checked_batch: Option<BatchStart>,
+    /// The first batch after that call.
+    pub(super) unchecked_batch: Option<BatchStart>,
+}
+
+impl Segment {
+    /// Makes the segment that begins with record `next` from the file [`NEXT`]. The file gets its name once its head is
+    /// durable. The caller must sync the directory.
+    pub(super) fn begin(
+        disk: &dyn Disk,
+        prepared: Reserved,
+        segment_bytes: u64,
+        next: u64,
+        format: Format,
+    ) -> io::Result<Self> {
+        let (file, reserved) = prepared;
+        let mut segment = Self::after(next, format, file, reserved, 0, 0);
+        segment.fill()?;
+        segment.file.write_at(&segment_head(format, next), 0)?;
+        segment.file.sync()?;
+        rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes)?;
+        Ok(Self { filled: segment.filled, ..Self::after(next, format, segment.file, reserved, SEGMENT_HEAD as u64, 0) })
+    }
+
+    /// A segment of which `at` bytes are written and durable.
+    fn after(first: u64, format: Format, file: Box<dyn DiskFile>, reserved: u64, at: u64, before: u32) -> Self {
+        Self {
+            first,
+            format,
+            file,
+            reserved,
+            at,
+            filled: at,
+            before,
+            durable: at,
+            noted: at,
+            data_end: at,
+            last_batch: None,
+            checked_batch: None,
+            unchecked_batch: None,
+        }
+    }
+
+    /// The batches that [`super::Log::overwritten_segment`] looks for.
+    pub(super) fn sample_batches(&self) -> impl Iterator<Item = BatchStart> + use<> {
+        [self.checked_batch, self.unchecked_batch, self.last_batch].into_iter().flatten()
+    }
+
+    pub(super) fn change_format(&mut self, format: Format) -> io::Result<()> {
+        self.file.write_at(&segment_head(format, self.first), 0)?;
+        self.file.sync().map_err(without_retry)?;
+        self.format = format;
+        Ok(())
+    }
+
+    pub(super) fn resume(disk: &dyn Disk, tail: &Tail) -> io::Result<Self> {
+        let name = segment_name(tail.first);
+        let mut file = disk.open(&name)?;
+        let mut reserved = tail.len;
+        match erase(&mut *file, tail.at, tail.torn_until).and_then(|()| file.fill_holes()) {
+            // A file system that copies on write needs space even for the zeros.
+            Err(error) if is_full(&error) => {
+                file.punch_hole(tail.at, tail.len - tail.at)?;
+                reserved = tail.at;
+            }
+            erased => erased?,
+        }
+        file.sync()?;
+        Ok(Self::after(tail.first, tail.format, file, reserved, tail.at, tail.before))
+    }
+
+    pub(super) fn free_bytes(&self) -> u64 {
+        self.reserved.saturating_sub(self.at)
+    }
+
+    /// Appends zeros to the file, from `start` to `end`.
+    pub(super) fn extend(&mut self, start: u64, end: u64) -> io::Result<()> {
+        // Forwards, so that an error leaves no hole, which the next start would have to fill.
+        (start..end).step_by(ZEROS.len()).try_for_each(|at| erase(&mut *self.file, at, end.min(at + FILLED_BYTES)))
+    }
+
+    pub(super) fn fill(&mut self) -> io::Result<()> {
+        self.filled = self.filled.max(self.at);
+        let end = (self.filled + FILLED_BYTES).min(self.reserved);
+        if self.at + FILLED_BYTES / 2 > self.filled && self.filled < end {
+            erase(&mut *self.file, self.filled, end)?;
+            self.filled = end;
+        }
+        Ok(())
+    }
+}
+
+/// Writes zeros from `at` to `end`, backwards. So after a crash the head of an unfinished batch still shows which bytes
+/// are its records. They could look like a later batch.
+fn erase(file: &mut dyn DiskFile, at: u64, mut end: u64) -> io::Result<()> {
+    while at < end {
+        let length = FILLED_BYTES.min(end - at);
+        end -= length;
+        file.write_at(&ZEROS[..length as usize], end)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::wal::simulated::Simulated;
+
+    #[test]
+    fn interrupted_erase_keeps_the_head() {
+        let (disk, len) = (Simulated::default(), 3 * FILLED_BYTES);
+        let mut file = disk.create("segment", len).expect("there is space");
+        file.write_at(&vec![7; len as usize], 0).expect("there is space");
+        disk.fail_after(1);
+        assert!(erase(&mut *file, 0, len).is_err());
+        assert_eq!(disk.copy().read_at("segment", 0, 1).expect("a file"), [7]);
+    }
+}
