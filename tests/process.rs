@@ -159,6 +159,23 @@ fn files_of_limited_size_do_not_end_the_server() {
     assert_eq!(client.ask("DELIFEQ lock token"), ":1");
 }
 
+#[test]
+fn log_continues_after_a_restart_with_a_size_limit_below_its_files() {
+    let set = format!("SET key {}", "x".repeat(1_000_000));
+    // The log ends before or after the limit of 20 MB, without or with a prepared file.
+    for earlier_mb in [1, 18, 25] {
+        let dir = Scratch::new("lower-limit");
+        let args = ["--dir", dir.text(), "--appendonly", "yes"];
+        for (limit, megabytes) in [("unlimited", earlier_mb), ("40000", 25)] {
+            let server = start_with_limits(&format!("ulimit -f {limit}"), &args);
+            let mut client = server.connect();
+            (0..megabytes).for_each(|_| assert_eq!(client.ask(&set), "+OK"));
+            client.ask("INCR runs");
+        }
+        assert_eq!(Server::start(&args).connect().ask("INCR runs"), ":3");
+    }
+}
+
 const SET_TOO_LARGE: &str = "EVAL \"return redis.call('set', 'large', ('x'):rep(4e7))\" 0";
 
 /// No estimate of the engine knows the limit for the size of a file.

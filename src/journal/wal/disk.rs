@@ -3,6 +3,7 @@
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
+use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::statvfs::{Statvfs, fstatvfs};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File, OpenOptions};
@@ -192,6 +193,11 @@ fn free_bytes(system: &Statvfs) -> Option<u64> {
 /// is another user.
 fn maps_root(uid_map: &str) -> bool {
     uid_map.lines().any(|line| line.split_whitespace().take(2).eq(["0", "0"]))
+}
+
+/// The offset at which writes of this process fail (`ulimit -f`), even in a file that is longer.
+pub(super) fn file_size_limit() -> u64 {
+    getrlimit(Resource::RLIMIT_FSIZE).map_or(u64::MAX, |(soft, _)| soft)
 }
 
 /// Whether a file or its directory does not exist. Another file may be where the directory was.

@@ -60,6 +60,17 @@ impl Files {
     }
 }
 
+/// Removes an unfinished file of an earlier process, if this one has the right to. The log can start without that.
+pub(super) fn remove_unfinished(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    match disk.remove(name) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            log_warning(&format!("Cannot remove the unfinished file {name}: {error}"));
+            Ok(())
+        }
+        removed => removed,
+    }
+}
+
 /// Keeps the newest `count` snapshots, and the segments that the oldest of these needs; removes all others.
 pub(super) fn keep_snapshots(disk: &dyn Disk, count: usize) -> io::Result<()> {
     let files = Files::list(disk)?;

@@ -3,8 +3,8 @@
 
 mod segment;
 
-use super::disk::{Disk, DiskFile, is_full, is_gone, refuses_new_files};
-use super::files::{BatchStart, Tail, segment_name, trim_zeros};
+use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
+use super::files::{BatchStart, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
@@ -26,8 +26,9 @@ pub(super) const PIECE_BYTES: usize = 2 << 20;
 /// The smallest segment that a new log begins with.
 const LEAST_BYTES: u64 = 64 << 10;
 
-/// [`Log::grow_segment`] extends no segment that is longer than this, because a start reads each one into memory.
-const GROWN_BYTES_MAX: u64 = 1 << 30;
+/// [`Log::grow_segment`] extends no segment that exceeds this multiple of its usual length, because a start reads each
+/// one into memory.
+const GROWTH_FACTOR_MAX: u64 = 32;
 
 /// The log as it is written.
 pub(super) struct Log {
@@ -69,8 +70,8 @@ impl Log {
         segment_bytes: u64,
         next: u64,
     ) -> io::Result<Self> {
-        let segment =
-            Segment::begin(&*disk, create_first(&*disk, segment_bytes)?, segment_bytes, next, Format::SingleServer)?;
+        let mut prepared = Some(create_first(&*disk, segment_bytes)?);
+        let segment = Segment::begin(&*disk, &mut prepared, segment_bytes, next, Format::SingleServer)?;
         disk.sync_directory()?;
         manifest.name_segment(next, segment.reserved, next - 1)?;
         Ok(Self::in_segment(segment, disk, manifest, segment_bytes, next))
@@ -93,7 +94,7 @@ impl Log {
         }
         let prepared = match open_prepared(&*disk, segment_bytes) {
             Err(error) if is_gone(&error) => None,
-            Err(_) => disk.remove(NEXT).map(|()| None)?,
+            Err(_) => remove_unfinished(&*disk, NEXT).map(|()| None)?,
             Ok(prepared) => Some(prepared),
         };
         Ok(Self { prepared, earlier_batches, ..Self::in_segment(segment, disk, manifest, segment_bytes, next) })
@@ -143,7 +144,7 @@ impl Log {
         let segment = &mut self.segment;
         let start = segment.reserved.max(segment.at);
         let end = start.max(segment.at + (bytes + BATCH_HEAD) as u64 + self.segment_bytes / 2);
-        if !refuses_new_files(&error) || self.is_rotating || start > GROWN_BYTES_MAX {
+        if !refuses_new_files(&error) || self.is_rotating || start > GROWTH_FACTOR_MAX * self.segment_bytes {
             return Err(error);
         }
         // A compaction frees the space of this segment only after the next one has begun.
@@ -336,11 +337,7 @@ impl Log {
             if self.prepared.is_some() {
                 return self.replace_prepared(wanted, needed);
             }
-            // In a directory that the process may not change, it could open an old file, but not rename it.
-            match self.disk.remove(NEXT) {
-                Err(error) if refuses_new_files(&error) => return Err(error),
-                _ => self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?),
-            }
+            self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?);
         }
         Ok(())
     }
@@ -350,16 +347,15 @@ impl Log {
     fn rotate(&mut self, needed: u64, format: Format) -> io::Result<()> {
         self.sync().map_err(without_retry)?;
         let needed = needed + SEGMENT_HEAD as u64;
-        let prepared = self.prepared.take().filter(|(_, reserved)| needed <= *reserved);
-        if prepared.is_none() && format >= Format::Cluster && !reserve_space(&*self.disk, self.segment_bytes, 0) {
-            // A follower cannot refuse writes. Without space for a snapshot, it could never free the disk again.
-            return Err(io::ErrorKind::StorageFull.into());
+        if self.prepared_bytes() < needed {
+            self.prepared = None;
+            if format >= Format::Cluster && !reserve_space(&*self.disk, self.segment_bytes, 0) {
+                // A follower cannot refuse writes. Without space for a snapshot, it could never free the disk again.
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            self.prepared = Some(create_largest(&*self.disk, NEXT, self.segment_bytes, needed)?);
         }
-        let prepared_bytes = prepared.as_ref().map(|(_, reserved)| *reserved);
-        let file = prepared.map_or_else(|| create_largest(&*self.disk, NEXT, self.segment_bytes, needed), Ok)?;
-        let begun = Segment::begin(&*self.disk, file, self.segment_bytes, self.next, format);
-        // On a full disk, the next attempt has no other space.
-        let segment = begun.inspect_err(|_| self.prepared = self.disk.open(NEXT).ok().zip(prepared_bytes))?;
+        let segment = Segment::begin(&*self.disk, &mut self.prepared, self.segment_bytes, self.next, format)?;
         self.is_rotating = true;
         self.disk.sync_directory()?;
         self.manifest.name_segment(self.next, segment.reserved, self.next - 1)?;
@@ -382,9 +378,8 @@ impl Log {
     /// Continues with record `next` in a new segment. A snapshot replaces all earlier records; the caller notes that in
     /// the manifest. Must be called directly after [`Log::prepare_continuation`]. Returns the length of the segment.
     pub(super) fn continue_after_snapshot(&mut self, next: u64) -> io::Result<u64> {
-        let prepared = self.prepared.take().expect("the caller has reserved the space");
         let format = self.segment.format.max(Format::Cluster);
-        self.segment = Segment::begin(&*self.disk, prepared, self.segment_bytes, next, format)?;
+        self.segment = Segment::begin(&*self.disk, &mut self.prepared, self.segment_bytes, next, format)?;
         self.disk.sync_directory()?;
         (self.next, self.durable, self.dirty) = (next, next - 1, false);
         self.earlier_batches.clear();
@@ -448,7 +443,7 @@ fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
     }
     let mut file = disk.open(NEXT)?;
     file.fill_holes()?;
-    file.sync().map(|()| (file, len))
+    file.sync().map(|()| (file, len.min(file_size_limit())))
 }
 
 /// The error of a sync that must not be repeated, even if the disk was only full.
@@ -464,6 +459,8 @@ fn create_first(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
 /// Makes a file with `wanted` reserved bytes; if the disk has less space, with half of that and so on, down to
 /// `needed`.
 fn create_largest(disk: &dyn Disk, name: &str, wanted: u64, needed: u64) -> io::Result<Reserved> {
+    // An old file is not used again: it can be a segment under a second name, and the log may be unable to rename it.
+    disk.remove(name).or_else(|error| if is_gone(&error) { Ok(()) } else { Err(error) })?;
     let mut reserved = wanted.max(needed);
     loop {
         match disk.create(name, reserved) {

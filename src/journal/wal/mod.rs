@@ -79,7 +79,7 @@ use crate::time::{Clock, ClockAnchor, LoggedTime};
 use cluster::Cluster;
 use contents::Contents;
 use disk::{Directory, Disk, is_gone};
-use files::{End, Files, drop_cached_tail, segment_name, snapshot_name};
+use files::{End, Files, drop_cached_tail, remove_unfinished, segment_name, snapshot_name};
 use log::Log;
 use manifest::{Ballot, MANIFEST, Manifest, Parts};
 use member::{FoundEntries, Member};
@@ -253,7 +253,9 @@ impl Wal {
         let End { mut last, mut tail, last_batches, .. } = end;
         // `Log::resume` examines the file for the next segment.
         let is_removed = |part: &&String| tail.is_none() || options.other_data || *part != log::NEXT;
-        contents.files.parts.iter().filter(is_removed).try_for_each(|part| disk.remove(part).map_err(io(part)))?;
+        for part in contents.files.parts.iter().filter(is_removed) {
+            remove_unfinished(&*disk, part).map_err(io(part))?;
+        }
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
         let is_new = last == 0 && contents.snapshot.is_none();

@@ -38,8 +38,10 @@ struct Inner {
     sync_fails: bool,
     /// No file can be opened for writing.
     lacks_descriptors: bool,
-    /// The process may not open, create or rename files.
+    /// The process may not open, create, rename or remove files.
     denies_access: bool,
+    /// The process may not create, rename or remove files.
+    is_read_only: bool,
     /// A sync does not begin while this is locked.
     sync_lock: Arc<Mutex<()>>,
     capacity: Option<usize>,
@@ -78,6 +80,10 @@ impl Inner {
 
     fn check_access(&self) -> io::Result<()> {
         if self.denies_access { Err(io::ErrorKind::PermissionDenied.into()) } else { Ok(()) }
+    }
+
+    fn check_writable(&self) -> io::Result<()> {
+        if self.is_read_only { Err(io::ErrorKind::PermissionDenied.into()) } else { self.check_access() }
     }
 
     fn check_descriptors(&self) -> io::Result<()> {
@@ -133,6 +139,10 @@ impl Simulated {
 
     pub(super) fn set_denies_access(&self, denies: bool) {
         self.0.lock().denies_access = denies;
+    }
+
+    pub(super) fn set_read_only(&self, is_read_only: bool) {
+        self.0.lock().is_read_only = is_read_only;
     }
 
     pub(super) fn set_sync_fails(&self, fails: bool) {
@@ -216,6 +226,7 @@ impl Disk for Simulated {
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let mut inner = self.0.lock();
         inner.check_descriptors()?;
+        inner.check_writable()?;
         inner.operate()?;
         let used = inner.used() - inner.content(name).map_or(0, |old| inner.contents[old].now.len());
         if inner.capacity.is_some_and(|capacity| used + len as usize > capacity) {
@@ -276,7 +287,7 @@ impl Disk for Simulated {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut inner = self.0.lock();
-        inner.check_access()?;
+        inner.check_writable()?;
         inner.operate()?;
         let content = inner.content(from)?;
         // Both or none, as the journal of a file system does it.
@@ -289,6 +300,7 @@ impl Disk for Simulated {
         let mut inner = self.0.lock();
         inner.operate()?;
         inner.content(name)?;
+        inner.check_writable()?;
         inner.rename(Renaming::Take(name.to_owned()));
         Ok(())
     }

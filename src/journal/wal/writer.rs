@@ -290,7 +290,7 @@ impl Writer {
         let spare_bytes = if may_use_reserve { 0 } else { self.shared.segment_bytes() / 8 };
         match self.reserve(spare_bytes) {
             // After a loss the engine loads the log. If files were deleted, it writes its data to a new log instead.
-            Err(error) if lacks_space(&error) && self.log.can_be_loaded() => {}
+            Err(error) if (lacks_space(&error) || refuses_new_files(&error)) && self.log.can_be_loaded() => {}
             Err(error) if !can_succeed_later(&error) => return Err(error),
             _ => return Ok(false),
         }

@@ -1,7 +1,7 @@
 //! The file of the newest segment, and the space that is reserved in it.
 
 use super::{NEXT, Reserved, without_retry};
-use crate::journal::wal::disk::{Disk, DiskFile, is_full};
+use crate::journal::wal::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone};
 use crate::journal::wal::files::{BatchStart, Tail, segment_name};
 use crate::journal::wal::frame::{Format, SEGMENT_HEAD, segment_head};
 use crate::journal::wal::snapshot::rename_on_full_disk;
@@ -40,22 +40,27 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Makes the segment that begins with record `next` from the file [`NEXT`]. The file gets its name once its head is
-    /// durable. The caller must sync the directory.
+    /// Takes the file from `prepared`, and makes it the segment that begins with record `next`. The file gets its name
+    /// once its head is durable. The caller must sync the directory. After an error the file is still prepared, unless
+    /// someone has deleted it: on a full disk, the next attempt has no other space.
     pub(super) fn begin(
         disk: &dyn Disk,
-        prepared: Reserved,
+        prepared: &mut Option<Reserved>,
         segment_bytes: u64,
         next: u64,
         format: Format,
     ) -> io::Result<Self> {
-        let (file, reserved) = prepared;
-        let mut segment = Self::after(next, format, file, reserved, 0, 0);
-        segment.fill()?;
-        segment.file.write_at(&segment_head(format, next), 0)?;
-        segment.file.sync()?;
-        rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes)?;
-        Ok(Self { filled: segment.filled, ..Self::after(next, format, segment.file, reserved, SEGMENT_HEAD as u64, 0) })
+        let (mut file, reserved) = prepared.take().expect("the caller has reserved the space");
+        let filled = FILLED_BYTES.min(reserved);
+        let renamed = erase(&mut *file, 0, filled)
+            .and_then(|()| file.write_at(&segment_head(format, next), 0))
+            .and_then(|()| file.sync())
+            .and_then(|()| rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes));
+        if let Err(error) = renamed {
+            *prepared = (!is_gone(&error)).then_some((file, reserved));
+            return Err(error);
+        }
+        Ok(Self { filled, ..Self::after(next, format, file, reserved, SEGMENT_HEAD as u64, 0) })
     }
 
     /// A segment of which `at` bytes are written and durable.
@@ -92,7 +97,7 @@ impl Segment {
     pub(super) fn resume(disk: &dyn Disk, tail: &Tail) -> io::Result<Self> {
         let name = segment_name(tail.first);
         let mut file = disk.open(&name)?;
-        let mut reserved = tail.len;
+        let mut reserved = tail.len.min(file_size_limit().max(tail.at));
         match erase(&mut *file, tail.at, tail.torn_until).and_then(|()| file.fill_holes()) {
             // A file system that copies on write needs space even for the zeros.
             Err(error) if is_full(&error) => {

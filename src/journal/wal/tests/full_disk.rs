@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Segments whose smallest reserve holds some entries.
-const LARGE: u64 = 8 * SEGMENT;
+pub(super) const LARGE: u64 = 8 * SEGMENT;
 
-fn open_large(disk: &Simulated) -> Result<Wal, WalError> {
+pub(super) fn open_large(disk: &Simulated) -> Result<Wal, WalError> {
     Wal::on_disk(Arc::new(disk.clone()), &WalOptions { segment_bytes: LARGE, ..options() }, 0, None)
 }
 
@@ -65,14 +65,14 @@ fn a_full_disk_refuses_new_data_first_then_expiries_then_releases() {
     assert!(recovered(&mut open_large(&disk).expect("sound")) == entries(1..=last + 50));
 }
 
-fn entry_of(bytes: u64) -> Entry {
+pub(super) fn entry_of(bytes: u64) -> Entry {
     let mut large = entry(1);
     large.effects.push(0, &[b"SET", b"large", &vec![7; bytes as usize]]);
     large
 }
 
 /// A log with the entries 1 to 3, on a disk that has `free` bytes left.
-fn open_on_full_disk(disk: &Simulated, free: u64) -> Wal {
+pub(super) fn open_on_full_disk(disk: &Simulated, free: u64) -> Wal {
     let mut wal = open_large(disk).expect("an empty directory");
     write(&mut wal, 1, 3);
     disk.set_capacity(Some(disk.used() + free as usize));
@@ -100,57 +100,6 @@ fn entry_that_does_not_fit_is_lost_and_releases_continue() {
         assert_eq!(wal.close(), Ok(()));
         assert_eq!(recovered(&mut open_large(&disk).expect("a sound log")), entries(1..=5));
     }
-}
-
-#[test]
-fn entry_that_does_not_fit_is_lost_only_once_the_log_can_be_opened() {
-    for set_fault in [Simulated::set_lacks_descriptors, Simulated::set_denies_access] {
-        let disk = Simulated::default();
-        let mut wal = open_on_full_disk(&disk, 0);
-        set_fault(&disk, true);
-        wal.append(&entry_of(2 * LARGE));
-        wal.shared.flush();
-        wal.shared.wait_until_idle();
-        assert!(!wal.is_lost());
-        set_fault(&disk, false);
-        wal.shared.wait_until_durable(wal.last()).expect_err("it is discarded");
-        assert!(wal.is_lost());
-    }
-}
-
-#[test]
-fn segment_grows_without_new_files_and_survives_a_power_failure() {
-    let mut longest = 0;
-    for seed in 0..100 {
-        let (random, disk) = (&mut SmallRng::seed_from_u64(seed), Simulated::default());
-        let mut wal = open_large(&disk).expect("an empty directory");
-        disk.set_lacks_descriptors(seed % 3 == 0);
-        disk.fail_after(seed);
-        let mut appended = Vec::new();
-        while !disk.has_failed() {
-            assert!(wal.wait_until_durable() && !wal.shared.refuses_writes() || disk.has_failed(), "seed {seed}");
-            disk.set_denies_access(random.random());
-            appended.push(entry_of(random.random_range(0..LARGE)));
-            wal.append(&appended[appended.len() - 1]);
-        }
-        let committed = wal.shared.durable() as usize;
-        drop(wal);
-        let found = recovered(&mut open_large(&disk.after_power_failure(random, 0.5)).expect("a sound log"));
-        assert!(found.len() >= committed && appended.starts_with(&found), "seed {seed}");
-        longest = longest.max(committed);
-    }
-    assert!(longest > 10, "{longest}");
-}
-
-#[test]
-fn snapshot_without_a_file_descriptor_keeps_the_space_for_the_next_one() {
-    let disk = Simulated::default();
-    let mut wal = open_on_full_disk(&disk, 0);
-    disk.set_lacks_descriptors(true);
-    assert!(wal.begin_snapshot().is_none());
-    disk.set_lacks_descriptors(false);
-    write(&mut wal, 4, 4);
-    take_small_snapshot(&mut wal);
 }
 
 #[test]
@@ -347,7 +296,7 @@ fn a_start_on_a_full_disk_keeps_the_reserve() {
 }
 
 /// Also returns the index of the last entry.
-fn open_with_prepared_segment(disk: &Simulated) -> (Wal, u64) {
+pub(super) fn open_with_prepared_segment(disk: &Simulated) -> (Wal, u64) {
     let (mut wal, mut last) = (open_large(disk).expect("an empty directory"), 0);
     while Files::list(disk).expect("a directory").parts.is_empty() {
         last += 1;

@@ -3,6 +3,7 @@
 mod background_sync;
 mod changed_files;
 mod full_disk;
+mod refused_files;
 
 use super::contents::Contents;
 use super::disk::Disk;
