@@ -301,7 +301,12 @@ impl EventLoop {
     /// Serves the connections of one round. Breaks if another task has replaced this one.
     fn serve_connections(&self, shared: &Shared, task: u32, start_us: i64) -> ControlFlow<()> {
         for served in 1..=CONNECTIONS_PER_ROUND {
-            let Some(connection) = self.queues.lock().runnable.pop_front() else { break };
+            let mut queues = self.queues.lock();
+            if !queues.has_connections() {
+                return ControlFlow::Continue(());
+            }
+            let Some(connection) = queues.runnable.pop_front() else { break };
+            drop(queues);
             self.serve_connection(&connection, task)?;
             // A connection that used up its time is runnable again, and its time is as long as a round.
             let used_up = connection.is_runnable.load(Ordering::Relaxed);
