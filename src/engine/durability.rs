@@ -290,12 +290,7 @@ impl Engine {
             let at = Millis(deadline.at.0.min(now.0).saturating_add(grace_ms));
             (at > deadline.at).then_some(Deadline { at, ..deadline })
         };
-        let extended: Vec<_> = self
-            .replica
-            .state
-            .all()
-            .filter_map(|(db, key, _, deadline)| Some((db, key.to_vec(), extended(deadline?)?)))
-            .collect();
+        let extended = self.replica.state.map_deadlines(extended);
         let count = extended.len();
         for (db, key, deadline) in extended {
             // With this time, the handle also finds keys whose deadline has passed.

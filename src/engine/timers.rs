@@ -62,6 +62,11 @@ impl Engine {
         in_time
     }
 
+    /// Whether State may contain expired keys.
+    pub(super) fn is_expiry_due(&self) -> bool {
+        self.replica.state.next_deadline().is_some_and(|at| at <= self.replica.now)
+    }
+
     /// Whether the timer deletes expired keys now.
     pub(super) fn expires_keys(&self) -> bool {
         self.local.active_expire && !self.local.backpressure.throttles_cleanup() && !self.defers_expiry()
@@ -82,7 +87,7 @@ impl Engine {
 
     /// Continues what had to wait because the disk was full or the log was replaced.
     pub(super) fn resume_deferred(&mut self) {
-        if self.expires_keys() && self.replica.state.next_deadline().is_some_and(|at| at <= self.replica.now) {
+        if self.expires_keys() && self.is_expiry_due() {
             self.local.request_timer(self.replica.now);
         }
         self.resume_postponed_locks();

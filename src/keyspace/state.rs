@@ -105,6 +105,12 @@ impl State {
         false
     }
 
+    /// The database and the name of each key for whose deadline `map` returns another one, with that result. Includes
+    /// expired keys, and changes nothing.
+    pub fn map_deadlines(&self, map: impl Fn(Deadline) -> Option<Deadline>) -> Vec<(usize, Vec<u8>, Deadline)> {
+        self.all().filter_map(|(db, key, _, deadline)| map(deadline?).map(|new| (db, key.to_vec(), new))).collect()
+    }
+
     /// The bytes of all very long keys that have a deadline. The journal needs that much space when they expire.
     pub fn long_expiring_key_bytes(&self) -> usize {
         if self.had_long_expiring_key { self.dbs.iter().map(|db| db.long_expiring_key_bytes).sum() } else { 0 }

@@ -14,6 +14,7 @@ pub(crate) use stream::SnapshotStream;
 
 use super::Engine;
 use crate::command::Packer;
+use crate::journal::WriteClass;
 use crate::keyspace::SnapshotItem;
 use crate::time::Millis;
 use std::io;
@@ -114,7 +115,13 @@ impl Engine {
             return Ok(false);
         }
         let Some(mut snapshot) = self.journal.begin_snapshot() else { return Ok(false) };
-        let write = move |stream: SnapshotStream| {
+        // A full disk may have no space for the expired keys, and none to log their deletion either.
+        let is_full = self.journal.check_space(WriteClass::Growth).is_err();
+        let omitted_at =
+            (is_full && self.is_expiry_due() && snapshot.try_omit_expired_keys()).then_some(self.replica.now);
+        self.local.omitted_expired_at = omitted_at.or(self.local.omitted_expired_at);
+        let write = move |mut stream: SnapshotStream| {
+            stream.omits_expired_at = omitted_at;
             stream.entries(|entry| snapshot.push(entry))?;
             snapshot.finish()
         };

@@ -2,6 +2,7 @@
 //! entries are undone. The submodules check the details.
 
 mod delayed_replies;
+mod expired_on_full_disk;
 mod full_journal;
 
 use crate::config::Config;

@@ -2,6 +2,7 @@
 //! it was written, and names that were not synced are kept up to some point. It can also run out of room, and fail.
 
 use super::disk::{Disk, DiskFile};
+use super::{Wal, WalError, WalOptions};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -119,6 +120,11 @@ impl Renaming {
 }
 
 impl Simulated {
+    /// Opens the log of a single server on this disk.
+    pub(crate) fn open_log(&self, segment_bytes: u64) -> Result<Wal, WalError> {
+        Wal::on_disk(Arc::new(self.clone()), &WalOptions { segment_bytes, ..WalOptions::default() }, 0, None)
+    }
+
     /// The power fails after so many operations.
     pub(crate) fn fail_after(&self, operations: u64) {
         self.0.lock().left = Some(operations);

@@ -100,6 +100,8 @@ pub(super) struct SnapshotWriter {
     term: u32,
     /// Whether its data do not result from the records before it.
     is_base: bool,
+    /// See [`Snapshot::try_omit_expired_keys`].
+    omits_expired_keys: bool,
     /// How server time runs.
     anchor: Option<ClockAnchor>,
     /// Bytes of the log when it began.
@@ -144,6 +146,7 @@ impl SnapshotWriter {
             index,
             term,
             is_base,
+            omits_expired_keys: false,
             anchor,
             lock: None,
             log_bytes,
@@ -186,6 +189,12 @@ pub(super) fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result
 }
 
 impl Snapshot for SnapshotWriter {
+    fn try_omit_expired_keys(&mut self) -> bool {
+        // All nodes must have the same keys. After the first snapshot of a log, the engine may extend ended leases.
+        self.omits_expired_keys = !self.shared.is_cluster() && !self.is_base;
+        self.omits_expired_keys
+    }
+
     fn push(&mut self, entry: &Entry) -> io::Result<()> {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 8]);
@@ -267,6 +276,8 @@ impl SnapshotWriter {
             if self.is_base {
                 (parts.base, parts.ends, parts.anchor) = (Some(self.index), None, self.anchor);
                 parts.lacks_records = false;
+            } else if self.omits_expired_keys {
+                parts.base = Some(self.index);
             }
             change(parts);
         })?;

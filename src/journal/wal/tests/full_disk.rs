@@ -2,7 +2,7 @@
 
 use super::{SEGMENT, entries, entry, open, options, recovered, take_small_snapshot, write};
 use crate::journal::wal::disk::Disk;
-use crate::journal::wal::files::Files;
+use crate::journal::wal::files::{Files, snapshot_name};
 use crate::journal::wal::log::NEXT;
 use crate::journal::wal::shared::QUEUED_BYTES_MAX;
 use crate::journal::wal::simulated::Simulated;
@@ -19,7 +19,7 @@ use std::time::Duration;
 pub(super) const LARGE: u64 = 8 * SEGMENT;
 
 pub(super) fn open_large(disk: &Simulated) -> Result<Wal, WalError> {
-    Wal::on_disk(Arc::new(disk.clone()), &WalOptions { segment_bytes: LARGE, ..options() }, 0, None)
+    disk.open_log(LARGE)
 }
 
 /// Writes safe entries from `from` on for as long as the log has room for those of this class; returns the last one.
@@ -529,4 +529,19 @@ fn releases_during_a_slow_sync_fit_into_the_log() {
     drop(slow);
     assert!(last < 5000);
     wal.shared.wait_until_durable(wal.last()).expect("they fit");
+}
+
+#[test]
+fn older_files_do_not_replace_a_snapshot_without_the_expired_keys() {
+    for omits in [false, true] {
+        let disk = Simulated::default();
+        let mut wal = open_large(&disk).expect("an empty directory");
+        write(&mut wal, 1, 3);
+        let mut snapshot = wal.begin_snapshot().expect("none is running");
+        assert!(!omits || snapshot.try_omit_expired_keys());
+        snapshot.finish().expect("there is space");
+        drop(wal);
+        disk.flip(&snapshot_name(3), 9, 0);
+        assert_eq!(open_large(&disk).is_err(), omits);
+    }
 }
