@@ -85,8 +85,8 @@ impl<'a> Matcher<'a> {
     }
 
     #[inline]
-    fn count_step(&self) {
-        if self.state.is_killed_after(1) {
+    fn count_steps(&self, steps: usize) {
+        if self.state.is_killed_after(steps) {
             // SAFETY: by the contract of `new`.
             unsafe { end_killed_script(self.l) }
         }
@@ -101,7 +101,7 @@ impl<'a> Matcher<'a> {
     /// Matches the pattern from `p` on with the subject from `s` on. Returns the end of the match.
     fn match_from(&mut self, mut s: usize, mut p: usize) -> Option<usize> {
         loop {
-            self.count_step();
+            self.count_steps(1);
             match (self.pattern_byte(p), self.pattern_byte(p + 1)) {
                 (0, _) => return Some(s),
                 (b'(', b')') => return self.begin_capture(s, p + 2, Capture::Position(s)),
@@ -174,6 +174,7 @@ impl<'a> Matcher<'a> {
                 _ => at += 1,
             }
             if self.pattern_byte(at) == b']' {
+                self.count_steps(at - p);
                 return at + 1;
             }
         }
@@ -193,6 +194,7 @@ impl<'a> Matcher<'a> {
 
     /// Whether the set in `p..end` contains the byte.
     fn set_contains(&self, p: usize, end: usize, byte: u8) -> bool {
+        self.count_steps(end - p);
         let set = &self.pattern[p + 1..end - 1];
         let (negated, mut set) = set.strip_prefix(b"^").map_or((false, set), |rest| (true, rest));
         loop {
@@ -221,7 +223,7 @@ impl<'a> Matcher<'a> {
     fn match_longest(&mut self, s: usize, p: usize, end: usize) -> Option<usize> {
         let mut last = s;
         while self.item_matches(last, p, end) {
-            self.count_step();
+            self.count_steps(1);
             last += 1;
         }
         (s..=last).rev().find_map(|at| self.match_from(at, end + 1))
@@ -251,7 +253,7 @@ impl<'a> Matcher<'a> {
         }
         let mut nesting = 1;
         for (at, &byte) in self.subject.iter().enumerate().skip(s + 1) {
-            self.count_step();
+            self.count_steps(1);
             if byte == close {
                 nesting -= 1;
                 if nesting == 0 {
@@ -297,6 +299,7 @@ impl<'a> Matcher<'a> {
             Some(Capture::Position(_)) => None,
             Some(&Capture::Text { start, end }) => {
                 let text = &self.subject[start..end];
+                self.count_steps(text.len());
                 self.subject[s..].starts_with(text).then_some(s + text.len())
             }
         }

@@ -16,6 +16,8 @@ fn killed_script_leaves_long_library_functions() {
         "return string.gsub(('x'):rep(1e6), '(y*)', ('%1'):rep(1e6))",
         "for text in string.gmatch(('x'):rep(1e6), '.-b') do end",
         "return string.find(('('):rep(1e6), '%b()')",
+        "return string.find(('x'):rep(200), '[' .. ('b'):rep(2e4) .. ']')",
+        "return string.find(('x'):rep(200), '[^' .. ('b'):rep(2e4) .. ']*')",
         "while true do string.rep('', 2^31 - 1) end",
         "table.insert({}, -2^31, 1)",
         "local t = {} for i = 1, 5e4 do t[i] = i * 2 t[1e5 + 1 - i] = i * 2 - 1 end while true do table.sort(t) end",
