@@ -8,7 +8,7 @@ use crate::engine::{Engine, Local};
 use crate::exchange::ImageFile;
 use crate::rdb::{ImageOptions, Strings};
 use crate::reply::Sink;
-use crate::time::Clock;
+use crate::time::{Clock, Millis};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -109,12 +109,14 @@ fn refusal(error: io::Error) -> CommandError {
 pub(crate) struct Saves {
     /// Unix time of the last successful save, or of the start of the server.
     pub(crate) last_save_s: i64,
+    /// The same in server time, so that a step of the wall clock delays no save.
+    last_save: Millis,
     /// The value of `Recorder::dirty` at that time.
     pub(crate) saved_dirty: u64,
     /// The value of `Recorder::dirty` when the last background save started.
     dirty_at_start: u64,
-    /// Unix time when the last background save started.
-    last_attempt_s: i64,
+    /// When the last background save started.
+    last_attempt: Millis,
     /// Whether the last background save failed. A later successful SAVE resets it.
     pub(crate) failed: bool,
     /// The duration of the last background save.
@@ -137,9 +139,10 @@ impl Saves {
     pub(crate) fn new(clock: &Clock) -> Self {
         Self {
             last_save_s: unix_s(clock),
+            last_save: clock.now(),
             saved_dirty: 0,
             dirty_at_start: 0,
-            last_attempt_s: 0,
+            last_attempt: clock.now(),
             failed: false,
             duration_s: None,
             count: 0,
@@ -149,6 +152,10 @@ impl Saves {
             temporary_file: PathBuf::new(),
             is_cancelled: Arc::default(),
         }
+    }
+
+    fn note_success(&mut self, saved_dirty: u64, clock: &Clock) {
+        (self.saved_dirty, self.last_save_s, self.last_save) = (saved_dirty, unix_s(clock), clock.now());
     }
 }
 
@@ -208,8 +215,7 @@ impl Engine {
             Ok(()) => {
                 tracing::info!("DB saved on disk");
                 let saves = &mut self.local.saves;
-                saves.saved_dirty = self.replica.recorder.dirty;
-                saves.last_save_s = unix_s(&self.replica.clock);
+                saves.note_success(self.replica.recorder.dirty, &self.replica.clock);
                 saves.failed = false;
                 Ok(())
             }
@@ -250,7 +256,7 @@ impl Engine {
         saves.count += 1;
         saves.scheduled = false;
         saves.dirty_at_start = self.replica.recorder.dirty;
-        saves.last_attempt_s = unix_s(&self.replica.clock);
+        saves.last_attempt = self.replica.clock.now();
         let config = &self.local.config;
         saves.temporary_file = config.dir.join(format!("temp-{}-{}.rdb", std::process::id(), saves.count));
         saves.is_cancelled = Arc::default();
@@ -296,15 +302,13 @@ impl Engine {
 
     /// Records the result of the running background save.
     pub(crate) fn image_save_ended(&mut self, outcome: &io::Result<()>, took_ms: i64) {
-        let now_s = unix_s(&self.replica.clock);
         let saves = &mut self.local.saves;
         saves.failed = outcome.is_err();
         saves.duration_s = Some(took_ms / 1000);
         match outcome {
             Ok(()) => {
                 tracing::info!("Background saving terminated with success");
-                saves.saved_dirty = saves.dirty_at_start;
-                saves.last_save_s = now_s;
+                saves.note_success(saves.dirty_at_start, &self.replica.clock);
             }
             Err(error) => tracing::warn!("Background saving error: {error}"),
         }
@@ -320,12 +324,15 @@ impl Engine {
 
     /// Starts a background save if a save point is reached or a save is scheduled.
     pub(crate) fn save_if_due(&mut self) {
-        let (saves, now_s) = (&self.local.saves, unix_s(&self.replica.clock));
-        if self.local.snapshot.is_some() || (saves.failed && now_s - saves.last_attempt_s <= RETRY_S) {
+        let (saves, now) = (&self.local.saves, self.replica.clock.now());
+        // A new leader of a cluster continues the clock of the one before, which may be far behind its own.
+        let seconds_since = |time: Millis| (now.0 / 1000 - time.0 / 1000).abs();
+        if self.local.snapshot.is_some() || (saves.failed && seconds_since(saves.last_attempt) <= RETRY_S) {
             return;
         }
         let changes = self.unsaved_changes();
-        let reached = |seconds: i64, min_changes: u64| changes >= min_changes && now_s - saves.last_save_s > seconds;
+        let reached =
+            |seconds: i64, min_changes: u64| changes >= min_changes && seconds_since(saves.last_save) > seconds;
         let point = self.local.config.save.iter().find(|point| reached(point.seconds, point.changes));
         if let Some(point) = point {
             tracing::info!("{} changes in {} seconds. Saving...", point.changes, point.seconds);

@@ -251,6 +251,22 @@ fn save_point_starts_a_save() {
 }
 
 #[test]
+fn step_of_the_wall_clock_does_not_delay_the_next_attempt_to_save() {
+    let dir = Scratch::new();
+    let file = dir.path().join("dump.rdb");
+    std::fs::create_dir(&file).expect("a directory in its place");
+    let mut stage = stage_in(&dir, &["--save", "1 1"]);
+    stage.play("A: SET a 1\nA= +OK\nA: BGSAVE\nA= +Background saving started");
+    wait_for_save(&mut stage);
+    std::fs::remove_dir(&file).expect("still empty");
+    stage.clock.step_wall_us(-86_400_000_000);
+    stage.play("A: SET lock A\nA~ -MISCONF .*\nadvance 7000");
+    stage.engine.tick();
+    wait_for_save(&mut stage);
+    stage.play("A: SET lock A\nA= +OK");
+}
+
+#[test]
 fn bgsave_inside_a_transaction_is_scheduled() {
     let dir = Scratch::new();
     let mut stage = stage_in(&dir, &[]);
