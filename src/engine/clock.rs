@@ -2,7 +2,7 @@
 
 use super::Engine;
 use crate::journal::{Position, WriteClass};
-use crate::time::{Deadline, Millis};
+use crate::time::Millis;
 
 /// The server logs the time if it has logged nothing else for so long.
 const IDLE_MS: i64 = 60_000;
@@ -45,20 +45,6 @@ impl Engine {
                 self.local.request_timer(next);
             }
             self.log_clock();
-        }
-    }
-
-    /// Makes the deadlines of keys that a snapshot has omitted independent of the wall clock. Otherwise a client could
-    /// renew such a key after a step back, and a restart would lose it. O(number of keys) if any of them are left.
-    fn keep_omitted_keys_expired(&mut self) {
-        if let Some(omitted_at) = self.local.omitted_expired_at.take()
-            && self.is_expiry_due()
-        {
-            let state = &mut self.replica.state;
-            let fixed = |old: Deadline| (old.wall && old.passed(omitted_at)).then_some(Deadline { wall: false, ..old });
-            for (db, key, deadline) in state.map_deadlines(fixed) {
-                state.db_handle(&mut self.replica.recorder, db, Millis(i64::MIN)).set_deadline(&key, deadline);
-            }
         }
     }
 

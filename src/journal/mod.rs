@@ -103,7 +103,7 @@ pub enum WriteClass {
     Growth,
     /// It replaces a long value, or a script adds to a key that exists. Some libraries renew their locks in this way.
     Update,
-    /// It deletes a key whose deadline has passed. Until then the key counts as missing.
+    /// It deletes a key whose deadline has passed, and which counts as missing; or a lock whose session has ended.
     Expiry,
     /// It only deletes or changes existing data: it releases or renews a lock.
     Release,

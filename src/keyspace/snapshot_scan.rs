@@ -10,7 +10,7 @@ use super::db::{Db, Garbage, top};
 use super::snapshot_progress::SnapshotProgress;
 use super::state::State;
 use super::tokens::Token;
-use crate::time::{Deadline, Millis};
+use crate::time::Deadline;
 use crate::value::Value;
 
 /// A key as it was when the snapshot began.
@@ -26,13 +26,6 @@ pub struct SnapshotItem {
     pub deadline: Option<Deadline>,
     /// Its fencing token.
     pub token: Option<Token>,
-}
-
-impl SnapshotItem {
-    /// Whether its deadline has passed, and it is no session lock. The engine extends these even after their deadline.
-    pub fn has_ended(&self, now: Millis) -> bool {
-        self.deadline.is_some_and(|deadline| deadline.passed(now)) && !self.token.is_some_and(|token| token.session)
-    }
 }
 
 /// One step of the scan ends when the [lengths](Value::len) of the copied values exceed this.

@@ -108,6 +108,11 @@ impl SessionLocks {
         !self.ended.is_empty()
     }
 
+    /// The tokens of the locks whose leases the engine still extends.
+    pub(in crate::engine) fn extended_tokens(&self) -> impl Iterator<Item = u64> {
+        self.by_token.iter().filter(|(_, lock)| !lock.sessions.is_subset(&self.ended)).map(|(token, _)| *token)
+    }
+
     /// When the next lease must be extended, or the next interrupted session ends.
     pub(in crate::engine) fn next_timer(&self) -> Option<Millis> {
         self.extensions.first().into_iter().chain(self.interrupted.first()).map(|(at, _)| *at).min()
@@ -293,7 +298,7 @@ impl Engine {
             let (db, key) = (*db, key.clone());
             if self.replica.state.token(db, &key).is_some_and(|held| held.number == token) {
                 // The lease of an ended session expires, because a full disk can delay its release.
-                if !sessions.iter().all(|session| locks.ended.contains(session)) {
+                if !sessions.is_subset(&locks.ended) {
                     self.start_session_lease(db, &key);
                 }
                 self.postpone_extension(token);
@@ -355,12 +360,12 @@ impl Engine {
     }
 
     /// Releases the locks of connections that have ended. Postpones this during a pause, and while the disk is full or
-    /// does not keep up.
+    /// does not keep up. Like an expiry, it leaves space for the renewals of other clients.
     pub(in crate::engine) fn release_ended_locks(&mut self) {
         let must_wait = self.local.session_locks.is_release_unfinished
             || self.local.pause.may_delay()
             || self.local.backpressure.throttles_cleanup();
-        if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Release).is_err() {
+        if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Expiry).is_err() {
             return;
         }
         let locks = self.local.session_locks.take_ended();

@@ -6,6 +6,7 @@
 
 mod image;
 mod load;
+mod omitted_keys;
 mod stream;
 
 pub use image::unfinished_image;
@@ -14,7 +15,6 @@ pub(crate) use stream::SnapshotStream;
 
 use super::Engine;
 use crate::command::Packer;
-use crate::journal::WriteClass;
 use crate::keyspace::SnapshotItem;
 use crate::time::Millis;
 use std::io;
@@ -51,6 +51,8 @@ pub(crate) type WriteSnapshot = Box<dyn FnOnce(SnapshotStream) -> io::Result<()>
 /// The running snapshot.
 pub(crate) struct RunningSnapshot {
     purpose: Purpose,
+    /// See [`omitted_keys`].
+    omits_keys: bool,
     start: Millis,
     /// The queue to the thread; `None` after the last key was sent.
     sender: Option<SyncSender<Batch>>,
@@ -92,6 +94,7 @@ impl Engine {
         self.replica.state.begin_snapshot_scan();
         self.local.snapshot = Some(RunningSnapshot {
             purpose,
+            omits_keys: false,
             start: now,
             sender: Some(sender),
             more: true,
@@ -115,17 +118,16 @@ impl Engine {
             return Ok(false);
         }
         let Some(mut snapshot) = self.journal.begin_snapshot() else { return Ok(false) };
-        // A full disk may have no space for the expired keys, and none to log their deletion either.
-        let is_full = self.journal.check_space(WriteClass::Growth).is_err();
-        let omitted_at =
-            (is_full && self.is_expiry_due() && snapshot.try_omit_expired_keys()).then_some(self.replica.now);
-        self.local.omitted_expired_at = omitted_at.or(self.local.omitted_expired_at);
+        let omitted = self.choose_omitted_keys(&mut *snapshot);
+        let omits_keys = omitted.is_some();
         let write = move |mut stream: SnapshotStream| {
-            stream.omits_expired_at = omitted_at;
+            stream.omitted = omitted;
             stream.entries(|entry| snapshot.push(entry))?;
             snapshot.finish()
         };
-        self.begin_snapshot(Purpose::Journal, Box::new(write))
+        self.begin_snapshot(Purpose::Journal, Box::new(write))?;
+        self.local.snapshot.as_mut().expect("it has begun").omits_keys = omits_keys;
+        Ok(true)
     }
 
     /// The purpose of the running snapshot; `None` if no snapshot is running.

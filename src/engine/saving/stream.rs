@@ -1,9 +1,9 @@
 //! The receiving end of a snapshot: the thread that writes the snapshot reads the scanned keys from it.
 
+use super::omitted_keys::OmittedKeys;
 use crate::command::Packer;
 use crate::journal::Entry;
 use crate::keyspace::{SnapshotItem, State};
-use crate::time::Millis;
 use std::io;
 use std::sync::mpsc::Receiver;
 
@@ -32,15 +32,15 @@ pub(crate) struct SnapshotStream {
     pub(crate) last_token: u64,
     /// The code of all function libraries.
     pub(crate) libraries: Vec<Box<[u8]>>,
-    /// [`SnapshotStream::entries`] omits the keys that [have ended](SnapshotItem::has_ended) at this time.
-    pub(super) omits_expired_at: Option<Millis>,
+    /// The keys that [`SnapshotStream::entries`] omits.
+    pub(super) omitted: Option<OmittedKeys>,
 }
 
 impl SnapshotStream {
     pub(crate) fn new(batches: Receiver<Batch>, packer: Packer, state: &State) -> Self {
         let libraries = state.libraries().values().cloned().collect();
         let (wall_offset_ms, last_token) = (state.wall_offset_ms(), state.last_token());
-        Self { batches, packer, wall_offset_ms, last_token, libraries, omits_expired_at: None }
+        Self { batches, packer, wall_offset_ms, last_token, libraries, omitted: None }
     }
 
     /// Calls `take` for each key. Waits for the scan.
@@ -58,7 +58,7 @@ impl SnapshotStream {
     pub(crate) fn entries(self, mut take: impl FnMut(&Entry) -> io::Result<()>) -> io::Result<()> {
         let mut packer = self.packer;
         receive(&self.batches, |key| {
-            if self.omits_expired_at.is_some_and(|now| key.has_ended(now)) {
+            if self.omitted.as_ref().is_some_and(|omitted| omitted.contains(&key)) {
                 return Ok(());
             }
             let mut outcome = Ok(());

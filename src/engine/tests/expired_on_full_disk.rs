@@ -13,14 +13,15 @@ fn request(stage: &mut Stage, request: &str) -> String {
     stage.next_reply("A").expect("a reply")
 }
 
-/// A server that has run the request `lock`. Keys with this `lifetime` fill its disk.
-fn fill_disk(lock: &str, lifetime: &str) -> Stage {
+/// A server that has run the request `lock`. Another client fills its disk by `command` with this `lifetime`.
+fn fill_disk(lock: &str, command: &str, lifetime: &str) -> Stage {
     let disk = Simulated::default();
     disk.set_capacity(Some(4 * SEGMENT_BYTES as usize));
     let mut stage = Stage::with_journal(Config::default(), Box::new(disk.open_log(SEGMENT_BYTES).expect("a new log")));
-    request(&mut stage, lock);
-    let taken = (0..).take_while(|n| request(&mut stage, &format!("SET {n:01000} A {lifetime}")) == "+OK");
-    assert!(taken.count() > 500);
+    stage.play(&format!("B: {lock}"));
+    let taken =
+        (0..).take_while(|n| !request(&mut stage, &format!("{command} {n:01000} A {lifetime}")).starts_with('-'));
+    assert!(taken.count() > 200);
     stage
 }
 
@@ -38,7 +39,7 @@ fn compact(stage: &mut Stage) {
 #[test]
 fn compaction_frees_the_space_and_no_step_of_the_clock_restores_the_keys() {
     for lifetime in ["PX 1000".to_owned(), format!("PXAT {}", BEGINNING.0 + 1000)] {
-        let mut stage = fill_disk("SET held A PX 100000000", &lifetime);
+        let mut stage = fill_disk("SET held A PX 100000000", "SET", &lifetime);
         stage.advance(2000);
         compact(&mut stage);
         assert!(stage.engine.replica.state.key_count() > 300);
@@ -52,9 +53,22 @@ fn compaction_frees_the_space_and_no_step_of_the_clock_restores_the_keys() {
 
 #[test]
 fn compaction_keeps_a_session_lock_whose_extension_is_late() {
-    let mut stage = fill_disk("LOCK held A SESSION", "PX 1000");
+    let mut stage = fill_disk("LOCK held A SESSION", "SET", "PX 1000");
     stage.clock.advance_us(3_600_000_000);
     stage.engine.replica.read_clock();
+    compact(&mut stage);
+    stage.engine.reload_log().expect("a sound log");
+    assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
+}
+
+#[test]
+fn locks_of_a_closed_connection_leave_space_for_renewals_and_for_a_compaction() {
+    let mut stage = fill_disk("SET held A PX 100000000", "LOCK", "SESSION");
+    while stage.engine.journal.check_space(WriteClass::Expiry).is_ok() {
+        request(&mut stage, "PEXPIRE held 100000000");
+    }
+    stage.play("A.close\nadvance 100000");
+    assert_eq!(request(&mut stage, "PEXPIRE held 100000000"), ":1");
     compact(&mut stage);
     stage.engine.reload_log().expect("a sound log");
     assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
