@@ -235,6 +235,11 @@ impl Shared {
         self.refuses_large_entries.store(false, Ordering::Relaxed);
     }
 
+    /// The length of the newest snapshot.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        self.snapshot_bytes.load(Ordering::Relaxed)
+    }
+
     /// Index of the last durable record.
     pub(super) fn durable(&self) -> u64 {
         self.durable.load(Ordering::Acquire)
@@ -533,7 +538,7 @@ impl Shared {
         WalStatus {
             log_bytes,
             wants_snapshot: frees && self.refuses_writes() || self.is_cluster && log_bytes > CLUSTER_LOG_BYTES_MAX,
-            snapshot_bytes: self.snapshot_bytes.load(Ordering::Relaxed),
+            snapshot_bytes: self.snapshot_bytes(),
             syncs: self.syncs.load(Ordering::Relaxed),
             sync_us: self.sync_us.load(Ordering::Relaxed),
             unsynced: queue.last > self.durable(),

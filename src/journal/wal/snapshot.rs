@@ -48,10 +48,15 @@ pub(super) fn head(index: u64, last: Option<EntryId>) -> Vec<u8> {
 /// programs have filled the disk.
 const RESERVE: &str = "holdfast.reserve";
 
-/// Reserves space for the next snapshot, unless some is reserved already: for one a little larger than the last, within
-/// limits that suit most lock servers. Returns false if the disk has no space for that: the next snapshot must find it.
+/// Space for a snapshot a little larger than the last, within limits that suit most lock servers.
+fn reserve_bytes(segment_bytes: u64, snapshot_bytes: u64) -> u64 {
+    (snapshot_bytes + snapshot_bytes / 4).clamp(segment_bytes / 4, segment_bytes)
+}
+
+/// Reserves space for the next snapshot, unless some is reserved already. Returns false if the disk has no space for
+/// that: the next snapshot must find it.
 pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes: u64) -> bool {
-    let bytes = (snapshot_bytes + snapshot_bytes / 4).clamp(segment_bytes / 4, segment_bytes);
+    let bytes = reserve_bytes(segment_bytes, snapshot_bytes);
     let names = disk.list().unwrap_or_default();
     if names.iter().any(|name| name == RESERVE) {
         return disk.open(RESERVE).and_then(|mut file| file.fill_holes()).is_ok();
@@ -290,13 +295,29 @@ impl SnapshotWriter {
         }
         if self.shared.refuses_writes() { remove_spare_files(&*self.disk, &self.shared) } else { Ok(()) }
     }
+
+    /// Makes the unfinished file `part` the reserve again, so that no other program gets its space. Removes it if it is
+    /// too short for that.
+    fn reuse_as_reserve(&self, part: &str) -> io::Result<()> {
+        for snapshot_bytes in [self.shared.snapshot_bytes(), 0] {
+            let bytes = reserve_bytes(self.shared.segment_bytes(), snapshot_bytes);
+            if !self.disk.read_at(part, bytes - 1, 1)?.is_empty() {
+                self.disk.truncate(part, bytes)?;
+                return self.disk.rename(part, RESERVE);
+            }
+        }
+        // The file is still open, so its removal alone would free no space for a new reserve.
+        self.disk.truncate(part, 0)?;
+        self.disk.remove(part)
+    }
 }
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
-        if !self.finished {
+        let part = snapshot_name(self.index) + PART;
+        if !self.finished && self.reuse_as_reserve(&part).is_err() {
             // It is found and removed at the next start, if not now.
-            let _ = self.disk.remove(&(snapshot_name(self.index) + PART));
+            let _ = self.disk.remove(&part);
         }
         let segment_bytes = self.shared.segment_bytes();
         if !reserve_space(&*self.disk, segment_bytes, self.written)

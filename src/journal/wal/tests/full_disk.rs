@@ -545,3 +545,17 @@ fn older_files_do_not_replace_a_snapshot_without_the_expired_keys() {
         assert_eq!(open_large(&disk).is_err(), omits);
     }
 }
+
+#[test]
+fn failed_snapshot_keeps_its_reserve_and_no_more() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, 3 << 20);
+    let (reserve, used) = (disk.open("holdfast.reserve").expect("a file"), disk.used());
+    let mut snapshot = wal.begin_snapshot().expect("none is running");
+    while snapshot.push(&entry_of(1 << 20)).is_ok() {}
+    drop(snapshot);
+    assert!(disk.has("holdfast.reserve", &*reserve).expect("a directory"), "another program could take its space");
+    assert_eq!(disk.used(), used);
+    take_small_snapshot(&mut wal);
+    assert_eq!(recovered(&mut wal), entries(1..=1));
+}
