@@ -27,7 +27,7 @@ impl Contents {
         // The manifest comes first: a server that writes the log meanwhile only adds to what it names.
         let mut parts = Parts::read(disk)?;
         let listed = Files::list(disk);
-        let mut files = listed.map_err(|error| WalError::Io { file: "the directory of the log".to_owned(), error })?;
+        let mut files = listed.map_err(WalError::io("the directory of the log"))?;
         if let Some(parts) = &mut parts {
             parts.leave_out_newer(&mut files);
         }

@@ -50,3 +50,11 @@ pub enum WalError {
     #[error("The log {0}")]
     Membership(&'static str),
 }
+
+impl WalError {
+    /// A function that adds the name `file` to an error.
+    pub(super) fn io(file: &str) -> impl FnOnce(std::io::Error) -> Self + use<> {
+        let file = file.to_owned();
+        move |error| Self::Io { file, error }
+    }
+}

@@ -60,7 +60,7 @@ impl Files {
     }
 }
 
-/// Removes an unfinished file of an earlier process, if this one has the right to. The log can start without that.
+/// Removes an unfinished file. Only logs a warning if the permission is denied.
 pub(super) fn remove_unfinished(disk: &dyn Disk, name: &str) -> io::Result<()> {
     match disk.remove(name) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {

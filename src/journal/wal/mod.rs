@@ -215,7 +215,7 @@ impl Wal {
     ) -> Result<Self, WalError> {
         let (mut wal, writer) = Self::without_thread(disk, options, term, Clock::system(), membership)?;
         let thread = std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run());
-        wal.thread = Some(thread.map_err(|error| WalError::Io { file: "the log's thread".to_owned(), error })?);
+        wal.thread = Some(thread.map_err(WalError::io("the log's thread"))?);
         Ok(wal)
     }
 
@@ -227,10 +227,7 @@ impl Wal {
         clock: Clock,
         membership: Option<Membership>,
     ) -> Result<(Self, Writer), WalError> {
-        let io = |file: &str| {
-            let file = file.to_owned();
-            move |error| WalError::Io { file, error }
-        };
+        let io = WalError::io;
         check_usable(&*disk, options, membership.is_some())?;
         repair::remove_unfinished_start(&disk)?;
         drop_cached_tail(&*disk).map_err(io("the newest segment"))?;
@@ -252,10 +249,9 @@ impl Wal {
         let logged_time = contents.logged_time(&end);
         let End { mut last, mut tail, last_batches, .. } = end;
         // `Log::resume` examines the file for the next segment.
-        let is_removed = |part: &&String| tail.is_none() || options.other_data || *part != log::NEXT;
-        for part in contents.files.parts.iter().filter(is_removed) {
-            remove_unfinished(&*disk, part).map_err(io(part))?;
-        }
+        let keeps_next = tail.is_some() && !options.other_data;
+        let mut unfinished = contents.files.parts.iter().filter(|part| !keeps_next || *part != log::NEXT);
+        unfinished.try_for_each(|part| remove_unfinished(&*disk, part).map_err(io(part)))?;
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
         let is_new = last == 0 && contents.snapshot.is_none();

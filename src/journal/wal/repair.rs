@@ -32,7 +32,7 @@ pub(super) fn repair(disk: &Arc<dyn Disk>, lacks_records: bool) -> Result<(), Wa
     if repaired {
         let manifest = Manifest::open(Arc::clone(disk), Parts::default())?;
         let cleared = manifest.update(|parts| parts.lacks_records = false);
-        cleared.map_err(|error| WalError::Io { file: MANIFEST.to_owned(), error })?;
+        cleared.map_err(WalError::io(MANIFEST))?;
     }
     loop {
         let read = Contents::find(&**disk, None).and_then(|contents| contents.read_segments(&**disk, &mut |_| Ok(())));

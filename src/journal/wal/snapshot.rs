@@ -10,7 +10,7 @@
 //! ```
 
 use super::disk::{Disk, DiskFile, is_full};
-use super::files::{Files, PART, is_snapshot, keep_snapshots, snapshot_name};
+use super::files::{Files, PART, is_snapshot, keep_snapshots, remove_unfinished, snapshot_name};
 use super::frame::{push_record, split_record};
 use super::manifest::{Manifest, Parts};
 use super::shared::Shared;
@@ -62,7 +62,11 @@ pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes:
         return disk.open(RESERVE).and_then(|mut file| file.fill_holes()).is_ok();
     }
     // A snapshot that is being written has taken the space.
-    names.iter().any(|name| name.strip_suffix(PART).is_some_and(is_snapshot)) || disk.create(RESERVE, bytes).is_ok()
+    names.iter().any(|name| is_unfinished_snapshot(name)) || disk.create(RESERVE, bytes).is_ok()
+}
+
+fn is_unfinished_snapshot(name: &str) -> bool {
+    name.strip_suffix(PART).is_some_and(is_snapshot)
 }
 
 /// Renames a file. A longer name can need another block for the directory, for example on XFS. If the disk has none,
@@ -132,6 +136,10 @@ impl SnapshotWriter {
         is_base: bool,
         anchor: Option<ClockAnchor>,
     ) -> io::Result<Self> {
+        // A file that the log could not remove earlier would prevent a new reserve.
+        for old in disk.list()?.iter().filter(|name| is_unfinished_snapshot(name)) {
+            remove_unfinished(&*disk, old)?;
+        }
         let part = snapshot_name(index) + PART;
         // Opened first: after an error no file with this name may be left, because it would prevent a new reserve.
         let reserve = disk.open(RESERVE);
@@ -299,12 +307,10 @@ impl SnapshotWriter {
     /// Makes the unfinished file `part` the reserve again, so that no other program gets its space. Removes it if it is
     /// too short for that.
     fn reuse_as_reserve(&self, part: &str) -> io::Result<()> {
-        for snapshot_bytes in [self.shared.snapshot_bytes(), 0] {
-            let bytes = reserve_bytes(self.shared.segment_bytes(), snapshot_bytes);
-            if !self.disk.read_at(part, bytes - 1, 1)?.is_empty() {
-                self.disk.truncate(part, bytes)?;
-                return self.disk.rename(part, RESERVE);
-            }
+        let bytes = reserve_bytes(self.shared.segment_bytes(), self.shared.snapshot_bytes());
+        if !self.disk.read_at(part, bytes - 1, 1)?.is_empty() {
+            self.disk.truncate(part, bytes)?;
+            return self.disk.rename(part, RESERVE);
         }
         // The file is still open, so its removal alone would free no space for a new reserve.
         self.disk.truncate(part, 0)?;

@@ -74,6 +74,8 @@ fn log_starts_with_unfinished_files_that_it_may_not_remove() {
     }
     assert_eq!(recovered(&mut wal).len() as u64, last + 3);
     assert_eq!(Files::list(&disk).expect("a directory").segments.len(), 2);
+    take_small_snapshot(&mut wal);
+    assert!(disk.open("holdfast.reserve").is_ok());
 }
 
 #[test]
