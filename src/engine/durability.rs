@@ -5,7 +5,7 @@
 use super::Engine;
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
 use super::directory::{DirectoryGuard, FILE as LOCK_FILE};
-use super::saving::Purpose;
+use super::saving::{LastOmission, Purpose};
 use crate::command::{CommandError, Flags, Group, Spec, args};
 use crate::config::{Config, Fsync};
 use crate::journal::{
@@ -76,6 +76,7 @@ pub(crate) struct Compactions {
     last_start: Option<Millis>,
     /// The greatest number of keys since then.
     most_keys: usize,
+    pub(super) last_omission: LastOmission,
 }
 
 /// The policy of the journal for a value of `appendfsync`.

@@ -102,8 +102,6 @@ pub(crate) struct Local {
     pub(crate) log_is_deleted: bool,
     /// When the engine last extended all leases, and by how many milliseconds.
     pub(super) lease_extension: Option<(Millis, i64)>,
-    /// The journal may lack the keys that had expired at this time. `None` after a step of the wall clock.
-    pub(super) omitted_expired_at: Option<Millis>,
     /// The locks on directories that the server uses.
     pub(crate) directory_locks: DirectoryLocks,
     /// Keeps the directories of the settings locked.
@@ -183,7 +181,6 @@ impl Local {
             log_opener: Arc::default(),
             log_is_deleted: false,
             lease_extension: None,
-            omitted_expired_at: None,
             directory_locks: DirectoryLocks::default(),
             directory_guard: DirectoryGuard::default(),
             on_progress: None,

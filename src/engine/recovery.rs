@@ -175,8 +175,8 @@ impl Engine {
             // If it was elected meanwhile, it begins to lead once State is complete.
             self.replica.step_down();
         }
-        self.end_omitting_snapshot();
         self.cancel_snapshot();
+        self.wait_for_omitting_snapshot();
         // Frees the memory of the old State before the new one needs it.
         self.replica.state = self.replica.empty_state();
         self.read_journal()?;

@@ -264,8 +264,8 @@ pub type ReadCommitted = Arc<dyn Fn() -> Ticket + Send + Sync>;
 
 /// A snapshot that is being written. If it is dropped before [`Snapshot::finish`], its file is removed.
 pub trait Snapshot: Send {
-    /// Asks whether the snapshot may lack expired keys whose deletion is not logged yet. If so, no recovery begins with
-    /// older files once it is finished: later entries may depend on the absence of these keys.
+    /// Notes that the snapshot will lack expired keys whose deletion is not logged yet; false if it must contain them.
+    /// Once it is finished, no recovery begins with older files: later entries may depend on the absence of these keys.
     fn try_omit_expired_keys(&mut self) -> bool;
     /// Adds the next entry.
     ///

@@ -105,8 +105,8 @@ impl State {
         false
     }
 
-    /// The database and the name of each key for whose deadline `map` returns another one, with that result. Includes
-    /// expired keys, and changes nothing.
+    /// Calls `map` for each deadline, even a past one. Returns the results that are `Some`, each with its database and
+    /// key. Changes nothing.
     pub fn map_deadlines(&self, map: impl Fn(Deadline) -> Option<Deadline>) -> Vec<(usize, Vec<u8>, Deadline)> {
         self.all().filter_map(|(db, key, _, deadline)| map(deadline?).map(|new| (db, key.to_vec(), new))).collect()
     }

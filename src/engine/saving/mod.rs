@@ -11,6 +11,7 @@ mod stream;
 
 pub use image::unfinished_image;
 pub(crate) use image::{COMMANDS, Saves};
+pub(crate) use omitted_keys::LastOmission;
 pub(crate) use stream::SnapshotStream;
 
 use super::Engine;
@@ -51,8 +52,6 @@ pub(crate) type WriteSnapshot = Box<dyn FnOnce(SnapshotStream) -> io::Result<()>
 /// The running snapshot.
 pub(crate) struct RunningSnapshot {
     purpose: Purpose,
-    /// See [`omitted_keys`].
-    omits_keys: bool,
     start: Millis,
     /// The queue to the thread; `None` after the last key was sent.
     sender: Option<SyncSender<Batch>>,
@@ -94,7 +93,6 @@ impl Engine {
         self.replica.state.begin_snapshot_scan();
         self.local.snapshot = Some(RunningSnapshot {
             purpose,
-            omits_keys: false,
             start: now,
             sender: Some(sender),
             more: true,
@@ -119,15 +117,11 @@ impl Engine {
         }
         let Some(mut snapshot) = self.journal.begin_snapshot() else { return Ok(false) };
         let omitted = self.choose_omitted_keys(&mut *snapshot);
-        let omits_keys = omitted.is_some();
-        let write = move |mut stream: SnapshotStream| {
-            stream.omitted = omitted;
-            stream.entries(|entry| snapshot.push(entry))?;
+        let write = move |stream: SnapshotStream| {
+            stream.entries(omitted.as_ref(), |entry| snapshot.push(entry))?;
             snapshot.finish()
         };
-        self.begin_snapshot(Purpose::Journal, Box::new(write))?;
-        self.local.snapshot.as_mut().expect("it has begun").omits_keys = omits_keys;
-        Ok(true)
+        self.begin_snapshot(Purpose::Journal, Box::new(write))
     }
 
     /// The purpose of the running snapshot; `None` if no snapshot is running.

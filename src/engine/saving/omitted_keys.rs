@@ -8,12 +8,24 @@ use crate::journal::{Snapshot, WriteClass};
 use crate::keyspace::SnapshotItem;
 use crate::time::{Deadline, Millis};
 use ahash::AHashSet;
+use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// The keys that a snapshot omits.
+/// The last snapshot that has omitted keys.
+#[derive(Debug, Default)]
+pub(crate) struct LastOmission {
+    /// The time at which these keys had expired. `None` if no such key depends on the wall clock.
+    expired_at: Option<Millis>,
+    /// Disconnected when the thread of the snapshot has ended.
+    thread: Option<Receiver<()>>,
+}
+
+/// The keys that a snapshot omits. Its thread must keep this value until it has finished the snapshot.
 pub(super) struct OmittedKeys {
     expired_at: Millis,
     /// Tokens of the session locks that the engine extends even after their deadline.
     kept_tokens: AHashSet<u64>,
+    /// See [`LastOmission::thread`].
+    _thread: Sender<()>,
 }
 
 impl OmittedKeys {
@@ -26,20 +38,19 @@ impl OmittedKeys {
 impl Engine {
     /// The keys to omit from a snapshot that begins now; `None` unless the disk is full. O(number of session locks).
     pub(super) fn choose_omitted_keys(&mut self, snapshot: &mut dyn Snapshot) -> Option<OmittedKeys> {
-        let is_full = self.journal.check_space(WriteClass::Growth).is_err();
+        let is_full = self.journal.check_space(WriteClass::Growth).is_err() && self.defers_expiry();
         (is_full && self.is_expiry_due() && snapshot.try_omit_expired_keys()).then(|| {
-            self.local.omitted_expired_at = Some(self.replica.now);
-            OmittedKeys {
-                expired_at: self.replica.now,
-                kept_tokens: self.local.session_locks.extended_tokens().collect(),
-            }
+            let (expired_at, (sender, thread)) = (self.replica.now, channel());
+            self.local.compactions.last_omission = LastOmission { expired_at: Some(expired_at), thread: Some(thread) };
+            let kept_tokens = self.local.session_locks.extended_tokens().collect();
+            OmittedKeys { expired_at, kept_tokens, _thread: sender }
         })
     }
 
     /// Must be called before the engine follows a step of the wall clock. Makes the deadlines of omitted keys
     /// independent of that clock. O(number of keys) if any of them may be left.
     pub(in crate::engine) fn keep_omitted_keys_expired(&mut self) {
-        if let Some(expired_at) = self.local.omitted_expired_at.take()
+        if let Some(expired_at) = self.local.compactions.last_omission.expired_at.take()
             && self.is_expiry_due()
         {
             let state = &mut self.replica.state;
@@ -50,13 +61,11 @@ impl Engine {
         }
     }
 
-    /// Must be called before the engine reads the journal, because it extends expired locks that it finds there. Ends
-    /// the thread of a snapshot that omits keys, so that it cannot replace these files later.
-    pub(in crate::engine) fn end_omitting_snapshot(&mut self) {
-        if let Some(snapshot) = self.local.snapshot.as_mut().filter(|snapshot| snapshot.omits_keys) {
-            snapshot.sender = None;
-            // The journal is sound after each result.
-            let _ = snapshot.outcome.recv();
+    /// Must be called after [`Engine::cancel_snapshot`], before the engine loads the journal. Otherwise it could
+    /// load and extend an expired lock, and the thread could then finish a snapshot that lacks this lock.
+    pub(in crate::engine) fn wait_for_omitting_snapshot(&mut self) {
+        if let Some(thread) = self.local.compactions.last_omission.thread.take() {
+            thread.recv().expect_err("the thread sends nothing");
         }
     }
 }

@@ -32,15 +32,13 @@ pub(crate) struct SnapshotStream {
     pub(crate) last_token: u64,
     /// The code of all function libraries.
     pub(crate) libraries: Vec<Box<[u8]>>,
-    /// The keys that [`SnapshotStream::entries`] omits.
-    pub(super) omitted: Option<OmittedKeys>,
 }
 
 impl SnapshotStream {
     pub(crate) fn new(batches: Receiver<Batch>, packer: Packer, state: &State) -> Self {
         let libraries = state.libraries().values().cloned().collect();
         let (wall_offset_ms, last_token) = (state.wall_offset_ms(), state.last_token());
-        Self { batches, packer, wall_offset_ms, last_token, libraries, omitted: None }
+        Self { batches, packer, wall_offset_ms, last_token, libraries }
     }
 
     /// Calls `take` for each key. Waits for the scan.
@@ -51,14 +49,18 @@ impl SnapshotStream {
         receive(&self.batches, take)
     }
 
-    /// Calls `take` for journal entries that rebuild State from an empty one.
+    /// Calls `take` for journal entries that rebuild State from an empty one, without the `omitted` keys.
     ///
     /// # Errors
     /// As [`SnapshotStream::keys`].
-    pub(crate) fn entries(self, mut take: impl FnMut(&Entry) -> io::Result<()>) -> io::Result<()> {
+    pub(super) fn entries(
+        self,
+        omitted: Option<&OmittedKeys>,
+        mut take: impl FnMut(&Entry) -> io::Result<()>,
+    ) -> io::Result<()> {
         let mut packer = self.packer;
         receive(&self.batches, |key| {
-            if self.omitted.as_ref().is_some_and(|omitted| omitted.contains(&key)) {
+            if omitted.is_some_and(|omitted| omitted.contains(&key)) {
                 return Ok(());
             }
             let mut outcome = Ok(());

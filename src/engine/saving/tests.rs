@@ -33,8 +33,9 @@ fn snapshot_contains_the_state_at_its_start() {
     stage.play("A: DEBUG POPULATE 5000\nA= +OK\nA: SET k before PX 5\nA= +OK\nA: SELECT 3\nA= +OK\nA: SADD s 1\nA= :1");
     let before = stage.copy_of_state();
     let (sender, entries) = channel();
-    let work =
-        move |stream: SnapshotStream| stream.entries(|entry| sender.send(entry.clone()).map_err(io::Error::other));
+    let work = move |stream: SnapshotStream| {
+        stream.entries(None, |entry| sender.send(entry.clone()).map_err(io::Error::other))
+    };
     assert!(stage.engine.begin_snapshot(Purpose::Journal, Box::new(work)).expect("a thread"));
     assert!(!stage.engine.begin_snapshot(Purpose::Journal, Box::new(|_| Ok(()))).expect("none needed"));
     stage.play("A: FLUSHDB\nA= +OK\nA: SWAPDB 0 4\nA= +OK\nA: SELECT 4\nA= +OK\nA: SET k after\nA= +OK");
@@ -66,7 +67,7 @@ fn cancelled_snapshot_ends_with_an_error() {
     let (sender, outcome) = channel();
     let work = move |stream: SnapshotStream| {
         // This fails if the test has ended already.
-        let _ = sender.send(stream.entries(|_| Ok(())).is_err());
+        let _ = sender.send(stream.entries(None, |_| Ok(())).is_err());
         Ok(())
     };
     assert!(stage.engine.begin_snapshot(Purpose::Journal, Box::new(work)).expect("a thread"));

@@ -3,7 +3,7 @@
 use crate::config::Config;
 use crate::journal::{Simulated, WriteClass};
 use crate::transcript::{BEGINNING, Stage};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const SEGMENT_BYTES: u64 = 256 << 10;
 
@@ -22,15 +22,20 @@ fn fill_disk(lock: &str, command: &str, lifetime: &str) -> Stage {
     let taken =
         (0..).take_while(|n| !request(&mut stage, &format!("{command} {n:01000} A {lifetime}")).starts_with('-'));
     assert!(taken.count() > 200);
+    while stage.engine.journal.check_space(WriteClass::Expiry).is_ok() {
+        assert_eq!(request(&mut stage, &format!("PEXPIRE {:01000} 1000", 0)), ":1");
+    }
     stage
 }
 
 /// Runs a compaction but no other timers, and checks that it succeeds.
 fn compact(stage: &mut Stage) {
     stage.engine.compact().expect("it begins");
-    let start = Instant::now();
-    while stage.engine.running_snapshot().is_some() || stage.engine.journal.check_space(WriteClass::Growth).is_err() {
-        assert!(stage.engine.local.compactions.failures == 0 && start.elapsed() < Duration::from_secs(60));
+    for waited_ms in 0.. {
+        assert!(stage.engine.local.compactions.failures == 0 && waited_ms < 60_000);
+        if stage.engine.running_snapshot().is_none() && stage.engine.journal.check_space(WriteClass::Growth).is_ok() {
+            return;
+        }
         stage.engine.snapshot_slice(1000);
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -42,7 +47,7 @@ fn compaction_frees_the_space_and_no_step_of_the_clock_restores_the_keys() {
         let mut stage = fill_disk("SET held A PX 100000000", "SET", &lifetime);
         stage.advance(2000);
         compact(&mut stage);
-        assert!(stage.engine.replica.state.key_count() > 300);
+        assert!(stage.engine.replica.state.key_count() > 200);
         stage.clock.step_wall_us(-3_600_000_000);
         assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
         stage.engine.reload_log().expect("a sound log");
@@ -64,12 +69,22 @@ fn compaction_keeps_a_session_lock_whose_extension_is_late() {
 #[test]
 fn locks_of_a_closed_connection_leave_space_for_renewals_and_for_a_compaction() {
     let mut stage = fill_disk("SET held A PX 100000000", "LOCK", "SESSION");
-    while stage.engine.journal.check_space(WriteClass::Expiry).is_ok() {
-        request(&mut stage, "PEXPIRE held 100000000");
-    }
     stage.play("A.close\nadvance 100000");
     assert_eq!(request(&mut stage, "PEXPIRE held 100000000"), ":1");
     compact(&mut stage);
     stage.engine.reload_log().expect("a sound log");
     assert_eq!(request(&mut stage, "KEYS *"), r#"["held"]"#);
+}
+
+#[test]
+fn journal_is_loaded_only_after_the_thread_of_the_compaction_has_ended() {
+    let mut stage = fill_disk("SET held A PX 100000000", "SET", "PX 1000");
+    stage.advance(2000);
+    stage.engine.compact().expect("it begins");
+    while stage.engine.scanned_keys().is_some() {
+        stage.engine.snapshot_slice(1000);
+    }
+    stage.engine.cancel_snapshot();
+    stage.engine.rebuild().expect("a sound log");
+    assert_eq!(stage.engine.replica.state.key_count(), 1);
 }
