@@ -11,6 +11,9 @@ use std::io::{self, Read};
 /// Suffix of unfinished files.
 pub(super) const PART: &str = ".part";
 
+/// The file that is prepared for the next segment.
+pub(super) const NEXT: &str = "holdfast.next.part";
+
 const SEGMENT: (&str, &str) = ("holdfast.", ".log");
 const SNAPSHOT: (&str, &str) = ("holdfast.", ".snapshot");
 
@@ -58,6 +61,11 @@ impl Files {
         files.snapshots.sort_unstable_by(|a, b| b.cmp(a));
         Ok(files)
     }
+}
+
+/// Whether a file has at least `bytes_min` bytes; false after an error.
+pub(super) fn has_length(disk: &dyn Disk, name: &str, bytes_min: u64) -> bool {
+    disk.read_at(name, bytes_min.saturating_sub(1), 1).is_ok_and(|last| !last.is_empty())
 }
 
 /// Removes an unfinished file. Only logs a warning if the permission is denied.

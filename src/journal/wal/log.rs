@@ -4,18 +4,15 @@
 mod segment;
 
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
-use super::files::{BatchStart, Tail, remove_unfinished, segment_name, trim_zeros};
+use super::files::{BatchStart, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
-use super::snapshot::reserve_space;
+use super::reserve::reserve_space;
 use segment::Segment;
 use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-
-/// The file that is prepared for the next segment.
-pub(super) const NEXT: &str = "holdfast.next.part";
 
 /// A file that replaces [`NEXT`] for a large batch.
 const LARGER: &str = "holdfast.larger.part";

@@ -47,6 +47,7 @@ mod member;
 mod queue;
 mod reader;
 mod repair;
+mod reserve;
 mod shared;
 mod snapshot;
 mod writer;
@@ -79,12 +80,13 @@ use crate::time::{Clock, ClockAnchor, LoggedTime};
 use cluster::Cluster;
 use contents::Contents;
 use disk::{Directory, Disk, is_gone};
-use files::{End, Files, drop_cached_tail, remove_unfinished, segment_name, snapshot_name};
+use files::{End, Files, NEXT, drop_cached_tail, has_length, remove_unfinished, segment_name, snapshot_name};
 use log::Log;
 use manifest::{Ballot, MANIFEST, Manifest, Parts};
 use member::{FoundEntries, Member};
+use reserve::{enlarge_reserve, reserve_space};
 use shared::Shared;
-use snapshot::{SnapshotWriter, SoundSnapshot, reserve_space};
+use snapshot::{SnapshotWriter, SoundSnapshot};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -171,7 +173,9 @@ fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Resul
     if !options.other_data {
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }
-    if !options.replaces_deleted && disk.free_bytes().is_some_and(|free| free < options.segment_bytes / 2) {
+    let needed = options.segment_bytes / 2;
+    let has_space = disk.free_bytes().is_none_or(|free| free >= needed) || has_length(disk, NEXT, needed);
+    if !options.replaces_deleted && !has_space {
         // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
         return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));
     }
@@ -250,7 +254,7 @@ impl Wal {
         let End { mut last, mut tail, last_batches, .. } = end;
         // `Log::resume` examines the file for the next segment.
         let keeps_next = tail.is_some() && !options.other_data;
-        let mut unfinished = contents.files.parts.iter().filter(|part| !keeps_next || *part != log::NEXT);
+        let mut unfinished = contents.files.parts.iter().filter(|part| !keeps_next || *part != NEXT);
         unfinished.try_for_each(|part| remove_unfinished(&*disk, part).map_err(io(part)))?;
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
@@ -278,6 +282,7 @@ impl Wal {
         let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
         shared.set_has_spare_files(!contents.files.snapshots.is_empty());
         let cluster = member.as_ref().map(Member::cluster);
+        enlarge_reserve(&*disk, &shared);
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
         writer.prepare().map_err(io("the newest segment"))?;
         reserve_space(&*disk, options.segment_bytes, snapshot_bytes);

@@ -10,9 +10,12 @@
 //! ```
 
 use super::disk::{Disk, DiskFile, is_full};
-use super::files::{Files, PART, is_snapshot, keep_snapshots, remove_unfinished, snapshot_name};
+use super::files::{Files, PART, keep_snapshots, remove_unfinished, snapshot_name};
 use super::frame::{push_record, split_record};
 use super::manifest::{Manifest, Parts};
+use super::reserve::{
+    RESERVE, enlarge_reserve, is_unfinished_snapshot, rename_on_full_disk, reserve_space, reuse_as_reserve,
+};
 use super::shared::Shared;
 use super::{WalError, log_warning};
 use crate::journal::raft::{EntryId, Members};
@@ -42,47 +45,6 @@ pub(super) fn head(index: u64, last: Option<EntryId>) -> Vec<u8> {
     head.extend_from_slice(&sum.to_le_bytes());
     head.extend([0; 4]);
     head
-}
-
-/// A file that holds space for the next snapshot: the log can then be compacted, which frees space, even if other
-/// programs have filled the disk.
-const RESERVE: &str = "holdfast.reserve";
-
-/// Space for a snapshot a little larger than the last, within limits that suit most lock servers.
-fn reserve_bytes(segment_bytes: u64, snapshot_bytes: u64) -> u64 {
-    (snapshot_bytes + snapshot_bytes / 4).clamp(segment_bytes / 4, segment_bytes)
-}
-
-/// Reserves space for the next snapshot, unless some is reserved already. Returns false if the disk has no space for
-/// that: the next snapshot must find it.
-pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes: u64) -> bool {
-    let bytes = reserve_bytes(segment_bytes, snapshot_bytes);
-    let names = disk.list().unwrap_or_default();
-    if names.iter().any(|name| name == RESERVE) {
-        return disk.open(RESERVE).and_then(|mut file| file.fill_holes()).is_ok();
-    }
-    // A snapshot that is being written has taken the space.
-    names.iter().any(|name| is_unfinished_snapshot(name)) || disk.create(RESERVE, bytes).is_ok()
-}
-
-fn is_unfinished_snapshot(name: &str) -> bool {
-    name.strip_suffix(PART).is_some_and(is_snapshot)
-}
-
-/// Renames a file. A longer name can need another block for the directory, for example on XFS. If the disk has none,
-/// frees a small part of the space that [`reserve_space`] has reserved.
-pub(super) fn rename_on_full_disk(disk: &dyn Disk, from: &str, to: &str, segment_bytes: u64) -> io::Result<()> {
-    let piece_bytes = segment_bytes / 128;
-    let mut renamed = disk.rename(from, to);
-    // Several times, because another program may take the freed space.
-    for piece in 1..=8 {
-        let free_piece = || disk.open(RESERVE)?.punch_hole(segment_bytes / 4 - piece * piece_bytes, piece_bytes);
-        if !renamed.as_ref().is_err_and(is_full) || free_piece().is_err() {
-            break;
-        }
-        renamed = disk.rename(from, to);
-    }
-    renamed
 }
 
 /// A snapshot without damage.
@@ -303,37 +265,28 @@ impl SnapshotWriter {
         }
         if self.shared.refuses_writes() { remove_spare_files(&*self.disk, &self.shared) } else { Ok(()) }
     }
-
-    /// Makes the unfinished file `part` the reserve again, so that no other program gets its space. Removes it if it is
-    /// too short for that.
-    fn reuse_as_reserve(&self, part: &str) -> io::Result<()> {
-        let bytes = reserve_bytes(self.shared.segment_bytes(), self.shared.snapshot_bytes());
-        if !self.disk.read_at(part, bytes - 1, 1)?.is_empty() {
-            self.disk.truncate(part, bytes)?;
-            return self.disk.rename(part, RESERVE);
-        }
-        // The file is still open, so its removal alone would free no space for a new reserve.
-        self.disk.truncate(part, 0)?;
-        self.disk.remove(part)
-    }
 }
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
-        let part = snapshot_name(self.index) + PART;
-        if !self.finished && self.reuse_as_reserve(&part).is_err() {
-            // It is found and removed at the next start, if not now.
-            let _ = self.disk.remove(&part);
+        let (disk, shared) = (&*self.disk, &*self.shared);
+        if !self.finished {
+            // After an error, the next snapshot or the next start removes the file.
+            let _ = reuse_as_reserve(disk, shared, &(snapshot_name(self.index) + PART));
         }
-        let segment_bytes = self.shared.segment_bytes();
-        if !reserve_space(&*self.disk, segment_bytes, self.written)
-            && !self.shared.is_cluster()
-            && let Some(free) = self.disk.free_bytes().filter(|free| *free >= segment_bytes / 16)
+        // Without the reserve, new segments could take the space that these files will free.
+        if !enlarge_reserve(disk, shared) && self.finished && remove_spare_files(disk, shared).is_ok() {
+            enlarge_reserve(disk, shared);
+        }
+        let segment_bytes = shared.segment_bytes();
+        if !reserve_space(disk, segment_bytes, self.written)
+            && !shared.is_cluster()
+            && let Some(free) = disk.free_bytes().filter(|free| *free >= segment_bytes / 16)
         {
             // On a full disk only a part of the old reserve is left. Other programs must not take it.
-            let _ = self.disk.create(RESERVE, free.min(segment_bytes / 4));
+            let _ = disk.create(RESERVE, free.min(segment_bytes / 4));
         }
-        self.shared.end_snapshot();
+        shared.end_snapshot();
     }
 }
 

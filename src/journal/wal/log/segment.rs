@@ -1,10 +1,10 @@
 //! The file of the newest segment, and the space that is reserved in it.
 
-use super::{NEXT, Reserved, without_retry};
+use super::{Reserved, without_retry};
 use crate::journal::wal::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone};
-use crate::journal::wal::files::{BatchStart, Tail, segment_name};
+use crate::journal::wal::files::{BatchStart, NEXT, Tail, segment_name};
 use crate::journal::wal::frame::{Format, SEGMENT_HEAD, segment_head};
-use crate::journal::wal::snapshot::rename_on_full_disk;
+use crate::journal::wal::reserve::rename_on_full_disk;
 use std::io;
 
 /// Zeros are written ahead of the records in pieces of this size. If space was only reserved, each sync also waits for

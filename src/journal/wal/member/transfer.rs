@@ -16,7 +16,8 @@ use crate::journal::wal::disk::{DiskFile, is_full};
 use crate::journal::wal::files::{keep_snapshots, snapshot_name};
 use crate::journal::wal::log::Log;
 use crate::journal::wal::log_warning;
-use crate::journal::wal::snapshot::{SoundSnapshot, check_file, head, remove_spare_files, rename_on_full_disk};
+use crate::journal::wal::reserve::rename_on_full_disk;
+use crate::journal::wal::snapshot::{SoundSnapshot, check_file, head, remove_spare_files};
 use bytes::Bytes;
 use std::io;
 

@@ -1,5 +1,6 @@
 //! Files that someone changes while the log is open, and values that look like a part of the log.
 
+use super::full_disk::{LARGE, open_with_prepared_segment};
 use super::*;
 use crate::journal::wal::frame::Head;
 use crate::journal::wal::manifest::MANIFEST;
@@ -209,4 +210,13 @@ fn first_manifest_after_a_deletion_says_that_records_are_missing() {
         let parts = Parts::read(&disk.copy()).expect("a sound manifest");
         assert!(parts.is_none_or(|parts| parts.lacks_records), "{operations} operations");
     }
+}
+
+#[test]
+fn log_with_other_data_uses_the_space_of_the_prepared_file() {
+    let disk = Simulated::default();
+    drop(open_with_prepared_segment(&disk));
+    disk.set_capacity(Some(disk.used()));
+    let options = WalOptions { other_data: true, segment_bytes: LARGE, ..options() };
+    super::take_small_snapshot(&mut Wal::on_disk(Arc::new(disk), &options, 1, None).expect("there is space"));
 }

@@ -2,8 +2,7 @@
 
 use super::{SEGMENT, entries, entry, open, options, recovered, take_small_snapshot, write};
 use crate::journal::wal::disk::Disk;
-use crate::journal::wal::files::{Files, snapshot_name};
-use crate::journal::wal::log::NEXT;
+use crate::journal::wal::files::{Files, NEXT, snapshot_name};
 use crate::journal::wal::shared::QUEUED_BYTES_MAX;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::writer::{Next, Task};
@@ -558,4 +557,23 @@ fn failed_snapshot_keeps_its_reserve_and_no_more() {
     assert_eq!(disk.used(), used);
     take_small_snapshot(&mut wal);
     assert_eq!(recovered(&mut wal), entries(1..=1));
+}
+
+#[test]
+fn segments_never_take_the_space_for_a_snapshot_like_the_last() {
+    for (bytes, extra) in [5, 8, 30].into_iter().flat_map(|eighths| (0..8).map(move |n| (eighths * SEGMENT, n))) {
+        let disk = Simulated::default();
+        disk.set_capacity(Some((2 * LARGE + 3 * bytes + extra * SEGMENT) as usize));
+        let mut wal = open_large(&disk).expect("an empty directory");
+        for _ in 0..6 {
+            let mut snapshot = wal.begin_snapshot().expect("none is running");
+            assert!(snapshot.push(&entry_of(bytes)).and_then(|()| snapshot.finish()).is_ok(), "{bytes} {extra}");
+            wait_for_room(&wal);
+            while wal.check_space(WriteClass::Growth).is_ok() {
+                wal.append(&entry_of(SEGMENT / 2));
+                wal.wait_until_durable();
+                wal.shared.wait_until_idle();
+            }
+        }
+    }
 }
