@@ -24,6 +24,8 @@ pub(crate) const COMMANDS: &[ServerCommand] = &[BGREWRITEAOF];
 const RETRY_S: i64 = 60;
 /// The shortest such pause while the disk is full.
 const FULL_RETRY_S: i64 = 3;
+/// The shortest pause between compactions on a full disk if little was logged since the last one.
+const FULL_INTERVAL_S: i64 = 10;
 
 const BGREWRITEAOF: ServerCommand = ServerCommand::engine(
     Spec {
@@ -416,6 +418,7 @@ impl Engine {
     /// Starts to compact the log if it has grown by `auto-aof-rewrite-percentage`, if the disk is full, or if a
     /// compaction is scheduled.
     pub(crate) fn compact_if_due(&mut self) {
+        let (is_expiry_due, is_single) = (self.is_expiry_due(), self.replica.leads() && self.replica.term() == 0);
         let (config, compactions) = (&self.local.config, &mut self.local.compactions);
         let keys = self.replica.state.key_count();
         compactions.most_keys = compactions.most_keys.max(keys);
@@ -427,9 +430,14 @@ impl Engine {
         let status = self.journal.status();
         let is_full =
             status.as_ref().is_some_and(|status| status.wants_snapshot || has_shrunk && status.write_error.is_some());
+        // Even a short entry can delete a large value or begin a new segment.
+        let may_free_space = is_single
+            && status.as_ref().is_some_and(|it| it.write_error.is_some() && (it.log_bytes > 0 || is_expiry_due));
+        let duration_s = compactions.duration_s.unwrap_or(0);
         let pause_s = match (compactions.failures, is_full) {
+            (_, false) if may_free_space => (2 * duration_s).clamp(FULL_INTERVAL_S, RETRY_S),
             // Someone may have deleted large values or other files, and the space for renewals does not last long.
-            (1.., true) if !has_shrunk => (2 * compactions.duration_s.unwrap_or(0)).clamp(FULL_RETRY_S, RETRY_S),
+            (1.., true) if !has_shrunk => (2 * duration_s).clamp(FULL_RETRY_S, RETRY_S),
             (1.., false) if !has_shrunk => RETRY_S,
             // The server refuses writes until the compaction has freed space.
             (_, true) => 0,
@@ -446,7 +454,7 @@ impl Engine {
                 && status.log_bytes / base >= percentage / 100
                 && status.log_bytes * 100 / base >= percentage
         });
-        if compactions.scheduled || ((has_grown || is_full) && pause_ended) {
+        if compactions.scheduled || ((has_grown || is_full || may_free_space) && pause_ended) {
             // After an error, which is logged, the next tick tries again.
             let _ = self.compact();
         }

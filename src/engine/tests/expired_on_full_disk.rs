@@ -28,9 +28,10 @@ fn fill_disk(lock: &str, command: &str, lifetime: &str) -> Stage {
     stage
 }
 
-/// Runs a compaction but no other timers, and checks that it succeeds.
+/// Runs the compaction that is due but no other timers, and checks that it succeeds.
 fn compact(stage: &mut Stage) {
-    stage.engine.compact().expect("it begins");
+    stage.engine.compact_if_due();
+    assert!(stage.engine.running_snapshot().is_some());
     for waited_ms in 0.. {
         assert!(stage.engine.local.compactions.failures == 0 && waited_ms < 60_000);
         if stage.engine.running_snapshot().is_none() && stage.engine.journal.check_space(WriteClass::Growth).is_ok() {
@@ -87,4 +88,28 @@ fn journal_is_loaded_only_after_the_thread_of_the_compaction_has_ended() {
     stage.engine.cancel_snapshot();
     stage.engine.rebuild().expect("a sound log");
     assert_eq!(stage.engine.replica.state.key_count(), 1);
+}
+
+#[test]
+fn compaction_begins_after_a_large_value_has_expired() {
+    let disk = Simulated::default();
+    let mut stage = Stage::with_journal(Config::default(), Box::new(disk.open_log(SEGMENT_BYTES).expect("a new log")));
+    request(&mut stage, &format!("SET large {} PX 5000000", "x".repeat(SEGMENT_BYTES as usize * 2 / 5)));
+    let rewrite = |stage: &mut Stage| {
+        stage.engine.compact().expect("it begins");
+        while stage.engine.running_snapshot().is_some() {
+            stage.engine.snapshot_slice(1000);
+        }
+    };
+    rewrite(&mut stage);
+    disk.set_capacity(Some(disk.used()));
+    while stage.engine.journal.check_space(WriteClass::Growth).is_ok() {
+        request(&mut stage, &format!("SET small {:01000}", 0));
+    }
+    rewrite(&mut stage);
+    let log = stage.engine.journal.status().expect("a log");
+    assert!(log.write_error.is_some() && !log.wants_snapshot, "{log:?}");
+    stage.advance(6_000_000);
+    assert!(stage.engine.journal.wait_until_durable());
+    compact(&mut stage);
 }
