@@ -14,7 +14,7 @@
 //! `--repair` (`repair.rs`) continues with what is left.
 //!
 //! The log keeps two snapshots, and the segments after the older one. So a damaged snapshot only costs a longer start.
-//! On a full disk the log removes the older snapshot, after it has checked the newer one.
+//! On a small or full disk the log removes the older snapshot, after it has checked the newer one.
 //!
 //! The log reserves space ahead: when less than half a segment is left, it prepares the next one. If the disk has no
 //! space for it, that half is the reserve, which only releases and renewals of locks may use ([`WriteClass`]), and the
@@ -84,9 +84,9 @@ use files::{End, Files, NEXT, drop_cached_tail, has_length, remove_unfinished, s
 use log::Log;
 use manifest::{Ballot, MANIFEST, Manifest, Parts};
 use member::{FoundEntries, Member};
-use reserve::{enlarge_reserve, reserve_space};
+use reserve::reserve_space;
 use shared::Shared;
-use snapshot::{SnapshotWriter, SoundSnapshot};
+use snapshot::{SnapshotWriter, SoundSnapshot, restore_reserve};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -282,7 +282,7 @@ impl Wal {
         let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
         shared.set_has_spare_files(!contents.files.snapshots.is_empty());
         let cluster = member.as_ref().map(Member::cluster);
-        enlarge_reserve(&*disk, &shared);
+        restore_reserve(&*disk, &shared);
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
         writer.prepare().map_err(io("the newest segment"))?;
         reserve_space(&*disk, options.segment_bytes, snapshot_bytes);

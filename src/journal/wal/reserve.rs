@@ -2,7 +2,7 @@
 //! or other programs have filled the disk.
 
 use super::disk::{Disk, file_size_limit, is_full};
-use super::files::{NEXT, PART, has_length, is_snapshot};
+use super::files::{Files, NEXT, PART, has_length, is_snapshot};
 use super::shared::Shared;
 use std::io;
 
@@ -31,18 +31,37 @@ pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes:
     names.iter().any(|name| is_unfinished_snapshot(name)) || disk.create(RESERVE, bytes).is_ok()
 }
 
-/// On a single server, reserves space for a snapshot as large as the last. Returns false if the disk lacks that space.
-/// No snapshot may begin meanwhile. [`reserve_space`] must follow, because an error can remove the old reserve.
-pub(super) fn enlarge_reserve(disk: &dyn Disk, shared: &Shared) -> bool {
-    let (least, needed, wanted) = (shared.segment_bytes() / 4, shared.snapshot_bytes(), wanted_bytes(shared));
-    if shared.is_cluster() || wanted <= least || has_length(disk, RESERVE, wanted) {
-        return true;
+/// Whether a single server lacks the reserve for a snapshot as large as the last, and the least reserve is too short.
+fn must_enlarge(disk: &dyn Disk, shared: &Shared) -> bool {
+    let least = shared.segment_bytes() / 4;
+    let enough = shared.snapshot_bytes().max(least + 1);
+    !shared.is_cluster() && wanted_bytes(shared) > least && !has_length(disk, RESERVE, enough)
+}
+
+/// Whether [`enlarge_reserve`] would leave too little space for `dump.rdb` and for the log until the next compaction.
+pub(super) fn would_fill_disk(disk: &dyn Disk, shared: &Shared) -> bool {
+    let needed = wanted_bytes(shared) + 2 * (shared.snapshot_bytes() + shared.segment_bytes());
+    must_enlarge(disk, shared) && disk.free_bytes().is_some_and(|free| free < needed)
+}
+
+/// On a single server, reserves space for a snapshot as large as the last, if the disk has it.
+/// [`reserve_space`] must follow, because an error can remove the old reserve.
+pub(super) fn enlarge_reserve(disk: &dyn Disk, shared: &Shared) {
+    if !must_enlarge(disk, shared) {
+        return;
     }
+    let (least, wanted) = (shared.segment_bytes() / 4, wanted_bytes(shared));
     let reserved = if has_length(disk, RESERVE, least) { least } else { 0 };
     // A compaction frees a segment only after the next one has begun.
-    let for_segment = if has_length(disk, NEXT, 1) { 0 } else { shared.segment_bytes() / 2 };
+    let has_second_segment = has_length(disk, NEXT, 1) || Files::list(disk).is_ok_and(|files| files.segments.len() > 1);
+    let for_segment = if has_second_segment { 0 } else { shared.segment_bytes() / 2 };
     let bytes = disk.free_bytes().map_or(wanted, |free| wanted.min((free + reserved).saturating_sub(for_segment)));
-    bytes >= needed.max(least) && disk.create(RESERVE, bytes).is_ok() || has_length(disk, RESERVE, needed)
+    if bytes >= shared.snapshot_bytes().max(least + 1) {
+        // A new file, because a snapshot may begin in the old one. After an error, the next segment causes a retry.
+        let part = RESERVE.to_owned() + PART;
+        let _ = disk.remove(RESERVE);
+        let _ = disk.create(&part, bytes).and_then(|_| disk.rename(&part, RESERVE)).or_else(|_| disk.remove(&part));
+    }
 }
 
 /// Makes the unfinished snapshot `part` the reserve again, so that no other program gets its space. Removes it if it is

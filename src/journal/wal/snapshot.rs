@@ -15,6 +15,7 @@ use super::frame::{push_record, split_record};
 use super::manifest::{Manifest, Parts};
 use super::reserve::{
     RESERVE, enlarge_reserve, is_unfinished_snapshot, rename_on_full_disk, reserve_space, reuse_as_reserve,
+    would_fill_disk,
 };
 use super::shared::Shared;
 use super::{WalError, log_warning};
@@ -107,8 +108,11 @@ impl SnapshotWriter {
         let reserve = disk.open(RESERVE);
         let renamed =
             reserve.and_then(|file| rename_on_full_disk(&*disk, RESERVE, &part, shared.segment_bytes()).map(|()| file));
-        // An error means that nothing was reserved.
-        let file = renamed.or_else(|_| disk.create(&part, 0))?;
+        let file = match renamed {
+            Ok(file) if disk.has(&part, &*file).unwrap_or(false) => file,
+            // Nothing was reserved, or the writer has just replaced the reserve.
+            _ => disk.create(&part, 0)?,
+        };
         let (log_bytes, term) = (shared.log_bytes(), shared.term());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));
@@ -161,6 +165,15 @@ pub(super) fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result
         shared.set_has_spare_files(false);
     }
     Ok(())
+}
+
+/// Like [`enlarge_reserve`]. On a small disk, first removes the files that only a damaged snapshot would need.
+pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared) {
+    if shared.has_spare_files() && would_fill_disk(disk, shared) {
+        // After an error the next compaction removes them.
+        let _ = remove_spare_files(disk, shared);
+    }
+    enlarge_reserve(disk, shared);
 }
 
 impl Snapshot for SnapshotWriter {
@@ -274,10 +287,7 @@ impl Drop for SnapshotWriter {
             // After an error, the next snapshot or the next start removes the file.
             let _ = reuse_as_reserve(disk, shared, &(snapshot_name(self.index) + PART));
         }
-        // Without the reserve, new segments could take the space that these files will free.
-        if !enlarge_reserve(disk, shared) && self.finished && remove_spare_files(disk, shared).is_ok() {
-            enlarge_reserve(disk, shared);
-        }
+        restore_reserve(disk, shared);
         let segment_bytes = shared.segment_bytes();
         if !reserve_space(disk, segment_bytes, self.written)
             && !shared.is_cluster()

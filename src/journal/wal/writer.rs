@@ -8,6 +8,7 @@ use super::frame::{BATCH_HEAD, Place};
 use super::log::Log;
 use super::member::{Input, Member};
 use super::queue::Queue;
+use super::reserve::enlarge_reserve;
 use super::shared::Shared;
 use super::{FsyncPolicy, error_text, log_warning};
 use crate::time::Clock;
@@ -441,6 +442,10 @@ impl Writer {
             return Ok(());
         }
         self.last_full_us = self.clock.now_us();
+        if self.log.runs_low() && !self.shared.queue().has_snapshot_under_way {
+            // The disk may have freed the space of old files only after the last compaction.
+            enlarge_reserve(self.log.disk(), &self.shared);
+        }
         let prepared = match self.log.prepare() {
             Err(error) if self.member.is_none() && refuses_new_files(&error) => {
                 // Otherwise no task would report the result of a running background sync.

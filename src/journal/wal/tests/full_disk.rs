@@ -34,7 +34,7 @@ fn write_while_room(wal: &mut Wal, from: u64, class: WriteClass) -> u64 {
     last
 }
 
-fn wait_for_room(wal: &Wal) {
+pub(super) fn wait_for_room(wal: &Wal) {
     for _ in 0..4000 {
         if wal.check_space(WriteClass::Growth).is_ok() {
             return;
@@ -542,38 +542,5 @@ fn older_files_do_not_replace_a_snapshot_without_the_expired_keys() {
         drop(wal);
         disk.flip(&snapshot_name(3), 9, 0);
         assert_eq!(open_large(&disk).is_err(), omits);
-    }
-}
-
-#[test]
-fn failed_snapshot_keeps_its_reserve_and_no_more() {
-    let disk = Simulated::default();
-    let mut wal = open_on_full_disk(&disk, 3 << 20);
-    let (reserve, used) = (disk.open("holdfast.reserve").expect("a file"), disk.used());
-    let mut snapshot = wal.begin_snapshot().expect("none is running");
-    while snapshot.push(&entry_of(1 << 20)).is_ok() {}
-    drop(snapshot);
-    assert!(disk.has("holdfast.reserve", &*reserve).expect("a directory"), "another program could take its space");
-    assert_eq!(disk.used(), used);
-    take_small_snapshot(&mut wal);
-    assert_eq!(recovered(&mut wal), entries(1..=1));
-}
-
-#[test]
-fn segments_never_take_the_space_for_a_snapshot_like_the_last() {
-    for (bytes, extra) in [5, 8, 30].into_iter().flat_map(|eighths| (0..8).map(move |n| (eighths * SEGMENT, n))) {
-        let disk = Simulated::default();
-        disk.set_capacity(Some((2 * LARGE + 3 * bytes + extra * SEGMENT) as usize));
-        let mut wal = open_large(&disk).expect("an empty directory");
-        for _ in 0..6 {
-            let mut snapshot = wal.begin_snapshot().expect("none is running");
-            assert!(snapshot.push(&entry_of(bytes)).and_then(|()| snapshot.finish()).is_ok(), "{bytes} {extra}");
-            wait_for_room(&wal);
-            while wal.check_space(WriteClass::Growth).is_ok() {
-                wal.append(&entry_of(SEGMENT / 2));
-                wal.wait_until_durable();
-                wal.shared.wait_until_idle();
-            }
-        }
     }
 }

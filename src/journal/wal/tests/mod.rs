@@ -4,6 +4,7 @@ mod background_sync;
 mod changed_files;
 mod full_disk;
 mod refused_files;
+mod reserve;
 
 use super::contents::Contents;
 use super::disk::Disk;
