@@ -1,7 +1,7 @@
 //! A file that holds space for the next snapshot. So the log can be compacted, which frees space, even if its segments
 //! or other programs have filled the disk.
 
-use super::disk::{Disk, file_size_limit, is_full};
+use super::disk::{Disk, file_size_limit, is_full, is_gone};
 use super::files::{Files, NEXT, PART, has_length, is_snapshot};
 use super::shared::Shared;
 use std::io;
@@ -31,11 +31,16 @@ pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes:
     names.iter().any(|name| is_unfinished_snapshot(name)) || disk.create(RESERVE, bytes).is_ok()
 }
 
-/// Whether a single server lacks the reserve for a snapshot as large as the last, and the least reserve is too short.
+/// Whether a file is missing or has less than `bytes`; false if the process cannot read it now.
+fn is_shorter(disk: &dyn Disk, name: &str, bytes: u64) -> bool {
+    disk.read_at(name, bytes - 1, 1).map_or_else(|error| is_gone(&error), |last| last.is_empty())
+}
+
+/// Whether a single server needs more than the minimum reserve, and lacks it.
 fn must_enlarge(disk: &dyn Disk, shared: &Shared) -> bool {
     let least = shared.segment_bytes() / 4;
     let enough = shared.snapshot_bytes().max(least + 1);
-    !shared.is_cluster() && wanted_bytes(shared) > least && !has_length(disk, RESERVE, enough)
+    !shared.is_cluster() && wanted_bytes(shared) > least && is_shorter(disk, RESERVE, enough)
 }
 
 /// Whether [`enlarge_reserve`] would leave too little space for `dump.rdb` and for the log until the next compaction.
@@ -69,7 +74,7 @@ pub(super) fn enlarge_reserve(disk: &dyn Disk, shared: &Shared) {
 pub(super) fn reuse_as_reserve(disk: &dyn Disk, shared: &Shared, part: &str) -> io::Result<()> {
     let bytes = wanted_bytes(shared);
     let fits = !has_length(disk, part, bytes + 1) || disk.truncate(part, bytes).is_ok();
-    if fits && has_length(disk, part, shared.segment_bytes() / 4) && disk.rename(part, RESERVE).is_ok() {
+    if fits && !is_shorter(disk, part, shared.segment_bytes() / 4) && disk.rename(part, RESERVE).is_ok() {
         return Ok(());
     }
     // The file is still open, so its removal alone would free no space for a new reserve.

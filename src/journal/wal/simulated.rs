@@ -37,7 +37,7 @@ struct Inner {
     /// Operations until the disk is full.
     left_until_full: Option<u64>,
     sync_fails: bool,
-    /// No file can be opened for writing.
+    /// No file can be opened, except by [`Disk::read`].
     lacks_descriptors: bool,
     /// The process may not open, create, rename or remove files.
     denies_access: bool,
@@ -275,6 +275,7 @@ impl Disk for Simulated {
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let inner = self.0.lock();
+        inner.check_descriptors()?;
         let bytes = &inner.contents[inner.content(name)?].now;
         let start = bytes.len().min(offset as usize);
         Ok(bytes[start..bytes.len().min(start + length)].to_vec())

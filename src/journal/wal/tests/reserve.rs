@@ -78,3 +78,15 @@ fn small_disk_keeps_the_reserve_instead_of_the_older_snapshot() {
         assert!(disk.len(RESERVE) as u64 > 2 * LARGE);
     }
 }
+
+#[test]
+fn reserve_stays_while_no_file_descriptor_is_free() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    write_snapshot(&mut wal, 2 * LARGE).expect("there is space");
+    let snapshot = wal.begin_snapshot().expect("none is running");
+    disk.set_lacks_descriptors(true);
+    drop(snapshot);
+    (1..=200).for_each(|index| write(&mut wal, index, index));
+    assert!(disk.len(RESERVE) as u64 > 2 * LARGE);
+}
