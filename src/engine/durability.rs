@@ -443,7 +443,7 @@ impl Engine {
             (_, true) => 0,
             (_, false) => config.auto_aof_rewrite_min_interval_s,
         };
-        // A new leader of a cluster continues the clock of the one before, which may be behind its own.
+        // The clock can go back when this node becomes the leader, because it takes the previous leader's time.
         let passed_ms = compactions.last_start.map(|start| self.replica.clock.now().since(start));
         let pause_ended = passed_ms.is_none_or(|passed_ms| passed_ms < 0 || passed_ms >= pause_s * 1000);
         let has_grown = status.is_some_and(|status| {

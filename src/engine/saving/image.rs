@@ -325,7 +325,7 @@ impl Engine {
     /// Starts a background save if a save point is reached or a save is scheduled.
     pub(crate) fn save_if_due(&mut self) {
         let (saves, now) = (&self.local.saves, self.replica.clock.now());
-        // A new leader of a cluster continues the clock of the one before, which may be far behind its own.
+        // The clock can go back when this node becomes the leader, because it takes the previous leader's time.
         let seconds_since = |time: Millis| (now.0 / 1000 - time.0 / 1000).abs();
         if self.local.snapshot.is_some() || (saves.failed && seconds_since(saves.last_attempt) <= RETRY_S) {
             return;

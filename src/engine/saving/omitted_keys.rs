@@ -61,8 +61,8 @@ impl Engine {
         }
     }
 
-    /// Must be called after [`Engine::cancel_snapshot`], before the engine loads the journal. Otherwise it could
-    /// load and extend an expired lock, and the thread could then finish a snapshot that lacks this lock.
+    /// Must be called after [`Engine::cancel_snapshot`], before the engine loads the journal. Otherwise the engine
+    /// could load and extend an expired lock, and the cancelled thread could then finish a snapshot without it.
     pub(in crate::engine) fn wait_for_omitting_snapshot(&mut self) {
         if let Some(thread) = self.local.compactions.last_omission.thread.take() {
             thread.recv().expect_err("the thread sends nothing");
