@@ -68,7 +68,12 @@ impl Contents {
         if manifest.parts().snapshot == used {
             return Ok(());
         }
-        manifest.update(|parts| parts.snapshot = used).or_else(unless_full)
+        let name = |parts: &mut Parts| {
+            // The newer snapshot may lack expired keys, so an older one must not replace it.
+            parts.base = if used > parts.snapshot { used } else { parts.base };
+            parts.snapshot = used;
+        };
+        manifest.update(name).or_else(unless_full)
     }
 
     /// The last record that the snapshot replaces; 0 without a snapshot.
