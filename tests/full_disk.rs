@@ -43,6 +43,11 @@ impl SmallDisk {
         made.status.success().then_some(Self(place))
     }
 
+    /// Changes the `options` of a file system in memory, such as its size.
+    fn remount(&self, options: &str) {
+        mount(None::<&str>, self.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some(options)).expect("it is mounted");
+    }
+
     fn start(&self) -> Server {
         Server::start(&["--dir", self.0.text(), "--appendonly", "yes"])
     }
@@ -115,7 +120,11 @@ fn full_disk_allows_releases_but_no_new_locks() {
     assert_eq!(server.connect().ask("EXISTS a b c d hash:a hash:b hash:c hash:d new"), ":5");
 }
 
-fn wait_until_compaction_fails(client: &mut Connection) {
+/// Adds more data than the log can compact, and writes until a compaction fails.
+fn outgrow_disk(client: &mut Connection) {
+    // The log cannot know that this short entry adds so much.
+    assert_eq!(client.ask("SETRANGE filler 60000000 x"), ":60000001");
+    write_until_full(client, 1000);
     let started = Instant::now();
     while !client.ask("INFO persistence").contains("aof_last_bgrewrite_status:err") {
         assert!(started.elapsed() < Duration::from_secs(60), "no compaction fails");
@@ -128,8 +137,7 @@ fn flushall_frees_a_disk_that_has_no_space_for_a_compaction() {
     let Some(disk) = SmallDisk::new("flushall") else { return };
     let server = disk.start();
     let mut client = server.connect();
-    write_until_full(&mut client, 1000);
-    wait_until_compaction_fails(&mut client);
+    outgrow_disk(&mut client);
     assert_eq!(client.ask("FLUSHALL"), "+OK");
     wait_until_lock_is_granted(&mut client);
 }
@@ -140,8 +148,7 @@ fn failed_compaction_is_repeated_soon_after_large_values_were_deleted() {
     let server = disk.start();
     let mut client = server.connect();
     assert_eq!(client.ask("EVAL \"for n = 1, 5000 do redis.call('set', n, 1) end\" 0"), "nil");
-    write_until_full(&mut client, 1000);
-    wait_until_compaction_fails(&mut client);
+    outgrow_disk(&mut client);
     let delete = "EVAL \"for _, key in ipairs(redis.call('keys', 'filler*')) do redis.call('del', key) end\" 0";
     assert_eq!(client.ask(delete), "nil");
     wait_until_lock_is_granted(&mut client);
@@ -164,8 +171,7 @@ fn copy_of_a_log_with_holes_gets_its_reserve_again() {
 #[test]
 fn large_value_is_refused_if_the_disk_has_no_free_inode() {
     let Some(disk) = SmallDisk::new("inodes") else { return };
-    let options = Some("size=400m,nr_inodes=32");
-    mount(None::<&str>, disk.0.path(), None::<&str>, MsFlags::MS_REMOUNT, options).expect("it is mounted");
+    disk.remount("size=400m,nr_inodes=32");
     let server = disk.start();
     let mut client = server.connect();
     assert_eq!(client.ask("SET lock token"), "+OK");
@@ -246,4 +252,91 @@ fn prepared_segment_that_cannot_be_renamed_does_not_count_as_reserve() {
     assert!(Command::new("chattr").arg("+i").arg(log).status().expect("chattr").success());
     write_until_full(&mut client, 1);
     assert_eq!(client.ask("PEXPIRE lock 900000"), ":1");
+}
+
+/// Takes a lock with a long name, and renews it until the log has taken about `megabytes`.
+fn renew(client: &mut Connection, megabytes: usize) {
+    let key = "k".repeat(1000);
+    let renew = format!("EVAL \"for n = 1, 100 do redis.call('pexpire', KEYS[1], 600000 + n) end\" 1 {key}");
+    for nth in 0..10 * megabytes {
+        assert_eq!(client.ask(&renew), "nil", "after {} MB", nth / 10);
+        // Otherwise a busy machine could use up the space for renewals during one compaction.
+        while nth % 40 == 0 && client.ask("INFO persistence").contains("aof_rewrite_in_progress:1") {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+/// A server on a disk of `megabytes`, and a client that holds the lock of [`renew`].
+fn start_with_lock(disk: &SmallDisk, megabytes: usize) -> (Server, Connection) {
+    disk.remount(&format!("size={megabytes}m"));
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
+    (server, client)
+}
+
+#[test]
+fn first_compaction_begins_before_segments_take_its_space() {
+    let Some(disk) = SmallDisk::new("first-compaction") else { return };
+    let (_server, mut client) = start_with_lock(&disk, 106);
+    let value = "x".repeat(100_000);
+    (0..120).for_each(|n| assert_eq!(client.ask(&format!("SET filler{n} {value}")), "+OK"));
+    renew(&mut client, 120);
+}
+
+#[test]
+fn data_that_keep_growing_never_end_the_renewals() {
+    let value = "x".repeat(100_000);
+    let append = format!("EVAL \"return redis.call('rpush', KEYS[1], ARGV[1])\" 1 list {value}");
+    for request in [format!("RPUSH list {value}"), append] {
+        let Some(disk) = SmallDisk::new("growing-data") else { return };
+        let (server, mut client) = start_with_lock(&disk, 140);
+        assert_eq!(client.ask("RPUSH list first"), ":1");
+        for _ in 0..8 {
+            while !client.ask(&request).starts_with(FULL) {}
+            renew(&mut client, 8);
+        }
+        let items: usize = client.ask("LLEN list")[1..].parse().expect("a number");
+        assert!(items > 280, "{items}");
+        assert!(client.ask("INFO persistence").contains("aof_last_write_status:err"));
+        drop(server);
+        let server = disk.start();
+        let mut client = server.connect();
+        renew(&mut client, 70);
+        assert_eq!(client.ask("DEL list"), ":1");
+        wait_until_lock_is_granted(&mut client);
+    }
+}
+
+#[test]
+fn deletion_frees_a_disk_after_renewals_have_used_up_the_reserve() {
+    for deletion in ["DEL large", "FLUSHALL"] {
+        let Some(disk) = SmallDisk::new("used-up") else { return };
+        let server = disk.start();
+        let mut client = server.connect();
+        let key = "k".repeat(1000);
+        assert_eq!(client.ask(&format!("SET {key} token")), "+OK");
+        assert_eq!(client.ask("SETRANGE large 60000000 x"), ":60000001");
+        disk.fill();
+        let renew = format!("EVAL \"for n = 1, 100 do redis.call('pexpire', KEYS[1], 600000 + n) end\" 1 {key}");
+        while client.ask(&renew) == "nil" {}
+        assert!(!client.ask(deletion).starts_with('-'));
+        std::fs::remove_file(disk.0.path().join("filler")).expect("it is there");
+        wait_until_lock_is_granted(&mut client);
+    }
+}
+
+#[test]
+fn compaction_on_a_frozen_disk_delays_no_reader() {
+    let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q", 150) else { return };
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
+    let freeze = |option| Command::new("fsfreeze").arg(option).arg(disk.0.path()).status().expect("fsfreeze");
+    assert!(freeze("--freeze").success());
+    client.send_raw(b"BGREWRITEAOF\r\nGET lock\r\n");
+    let replies = [(); 2].map(|()| client.reply_within(Duration::from_secs(10)));
+    assert!(freeze("--unfreeze").success());
+    assert_eq!(replies[1].as_deref(), Some("\"token\""));
 }

@@ -248,10 +248,9 @@ fn nodes_forget_a_removed_node_that_has_connected_while_none_led() {
     cluster.wait_for_exit(0);
 }
 
-#[test]
-fn a_removed_learner_stops() {
-    let Some(disk) = SmallDisk::new("members-learner-disk") else { return };
-    let mut cluster = Cluster::start("members-learner", Vec::new());
+/// A cluster, and its new node, which stays a learner because `disk` is full.
+fn start_with_learner(name: &str, disk: &SmallDisk) -> (Cluster, usize) {
+    let mut cluster = Cluster::start(name, Vec::new());
     // The new node has no space for this entry, so it stays a learner.
     assert_eq!(cluster.connect_to_leader().ask("EVAL \"redis.call('set', 'k', string.rep('x', 2^21))\" 0"), "nil");
     // A learner becomes a voter if it has all entries that are older than a second.
@@ -267,6 +266,21 @@ fn a_removed_learner_stops() {
     cluster.wait_for_addresses();
     // Waits until the new node knows the leader.
     cluster.wait_for_members(new, 4, "slave -");
+    (cluster, new)
+}
+
+#[test]
+fn a_learner_that_started_on_a_full_disk_votes_when_it_has_space() {
+    let Some(disk) = SmallDisk::new("members-space-disk") else { return };
+    let (cluster, new) = start_with_learner("members-space", &disk);
+    std::fs::remove_file(disk.0.path().join("filler")).expect("a file");
+    cluster.wait_for_voters(new, 4);
+}
+
+#[test]
+fn a_removed_learner_stops() {
+    let Some(disk) = SmallDisk::new("members-learner-disk") else { return };
+    let (mut cluster, new) = start_with_learner("members-learner", &disk);
     assert_eq!(cluster.administer(0, &format!("CLUSTER FORGET {}", cluster.id(new))), "+OK");
     cluster.wait_for_exit(new);
 }

@@ -142,6 +142,8 @@ impl Engine {
             let takes_lock = row.spec.name == "lock" && !argv[3..].iter().any(|word| word.eq_ignore_ascii_case(b"xx"));
             if row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv)) {
                 WriteClass::Growth
+            } else if ["del", "unlink", "flushdb", "flushall"].contains(&row.spec.name) {
+                WriteClass::Deletion
             } else {
                 self.script_write_class(client.db, row, argv, None)
             }

@@ -27,6 +27,10 @@ const FULL_RETRY_S: i64 = 3;
 /// The shortest pause between compactions on a full disk if little was logged since the last one.
 const FULL_INTERVAL_S: i64 = 10;
 
+/// After entries of this size, the engine checks whether a compaction is due. Clients can fill a small disk between two
+/// ticks.
+const CHECK_INTERVAL_BYTES: usize = 512 << 10;
+
 const BGREWRITEAOF: ServerCommand = ServerCommand::engine(
     Spec {
         summary: "Starts to compact the log: replaces its entries by a snapshot of the current data.",
@@ -78,7 +82,16 @@ pub(crate) struct Compactions {
     last_start: Option<Millis>,
     /// The greatest number of keys since then.
     most_keys: usize,
+    /// The bytes that were appended since the engine last checked whether a compaction is due.
+    unchecked_bytes: usize,
     pub(super) last_omission: LastOmission,
+}
+
+impl Compactions {
+    /// Whether the timer must call [`Engine::compact_if_due`].
+    pub(super) fn is_check_due(&self) -> bool {
+        self.unchecked_bytes >= CHECK_INTERVAL_BYTES
+    }
 }
 
 /// The policy of the journal for a value of `appendfsync`.
@@ -415,24 +428,38 @@ impl Engine {
         self.first_snapshot_ended(outcome);
     }
 
+    /// Must be called for each entry that is appended.
+    pub(super) fn count_for_compaction(&mut self, bytes: usize) {
+        let compactions = &mut self.local.compactions;
+        let was_due = compactions.is_check_due();
+        compactions.unchecked_bytes += bytes;
+        if compactions.is_check_due() && !was_due {
+            self.local.request_timer(self.replica.now);
+        }
+    }
+
     /// Starts to compact the log if it has grown by `auto-aof-rewrite-percentage`, if the disk is full, or if a
     /// compaction is scheduled.
     pub(crate) fn compact_if_due(&mut self) {
-        let (is_expiry_due, is_single) = (self.is_expiry_due(), self.replica.leads() && self.replica.term() == 0);
+        let (is_expiry_due, leads) = (self.is_expiry_due(), self.replica.leads());
         let (config, compactions) = (&self.local.config, &mut self.local.compactions);
         let keys = self.replica.state.key_count();
         compactions.most_keys = compactions.most_keys.max(keys);
         if self.local.snapshot.is_some() {
             return;
         }
+        compactions.unchecked_bytes = 0;
+        let status = self.journal.status();
+        if status.as_ref().is_some_and(|status| status.has_snapshot_under_way) {
+            return;
+        }
         // After FLUSHALL, for example. A snapshot then takes less space than the last one, and the disk may have it.
         let has_shrunk = keys < compactions.most_keys / 2;
-        let status = self.journal.status();
         let is_full =
             status.as_ref().is_some_and(|status| status.wants_snapshot || has_shrunk && status.write_error.is_some());
         // Even a short entry can delete a large value or begin a new segment.
-        let may_free_space = is_single
-            && status.as_ref().is_some_and(|it| it.write_error.is_some() && (it.log_bytes > 0 || is_expiry_due));
+        let may_free_space =
+            leads && status.as_ref().is_some_and(|it| it.write_error.is_some() && (it.log_bytes > 0 || is_expiry_due));
         let duration_s = compactions.duration_s.unwrap_or(0);
         let pause_s = match (compactions.failures, is_full) {
             (_, false) if may_free_space => (2 * duration_s).clamp(FULL_INTERVAL_S, RETRY_S),

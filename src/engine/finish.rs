@@ -74,6 +74,7 @@ impl Engine {
             let at = self.journal.append(&entry);
             self.replica.newest_entry = entry.at;
             self.local.backpressure.count_entry(at, entry.effects.as_bytes().len());
+            self.count_for_compaction(entry.effects.as_bytes().len());
             self.local.appended = true;
             self.local.has_just_appended = true;
             self.replica.recorder.mark_written(at);

@@ -36,6 +36,9 @@ impl Engine {
         self.end_lock_turns();
         self.continue_log_start();
         self.snapshot_slice(saving::SLICE_US);
+        if self.local.compactions.is_check_due() && !self.local.tick_paused {
+            self.compact_if_due();
+        }
         self.notify(|observer, engine| observer.timers_run(engine));
         let all_expired = self.expire_due(start_us, budget_us);
         self.broadcast();

@@ -107,11 +107,13 @@ pub enum WriteClass {
     Expiry,
     /// It only deletes or changes existing data: it releases or renews a lock.
     Release,
+    /// A client deletes keys with DEL, UNLINK, FLUSHDB or FLUSHALL. After that, a compaction may free the disk.
+    Deletion,
 }
 
 impl WriteClass {
     /// All classes.
-    pub const ALL: &[Self] = &[Self::Growth, Self::Update, Self::Expiry, Self::Release];
+    pub const ALL: &[Self] = &[Self::Growth, Self::Update, Self::Expiry, Self::Release, Self::Deletion];
 }
 
 /// The journal has no space for another entry. The write must be refused before it runs (MISCONF).

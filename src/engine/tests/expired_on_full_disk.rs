@@ -16,8 +16,11 @@ fn request(stage: &mut Stage, request: &str) -> String {
 /// A server that has run the request `lock`. Another client fills its disk by `command` with this `lifetime`.
 fn fill_disk(lock: &str, command: &str, lifetime: &str) -> Stage {
     let disk = Simulated::default();
-    disk.set_capacity(Some(4 * SEGMENT_BYTES as usize));
     let mut stage = Stage::with_journal(Config::default(), Box::new(disk.open_log(SEGMENT_BYTES).expect("a new log")));
+    // After the log has measured the disk, so that it takes more data than it can compact.
+    disk.set_capacity(Some(4 * SEGMENT_BYTES as usize));
+    // The tests decide when a compaction begins.
+    stage.engine.local.tick_paused = true;
     stage.play(&format!("B: {lock}"));
     let taken =
         (0..).take_while(|n| !request(&mut stage, &format!("{command} {n:01000} A {lifetime}")).starts_with('-'));

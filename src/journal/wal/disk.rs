@@ -26,6 +26,8 @@ pub(super) trait Disk: Send + Sync {
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>>;
     /// Opens an existing file for writing.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
+    /// The length of a file. Needs no file descriptor.
+    fn len(&self, name: &str) -> io::Result<u64>;
     /// Whether `file` still has this name.
     fn has(&self, name: &str, file: &dyn DiskFile) -> io::Result<bool>;
     /// Opens a file for reading.
@@ -52,8 +54,9 @@ pub(super) trait DiskFile: Send {
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Replaces `len` bytes at `offset` by zeros that take no space. The length of the file does not change.
     fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()>;
-    /// Reserves space for the holes of the file. A copy of a log can have them where the original has zeros.
-    fn fill_holes(&mut self) -> io::Result<()>;
+    /// Extends the file to `len_min` bytes, and reserves space for all of it. A copy of a log can have holes where the
+    /// original has zeros. After an error the file keeps its space.
+    fn allocate(&mut self, len_min: u64) -> io::Result<()>;
     /// Syncs the written data.
     fn sync(&mut self) -> io::Result<()>;
     /// Another handle of the file. If both sync at the same time, only one may get the error.
@@ -111,6 +114,10 @@ impl Disk for Directory {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         Ok(Box::new(OpenOptions::new().write(true).open(self.path(name)?)?))
+    }
+
+    fn len(&self, name: &str) -> io::Result<u64> {
+        Ok(fs::metadata(self.path(name)?)?.len())
     }
 
     fn has(&self, name: &str, file: &dyn DiskFile) -> io::Result<bool> {
@@ -240,14 +247,15 @@ impl DiskFile for File {
         Ok(fallocate(self, flags, offset.cast_signed(), len.cast_signed())?)
     }
 
-    fn fill_holes(&mut self) -> io::Result<()> {
+    fn allocate(&mut self, len_min: u64) -> io::Result<()> {
         let found = self.metadata()?;
-        match found.len().saturating_sub(found.blocks() * 512) {
-            0 => Ok(()),
+        let len = found.len().max(len_min);
+        match len.saturating_sub(found.blocks() * 512) {
+            0 if len == found.len() => Ok(()),
             missing if is_known_to_lack(self, missing) => Err(Errno::ENOSPC.into()),
-            _ => match fallocate(self, FallocateFlags::empty(), 0, found.len().cast_signed()) {
+            _ => match fallocate(&*self, FallocateFlags::empty(), 0, len.cast_signed()) {
                 // Such a file system cannot reserve space.
-                Err(Errno::EOPNOTSUPP) => Ok(()),
+                Err(Errno::EOPNOTSUPP) => self.set_len(len),
                 filled => Ok(filled?),
             },
         }

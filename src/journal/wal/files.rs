@@ -63,11 +63,6 @@ impl Files {
     }
 }
 
-/// Whether a file has at least `bytes_min` bytes; false after an error.
-pub(super) fn has_length(disk: &dyn Disk, name: &str, bytes_min: u64) -> bool {
-    disk.read_at(name, bytes_min.saturating_sub(1), 1).is_ok_and(|last| !last.is_empty())
-}
-
 /// Removes an unfinished file. Only logs a warning if the permission is denied.
 pub(super) fn remove_unfinished(disk: &dyn Disk, name: &str) -> io::Result<()> {
     match disk.remove(name) {

@@ -44,7 +44,7 @@ pub(super) fn found_cluster(
     let manifest = Arc::new(Manifest::open(Arc::clone(disk), parts)?);
     let shared = Arc::new(Shared::new(options, true, Position { term: 0, index }, 0, 0));
     let (on_disk, named) = (Arc::clone(disk), Arc::clone(&manifest));
-    let mut snapshot = SnapshotWriter::begin(on_disk, named, shared, index, true, parts.anchor).map_err(io)?;
+    let mut snapshot = SnapshotWriter::begin(on_disk, named, shared, index, true, parts.anchor);
     let mut failure = None;
     // A majority may have had entries of which this node does not know that they are committed.
     let committed = is_former.then_some(u64::MAX);

@@ -8,7 +8,7 @@ use super::files::{BatchStart, NEXT, Tail, remove_unfinished, segment_name, trim
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
-use super::reserve::reserve_space;
+use super::reserve::has_reserve;
 use segment::Segment;
 use std::io;
 use std::sync::Arc;
@@ -328,8 +328,6 @@ impl Log {
     /// There is no space, or the disk fails. The space that is already reserved can still be written.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
         if self.runs_low() {
-            // There may have been no space for it when the last snapshot was written.
-            reserve_space(&*self.disk, self.segment_bytes, 0);
             let (wanted, needed) = (self.segment_bytes, self.segment_bytes / 2);
             if self.prepared.is_some() {
                 return self.replace_prepared(wanted, needed);
@@ -346,7 +344,7 @@ impl Log {
         let needed = needed + SEGMENT_HEAD as u64;
         if self.prepared_bytes() < needed {
             self.prepared = None;
-            if format >= Format::Cluster && !reserve_space(&*self.disk, self.segment_bytes, 0) {
+            if format >= Format::Cluster && !has_reserve(&*self.disk, self.segment_bytes) {
                 // A follower cannot refuse writes. Without space for a snapshot, it could never free the disk again.
                 return Err(io::ErrorKind::StorageFull.into());
             }
@@ -439,7 +437,7 @@ fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut file = disk.open(NEXT)?;
-    file.fill_holes()?;
+    file.allocate(0)?;
     file.sync().map(|()| (file, len.min(file_size_limit())))
 }
 

@@ -285,14 +285,12 @@ impl Manifest {
             _ => {}
         }
         if let Some((index, length)) = state.expected_snapshot.filter(|(index, _)| state.parts.snapshot == Some(*index))
-            && self.disk.read_at(&snapshot_name(index), length - 1, 2).ok()?.len() != 1
+            && self.disk.len(&snapshot_name(index)).ok()? != length
         {
             return Some(snapshot_name(index));
         }
         let newest = segment_name(state.parts.newest);
-        if let Some(last_byte) = state.parts.newest_bytes.checked_sub(1)
-            && self.disk.read_at(&newest, last_byte, 1).ok()?.is_empty()
-        {
+        if state.parts.newest_bytes > 0 && self.disk.len(&newest).ok()? < state.parts.newest_bytes {
             return Some(newest);
         }
         let lacks_head = |first: &u64| {

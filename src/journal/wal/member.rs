@@ -325,7 +325,7 @@ impl Member {
                 Err(error) if is_full(&error) => return Ok(false),
                 written => written?,
             }
-            self.shared.add_log_bytes(entry.body.len());
+            self.shared.data_size.add_logged_bytes(entry.body.len() as i64);
             self.last_records.truncate((entry.number - self.committed - 1) as usize);
             let counts_more = records == 0 && is_made(Mistake::CountAllEntries);
             self.last_records.push_back(log.last() + u64::from(counts_more));

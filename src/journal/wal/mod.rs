@@ -19,7 +19,8 @@
 //! The log reserves space ahead: when less than half a segment is left, it prepares the next one. If the disk has no
 //! space for it, that half is the reserve, which only releases and renewals of locks may use ([`WriteClass`]), and the
 //! writer asks for space every 50 ms. Compaction has a reserve of its own, so it can free space on a full disk. A start
-//! continues in the newest segment, whose space is reserved already.
+//! continues in the newest segment, whose space is reserved already. The log takes no more data than it can compact
+//! (`data_size.rs`).
 //!
 //! The engine refuses a request whose entry would not fit, but it can only estimate the size. If a batch does not fit,
 //! the log discards it and all later records, and reports [`Progress::Lost`]: no reply has depended on them, and
@@ -34,6 +35,7 @@
 
 mod cluster;
 mod contents;
+mod data_size;
 mod disk;
 mod error;
 mod files;
@@ -80,11 +82,10 @@ use crate::time::{Clock, ClockAnchor, LoggedTime};
 use cluster::Cluster;
 use contents::Contents;
 use disk::{Directory, Disk, is_gone};
-use files::{End, Files, NEXT, drop_cached_tail, has_length, remove_unfinished, segment_name, snapshot_name};
+use files::{End, Files, NEXT, drop_cached_tail, remove_unfinished, segment_name};
 use log::Log;
 use manifest::{Ballot, MANIFEST, Manifest, Parts};
 use member::{FoundEntries, Member};
-use reserve::reserve_space;
 use shared::Shared;
 use snapshot::{SnapshotWriter, SoundSnapshot, restore_reserve};
 use std::path::Path;
@@ -174,7 +175,8 @@ fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Resul
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }
     let needed = options.segment_bytes / 2;
-    let has_space = disk.free_bytes().is_none_or(|free| free >= needed) || has_length(disk, NEXT, needed);
+    let has_space =
+        disk.free_bytes().is_none_or(|free| free >= needed) || disk.len(NEXT).is_ok_and(|len| len >= needed);
     if !options.replaces_deleted && !has_space {
         // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
         return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));
@@ -282,10 +284,10 @@ impl Wal {
         let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
         shared.set_has_spare_files(!contents.files.snapshots.is_empty());
         let cluster = member.as_ref().map(Member::cluster);
-        restore_reserve(&*disk, &shared);
+        restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk, snapshot_bytes));
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
         writer.prepare().map_err(io("the newest segment"))?;
-        reserve_space(&*disk, options.segment_bytes, snapshot_bytes);
+        writer.measure_disk();
         let (thread, checked, anchor, lock) = (None, snapshot, logged_time.anchor, None);
         // A node of a cluster counts only what is committed.
         let last = cluster.as_ref().map_or(last, |cluster| cluster.revealed().index);
@@ -336,7 +338,7 @@ impl Journal for Wal {
         // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve,
         // or so much of it that the writer discards them.
         let (backlog, segment) = (self.shared.backlog_bytes(), self.shared.segment_bytes());
-        if class != WriteClass::Release {
+        if class < WriteClass::Release {
             return if backlog < segment / 4 { Ok(()) } else { self.check_disk(backlog + segment) };
         }
         // The writer has reserved the space for the batch that it is writing. And releases need no further segment.
@@ -350,6 +352,7 @@ impl Journal for Wal {
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
         let (entries, space) = (bytes as u64 + self.shared.backlog_bytes(), self.shared.space());
         self.shared.majority.check(self.shared.segment_bytes() / 4, entries)?;
+        self.shared.check_growth(WriteClass::Update, bytes as u64)?;
         if entries < self.shared.segment_bytes().min(space) / 4 {
             return Ok(());
         }
@@ -508,18 +511,9 @@ impl Journal for Wal {
         // Data that are not in the log so far: no earlier file can replace this snapshot.
         let is_base = last == 0 || !self.shared.counts();
         let (disk, manifest, shared) = (Arc::clone(&self.disk), Arc::clone(&self.manifest), Arc::clone(&self.shared));
-        let begun = SnapshotWriter::begin(disk, manifest, shared, last, is_base, self.anchor);
-        match begun {
-            Ok(mut taking) => {
-                taking.lock = self.lock.clone();
-                Some(Box::new(taking))
-            }
-            Err(error) => {
-                log_warning(&format!("Cannot begin {}: {error}", snapshot_name(last)));
-                self.shared.end_snapshot();
-                None
-            }
-        }
+        let mut snapshot = SnapshotWriter::begin(disk, manifest, shared, last, is_base, self.anchor);
+        snapshot.lock = self.lock.clone();
+        Some(Box::new(snapshot))
     }
 
     fn keep_anchor(&mut self, anchor: ClockAnchor) -> bool {

@@ -1,99 +1,147 @@
 //! A file that holds space for the next snapshot. So the log can be compacted, which frees space, even if its segments
 //! or other programs have filled the disk.
 
-use super::disk::{Disk, file_size_limit, is_full, is_gone};
-use super::files::{Files, NEXT, PART, has_length, is_snapshot};
-use super::shared::Shared;
+use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone};
+use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished};
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
 
 pub(super) const RESERVE: &str = "holdfast.reserve";
 
-/// Space for a snapshot a little larger than the last.
-fn reserve_bytes(segment_bytes: u64, snapshot_bytes: u64) -> u64 {
-    (snapshot_bytes + snapshot_bytes.min(segment_bytes) / 4).max(segment_bytes / 4)
+/// The only owner of the file [`RESERVE`]. The log's thread and the thread of a snapshot share it.
+pub(super) struct Reserve {
+    segment_bytes: u64,
+    is_cluster: bool,
+    /// Whether a snapshot is being written into the file.
+    is_taken: Mutex<bool>,
 }
 
-/// The length that the reserve should have. A node of a cluster leaves space for a snapshot of the leader instead.
-fn wanted_bytes(shared: &Shared) -> u64 {
-    let limit = if shared.is_cluster() { shared.segment_bytes() } else { file_size_limit() };
-    reserve_bytes(shared.segment_bytes(), shared.snapshot_bytes()).min(limit)
+/// A [`Reserve`] that no other thread changes.
+pub(super) struct LockedReserve<'a> {
+    disk: &'a dyn Disk,
+    segment_bytes: u64,
+    is_cluster: bool,
+    /// The length that the file should have.
+    wanted_bytes: u64,
+    /// A file that is shorter than this is not worth more than the minimum.
+    useful_bytes: u64,
+    is_taken: MutexGuard<'a, bool>,
 }
 
-/// Reserves up to `segment_bytes`, unless some space is reserved already. Returns false if the disk has no space for
-/// that: the next snapshot must find it.
-pub(super) fn reserve_space(disk: &dyn Disk, segment_bytes: u64, snapshot_bytes: u64) -> bool {
-    let bytes = reserve_bytes(segment_bytes, snapshot_bytes).min(segment_bytes);
-    let names = disk.list().unwrap_or_default();
-    if names.iter().any(|name| name == RESERVE) {
-        return disk.open(RESERVE).and_then(|mut file| file.fill_holes()).is_ok();
+impl Reserve {
+    pub(super) fn new(segment_bytes: u64, is_cluster: bool) -> Self {
+        Self { segment_bytes, is_cluster, is_taken: Mutex::new(false) }
     }
-    // A snapshot that is being written has taken the space.
-    names.iter().any(|name| is_unfinished_snapshot(name)) || disk.create(RESERVE, bytes).is_ok()
-}
 
-/// Whether a file is missing or has less than `bytes`; false if the process cannot read it now.
-fn is_shorter(disk: &dyn Disk, name: &str, bytes: u64) -> bool {
-    disk.read_at(name, bytes - 1, 1).map_or_else(|error| is_gone(&error), |last| last.is_empty())
-}
-
-/// Whether a single server needs more than the minimum reserve, and lacks it.
-fn must_enlarge(disk: &dyn Disk, shared: &Shared) -> bool {
-    let least = shared.segment_bytes() / 4;
-    let enough = shared.snapshot_bytes().max(least + 1);
-    !shared.is_cluster() && wanted_bytes(shared) > least && is_shorter(disk, RESERVE, enough)
-}
-
-/// Whether [`enlarge_reserve`] would leave too little space for `dump.rdb` and for the log until the next compaction.
-pub(super) fn would_fill_disk(disk: &dyn Disk, shared: &Shared) -> bool {
-    let needed = wanted_bytes(shared) + 2 * (shared.snapshot_bytes() + shared.segment_bytes());
-    must_enlarge(disk, shared) && disk.free_bytes().is_some_and(|free| free < needed)
-}
-
-/// On a single server, reserves space for a snapshot as large as the last, if the disk has it.
-/// [`reserve_space`] must follow, because an error can remove the old reserve.
-pub(super) fn enlarge_reserve(disk: &dyn Disk, shared: &Shared) {
-    if !must_enlarge(disk, shared) {
-        return;
+    /// `snapshot_bytes` is the length of the newest snapshot.
+    pub(super) fn lock<'a>(&'a self, disk: &'a dyn Disk, snapshot_bytes: u64) -> LockedReserve<'a> {
+        self.locked(disk, snapshot_bytes, self.is_taken.lock())
     }
-    let (least, wanted) = (shared.segment_bytes() / 4, wanted_bytes(shared));
-    let reserved = if has_length(disk, RESERVE, least) { least } else { 0 };
-    // A compaction frees a segment only after the next one has begun.
-    let has_second_segment = has_length(disk, NEXT, 1) || Files::list(disk).is_ok_and(|files| files.segments.len() > 1);
-    let for_segment = if has_second_segment { 0 } else { shared.segment_bytes() / 2 };
-    let bytes = disk.free_bytes().map_or(wanted, |free| wanted.min((free + reserved).saturating_sub(for_segment)));
-    if bytes >= shared.snapshot_bytes().max(least + 1) {
-        // A new file, because a snapshot may begin in the old one. After an error, the next segment causes a retry.
-        let part = RESERVE.to_owned() + PART;
-        let _ = disk.remove(RESERVE);
-        let _ = disk.create(&part, bytes).and_then(|_| disk.rename(&part, RESERVE)).or_else(|_| disk.remove(&part));
+
+    /// Like [`Reserve::lock`]; `None` while another thread has the lock.
+    pub(super) fn try_lock<'a>(&'a self, disk: &'a dyn Disk, snapshot_bytes: u64) -> Option<LockedReserve<'a>> {
+        Some(self.locked(disk, snapshot_bytes, self.is_taken.try_lock()?))
+    }
+
+    fn locked<'a>(&self, disk: &'a dyn Disk, snapshot_bytes: u64, is_taken: MutexGuard<'a, bool>) -> LockedReserve<'a> {
+        let Self { segment_bytes, is_cluster, .. } = *self;
+        // A node of a cluster leaves space for a snapshot of the leader instead.
+        let limit = if is_cluster { segment_bytes } else { file_size_limit() };
+        let wanted_bytes = (snapshot_bytes + snapshot_bytes.min(segment_bytes) / 4).max(segment_bytes / 4).min(limit);
+        let useful_bytes = snapshot_bytes.min(limit);
+        LockedReserve { disk, segment_bytes, is_cluster, wanted_bytes, useful_bytes, is_taken }
     }
 }
 
-/// Makes the unfinished snapshot `part` the reserve again, so that no other program gets its space. Removes it if it is
-/// too short for that.
-pub(super) fn reuse_as_reserve(disk: &dyn Disk, shared: &Shared, part: &str) -> io::Result<()> {
-    let bytes = wanted_bytes(shared);
-    let fits = !has_length(disk, part, bytes + 1) || disk.truncate(part, bytes).is_ok();
-    if fits && !is_shorter(disk, part, shared.segment_bytes() / 4) && disk.rename(part, RESERVE).is_ok() {
-        return Ok(());
+impl LockedReserve<'_> {
+    /// Reserves space for a snapshot a little larger than the last, or as much of it as the disk has. Never frees
+    /// space. Ignores errors, because the next call tries again.
+    pub(super) fn restore(&self) {
+        if *self.is_taken {
+            return;
+        }
+        let reserved = match self.disk.len(RESERVE) {
+            Err(error) if !is_gone(&error) => return,
+            len => len.ok(),
+        };
+        let old_bytes = reserved.unwrap_or(0);
+        let available = self.disk.free_bytes().map_or(u64::MAX, |free| free + old_bytes);
+        // A node of a cluster needs the last free bytes for `nodes.conf`.
+        let least = if self.is_cluster { self.segment_bytes / 4 } else { available.min(self.segment_bytes / 4) };
+        let most = self.wanted_bytes.min(available.saturating_sub(self.second_segment_bytes()));
+        let allocate = |bytes: u64| match reserved {
+            Some(_) => self.disk.open(RESERVE)?.allocate(bytes),
+            None => self.disk.create(RESERVE, bytes).map(drop),
+        };
+        // With a quota, the disk reports more space than the log can get.
+        if most < self.useful_bytes.max(least) || allocate(most).is_err() {
+            let _ = allocate(least);
+        }
     }
-    // The file is still open, so its removal alone would free no space for a new reserve.
-    let truncated = disk.truncate(part, 0);
-    disk.remove(part).and(truncated)
+
+    /// The space that the reserve must leave: a compaction frees a segment only after the next one has begun.
+    fn second_segment_bytes(&self) -> u64 {
+        let has_second = self.disk.len(NEXT).is_ok() || Files::list(self.disk).is_ok_and(|it| it.segments.len() > 1);
+        if has_second { 0 } else { self.segment_bytes / 2 }
+    }
+
+    /// Whether the disk lacks space for the reserve, for `dump.rdb` and for the log until the next compaction.
+    pub(super) fn is_disk_small(&self) -> bool {
+        let missing = self.wanted_bytes.saturating_sub(self.disk.len(RESERVE).unwrap_or(0));
+        let needed = missing + 2 * self.useful_bytes + 4 * self.segment_bytes;
+        self.disk.free_bytes().is_some_and(|free| free < needed)
+    }
+
+    /// Opens the file `part` for a snapshot. It gets the reserved space, if there is any.
+    pub(super) fn take(&mut self, part: &str) -> io::Result<Box<dyn DiskFile>> {
+        let disk = self.disk;
+        // The log could not remove these files earlier.
+        for old in disk.list()?.iter().filter(|name| is_unfinished_snapshot(name)) {
+            remove_unfinished(disk, old)?;
+        }
+        // Opened first, so that the file keeps its name after an error.
+        let renamed = disk
+            .open(RESERVE)
+            .and_then(|file| rename_on_full_disk(disk, RESERVE, part, self.segment_bytes).map(|()| file));
+        let file = renamed.or_else(|_| disk.create(part, 0))?;
+        *self.is_taken = true;
+        Ok(file)
+    }
+
+    /// Must be called when the snapshot has ended. An `unfinished` file becomes the reserve again, so that no other
+    /// program gets its space.
+    pub(super) fn give_back(&mut self, unfinished: Option<&str>) {
+        *self.is_taken = false;
+        let (disk, Some(part)) = (self.disk, unfinished) else { return };
+        let Ok(len) = disk.len(part) else { return };
+        let fits = len <= self.wanted_bytes || disk.truncate(part, self.wanted_bytes).is_ok();
+        if !fits || len < disk.len(RESERVE).unwrap_or(0) || disk.rename(part, RESERVE).is_err() {
+            // The file is still open, so its removal alone would free no space. After an error, the next snapshot or
+            // the next start removes it.
+            let _ = disk.truncate(part, 0);
+            let _ = disk.remove(part);
+        }
+    }
 }
 
-pub(super) fn is_unfinished_snapshot(name: &str) -> bool {
+/// Whether the minimum is reserved, or a snapshot is being written into it.
+pub(super) fn has_reserve(disk: &dyn Disk, segment_bytes: u64) -> bool {
+    disk.len(RESERVE).is_ok_and(|len| len >= segment_bytes / 4)
+        || disk.list().is_ok_and(|names| names.iter().any(|name| is_unfinished_snapshot(name)))
+}
+
+fn is_unfinished_snapshot(name: &str) -> bool {
     name.strip_suffix(PART).is_some_and(is_snapshot)
 }
 
 /// Renames a file. A longer name can need another block for the directory, for example on XFS. If the disk has none,
-/// frees a small part of the space that [`reserve_space`] has reserved.
+/// frees a small part of the reserve.
 pub(super) fn rename_on_full_disk(disk: &dyn Disk, from: &str, to: &str, segment_bytes: u64) -> io::Result<()> {
     let piece_bytes = segment_bytes / 128;
     let mut renamed = disk.rename(from, to);
     // Several times, because another program may take the freed space.
-    for piece in 1..=8 {
-        let free_piece = || disk.open(RESERVE)?.punch_hole(segment_bytes / 4 - piece * piece_bytes, piece_bytes);
+    for piece in 0..8 {
+        let free_piece = || disk.open(RESERVE)?.punch_hole(piece * piece_bytes, piece_bytes);
         if !renamed.as_ref().is_err_and(is_full) || free_piece().is_err() {
             break;
         }

@@ -1,9 +1,11 @@
 //! What the engine and the log's thread share: the queue of records, and how far they are written.
 
 use super::cluster::PeerStatus;
+use super::data_size::DataSize;
 use super::frame::{BATCH_HEAD, push_record};
 use super::majority::MajoritySpace;
 use super::queue::{FLUSHED_BYTES, Queue};
+use super::reserve::Reserve;
 use super::snapshot::SnapshotWriter;
 use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
 use crate::journal::raft::{MemberChange, NodeId};
@@ -56,9 +58,8 @@ pub(super) struct Shared {
     /// Why the log ended.
     failure: Mutex<Option<String>>,
     has_failed: AtomicBool,
-    log_bytes: AtomicU64,
-    log_bytes_at_snapshot: AtomicU64,
-    snapshot_bytes: AtomicU64,
+    pub(super) data_size: DataSize,
+    pub(super) reserve: Reserve,
     /// Whether a restart would use the records. Until it would, no reply waits for them, and no write is refused.
     counts: AtomicBool,
     syncs: AtomicU64,
@@ -84,6 +85,8 @@ pub struct WalStatus {
     pub write_error: Option<String>,
     /// A snapshot would free space that is needed: on the disk, or in the memory of a Raft node.
     pub wants_snapshot: bool,
+    /// The log can begin no snapshot, because it has not finished or removed the last one.
+    pub has_snapshot_under_way: bool,
     /// The other nodes of the cluster, if this one leads.
     pub peers: Vec<PeerStatus>,
 }
@@ -121,9 +124,8 @@ impl Shared {
             checks: AtomicU64::new(0),
             failure: Mutex::new(None),
             has_failed: AtomicBool::new(false),
-            log_bytes: AtomicU64::new(log_bytes),
-            log_bytes_at_snapshot: AtomicU64::new(0),
-            snapshot_bytes: AtomicU64::new(snapshot_bytes),
+            data_size: DataSize::new(options.segment_bytes, log_bytes, snapshot_bytes),
+            reserve: Reserve::new(options.segment_bytes, is_cluster),
             counts: AtomicBool::new(!options.other_data),
             syncs: AtomicU64::new(0),
             sync_us: AtomicU64::new(0),
@@ -170,6 +172,10 @@ impl Shared {
         queue.records += 1;
         let bytes = (queue.batch.len() - before) as u64;
         self.backlog_bytes.store(self.backlog_bytes() + bytes, Ordering::Relaxed);
+        // A Raft node counts records when it writes them, because it also gets them from the leader.
+        if !self.is_cluster {
+            self.data_size.add_logged_bytes(bytes as i64);
+        }
         if self.refuses_writes() {
             queue.free_bytes = queue.free_bytes.saturating_sub(bytes);
             self.free_bytes.store(queue.free_bytes, Ordering::Relaxed);
@@ -218,7 +224,7 @@ impl Shared {
             // Before the loss is reported, because the engine may recover at once and must admit renewals then.
             (queue.records, queue.free_bytes) = (0, free);
             self.free_bytes.store(free, Ordering::Relaxed);
-            self.backlog_bytes.store(0, Ordering::Relaxed);
+            self.data_size.add_logged_bytes(-(self.backlog_bytes.swap(0, Ordering::Relaxed) as i64));
             self.refuses_large_entries.store(true, Ordering::Relaxed);
             self.is_lost.store(true, Ordering::Release);
         }
@@ -233,11 +239,6 @@ impl Shared {
 
     pub(super) fn admit_large_entries(&self) {
         self.refuses_large_entries.store(false, Ordering::Relaxed);
-    }
-
-    /// The length of the newest snapshot.
-    pub(super) fn snapshot_bytes(&self) -> u64 {
-        self.snapshot_bytes.load(Ordering::Relaxed)
     }
 
     /// Index of the last durable record.
@@ -284,10 +285,12 @@ impl Shared {
     /// log is reserved for releases; updates and expiries may use half of it. The same applies when the disks of so
     /// many nodes are full that the others are no majority.
     pub(super) fn check_space(&self, class: WriteClass) -> Result<(), Full> {
+        self.check_growth(class, 0)?;
         let needed = match class {
             WriteClass::Growth => u64::MAX,
             WriteClass::Update | WriteClass::Expiry => self.segment_bytes / 4,
             WriteClass::Release => self.release_bytes_min(),
+            WriteClass::Deletion => self.release_bytes_min() / 2,
         };
         if self.space() >= needed {
             return if self.is_cluster { self.majority.check(needed, self.backlog_bytes()) } else { Ok(()) };
@@ -295,8 +298,13 @@ impl Shared {
         self.refusal.lock().clone().map_or(Ok(()), |text| Err(Full(text)))
     }
 
+    /// See [`DataSize::can_grow`].
+    pub(super) fn check_growth(&self, class: WriteClass, bytes: u64) -> Result<(), Full> {
+        if self.data_size.can_grow(class, bytes) || !self.counts() { Ok(()) } else { Err(Full(NO_SPACE.to_owned())) }
+    }
+
     /// With less free space the log refuses releases. The remaining space is for a script that writes more than others,
-    /// and for the heads of batches.
+    /// for the heads of batches, and for deletions.
     pub(super) fn release_bytes_min(&self) -> u64 {
         self.segment_bytes / 32
     }
@@ -441,23 +449,9 @@ impl Shared {
         self.queue.lock().has_snapshot_under_way = false;
     }
 
-    pub(super) fn log_bytes(&self) -> u64 {
-        self.log_bytes.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn add_log_bytes(&self, bytes: usize) {
-        self.log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-    }
-
     pub(super) fn count_sync(&self, took_us: i64) {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.sync_us.fetch_add(took_us as u64, Ordering::Relaxed);
-    }
-
-    /// Notes the size of the newest snapshot, and that of the log when the snapshot began.
-    pub(super) fn set_snapshot_bytes(&self, log_bytes: u64, bytes: u64) {
-        self.log_bytes_at_snapshot.store(log_bytes, Ordering::Relaxed);
-        self.snapshot_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Makes the records count. Those committed so far stay committed, and are durable when this returns.
@@ -532,18 +526,25 @@ impl Shared {
 
     pub(super) fn status(&self) -> WalStatus {
         let queue = self.queue.lock();
-        let log_bytes = self.log_bytes().saturating_sub(self.log_bytes_at_snapshot.load(Ordering::Relaxed));
+        let log_bytes = self.data_size.log_bytes();
         // With so much logged, a snapshot most likely frees a segment.
         let frees = self.has_spare_files() || log_bytes >= self.segment_bytes / 8;
         WalStatus {
             log_bytes,
-            wants_snapshot: frees && self.refuses_writes() || self.is_cluster && log_bytes > CLUSTER_LOG_BYTES_MAX,
-            snapshot_bytes: self.snapshot_bytes(),
+            wants_snapshot: self.data_size.wants_snapshot()
+                || frees && self.refuses_writes()
+                || self.is_cluster && log_bytes > CLUSTER_LOG_BYTES_MAX,
+            snapshot_bytes: self.data_size.snapshot_bytes(),
             syncs: self.syncs.load(Ordering::Relaxed),
             sync_us: self.sync_us.load(Ordering::Relaxed),
             unsynced: queue.last > self.durable(),
             queued_bytes: queue.record_bytes(),
-            write_error: self.refusal.lock().clone(),
+            write_error: self
+                .refusal
+                .lock()
+                .clone()
+                .or_else(|| self.check_growth(WriteClass::Growth, 0).err().map(|full| full.0)),
+            has_snapshot_under_way: queue.has_snapshot_under_way,
             peers: Vec::new(),
         }
     }

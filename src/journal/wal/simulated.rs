@@ -211,9 +211,9 @@ impl Simulated {
         self.0.lock().used()
     }
 
-    pub(super) fn len(&self, name: &str) -> usize {
-        let inner = self.0.lock();
-        inner.content(name).map_or(0, |content| inner.contents[content].now.len())
+    /// 0 if the file is missing.
+    pub(super) fn file_len(&self, name: &str) -> usize {
+        self.len(name).unwrap_or(0) as usize
     }
 
     pub(super) fn flip(&self, name: &str, byte: usize, bit: u8) {
@@ -251,6 +251,11 @@ impl Disk for Simulated {
         self.0.lock().check_descriptors()?;
         let content = self.0.lock().content(name)?;
         Ok(Box::new(Opened { disk: self.clone(), content }))
+    }
+
+    fn len(&self, name: &str) -> io::Result<u64> {
+        let inner = self.0.lock();
+        Ok(inner.contents[inner.content(name)?].now.len() as u64)
     }
 
     fn has(&self, name: &str, file: &dyn DiskFile) -> io::Result<bool> {
@@ -355,8 +360,9 @@ impl DiskFile for Opened {
         self.write_at(&vec![0; len as usize], offset)
     }
 
-    fn fill_holes(&mut self) -> io::Result<()> {
-        Ok(())
+    fn allocate(&mut self, len_min: u64) -> io::Result<()> {
+        let len = self.disk.0.lock().contents[self.content].now.len() as u64;
+        if len < len_min { self.write_at(&vec![0; (len_min - len) as usize], len) } else { Ok(()) }
     }
 
     fn sync(&mut self) -> io::Result<()> {

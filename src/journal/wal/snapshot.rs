@@ -10,13 +10,10 @@
 //! ```
 
 use super::disk::{Disk, DiskFile, is_full};
-use super::files::{Files, PART, keep_snapshots, remove_unfinished, snapshot_name};
+use super::files::{Files, PART, keep_snapshots, snapshot_name};
 use super::frame::{push_record, split_record};
 use super::manifest::{Manifest, Parts};
-use super::reserve::{
-    RESERVE, enlarge_reserve, is_unfinished_snapshot, rename_on_full_disk, reserve_space, reuse_as_reserve,
-    would_fill_disk,
-};
+use super::reserve::LockedReserve;
 use super::shared::Shared;
 use super::{WalError, log_warning};
 use crate::journal::raft::{EntryId, Members};
@@ -66,7 +63,8 @@ pub(super) struct SnapshotWriter {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
     shared: Arc<Shared>,
-    file: Box<dyn DiskFile>,
+    /// `None` until the first write.
+    file: Option<Box<dyn DiskFile>>,
     index: u64,
     /// The term of the log when the snapshot began.
     term: u32,
@@ -76,8 +74,8 @@ pub(super) struct SnapshotWriter {
     omits_expired_keys: bool,
     /// How server time runs.
     anchor: Option<ClockAnchor>,
-    /// Bytes of the log when it began.
-    log_bytes: u64,
+    /// The bytes of all records when it began.
+    logged_bytes: u64,
     /// Time of the last entry.
     time: Millis,
     bytes: Vec<u8>,
@@ -91,6 +89,7 @@ pub(super) struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
+    /// Does not use the disk, because the engine calls it and the disk may hang.
     pub(super) fn begin(
         disk: Arc<dyn Disk>,
         manifest: Arc<Manifest>,
@@ -98,37 +97,23 @@ impl SnapshotWriter {
         index: u64,
         is_base: bool,
         anchor: Option<ClockAnchor>,
-    ) -> io::Result<Self> {
-        // A file that the log could not remove earlier would prevent a new reserve.
-        for old in disk.list()?.iter().filter(|name| is_unfinished_snapshot(name)) {
-            remove_unfinished(&*disk, old)?;
-        }
-        let part = snapshot_name(index) + PART;
-        // Opened first: after an error no file with this name may be left, because it would prevent a new reserve.
-        let reserve = disk.open(RESERVE);
-        let renamed =
-            reserve.and_then(|file| rename_on_full_disk(&*disk, RESERVE, &part, shared.segment_bytes()).map(|()| file));
-        let file = match renamed {
-            Ok(file) if disk.has(&part, &*file).unwrap_or(false) => file,
-            // Nothing was reserved, or the writer has just replaced the reserve.
-            _ => disk.create(&part, 0)?,
-        };
-        let (log_bytes, term) = (shared.log_bytes(), shared.term());
+    ) -> Self {
+        let (logged_bytes, term) = (shared.data_size.logged_bytes(), shared.term());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));
         let (written, synced, sum, frames, finished) = (0, 0, 0, 0, false);
-        Ok(Self {
+        Self {
             disk,
             manifest,
             shared,
-            file,
+            file: None,
             index,
             term,
             is_base,
             omits_expired_keys: false,
             anchor,
             lock: None,
-            log_bytes,
+            logged_bytes,
             time: Millis::default(),
             bytes,
             written,
@@ -136,21 +121,34 @@ impl SnapshotWriter {
             sum,
             frames,
             finished,
-        })
+        }
+    }
+
+    fn part_name(&self) -> String {
+        snapshot_name(self.index) + PART
+    }
+
+    fn lock_reserve(&self) -> LockedReserve<'_> {
+        self.shared.reserve.lock(&*self.disk, self.shared.data_size.snapshot_bytes())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        match self.file.write_at(&self.bytes, self.written) {
+        if self.file.is_none() {
+            let file = self.lock_reserve().take(&self.part_name())?;
+            self.file = Some(file);
+        }
+        let file = self.file.as_mut().expect("it was just opened");
+        match file.write_at(&self.bytes, self.written) {
             Err(error) if is_full(&error) => {
                 remove_spare_files(&*self.disk, &self.shared)?;
-                self.file.write_at(&self.bytes, self.written)?;
+                file.write_at(&self.bytes, self.written)?;
             }
             written => written?,
         }
         self.written += self.bytes.len() as u64;
         self.bytes.clear();
         if self.written - self.synced > UNSYNCED {
-            self.file.sync()?;
+            file.sync()?;
             self.synced = self.written;
         }
         Ok(())
@@ -167,13 +165,17 @@ pub(super) fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result
     Ok(())
 }
 
-/// Like [`enlarge_reserve`]. On a small disk, first removes the files that only a damaged snapshot would need.
-pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared) {
-    if shared.has_spare_files() && would_fill_disk(disk, shared) {
-        // After an error the next compaction removes them.
-        let _ = remove_spare_files(disk, shared);
+/// Restores the reserve. On a small or full disk, first removes the files that only a damaged snapshot would need.
+pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared, reserve: &LockedReserve<'_>) {
+    // The removal reads the snapshot, and in a cluster Raft would wait for that.
+    if shared.has_spare_files() && (shared.refuses_writes() || !shared.is_cluster() && reserve.is_disk_small()) {
+        remove_spare_files(disk, shared).unwrap_or_else(warn_of_old_files);
     }
-    enlarge_reserve(disk, shared);
+    reserve.restore();
+}
+
+pub(super) fn warn_of_old_files(error: io::Error) {
+    log_warning(&format!("Cannot remove old files of the log: {error}"));
 }
 
 impl Snapshot for SnapshotWriter {
@@ -224,7 +226,7 @@ impl SnapshotWriter {
         self.bytes.extend_from_slice(&sum.to_le_bytes());
         self.bytes.extend_from_slice(&self.frames.to_le_bytes());
         self.flush()?;
-        self.disk.truncate(&(snapshot_name(self.index) + PART), self.written)
+        self.disk.truncate(&self.part_name(), self.written)
     }
 
     /// Publishes the snapshot of a Raft node, whose State consists of the entries up to `last`. They are committed.
@@ -243,8 +245,9 @@ impl SnapshotWriter {
             self.bytes.extend(list);
             self.flush()?;
         }
-        self.file.write_at(&head(self.index, Some(last)), 0)?;
-        self.file.sync()?;
+        let file = self.file.as_mut().expect("the file is complete");
+        file.write_at(&head(self.index, Some(last)), 0)?;
+        file.sync()?;
         self.publish(change)?;
         let (index, time, bytes, members) = (self.index, self.time, self.written, members.cloned());
         Ok(SoundSnapshot { index, last, time, bytes, members })
@@ -252,10 +255,9 @@ impl SnapshotWriter {
 
     /// Makes the snapshot the one that a recovery begins with. `change` changes the manifest in the same write.
     fn publish(&mut self, change: impl FnOnce(&mut Parts)) -> io::Result<()> {
-        let name = snapshot_name(self.index);
         // The new file may replace a snapshot of the same records, which has another length.
         self.manifest.expect_snapshot(None);
-        self.disk.rename(&(name.clone() + PART), &name)?;
+        self.disk.rename(&self.part_name(), &snapshot_name(self.index))?;
         self.manifest.expect_snapshot(Some((self.index, self.written)));
         self.disk.sync_directory()?;
         self.manifest.update(|parts| {
@@ -270,33 +272,24 @@ impl SnapshotWriter {
             change(parts);
         })?;
         self.finished = true;
-        self.shared.set_snapshot_bytes(self.log_bytes, self.written);
-        keep_snapshots(&*self.disk, 2)?;
-        self.shared.set_has_spare_files(true);
-        if !self.shared.counts() {
-            self.shared.begin_to_count()?;
-        }
-        if self.shared.refuses_writes() { remove_spare_files(&*self.disk, &self.shared) } else { Ok(()) }
+        self.shared.data_size.set_snapshot(self.logged_bytes, self.written);
+        if self.shared.counts() { Ok(()) } else { self.shared.begin_to_count() }
     }
 }
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
-        let (disk, shared) = (&*self.disk, &*self.shared);
-        if !self.finished {
-            // After an error, the next snapshot or the next start removes the file.
-            let _ = reuse_as_reserve(disk, shared, &(snapshot_name(self.index) + PART));
+        if self.file.is_some() {
+            // Locked before files are removed, so that no segment takes their space.
+            let mut reserve = self.lock_reserve();
+            reserve.give_back((!self.finished).then(|| self.part_name()).as_deref());
+            if self.finished {
+                keep_snapshots(&*self.disk, 2).unwrap_or_else(warn_of_old_files);
+                self.shared.set_has_spare_files(true);
+            }
+            restore_reserve(&*self.disk, &self.shared, &reserve);
         }
-        restore_reserve(disk, shared);
-        let segment_bytes = shared.segment_bytes();
-        if !reserve_space(disk, segment_bytes, self.written)
-            && !shared.is_cluster()
-            && let Some(free) = disk.free_bytes().filter(|free| *free >= segment_bytes / 16)
-        {
-            // On a full disk only a part of the old reserve is left. Other programs must not take it.
-            let _ = disk.create(RESERVE, free.min(segment_bytes / 4));
-        }
-        shared.end_snapshot();
+        self.shared.end_snapshot();
     }
 }
 

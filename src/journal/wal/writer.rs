@@ -8,7 +8,7 @@ use super::frame::{BATCH_HEAD, Place};
 use super::log::Log;
 use super::member::{Input, Member};
 use super::queue::Queue;
-use super::reserve::enlarge_reserve;
+use super::reserve::LockedReserve;
 use super::shared::Shared;
 use super::{FsyncPolicy, error_text, log_warning};
 use crate::time::Clock;
@@ -47,6 +47,8 @@ pub(super) struct Writer {
     last_loss_us: i64,
     /// When the engine last asked for a [`Task::Check`], or the writer probed the disk instead.
     last_check_us: i64,
+    /// Whether the data had reached their limit at the last measurement of the disk.
+    is_at_limit: bool,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
@@ -77,7 +79,7 @@ pub(crate) enum Task {
     FinishBackgroundSync,
     Mark,
     Prepare,
-    /// Looks for deleted files, and ends the refusal after a loss. The engine asks for it each second.
+    /// Each second: looks for deleted files, measures the disk, and ends the refusal after a loss.
     Check,
     End,
 }
@@ -93,6 +95,7 @@ impl Writer {
             last_full_us,
             last_loss_us,
             last_check_us: synced_us,
+            is_at_limit: false,
             batch: vec![0; BATCH_HEAD],
             unwritten: 0,
             has_begun_batch: false,
@@ -241,17 +244,7 @@ impl Writer {
             Task::FinishBackgroundSync => self.log.finish_background_sync().and_then(|()| self.report_durable()),
             Task::Mark => self.log.mark().or_else(unless_full),
             Task::Prepare => self.prepare(),
-            Task::Check if self.member.is_some() => {
-                self.last_check_us = self.clock.now_us();
-                Member::fail_if_deleted(self.log.deleted_file())
-            }
-            Task::Check => {
-                if self.left_us(self.last_loss_us, AFTER_LOSS_US) <= 0 {
-                    self.shared.admit_large_entries();
-                }
-                self.shared.set_deleted_file(self.log.deleted_file().filter(|_| self.shared.counts()));
-                Ok(())
-            }
+            Task::Check => self.check(),
             Task::End => self.end(),
         };
         if let Err(error) = &done {
@@ -266,6 +259,37 @@ impl Writer {
             log_warning(&format!("Cannot mark the moved log as incomplete: {error}"));
         }
         continues
+    }
+
+    fn check(&mut self) -> io::Result<()> {
+        self.measure_disk();
+        if self.member.is_some() {
+            self.last_check_us = self.clock.now_us();
+            return Member::fail_if_deleted(self.log.deleted_file());
+        }
+        if self.left_us(self.last_loss_us, AFTER_LOSS_US) <= 0 {
+            self.shared.admit_large_entries();
+        }
+        self.shared.set_deleted_file(self.log.deleted_file().filter(|_| self.shared.counts()));
+        Ok(())
+    }
+
+    /// Updates the limit for the size of the data, and logs when the data reach it.
+    pub(super) fn measure_disk(&mut self) {
+        let (disk, size) = (self.log.disk(), &self.shared.data_size);
+        // Otherwise the thread of a snapshot could create the reserve during the measurement.
+        let Some(_reserve) = self.shared.reserve.try_lock(disk, size.snapshot_bytes()) else { return };
+        size.measure_limit(disk);
+        match (std::mem::replace(&mut self.is_at_limit, size.has_reached_limit()), self.is_at_limit) {
+            (false, true) => log_warning(&format!(
+                "The data take {} MB, and the disk has space to compact only {} MB. The log refuses more data, so that \
+                 locks can still be renewed and released. Add space, or delete keys",
+                size.snapshot_bytes() >> 20,
+                size.limit_bytes() >> 20
+            )),
+            (true, false) => log_warning("The disk has space to compact more data again"),
+            _ => {}
+        }
     }
 
     fn end(&mut self) -> io::Result<()> {
@@ -335,7 +359,6 @@ impl Writer {
         if !sync || self.shared.policy() != FsyncPolicy::Always {
             self.shared.commit_early(self.log.last());
         }
-        self.shared.add_log_bytes(self.batch.len() - BATCH_HEAD);
         if sync {
             self.sync()?;
         }
@@ -388,6 +411,8 @@ impl Writer {
         if member.wants_space() {
             self.last_full_us = self.clock.now_us();
             self.shared.refuse_writes(super::NO_SPACE.to_owned(), 0);
+            // Without the reserve, the next attempt would begin no segment.
+            self.try_restore_reserve();
         }
         self.report_progress();
         self.end_batch()
@@ -442,9 +467,11 @@ impl Writer {
             return Ok(());
         }
         self.last_full_us = self.clock.now_us();
-        if self.log.runs_low() && !self.shared.queue().has_snapshot_under_way {
-            // The disk may have freed the space of old files only after the last compaction.
-            enlarge_reserve(self.log.disk(), &self.shared);
+        // The disk may have freed the space of old files only after the last compaction. If a compaction is freeing
+        // space now, the reserve gets that space first.
+        if !self.try_restore_reserve() && refuses {
+            self.shared.set_free(self.free_bytes());
+            return Ok(());
         }
         let prepared = match self.log.prepare() {
             Err(error) if self.member.is_none() && refuses_new_files(&error) => {
@@ -465,6 +492,12 @@ impl Writer {
             Err(error) => self.shared.refuse_writes(error_text(&error), self.free_bytes()),
         }
         Ok(())
+    }
+
+    /// Returns false if the thread of a snapshot is using the reserve.
+    fn try_restore_reserve(&self) -> bool {
+        let reserve = self.shared.reserve.try_lock(self.log.disk(), self.shared.data_size.snapshot_bytes());
+        reserve.inspect(LockedReserve::restore).is_some()
     }
 
     /// Bytes that the log can take without more space on the disk; 0 if an entry waits for that.

@@ -98,7 +98,7 @@ impl Segment {
         let name = segment_name(tail.first);
         let mut file = disk.open(&name)?;
         let mut reserved = tail.len.min(file_size_limit().max(tail.at));
-        match erase(&mut *file, tail.at, tail.torn_until).and_then(|()| file.fill_holes()) {
+        match erase(&mut *file, tail.at, tail.torn_until).and_then(|()| file.allocate(0)) {
             // A file system that copies on write needs space even for the zeros.
             Err(error) if is_full(&error) => {
                 file.punch_hole(tail.at, tail.len - tail.at)?;

@@ -27,7 +27,7 @@ fn length_of_a_grown_segment_is_durable_even_after_a_background_sync() -> io::Re
     let mut log = begin(&disk, 4096);
     log.begin_background_sync(|_| Ok(()))?;
     log.grow_segment(8192, io::ErrorKind::PermissionDenied.into())?;
-    let len = disk.after_power_failure(&mut rand::SeedableRng::seed_from_u64(0), 0.0).len(&segment_name(1));
+    let len = disk.after_power_failure(&mut rand::SeedableRng::seed_from_u64(0), 0.0).file_len(&segment_name(1));
     assert!(len > 8192 && len as u64 == log.manifest.parts().newest_bytes, "{len}");
     Ok(())
 }

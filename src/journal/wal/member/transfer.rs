@@ -17,7 +17,7 @@ use crate::journal::wal::files::{keep_snapshots, snapshot_name};
 use crate::journal::wal::log::Log;
 use crate::journal::wal::log_warning;
 use crate::journal::wal::reserve::rename_on_full_disk;
-use crate::journal::wal::snapshot::{SoundSnapshot, check_file, head, remove_spare_files};
+use crate::journal::wal::snapshot::{SoundSnapshot, check_file, head, remove_spare_files, warn_of_old_files};
 use bytes::Bytes;
 use std::io;
 
@@ -92,9 +92,7 @@ impl Member {
                 if self.shared.has_spare_files() {
                     // Only one attempt, because it reads the whole snapshot.
                     self.shared.set_has_spare_files(false);
-                    if let Err(error) = remove_spare_files(log.disk(), &self.shared) {
-                        log_warning(&format!("Cannot remove old files of the log: {error}"));
-                    }
+                    remove_spare_files(log.disk(), &self.shared).unwrap_or_else(warn_of_old_files);
                 }
                 Ok(())
             }
@@ -186,7 +184,7 @@ impl Member {
         self.snapshots = vec![snapshot];
         self.cluster.set_status(self.core.status());
         self.cluster.install_snapshot(Committed::new(last, index));
-        self.shared.set_snapshot_bytes(self.shared.log_bytes(), part.length);
+        self.shared.data_size.set_snapshot(self.shared.data_size.logged_bytes(), part.length);
         tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
         self.send_all(vec![self.core.confirm_entries(from, last.number)]);
         // If the engine still reads older files, it gets an error and begins again.

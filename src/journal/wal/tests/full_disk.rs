@@ -35,8 +35,12 @@ fn write_while_room(wal: &mut Wal, from: u64, class: WriteClass) -> u64 {
 }
 
 pub(super) fn wait_for_room(wal: &Wal) {
+    wait_until(|| wal.check_space(WriteClass::Growth).is_ok());
+}
+
+pub(super) fn wait_until(has_recovered: impl Fn() -> bool) {
     for _ in 0..4000 {
-        if wal.check_space(WriteClass::Growth).is_ok() {
+        if has_recovered() {
             return;
         }
         std::thread::sleep(Duration::from_millis(5));

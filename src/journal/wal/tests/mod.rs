@@ -207,7 +207,7 @@ fn a_flipped_bit_is_never_taken_for_data() {
     let (mut refused, mut harmless) = (0, 0);
     for name in disk.list().expect("a directory") {
         // All of a head, and some of what follows it.
-        for byte in (0..disk.len(&name)).filter(|byte| *byte < 80 || byte % 7 == 0) {
+        for byte in (0..disk.file_len(&name)).filter(|byte| *byte < 80 || byte % 7 == 0) {
             let changed = disk.copy();
             changed.flip(&name, byte, random.random_range(0..8));
             match open(&changed) {
@@ -459,11 +459,12 @@ fn entries_leave_space_for_a_snapshot() {
     let is_written = |number| {
         let mut batch = vec![0; BATCH_HEAD];
         push_record(&mut batch, &entry(number));
+        writer.prepare().expect("a sound disk");
         writer.log_mut().write(&mut batch, 1, Place { term: 1, number, committed: 0 }).is_ok()
     };
     let written = (1..).map(is_written).take_while(|is_written| *is_written).count();
     assert!(written > 10, "the disk holds some entries");
-    assert!(disk.len("holdfast.reserve") > 0);
+    assert!(disk.file_len("holdfast.reserve") > 0);
 }
 
 /// In between, a node tells the others that it is alive.

@@ -54,7 +54,7 @@ fn snapshot_without_a_file_descriptor_keeps_the_space_for_the_next_one() {
     let disk = Simulated::default();
     let mut wal = open_on_full_disk(&disk, 0);
     disk.set_lacks_descriptors(true);
-    assert!(wal.begin_snapshot().is_none());
+    wal.begin_snapshot().expect("none is running").finish().expect_err("it cannot open its file");
     disk.set_lacks_descriptors(false);
     write(&mut wal, 4, 4);
     take_small_snapshot(&mut wal);

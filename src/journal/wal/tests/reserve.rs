@@ -1,10 +1,11 @@
 //! The space that the log keeps for its next snapshot.
 
-use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_for_room};
+use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_until};
 use super::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::wal::Wal;
 use crate::journal::wal::disk::Disk;
-use crate::journal::wal::files::Files;
+use crate::journal::wal::files::{Files, snapshot_name};
+use crate::journal::wal::manifest::Parts;
 use crate::journal::wal::reserve::RESERVE;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::{Journal, WriteClass};
@@ -43,8 +44,8 @@ fn segments_never_take_the_space_for_a_snapshot_like_the_last() {
                 wal = open_large(&disk).expect("a sound log");
             }
             assert!(write_snapshot(&mut wal, bytes).is_ok(), "{bytes} {extra}");
-            wait_for_room(&wal);
-            while wal.check_space(WriteClass::Growth).is_ok() {
+            wait_until(|| !wal.shared.refuses_writes());
+            while !wal.shared.refuses_writes() {
                 wal.append(&entry_of(SEGMENT / 2));
                 wal.wait_until_durable();
                 wal.shared.wait_until_idle();
@@ -61,7 +62,7 @@ fn missing_reserve_is_complete_before_the_next_segment() {
     disk.remove(RESERVE).expect("a file");
     (1..=200).for_each(|index| write(&mut wal, index, index));
     drop(wal);
-    assert!(disk.len(RESERVE) as u64 > 2 * LARGE);
+    assert!(disk.file_len(RESERVE) as u64 > 2 * LARGE);
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn small_disk_keeps_the_reserve_instead_of_the_older_snapshot() {
             write_snapshot(&mut wal, 2 * LARGE).expect("there is space");
         }
         assert_eq!(Files::list(&disk).expect("a directory").snapshots.len(), snapshots);
-        assert!(disk.len(RESERVE) as u64 > 2 * LARGE);
+        assert!(disk.file_len(RESERVE) as u64 > 2 * LARGE);
     }
 }
 
@@ -88,5 +89,60 @@ fn reserve_stays_while_no_file_descriptor_is_free() {
     disk.set_lacks_descriptors(true);
     drop(snapshot);
     (1..=200).for_each(|index| write(&mut wal, index, index));
-    assert!(disk.len(RESERVE) as u64 > 2 * LARGE);
+    assert!(disk.file_len(RESERVE) as u64 > 2 * LARGE);
+}
+
+/// After such a crash, the manifest does not say whether the snapshot lacks expired keys.
+#[test]
+fn older_files_do_not_replace_a_snapshot_that_a_crash_has_interrupted() {
+    let mut unnamed = 0;
+    for operations in 0..20 {
+        let disk = Simulated::default();
+        let mut wal = open_large(&disk).expect("an empty directory");
+        write(&mut wal, 1, 3);
+        let mut snapshot = wal.begin_snapshot().expect("none is running");
+        assert!(snapshot.try_omit_expired_keys());
+        disk.fail_after(operations);
+        drop((snapshot.finish(), wal));
+        let disk = disk.copy();
+        if disk.len(&snapshot_name(3)).is_ok() {
+            unnamed += usize::from(Parts::read(&disk).expect("a manifest").is_some_and(|it| it.snapshot.is_none()));
+            drop(open_large(&disk).expect("a sound log"));
+            disk.flip(&snapshot_name(3), 9, 0);
+            assert!(open_large(&disk).is_err(), "{operations}");
+        }
+    }
+    assert!(unnamed > 0);
+}
+
+#[test]
+fn reserve_stays_if_it_cannot_be_enlarged() {
+    let disk = Simulated::default();
+    let wal = open_large(&disk).expect("an empty directory");
+    wal.shared.wait_until_idle();
+    let reserve = disk.open(RESERVE).expect("a file");
+    // As with a quota, the disk reports no limit.
+    disk.full_after(Some(0));
+    wal.shared.reserve.lock(&disk, 2 * LARGE).restore();
+    assert!(disk.has(RESERVE, &*reserve).expect("a directory"));
+    disk.full_after(None);
+    wal.shared.reserve.lock(&disk, 2 * LARGE).restore();
+    assert!(disk.file_len(RESERVE) as u64 > 2 * LARGE);
+}
+
+#[test]
+fn updates_continue_if_another_program_lowers_the_limit_below_the_data() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    write_snapshot(&mut wal, 2 * LARGE).expect("there is space");
+    disk.set_capacity(Some(disk.used()));
+    wal.check_files();
+    assert!(wal.check_space(WriteClass::Growth).is_err());
+    assert_eq!(wal.check_space(WriteClass::Update), Ok(()));
+    // But the data do not grow further with each compaction.
+    disk.set_capacity(Some(disk.used() + LARGE as usize / 4));
+    write_snapshot(&mut wal, 2 * LARGE + LARGE / 3).expect("there is space");
+    wal.check_files();
+    assert!(wal.check_space(WriteClass::Update).is_err());
+    assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
 }
