@@ -6,9 +6,9 @@ use std::ffi::c_int;
 use mlua::ffi::{self, lua_State};
 
 use super::error::{self, push_error};
+use super::layout::{Argument, arguments};
 use super::number;
 use super::sink::LuaSink;
-use super::stack::bytes;
 use super::state::{State, state};
 
 pub(super) unsafe extern "C-unwind" fn call(l: *mut lua_State) -> c_int {
@@ -55,24 +55,25 @@ unsafe fn collect_arguments(l: *mut lua_State, state: &State) -> Result<(), &'st
         let scratch = &mut *state.scratch.get();
         scratch.argv.clear();
         scratch.numbers.clear();
-        let count = ffi::lua_gettop(l);
+        let arguments = arguments(l);
+        let count = arguments.len();
         if count == 0 {
             return Err(b"Please specify at least one argument for this redis lib call");
         }
-        for index in 1..=count {
-            match ffi::lua_type(l, index) {
-                ffi::LUA_TSTRING => scratch.argv.push(bytes(l, index)),
-                ffi::LUA_TNUMBER => {
+        for argument in arguments {
+            match argument {
+                Argument::Text(text) => scratch.argv.push(text),
+                Argument::Number(number) => {
                     if scratch.numbers.is_empty() {
-                        scratch.numbers.reserve(count as usize * number::MAX_LEN);
+                        scratch.numbers.reserve(count * number::MAX_LEN);
                     }
                     let mut buffer = [0; number::MAX_LEN];
-                    let text = number::format(&mut buffer, ffi::lua_tonumber(l, index), 17);
+                    let text = number::format(&mut buffer, number, 17);
                     let start = scratch.numbers.as_mut_ptr().add(scratch.numbers.len());
                     scratch.numbers.extend_from_slice(text);
                     scratch.argv.push(std::slice::from_raw_parts(start, text.len()));
                 }
-                _ => return Err(b"Lua redis lib command arguments must be strings or integers"),
+                Argument::Other => return Err(b"Lua redis lib command arguments must be strings or integers"),
             }
         }
         let bytes: usize = scratch.argv.iter().map(|word| word.len()).sum();
@@ -88,8 +89,8 @@ unsafe fn collect_arguments(l: *mut lua_State, state: &State) -> Result<(), &'st
 unsafe fn call_host(l: *mut lua_State, state: &State) -> bool {
     // SAFETY: as in `collect_arguments`; the sink only pushes while the allocator is infallible.
     unsafe {
-        let top = ffi::lua_gettop(l);
         let argv = &(*state.scratch.get()).argv;
+        let top = argv.len() as c_int;
         let failed = state.with_host(|host| {
             let mut sink = LuaSink::new(l, state);
             host.call(argv, &mut sink);

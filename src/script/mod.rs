@@ -6,8 +6,8 @@
 //! Reading order: `vm.rs` (one run from start to end), `compile.rs`, `call.rs` and `sink.rs` (`redis.call` and its
 //! reply), `return_value.rs` (from the script's return value to the client's reply), `sandbox.rs` (the globals that
 //! scripts see), `string_library.rs` and `pattern.rs` (pattern matching), `environment.rs` (fewer lookups and copies
-//! for short scripts), `string_table.rs` (each string once), `lib/` (cjson, cmsgpack, struct, bit); then `functions.rs`
-//! and `library.rs` (libraries of functions, which have a VM of their own).
+//! for short scripts), `string_table.rs` (each string once), `layout.rs` (Lua's structures), `lib/` (cjson, cmsgpack,
+//! struct, bit); then `functions.rs` and `library.rs` (libraries of functions, which have a VM of their own).
 //!
 //! Invariant: a Lua error leaves a C function by `longjmp`, which runs no destructors. So no frame between the raise
 //! and the `lua_pcall` that catches it may own memory. While Rust code with destructors runs (the host, the sinks), the
@@ -24,6 +24,7 @@ mod deprecated;
 mod environment;
 mod error;
 mod functions;
+mod layout;
 mod lib;
 mod library;
 mod memory;

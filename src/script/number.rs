@@ -10,7 +10,9 @@ pub(super) const MAX_LEN: usize = 40;
 /// Writes `number` in the format `%.{digits}g` and returns the text. Whole numbers of up to 14 digits take a faster
 /// path.
 pub(super) fn format(buffer: &mut [u8; MAX_LEN], number: f64, digits: i32) -> &[u8] {
-    if number.fract() == 0.0 && number.abs() < 1e14 && digits >= 14 && (number != 0.0 || number.is_sign_positive()) {
+    // Not `fract`, which calls the C library.
+    let is_whole = (number as i64) as f64 == number;
+    if is_whole && number.abs() < 1e14 && digits >= 14 && (number != 0.0 || number.is_sign_positive()) {
         let mut text = itoa::Buffer::new();
         let text = text.format(number as i64).as_bytes();
         buffer[..text.len()].copy_from_slice(text);

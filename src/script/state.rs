@@ -7,6 +7,7 @@ use std::ptr::{self, NonNull};
 
 use mlua::ffi::{self, lua_CFunction, lua_State};
 
+use super::layout::Thread;
 use super::memory::{FreeBlocks, Meter};
 use super::{Host, Interrupt};
 
@@ -153,10 +154,6 @@ impl State {
 /// `l` belongs to a live [`super::Vm`].
 #[inline]
 pub(super) unsafe fn state<'a>(l: *mut lua_State) -> &'a State {
-    let mut ud = ptr::null_mut();
     // SAFETY: every VM was created with a `State` as the allocator's user data, which outlives it.
-    unsafe {
-        ffi::lua_getallocf(l, &mut ud);
-        &*ud.cast::<State>()
-    }
+    unsafe { &*(*(*l.cast::<Thread>()).shared).allocator_state.cast::<State>() }
 }

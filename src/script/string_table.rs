@@ -5,8 +5,7 @@
 //! characters; `pairs` returns keys in the order of their hashes. Once too many strings share a bucket, further ones
 //! are hashed with a secret key.
 //!
-//! The linker takes the functions of this file instead of Lua's, because they have the same names. The structures
-//! follow `lstate.h` and `lobject.h` of Lua 5.1.5, the last release of 5.1.
+//! The linker takes the functions of this file instead of Lua's, because they have the same names.
 
 use std::ffi::{c_int, c_void};
 use std::sync::LazyLock;
@@ -14,6 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{ptr, slice};
 
 use mlua::ffi::{LUA_TSTRING, LUA_TUSERDATA, lua_State};
+
+use super::layout::{Buckets, Text, Thread, Userdata};
 
 /// Up to this length, each character of a string changes its hash.
 const FULLY_HASHED_LEN: usize = 127;
@@ -23,59 +24,6 @@ const BUCKET_LEN_MAX: usize = 32;
 const WHITES: u8 = 0b11;
 /// The phase of the collector in which it frees strings.
 const SWEEPS_STRINGS: u8 = 2;
-
-#[repr(C)]
-struct Thread {
-    next: *mut c_void,
-    kind_marks_and_status: [u8; 3],
-    stack_top_and_base: [*mut c_void; 2],
-    shared: *mut Shared,
-}
-
-/// What all coroutines of a VM share.
-#[repr(C)]
-struct Shared {
-    strings: Buckets,
-    allocator_and_its_state: [*mut c_void; 2],
-    current_white: u8,
-    collector_phase: u8,
-    swept_buckets: c_int,
-    collector_lists: [*mut c_void; 6],
-    buffer: [usize; 3],
-    collector_sizes: [usize; 4],
-    collector_speed: [c_int; 2],
-    panic: *mut c_void,
-    registry: [u64; 2],
-    main_thread: *mut Thread,
-}
-
-#[repr(C)]
-struct Buckets {
-    first: *mut *mut Text,
-    strings: u32,
-    buckets: c_int,
-}
-
-/// The start of a string. Its characters and a zero byte come after it.
-#[repr(C)]
-struct Text {
-    next: *mut Text,
-    kind: u8,
-    marks: u8,
-    reserved_word: u8,
-    hash: u32,
-    len: usize,
-}
-
-#[repr(C)]
-struct Userdata {
-    next: *mut c_void,
-    kind: u8,
-    marks: u8,
-    metatable: *mut c_void,
-    environment: *mut c_void,
-    len: usize,
-}
 
 unsafe extern "C-unwind" {
     /// Allocates, changes the size, or frees. Raises a Lua error if there is no memory.
