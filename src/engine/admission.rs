@@ -30,6 +30,9 @@ impl From<CommandError> for Refusal {
     }
 }
 
+/// The journal has reserved space for smaller entries.
+const LARGE_ENTRY_BYTES: usize = 1 << 20;
+
 impl Engine {
     /// Runs or queues the request if it is allowed; otherwise writes the error to `out`.
     pub(crate) fn admit(&mut self, client: &mut Client, argv: Argv<'_>, out: &mut dyn Sink) -> Flow {
@@ -288,9 +291,13 @@ impl Engine {
     fn check_entry_limits(&self, bytes: usize) -> Result<(), CommandError> {
         /// The journal stores lengths in 32 bits.
         const ENTRY_BYTES_MAX: usize = 2 << 30;
+        if bytes < LARGE_ENTRY_BYTES {
+            return Ok(());
+        }
         if bytes > ENTRY_BYTES_MAX && self.replica.recorder.is_recording() {
             return Err(CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal"));
         }
+        self.journal.check_growth(bytes).map_err(|full| CommandError::Owned(full.to_string()))?;
         self.check_entry_size(bytes)
     }
 
@@ -332,11 +339,10 @@ impl Engine {
         })
     }
 
-    /// Whether the disk has space for an entry of `bytes`. The journal has reserved space for small ones.
+    /// Whether the disk has space for an entry of `bytes`.
     #[inline]
     pub(super) fn check_entry_size(&self, bytes: usize) -> Result<(), CommandError> {
-        const LARGE_BYTES: usize = 1 << 20;
-        if bytes < LARGE_BYTES {
+        if bytes < LARGE_ENTRY_BYTES {
             return Ok(());
         }
         self.journal.check_size(bytes).map_err(|full| CommandError::Owned(full.to_string()))

@@ -27,8 +27,8 @@ const FULL_RETRY_S: i64 = 3;
 /// The shortest pause between compactions on a full disk if little was logged since the last one.
 const FULL_INTERVAL_S: i64 = 10;
 
-/// After entries of this size, the engine checks whether a compaction is due. Clients can fill a small disk between two
-/// ticks.
+/// The engine checks whether a compaction is due each time it has appended this many bytes. Clients can fill a small
+/// disk between two ticks.
 const CHECK_INTERVAL_BYTES: usize = 512 << 10;
 
 const BGREWRITEAOF: ServerCommand = ServerCommand::engine(
@@ -441,7 +441,8 @@ impl Engine {
     /// Starts to compact the log if it has grown by `auto-aof-rewrite-percentage`, if the disk is full, or if a
     /// compaction is scheduled.
     pub(crate) fn compact_if_due(&mut self) {
-        let (is_expiry_due, leads) = (self.is_expiry_due(), self.replica.leads());
+        // Only a single server omits expired keys from its snapshots.
+        let (omits_keys, leads) = (self.is_expiry_due() && self.replica.term() == 0, self.replica.leads());
         let (config, compactions) = (&self.local.config, &mut self.local.compactions);
         let keys = self.replica.state.key_count();
         compactions.most_keys = compactions.most_keys.max(keys);
@@ -459,7 +460,7 @@ impl Engine {
             status.as_ref().is_some_and(|status| status.wants_snapshot || has_shrunk && status.write_error.is_some());
         // Even a short entry can delete a large value or begin a new segment.
         let may_free_space =
-            leads && status.as_ref().is_some_and(|it| it.write_error.is_some() && (it.log_bytes > 0 || is_expiry_due));
+            leads && status.as_ref().is_some_and(|it| it.write_error.is_some() && (it.log_bytes > 0 || omits_keys));
         let duration_s = compactions.duration_s.unwrap_or(0);
         let pause_s = match (compactions.failures, is_full) {
             (_, false) if may_free_space => (2 * duration_s).clamp(FULL_INTERVAL_S, RETRY_S),

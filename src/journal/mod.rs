@@ -141,6 +141,13 @@ pub trait Journal: Send {
     fn check_size(&self, _bytes: usize) -> Result<(), Full> {
         Ok(())
     }
+    /// Checks that the journal can still compact the data after a large request has added `bytes` to them.
+    ///
+    /// # Errors
+    /// As [`Journal::check_space`].
+    fn check_growth(&self, _bytes: usize) -> Result<(), Full> {
+        Ok(())
+    }
     /// Checks that the journal takes an entry whose size the caller cannot estimate well.
     ///
     /// # Errors

@@ -69,7 +69,7 @@ impl Contents {
             return Ok(());
         }
         let name = |parts: &mut Parts| {
-            // The newer snapshot may lack expired keys, so an older one must not replace it.
+            // The newer snapshot may lack expired keys, so a recovery must not begin with an older one.
             parts.base = if used > parts.snapshot { used } else { parts.base };
             parts.snapshot = used;
         };

@@ -1,14 +1,14 @@
 //! The size of the data, and the largest size that the log can compact on its disk.
 //!
 //! A compaction writes the new snapshot beside the old one. If the disk has no space for both, the log can never free
-//! space again, and in the end it must refuse renewals. So the log refuses new data before that. It knows their size
-//! only after a compaction. Until the next one, it assumes that each record adds data.
+//! space again, and in the end it must refuse renewals. So the log refuses new data before that. The log knows the size
+//! of the data only after a compaction. Until the next one, it assumes that each record adds data.
 
 use super::disk::Disk;
 use super::files::{Files, segment_name, snapshot_name};
 use super::reserve::RESERVE;
 use crate::journal::WriteClass;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The sizes of the newest snapshot and of the records after it, and the limit for their sum.
 pub(super) struct DataSize {
@@ -20,9 +20,11 @@ pub(super) struct DataSize {
     snapshot_bytes: AtomicU64,
     /// The limit for new data.
     limit_bytes: AtomicU64,
-    /// Updates and large entries may exceed this by a quarter of a segment, because some of them renew locks. It is
-    /// greater than `limit_bytes` if the limit has fallen below the size of the data.
+    /// The limit for updates and large entries, without their margin of a quarter segment. It is greater than
+    /// `limit_bytes` if that has fallen below the size of the data.
     update_base_bytes: AtomicU64,
+    /// Whether a large entry was refused only because of the records since the newest snapshot.
+    has_refused_entry: AtomicBool,
 }
 
 impl DataSize {
@@ -35,6 +37,7 @@ impl DataSize {
             snapshot_bytes: AtomicU64::new(snapshot_bytes),
             limit_bytes: AtomicU64::new(u64::MAX),
             update_base_bytes: AtomicU64::new(u64::MAX),
+            has_refused_entry: AtomicBool::new(false),
         }
     }
 
@@ -62,6 +65,7 @@ impl DataSize {
     pub(super) fn set_snapshot(&self, logged_bytes: u64, bytes: u64) {
         self.logged_bytes_at_snapshot.store(logged_bytes, Relaxed);
         self.snapshot_bytes.store(bytes, Relaxed);
+        self.has_refused_entry.store(false, Relaxed);
     }
 
     pub(super) fn limit_bytes(&self) -> u64 {
@@ -80,17 +84,22 @@ impl DataSize {
         let limit = limit.max(self.segment_bytes / 16 * 3);
         self.limit_bytes.store(limit, Relaxed);
         let old_base = self.update_base_bytes.load(Relaxed);
-        self.update_base_bytes.store(limit.max(old_base.min(self.snapshot_bytes())), Relaxed);
+        self.update_base_bytes.store(limit.max(old_base.min(self.snapshot_bytes() + self.log_bytes())), Relaxed);
     }
 
     /// Whether the data may grow by `bytes` through a write of this class.
     pub(super) fn can_grow(&self, class: WriteClass, bytes: u64) -> bool {
         let limit = match class {
             WriteClass::Growth => self.limit_bytes(),
+            // With a margin, because some updates renew locks.
             WriteClass::Update => self.update_base_bytes.load(Relaxed).saturating_add(self.segment_bytes / 4),
             WriteClass::Expiry | WriteClass::Release | WriteClass::Deletion => return true,
         };
-        self.snapshot_bytes() + self.log_bytes() + bytes <= limit
+        let fits = self.snapshot_bytes() + self.log_bytes() + bytes <= limit;
+        if !fits && bytes > 0 && class == WriteClass::Update && self.snapshot_bytes() + bytes <= limit {
+            self.has_refused_entry.store(true, Relaxed);
+        }
+        fits
     }
 
     /// Whether the last compaction has left less than one sixteenth of a segment for new data.
@@ -98,10 +107,10 @@ impl DataSize {
         self.snapshot_bytes() + self.segment_bytes / 16 > self.limit_bytes()
     }
 
-    /// Whether the records have used half of the space below the limit. Clients can use the other half while a
-    /// compaction runs.
+    /// Whether the records have used half of the space below the limit, or a refused entry needs their space. Clients
+    /// can use the other half while a compaction runs.
     pub(super) fn wants_snapshot(&self) -> bool {
         let space_bytes = self.limit_bytes().saturating_sub(self.snapshot_bytes());
-        self.log_bytes() >= (space_bytes / 2).max(self.segment_bytes / 16)
+        self.log_bytes() >= (space_bytes / 2).max(self.segment_bytes / 16) || self.has_refused_entry.load(Relaxed)
     }
 }

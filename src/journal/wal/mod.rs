@@ -352,7 +352,6 @@ impl Journal for Wal {
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
         let (entries, space) = (bytes as u64 + self.shared.backlog_bytes(), self.shared.space());
         self.shared.majority.check(self.shared.segment_bytes() / 4, entries)?;
-        self.shared.check_growth(WriteClass::Update, bytes as u64)?;
         if entries < self.shared.segment_bytes().min(space) / 4 {
             return Ok(());
         }
@@ -362,6 +361,10 @@ impl Journal for Wal {
         }
         // After large entries the log reserves another segment, which needs space, too.
         self.check_disk(entries + self.shared.segment_bytes())
+    }
+
+    fn check_growth(&self, bytes: usize) -> Result<(), Full> {
+        self.shared.check_growth(WriteClass::Update, bytes as u64)
     }
 
     fn check_unknown_size(&self) -> Result<(), Full> {

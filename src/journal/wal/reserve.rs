@@ -8,7 +8,8 @@ use std::io;
 
 pub(super) const RESERVE: &str = "holdfast.reserve";
 
-/// The only owner of the file [`RESERVE`]. The log's thread and the thread of a snapshot share it.
+/// Creates and enlarges the file [`RESERVE`], and passes it to a snapshot. The log's thread and the thread of a
+/// snapshot share it.
 pub(super) struct Reserve {
     segment_bytes: u64,
     is_cluster: bool,
@@ -19,12 +20,11 @@ pub(super) struct Reserve {
 /// A [`Reserve`] that no other thread changes.
 pub(super) struct LockedReserve<'a> {
     disk: &'a dyn Disk,
-    segment_bytes: u64,
-    is_cluster: bool,
+    reserve: &'a Reserve,
+    /// The length of the newest snapshot, or the greatest length that the file may have.
+    snapshot_bytes: u64,
     /// The length that the file should have.
     wanted_bytes: u64,
-    /// A file that is shorter than this is not worth more than the minimum.
-    useful_bytes: u64,
     is_taken: MutexGuard<'a, bool>,
 }
 
@@ -43,38 +43,38 @@ impl Reserve {
         Some(self.locked(disk, snapshot_bytes, self.is_taken.try_lock()?))
     }
 
-    fn locked<'a>(&self, disk: &'a dyn Disk, snapshot_bytes: u64, is_taken: MutexGuard<'a, bool>) -> LockedReserve<'a> {
-        let Self { segment_bytes, is_cluster, .. } = *self;
+    fn locked<'a>(&'a self, disk: &'a dyn Disk, bytes: u64, is_taken: MutexGuard<'a, bool>) -> LockedReserve<'a> {
         // A node of a cluster leaves space for a snapshot of the leader instead.
-        let limit = if is_cluster { segment_bytes } else { file_size_limit() };
-        let wanted_bytes = (snapshot_bytes + snapshot_bytes.min(segment_bytes) / 4).max(segment_bytes / 4).min(limit);
-        let useful_bytes = snapshot_bytes.min(limit);
-        LockedReserve { disk, segment_bytes, is_cluster, wanted_bytes, useful_bytes, is_taken }
+        let limit = if self.is_cluster { self.segment_bytes } else { file_size_limit() };
+        let wanted_bytes = (bytes + bytes.min(self.segment_bytes) / 4).max(self.segment_bytes / 4).min(limit);
+        LockedReserve { disk, reserve: self, snapshot_bytes: bytes.min(limit), wanted_bytes, is_taken }
     }
 }
 
 impl LockedReserve<'_> {
-    /// Reserves space for a snapshot a little larger than the last, or as much of it as the disk has. Never frees
-    /// space. Ignores errors, because the next call tries again.
+    /// Reserves space for a snapshot a little larger than the last, or only the minimum if the disk has no space for
+    /// the last. Never frees space. Ignores errors, because the next call tries again.
     pub(super) fn restore(&self) {
         if *self.is_taken {
             return;
         }
-        let reserved = match self.disk.len(RESERVE) {
+        let (disk, segment_bytes) = (self.disk, self.reserve.segment_bytes);
+        let reserved = match disk.len(RESERVE) {
             Err(error) if !is_gone(&error) => return,
             len => len.ok(),
         };
-        let old_bytes = reserved.unwrap_or(0);
-        let available = self.disk.free_bytes().map_or(u64::MAX, |free| free + old_bytes);
-        // A node of a cluster needs the last free bytes for `nodes.conf`.
-        let least = if self.is_cluster { self.segment_bytes / 4 } else { available.min(self.segment_bytes / 4) };
+        // A node of a cluster needs some space for `nodes.conf`.
+        let spare = if self.reserve.is_cluster { segment_bytes / 128 } else { 0 };
+        let available = disk.free_bytes().map_or(u64::MAX, |free| free.saturating_sub(spare) + reserved.unwrap_or(0));
+        let least = available.min(segment_bytes / 4);
         let most = self.wanted_bytes.min(available.saturating_sub(self.second_segment_bytes()));
         let allocate = |bytes: u64| match reserved {
-            Some(_) => self.disk.open(RESERVE)?.allocate(bytes),
-            None => self.disk.create(RESERVE, bytes).map(drop),
+            // After an error, the file may hold all the space that was left.
+            Some(old) => disk.open(RESERVE)?.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
+            None => disk.create(RESERVE, bytes).map(drop),
         };
         // With a quota, the disk reports more space than the log can get.
-        if most < self.useful_bytes.max(least) || allocate(most).is_err() {
+        if most < self.snapshot_bytes.max(least) || allocate(most).is_err() {
             let _ = allocate(least);
         }
     }
@@ -82,13 +82,13 @@ impl LockedReserve<'_> {
     /// The space that the reserve must leave: a compaction frees a segment only after the next one has begun.
     fn second_segment_bytes(&self) -> u64 {
         let has_second = self.disk.len(NEXT).is_ok() || Files::list(self.disk).is_ok_and(|it| it.segments.len() > 1);
-        if has_second { 0 } else { self.segment_bytes / 2 }
+        if has_second { 0 } else { self.reserve.segment_bytes / 2 }
     }
 
     /// Whether the disk lacks space for the reserve, for `dump.rdb` and for the log until the next compaction.
     pub(super) fn is_disk_small(&self) -> bool {
         let missing = self.wanted_bytes.saturating_sub(self.disk.len(RESERVE).unwrap_or(0));
-        let needed = missing + 2 * self.useful_bytes + 4 * self.segment_bytes;
+        let needed = missing + 2 * self.snapshot_bytes + 4 * self.reserve.segment_bytes;
         self.disk.free_bytes().is_some_and(|free| free < needed)
     }
 
@@ -102,7 +102,7 @@ impl LockedReserve<'_> {
         // Opened first, so that the file keeps its name after an error.
         let renamed = disk
             .open(RESERVE)
-            .and_then(|file| rename_on_full_disk(disk, RESERVE, part, self.segment_bytes).map(|()| file));
+            .and_then(|file| rename_on_full_disk(disk, RESERVE, part, self.reserve.segment_bytes).map(|()| file));
         let file = renamed.or_else(|_| disk.create(part, 0))?;
         *self.is_taken = true;
         Ok(file)
@@ -135,13 +135,16 @@ fn is_unfinished_snapshot(name: &str) -> bool {
 }
 
 /// Renames a file. A longer name can need another block for the directory, for example on XFS. If the disk has none,
-/// frees a small part of the reserve.
+/// frees a small part of the reserve: its end, which a small snapshot does not need.
 pub(super) fn rename_on_full_disk(disk: &dyn Disk, from: &str, to: &str, segment_bytes: u64) -> io::Result<()> {
     let piece_bytes = segment_bytes / 128;
     let mut renamed = disk.rename(from, to);
     // Several times, because another program may take the freed space.
-    for piece in 0..8 {
-        let free_piece = || disk.open(RESERVE)?.punch_hole(piece * piece_bytes, piece_bytes);
+    for piece in 1..=8 {
+        let free_piece = || {
+            let offset = disk.len(RESERVE)?.saturating_sub(piece * piece_bytes);
+            disk.open(RESERVE)?.punch_hole(offset, piece_bytes)
+        };
         if !renamed.as_ref().is_err_and(is_full) || free_piece().is_err() {
             break;
         }

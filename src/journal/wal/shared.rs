@@ -85,7 +85,7 @@ pub struct WalStatus {
     pub write_error: Option<String>,
     /// A snapshot would free space that is needed: on the disk, or in the memory of a Raft node.
     pub wants_snapshot: bool,
-    /// The log can begin no snapshot, because it has not finished or removed the last one.
+    /// Whether the last snapshot is still being written, published or removed.
     pub has_snapshot_under_way: bool,
     /// The other nodes of the cluster, if this one leads.
     pub peers: Vec<PeerStatus>,
@@ -300,6 +300,7 @@ impl Shared {
 
     /// See [`DataSize::can_grow`].
     pub(super) fn check_growth(&self, class: WriteClass, bytes: u64) -> Result<(), Full> {
+        let bytes = bytes + if self.is_cluster { self.backlog_bytes() } else { 0 };
         if self.data_size.can_grow(class, bytes) || !self.counts() { Ok(()) } else { Err(Full(NO_SPACE.to_owned())) }
     }
 

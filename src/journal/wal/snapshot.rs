@@ -101,7 +101,6 @@ impl SnapshotWriter {
         let (logged_bytes, term) = (shared.data_size.logged_bytes(), shared.term());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));
-        let (written, synced, sum, frames, finished) = (0, 0, 0, 0, false);
         Self {
             disk,
             manifest,
@@ -116,11 +115,11 @@ impl SnapshotWriter {
             logged_bytes,
             time: Millis::default(),
             bytes,
-            written,
-            synced,
-            sum,
-            frames,
-            finished,
+            written: 0,
+            synced: 0,
+            sum: 0,
+            frames: 0,
+            finished: false,
         }
     }
 
@@ -167,7 +166,7 @@ pub(super) fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result
 
 /// Restores the reserve. On a small or full disk, first removes the files that only a damaged snapshot would need.
 pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared, reserve: &LockedReserve<'_>) {
-    // The removal reads the snapshot, and in a cluster Raft would wait for that.
+    // A node of a cluster removes them only on a full disk, because Raft waits while the removal reads the snapshot.
     if shared.has_spare_files() && (shared.refuses_writes() || !shared.is_cluster() && reserve.is_disk_small()) {
         remove_spare_files(disk, shared).unwrap_or_else(warn_of_old_files);
     }
@@ -280,7 +279,7 @@ impl SnapshotWriter {
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if self.file.is_some() {
-            // Locked before files are removed, so that no segment takes their space.
+            // While writes are refused, this lock prevents that a segment takes the space of the removed files.
             let mut reserve = self.lock_reserve();
             reserve.give_back((!self.finished).then(|| self.part_name()).as_deref());
             if self.finished {

@@ -276,14 +276,19 @@ impl Writer {
 
     /// Updates the limit for the size of the data, and logs when the data reach it.
     pub(super) fn measure_disk(&mut self) {
+        // Before its first snapshot, a new log does not know the size of the data.
+        if !self.shared.counts() {
+            return;
+        }
         let (disk, size) = (self.log.disk(), &self.shared.data_size);
         // Otherwise the thread of a snapshot could create the reserve during the measurement.
         let Some(_reserve) = self.shared.reserve.try_lock(disk, size.snapshot_bytes()) else { return };
         size.measure_limit(disk);
-        match (std::mem::replace(&mut self.is_at_limit, size.has_reached_limit()), self.is_at_limit) {
+        let was_at_limit = std::mem::replace(&mut self.is_at_limit, size.has_reached_limit());
+        match (was_at_limit, self.is_at_limit) {
             (false, true) => log_warning(&format!(
-                "The data take {} MB, and the disk has space to compact only {} MB. The log refuses more data, so that \
-                 locks can still be renewed and released. Add space, or delete keys",
+                "The data take {} MB, and the disk has space to compact at most {} MB. This server refuses new data, \
+                 unless it is a follower. Add space, or delete keys",
                 size.snapshot_bytes() >> 20,
                 size.limit_bytes() >> 20
             )),

@@ -131,6 +131,32 @@ fn reserve_stays_if_it_cannot_be_enlarged() {
 }
 
 #[test]
+fn updates_continue_if_another_program_lowers_the_limit_below_the_records() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    wal.append(&entry_of(2 * LARGE));
+    wal.wait_until_durable();
+    wal.shared.wait_until_idle();
+    disk.set_capacity(Some(disk.used()));
+    wal.check_files();
+    assert!(wal.check_space(WriteClass::Growth).is_err());
+    assert_eq!(wal.check_space(WriteClass::Update), Ok(()));
+}
+
+#[test]
+fn large_entry_that_is_refused_because_of_old_records_causes_a_compaction() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(13 * LARGE as usize / 2));
+    let mut wal = open_large(&disk).expect("an empty directory");
+    wal.append(&entry_of(LARGE / 2));
+    let wants_snapshot = |wal: &Wal| wal.status().expect("a log").wants_snapshot;
+    assert!(wal.check_growth(3 * LARGE as usize).is_err() && !wants_snapshot(&wal));
+    assert!(wal.check_growth(2 * LARGE as usize).is_err() && wants_snapshot(&wal));
+    take_small_snapshot(&mut wal);
+    assert!(wal.check_growth(2 * LARGE as usize).is_ok() && !wants_snapshot(&wal));
+}
+
+#[test]
 fn updates_continue_if_another_program_lowers_the_limit_below_the_data() {
     let disk = Simulated::default();
     let mut wal = open_large(&disk).expect("an empty directory");
