@@ -13,6 +13,9 @@ use crate::value::{Hash, IntBuffer, StringValue, Value};
 use memchr::memmem;
 
 const MODE: &[u8] = b"mode";
+/// Redisson stores the result of a release under a key with this prefix.
+pub const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
+
 /// The engine keeps events of locks until a command ends, and a script can cause thousands. It drops those of longer
 /// names: LOCKS does not show the failed attempts to take such a lock, and the server may not notify Redisson's clients
 /// when it becomes free. LOCKS LIST omits longer keys, and [`holders`] shortens longer owners.
@@ -75,7 +78,7 @@ impl LockNames {
     fn is_string_lock(&self, key: &[u8], value: &StringValue) -> bool {
         self.0.iter().any(|pattern| pattern.matches(key))
             && value.len() <= MAX_OWNER_BYTES
-            && !key.starts_with(b"redisson_unlock_latch:")
+            && !key.starts_with(UNLOCK_LATCH_PREFIX)
             && (key.len() < UUID_BYTES || !contains(key, b":rwlock_timeout:"))
     }
 }

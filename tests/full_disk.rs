@@ -120,10 +120,16 @@ fn full_disk_allows_releases_but_no_new_locks() {
     assert_eq!(server.connect().ask("EXISTS a b c d hash:a hash:b hash:c hash:d new"), ":5");
 }
 
-/// Adds more data than the log can compact, and writes until a compaction fails.
-fn outgrow_disk(client: &mut Connection) {
-    // The log cannot know that this short entry adds so much.
+/// Starts a server with more data than its log can compact, in the key `filler`.
+fn start_with_too_much_data(disk: &SmallDisk) -> (Server, Connection) {
+    let (server, mut client) = start_with_lock(disk, 400);
+    assert_eq!(client.ask("EVAL \"for n = 1, 5000 do redis.call('set', n, 1) end\" 0"), "nil");
     assert_eq!(client.ask("SETRANGE filler 60000000 x"), ":60000001");
+    disk.remount("size=80m");
+    (server, client)
+}
+
+fn write_until_compaction_fails(client: &mut Connection) {
     write_until_full(client, 1000);
     let started = Instant::now();
     while !client.ask("INFO persistence").contains("aof_last_bgrewrite_status:err") {
@@ -135,9 +141,8 @@ fn outgrow_disk(client: &mut Connection) {
 #[test]
 fn flushall_frees_a_disk_that_has_no_space_for_a_compaction() {
     let Some(disk) = SmallDisk::new("flushall") else { return };
-    let server = disk.start();
-    let mut client = server.connect();
-    outgrow_disk(&mut client);
+    let (_server, mut client) = start_with_too_much_data(&disk);
+    write_until_compaction_fails(&mut client);
     assert_eq!(client.ask("FLUSHALL"), "+OK");
     wait_until_lock_is_granted(&mut client);
 }
@@ -145,10 +150,8 @@ fn flushall_frees_a_disk_that_has_no_space_for_a_compaction() {
 #[test]
 fn failed_compaction_is_repeated_soon_after_large_values_were_deleted() {
     let Some(disk) = SmallDisk::new("compaction-retry") else { return };
-    let server = disk.start();
-    let mut client = server.connect();
-    assert_eq!(client.ask("EVAL \"for n = 1, 5000 do redis.call('set', n, 1) end\" 0"), "nil");
-    outgrow_disk(&mut client);
+    let (_server, mut client) = start_with_too_much_data(&disk);
+    write_until_compaction_fails(&mut client);
     let delete = "EVAL \"for _, key in ipairs(redis.call('keys', 'filler*')) do redis.call('del', key) end\" 0";
     assert_eq!(client.ask(delete), "nil");
     wait_until_lock_is_granted(&mut client);
@@ -311,13 +314,10 @@ fn data_that_keep_growing_never_end_the_renewals() {
 
 #[test]
 fn deletion_frees_a_disk_after_renewals_have_used_up_the_reserve() {
-    for deletion in ["DEL large", "FLUSHALL"] {
+    for deletion in ["DEL filler", "FLUSHALL"] {
         let Some(disk) = SmallDisk::new("used-up") else { return };
-        let server = disk.start();
-        let mut client = server.connect();
+        let (_server, mut client) = start_with_too_much_data(&disk);
         let key = "k".repeat(1000);
-        assert_eq!(client.ask(&format!("SET {key} token")), "+OK");
-        assert_eq!(client.ask("SETRANGE large 60000000 x"), ":60000001");
         disk.fill();
         let renew = format!("EVAL \"for n = 1, 100 do redis.call('pexpire', KEYS[1], 600000 + n) end\" 1 {key}");
         while client.ask(&renew) == "nil" {}
@@ -339,4 +339,82 @@ fn compaction_on_a_frozen_disk_delays_no_reader() {
     let replies = [(); 2].map(|()| client.reply_within(Duration::from_secs(10)));
     assert!(freeze("--unfreeze").success());
     assert_eq!(replies[1].as_deref(), Some("\"token\""));
+}
+
+/// Sends the `n`th request until the server still refuses it after a compaction.
+fn grow_until_refused(client: &mut Connection, request: impl Fn(usize) -> String) {
+    for n in 0..3000 {
+        if client.ask(&request(n)).starts_with(FULL) {
+            // The first compaction may have begun before the last write.
+            for _ in 0..2 {
+                client.ask("BGREWRITEAOF");
+                while client.ask("INFO persistence").contains("aof_rewrite_in_progress:1") {
+                    std::thread::sleep(Duration::from_millis(5));
+                }
+            }
+            if client.ask(&request(n)).starts_with(FULL) {
+                return assert!(client.ask("INFO persistence").contains("aof_last_bgrewrite_status:ok"));
+            }
+        }
+    }
+    panic!("the data have no limit");
+}
+
+#[test]
+fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
+    let Some(disk) = SmallDisk::new("data-limit") else { return };
+    let (_server, mut client) = start_with_lock(&disk, 64);
+    assert_eq!(client.ask("MSET count 0 lock token other token"), "+OK");
+    assert_eq!(client.ask("HSET hash owner 2"), ":1");
+    assert_eq!(client.ask("ZADD leases 1 owner"), ":1");
+    let token = client.ask("LOCK queued owner PX 600000");
+    assert!(token.starts_with(':'), "{token}");
+    let push = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
+    grow_until_refused(&mut client, |_| format!("EVAL \"{push}\" 1 count"));
+    let is_complete = "EVAL \"return redis.call('llen', 'jobs') == 20 * redis.call('get', 'count')\" 0";
+    assert_eq!(client.ask(is_complete), ":1");
+    grow_until_refused(&mut client, |n| format!("EVAL \"{push} -- {n}\" 1 count"));
+    for request in ["SET lock longer-token XX", "RENAME other longer-name", "PEXPIRE other 600000"] {
+        assert_eq!(client.ask(request), FULL, "{request}");
+    }
+    assert_eq!(client.ask("SET lock token IFEQ token PX 600000"), "+OK");
+    assert_eq!(client.ask("LOCK queued owner PX 600000"), token);
+    assert_eq!(client.ask("EVAL \"return redis.call('zadd', KEYS[1], 2, 'owner')\" 1 leases"), ":0");
+    for n in 0..2 {
+        assert_eq!(client.ask(&format!("EVAL \"{UNLOCK}\" 2 hash redisson_unlock_latch:{n} owner")), ":1");
+    }
+    renew(&mut client, 70);
+    assert_eq!(client.ask("DEL jobs"), ":1");
+    wait_until_lock_is_granted(&mut client);
+    assert_eq!(client.ask(&format!("EVAL \"{push}\" 1 count")), "nil");
+}
+
+#[test]
+fn commands_with_short_entries_cannot_outgrow_the_disk() {
+    for request in [
+        "COPY set key#",
+        "SETRANGE key# 1000000 x",
+        "SUNIONSTORE key# set",
+        "ZUNIONSTORE key# 1 set",
+        "SORT set ALPHA STORE key#",
+        "EVAL \"redis.call('restore', KEYS[1], 0, redis.call('dump', 'set'))\" 1 key#",
+    ] {
+        let Some(disk) = SmallDisk::new("short-entries") else { return };
+        let (_server, mut client) = start_with_lock(&disk, 64);
+        assert_eq!(client.ask("SETRANGE large 60000000 x"), FULL);
+        assert_eq!(client.ask("EVAL \"return redis.call('sadd', 'set', ('x'):rep(1e6))\" 0"), ":1");
+        let accepted = (0..20).filter(|n| !client.ask(&request.replace('#', &n.to_string())).starts_with(FULL)).count();
+        assert!((4..=6).contains(&accepted), "{request}: {accepted}");
+    }
+}
+
+/// A snapshot contains the name of a lock twice, and the log only once.
+#[test]
+fn locks_with_long_names_cannot_outgrow_the_disk() {
+    let Some(disk) = SmallDisk::new("long-names") else { return };
+    let (_server, mut client) = start_with_lock(&disk, 64);
+    let take = "EVAL \"for n = 1, 4000 do redis.call('set', ('k'):rep(1000) .. n, 1, 'px', 600000) end\" 0";
+    client.send_raw(format!("{take}\r\nSET new token NX\r\n").as_bytes());
+    assert!(client.reply().starts_with(FULL));
+    assert_eq!(client.reply(), FULL);
 }

@@ -10,6 +10,7 @@ mod compare;
 pub mod error;
 mod expire;
 mod generic;
+mod growth;
 pub(crate) mod hash;
 pub(crate) mod list;
 pub(crate) mod lock;

@@ -4,6 +4,7 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
+use super::data_limit::EXPIRE_COMMANDS;
 use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::{Engine, ServerContext};
@@ -100,7 +101,7 @@ impl Engine {
         if all.contains(Flags::WRITE) {
             self.check_write(|engine| engine.write_class(client, row, argv))?;
             let queued: usize = queued_requests(client, row).map(Owned::memory_usage).sum();
-            self.check_size(argv, queued + self.entry_bytes_with(argv))?;
+            self.check_size(all, argv, queued + self.entry_bytes_with(argv))?;
         }
         if self.local.config.maxmemory_bytes > 0 {
             self.check_kept_arguments(client, row, argv)?;
@@ -168,7 +169,7 @@ impl Engine {
         // Many scripts that release no lock begin with these commands. The counter of a semaphore is the first key.
         let is_counter = row.spec.counts_holds && row.spec.group == Group::String && first_key != Some(argv[1]);
         let is_common = is_counter || ["hset", "hmset", "zadd", "zincrby"].contains(&row.spec.name);
-        if row.spec.logs_data {
+        if row.spec.logs_data || self.is_at_data_limit() && self.adds_data(db, row, argv) {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {
             WriteClass::Release
@@ -279,16 +280,16 @@ impl Engine {
 
     /// Refuses a request if the disk has no space for its entry of `bytes`. Otherwise the journal would discard the
     /// entry, and the server would close all connections. A long request may not use the space for releases.
-    fn check_size(&self, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
+    fn check_size(&self, flags: Flags, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
         const LONG_BYTES: usize = 4096;
         if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
             self.check_journal(WriteClass::Update)?;
         }
-        self.check_entry_limits(bytes)
+        self.check_entry_limits(flags, bytes)
     }
 
-    /// Whether the format of the journal and its disk can take an entry of `bytes`.
-    fn check_entry_limits(&self, bytes: usize) -> Result<(), CommandError> {
+    /// Whether the format of the journal and its disk can take an entry of `bytes`, from a request with `flags`.
+    fn check_entry_limits(&self, flags: Flags, bytes: usize) -> Result<(), CommandError> {
         /// The journal stores lengths in 32 bits.
         const ENTRY_BYTES_MAX: usize = 2 << 30;
         if bytes < LARGE_ENTRY_BYTES {
@@ -297,7 +298,9 @@ impl Engine {
         if bytes > ENTRY_BYTES_MAX && self.replica.recorder.is_recording() {
             return Err(CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal"));
         }
-        self.journal.check_growth(bytes).map_err(|full| CommandError::Owned(full.to_string()))?;
+        if flags.contains(Flags::DENYOOM) {
+            self.journal.check_growth(bytes + self.replica.recorder.unlogged_bytes)?;
+        }
         self.check_entry_size(bytes)
     }
 
@@ -307,7 +310,7 @@ impl Engine {
         if !row.is(Flags::WRITE) {
             return Ok(());
         }
-        let checked = self.check_entry_limits(self.counted_entry_bytes(row, argv));
+        let checked = self.check_entry_limits(row.spec.flags, self.counted_entry_bytes(row, argv));
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
 
@@ -318,7 +321,7 @@ impl Engine {
         const TOKEN_BYTES: usize = 64;
         /// The set is measured only if it has at most this many members for each one that SPOP removes.
         const MEMBERS_PER_POP_MAX: usize = 16;
-        self.journal.check_unknown_size().map_err(|full| CommandError::Owned(full.to_string()))?;
+        self.journal.check_unknown_size()?;
         let all_bytes = self.used_memory() as usize;
         self.check_entry_size(all_bytes).or_else(|_| {
             let data_bytes = match (row.spec.name, &argv[1..]) {
@@ -345,7 +348,7 @@ impl Engine {
         if bytes < LARGE_ENTRY_BYTES {
             return Ok(());
         }
-        self.journal.check_size(bytes).map_err(|full| CommandError::Owned(full.to_string()))
+        Ok(self.journal.check_size(bytes)?)
     }
 
     /// [`Engine::check_size`] for a write of a script. A script may also write no more than a client may send.
@@ -358,7 +361,7 @@ impl Engine {
             // The journal copies the entry.
             Err(OUT_OF_MEMORY)
         } else {
-            self.check_size(argv, bytes)
+            self.check_size(row.spec.flags, argv, bytes)
         };
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
@@ -374,7 +377,7 @@ impl Engine {
         error: CommandError,
     ) -> Result<(), CommandError> {
         const EXCEPTION_BYTES_MAX: usize = 256 << 10;
-        let is_allowed = ["expire", "pexpire", "expireat", "pexpireat"].contains(&row.spec.name)
+        let is_allowed = EXPIRE_COMMANDS.contains(&row.spec.name)
             && self.has_changed_data()
             && self.local.memory.exception_bytes < EXCEPTION_BYTES_MAX
             && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
@@ -418,7 +421,7 @@ impl Engine {
     /// this refuses writes that add data. Redis also refuses releases then, but that protects no data.
     #[inline(always)]
     pub(super) fn check_journal(&self, class: WriteClass) -> Result<(), CommandError> {
-        self.journal.check_space(class).map_err(|full| CommandError::Owned(full.to_string()))?;
+        self.journal.check_space(class)?;
         if class != WriteClass::Growth {
             return Ok(());
         }

@@ -114,6 +114,9 @@ impl Engine {
         if row.spec.logs_data {
             self.check_data_size(client.db, row, argv)?;
         }
+        if self.replica.recorder.is_recording() && row.is(Flags::DENYOOM) {
+            self.replica.recorder.unlogged_bytes_max = self.journal.growth_bytes_max();
+        }
         // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
         let reads_all = !row.is(Flags::MOVABLEKEYS) || self.reads_all_keys(client, row, argv);
         if row.is(Flags::WRITE) && row.spec.keys.is_empty() {

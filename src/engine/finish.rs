@@ -71,10 +71,12 @@ impl Engine {
             self.notify(|observer, engine| observer.entry_appended(engine, entry.as_ref(), transaction));
         }
         if let Some(entry) = entry {
+            let unlogged_bytes = std::mem::take(&mut self.replica.recorder.unlogged_bytes);
+            self.journal.count_unlogged(unlogged_bytes);
             let at = self.journal.append(&entry);
             self.replica.newest_entry = entry.at;
             self.local.backpressure.count_entry(at, entry.effects.as_bytes().len());
-            self.count_for_compaction(entry.effects.as_bytes().len());
+            self.count_for_compaction(entry.effects.as_bytes().len() + unlogged_bytes);
             self.local.appended = true;
             self.local.has_just_appended = true;
             self.replica.recorder.mark_written(at);

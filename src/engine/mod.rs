@@ -50,6 +50,7 @@ mod clock;
 mod cluster_settings;
 mod commands;
 mod connection_command;
+mod data_limit;
 mod deferred;
 mod directory;
 pub(crate) mod durability;

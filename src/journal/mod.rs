@@ -121,6 +121,13 @@ impl WriteClass {
 #[error("MISCONF Errors writing to the AOF file: {0}")]
 pub struct Full(pub String);
 
+impl Full {
+    /// The error with the operating system's text for a full disk.
+    pub fn no_space() -> Self {
+        Self(wal::NO_SPACE.to_owned())
+    }
+}
+
 /// Receives the entries. The conformance suite checks these rules for every kind:
 /// - positions returned by `append` strictly increase, and `last` is the newest of them;
 /// - `committed` never decreases and never passes `last`, except across `recover`;
@@ -148,6 +155,13 @@ pub trait Journal: Send {
     fn check_growth(&self, _bytes: usize) -> Result<(), Full> {
         Ok(())
     }
+    /// By how much the data may grow, so that the journal can still compact them. It refuses [`WriteClass::Growth`]
+    /// earlier. The caller must apply this limit to the other classes.
+    fn growth_bytes_max(&self) -> usize {
+        usize::MAX
+    }
+    /// Notes that the next entry adds `bytes` of data more than it contains.
+    fn count_unlogged(&mut self, _bytes: usize) {}
     /// Checks that the journal takes an entry whose size the caller cannot estimate well.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use super::recorder::{Change, ChangeKind, Event, Recorder, RecorderMode};
 use super::state::State;
 use super::typed::{Typed, WrongType};
 use crate::event::EventClasses;
+use crate::journal::Effects;
 use crate::lock;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
@@ -163,6 +164,8 @@ impl DbHandle<'_> {
 
     fn create(&mut self, hash: u64, key: &[u8], value: Value) -> u32 {
         debug_assert!(!self.recorder.keeps_expired(), "an expired item may have this key");
+        // A snapshot has one command for each key, and repeats the key for its deadline.
+        self.recorder.count_unlogged(Effects::bytes_of(&[key]));
         let now = self.now;
         let handle = self.db_mut().insert(hash, key, value, now);
         self.recorder.record(self.db, key, Some(CREATED), ChangeKind::EventOnly);

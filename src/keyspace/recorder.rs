@@ -136,6 +136,10 @@ pub struct Recorder {
     pub effects: Effects,
     /// The number of these effects that delete expired keys.
     pub expiries: usize,
+    /// The bytes by which these effects can enlarge a snapshot, in addition to their own size.
+    pub unlogged_bytes: usize,
+    /// The limit for `unlogged_bytes`. The engine sets it before each command that can add data.
+    pub unlogged_bytes_max: usize,
     /// The number of changes, counted like `server.dirty` of Redis.
     pub dirty: u64,
     /// Set by [`Recorder::log`]: the command has logged other effects instead of itself.
@@ -194,6 +198,8 @@ impl Recorder {
             miss_bytes: 0,
             effects: Effects::default(),
             expiries: 0,
+            unlogged_bytes: 0,
+            unlogged_bytes_max: usize::MAX,
             dirty: 0,
             is_logged: false,
             mode: RecorderMode::Executing,
@@ -214,6 +220,18 @@ impl Recorder {
     /// Whether effects and positions are recorded.
     pub fn is_recording(&self) -> bool {
         self.positions.is_some()
+    }
+
+    /// Whether the journal must learn by how much the running command enlarges the data.
+    pub fn counts_growth(&self) -> bool {
+        self.is_recording() && self.mode == RecorderMode::Executing
+    }
+
+    /// Adds to [`Recorder::unlogged_bytes`].
+    pub fn count_unlogged(&mut self, bytes: usize) {
+        if self.counts_growth() {
+            self.unlogged_bytes += bytes;
+        }
     }
 
     /// Starts or stops recording effects and positions. Those of a running transaction are then dropped.

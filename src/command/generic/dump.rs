@@ -4,6 +4,7 @@ use super::relocate::store_as_new;
 use crate::command::args::{self, TimeUnit, is};
 use crate::command::{
     Access, Categories, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
+    growth,
 };
 use crate::event::EventClasses;
 use crate::keyspace::{Event, RecorderMode};
@@ -85,6 +86,7 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         out.status("OK");
         return Ok(());
     }
+    growth::reserve_value(cx.keys.recorder, &value)?;
     store_as_new(cx, key, value, deadline);
     if let Some(idle_s) = options.idle_s {
         cx.keys.set_idle(key, idle_s);

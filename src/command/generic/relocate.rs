@@ -4,7 +4,7 @@ use super::WRITE_FAST;
 use crate::command::args::{self, is};
 use crate::command::lock::log_session_lease;
 use crate::command::{
-    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
+    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth,
 };
 use crate::event::EventClasses;
 use crate::keyspace::{Event, NewDeadline};
@@ -109,8 +109,9 @@ fn copy(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let free = source && (!cx.keys.exists(to) || replace);
     cx.keys.db = here;
     if free {
-        log_session_lease(&mut cx.keys, from);
         let value = cx.keys.peek(from).expect("it was just read").deep_copy();
+        growth::reserve_value(cx.keys.recorder, &value)?;
+        log_session_lease(&mut cx.keys, from);
         cx.keys.db = there;
         store_as_new(cx, to, value, deadline);
         cx.keys.changed(to, event("copy_to"));

@@ -4,6 +4,7 @@ use crate::command::args::{self, is};
 use crate::command::spec::{Begin, Find};
 use crate::command::{
     Access, Categories, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
+    growth,
 };
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
@@ -143,6 +144,8 @@ fn sort(cx: &mut DataContext<'_>, out: &mut dyn Sink, may_store: bool) -> Comman
             bytes_left = bytes_left.checked_sub(found.len() + List::ELEMENT_BYTES).ok_or(TOO_LARGE)?;
             list.push_back(&found);
         }
+        let list = Value::List(list);
+        growth::reserve_value(cx.keys.recorder, &list)?;
         out.int(len as i64);
         store(cx, key, list);
         return Ok(());
@@ -292,13 +295,13 @@ impl<'a> Reference<'a> {
 }
 
 /// Stores the result. An empty string replaces each value that GET did not find. An empty result deletes the key.
-fn store(cx: &mut DataContext<'_>, key: &[u8], result: List) {
+fn store(cx: &mut DataContext<'_>, key: &[u8], result: Value) {
     if result.is_empty() {
         cx.keys.delete(key);
         return;
     }
     let len = result.len() as u64;
-    cx.keys.put(key, Value::List(result), NewDeadline::None);
+    cx.keys.put(key, result, NewDeadline::None);
     cx.keys.changed_by(key, Some(Event::new(EventClasses::LIST, "sortstore")), len);
 }
 

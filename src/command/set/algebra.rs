@@ -67,8 +67,7 @@ fn sinterstore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     for member in common {
         result.insert(member.bytes(&mut IntBuffer::new()), cx.limits);
     }
-    store(&mut cx.keys, cx.args[1], Value::Set(result), event("sinterstore"), out);
-    Ok(())
+    store(&mut cx.keys, cx.args[1], Value::Set(result), event("sinterstore"), out)
 }
 
 pub(super) const SINTERCARD: DataCommand = Command::new(
@@ -156,8 +155,7 @@ pub(super) const SUNIONSTORE: DataCommand = Command::new(
     },
     |cx, out| {
         let result = union(&sets(&mut cx.keys, &cx.args[2..])?, cx.limits);
-        store(&mut cx.keys, cx.args[1], Value::Set(result), event("sunionstore"), out);
-        Ok(())
+        store(&mut cx.keys, cx.args[1], Value::Set(result), event("sunionstore"), out)
     },
 );
 
@@ -203,8 +201,7 @@ pub(super) const SDIFFSTORE: DataCommand = Command::new(
     },
     |cx, out| {
         let result = difference(&sets(&mut cx.keys, &cx.args[2..])?, cx.limits);
-        store(&mut cx.keys, cx.args[1], Value::Set(result), event("sdiffstore"), out);
-        Ok(())
+        store(&mut cx.keys, cx.args[1], Value::Set(result), event("sdiffstore"), out)
     },
 );
 

@@ -6,7 +6,7 @@ mod pick;
 #[cfg(test)]
 mod tests;
 
-use super::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
+use super::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth};
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline};
 use crate::reply::Sink;
@@ -69,15 +69,23 @@ const fn event(name: &'static str) -> Event {
 }
 
 /// Ends a command that stores its result: an empty one deletes the destination, whatever its type. Replies the size.
-pub(super) fn store(keys: &mut DbHandle<'_>, destination: &[u8], result: Value, event: Event, out: &mut dyn Sink) {
+pub(super) fn store(
+    keys: &mut DbHandle<'_>,
+    destination: &[u8],
+    result: Value,
+    event: Event,
+    out: &mut dyn Sink,
+) -> CommandResult {
     let len = result.len();
     if len == 0 {
         keys.delete(destination);
     } else {
+        growth::reserve_value(keys.recorder, &result)?;
         keys.put(destination, result, NewDeadline::None);
         keys.changed(destination, event);
     }
     out.int(len as i64);
+    Ok(())
 }
 
 const SADD: DataCommand = Command::new(

@@ -322,8 +322,7 @@ fn store_result(
         stored.insert(&member, score, &full);
     }
     stored.choose_encoding(cx.limits);
-    store(&mut cx.keys, cx.args[1], Value::SortedSet(stored), event(event_name), out);
-    Ok(())
+    store(&mut cx.keys, cx.args[1], Value::SortedSet(stored), event(event_name), out)
 }
 
 pub(super) const ZUNION: DataCommand = Command::new(

@@ -206,6 +206,5 @@ fn zrangestore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             result.insert(member, score, limits);
         }
     }
-    store(&mut cx.keys, cx.args[1], Value::SortedSet(result), event("zrangestore"), out);
-    Ok(())
+    store(&mut cx.keys, cx.args[1], Value::SortedSet(result), event("zrangestore"), out)
 }

@@ -3,7 +3,7 @@
 use super::span::{By, Span};
 use super::{event, key};
 use crate::command::{
-    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
+    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args, growth,
 };
 use crate::reply::Sink;
 use crate::value::{EncodingLimits, Inserted, SortedSet};
@@ -139,6 +139,7 @@ fn add(cx: &mut DataContext<'_>, increment: bool, out: &mut dyn Sink) -> Command
         }
     }
     if added + updated > 0 {
+        cx.keys.recorder.count_unlogged(added as usize * growth::SCORE_BYTES_MAX);
         cx.keys.changed_by(key, Some(event(if rules.increment { "zincr" } else { "zadd" })), added + updated);
     }
     match last {

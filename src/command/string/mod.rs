@@ -5,7 +5,7 @@ mod number;
 mod set;
 
 use crate::command::{
-    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args,
+    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args, growth,
 };
 use crate::event::EventClasses;
 use crate::keyspace::{Event, NewDeadline};
@@ -149,13 +149,14 @@ fn setrange(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let (key, patch) = (cx.args[1], cx.args[3]);
     let offset = args::int(cx.args[2])?;
     let offset = usize::try_from(offset).map_err(|_| CommandError::Text("ERR offset is out of range"))?;
-    let old = cx.keys.write_as::<StringValue>(key)?;
+    let old_len = cx.keys.write_as::<StringValue>(key)?.map_or(0, |old| old.len());
     if patch.is_empty() {
-        out.int(old.map_or(0, |old| old.len()) as i64);
+        out.int(old_len as i64);
         return Ok(());
     }
     check_len(offset, patch.len())?;
-    let len = match old {
+    growth::reserve_bytes(cx.keys.recorder, offset.saturating_sub(old_len))?;
+    let len = match cx.keys.write_as::<StringValue>(key)? {
         Some(value) => {
             value.set_range(offset, patch);
             value.len()

@@ -7,8 +7,14 @@
 use super::disk::Disk;
 use super::files::{Files, segment_name, snapshot_name};
 use super::reserve::RESERVE;
-use crate::journal::WriteClass;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// Two sums that do not begin again after a snapshot.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Totals {
+    logged_bytes: u64,
+    unlogged_bytes: u64,
+}
 
 /// The sizes of the newest snapshot and of the records after it, and the limit for their sum.
 pub(super) struct DataSize {
@@ -17,11 +23,19 @@ pub(super) struct DataSize {
     logged_bytes: AtomicU64,
     /// The value of `logged_bytes` when the newest snapshot began.
     logged_bytes_at_snapshot: AtomicU64,
+    /// The data that commands have added, and that their records do not contain.
+    unlogged_bytes: AtomicU64,
+    unlogged_bytes_at_snapshot: AtomicU64,
     snapshot_bytes: AtomicU64,
+    /// The index of the last record that the newest snapshot covers.
+    snapshot_index: AtomicU64,
+    /// The index of the first record of the newest segment.
+    newest_segment: AtomicU64,
     /// The limit for new data.
     limit_bytes: AtomicU64,
-    /// The limit for updates and large entries, without their margin of a quarter segment. It is greater than
-    /// `limit_bytes` if that has fallen below the size of the data.
+    /// The limit for updates and large entries, without their margin. It is greater than `limit_bytes` if another
+    /// program has taken so much space that `limit_bytes` has fallen below the size of the data. `u64::MAX` before the
+    /// first measurement.
     update_base_bytes: AtomicU64,
     /// Whether a large entry was refused only because of the records since the newest snapshot.
     has_refused_entry: AtomicBool,
@@ -29,26 +43,49 @@ pub(super) struct DataSize {
 
 impl DataSize {
     /// There is no limit until [`DataSize::measure_limit`] is called.
-    pub(super) fn new(segment_bytes: u64, log_bytes: u64, snapshot_bytes: u64) -> Self {
+    pub(super) fn new(segment_bytes: u64, log_bytes: u64) -> Self {
         Self {
             segment_bytes,
             logged_bytes: AtomicU64::new(log_bytes),
             logged_bytes_at_snapshot: AtomicU64::new(0),
-            snapshot_bytes: AtomicU64::new(snapshot_bytes),
+            unlogged_bytes: AtomicU64::new(0),
+            unlogged_bytes_at_snapshot: AtomicU64::new(0),
+            snapshot_bytes: AtomicU64::new(0),
+            snapshot_index: AtomicU64::new(0),
+            newest_segment: AtomicU64::new(0),
             limit_bytes: AtomicU64::new(u64::MAX),
             update_base_bytes: AtomicU64::new(u64::MAX),
             has_refused_entry: AtomicBool::new(false),
         }
     }
 
-    /// The bytes of all records so far, for [`DataSize::set_snapshot`].
-    pub(super) fn logged_bytes(&self) -> u64 {
+    /// For [`DataSize::set_snapshot`].
+    pub(super) fn totals(&self) -> Totals {
+        Totals { logged_bytes: self.logged_bytes(), unlogged_bytes: self.unlogged_bytes.load(Relaxed) }
+    }
+
+    fn logged_bytes(&self) -> u64 {
         self.logged_bytes.load(Relaxed)
     }
 
     /// Counts new records, or discarded ones if `bytes` is negative. Two threads must not call this at the same time.
     pub(super) fn add_logged_bytes(&self, bytes: i64) {
         self.logged_bytes.store(self.logged_bytes().saturating_add_signed(bytes), Relaxed);
+    }
+
+    /// Two threads must not call this at the same time.
+    pub(super) fn add_unlogged_bytes(&self, bytes: u64) {
+        self.unlogged_bytes.store(self.unlogged_bytes.load(Relaxed) + bytes, Relaxed);
+    }
+
+    /// By how much the data can have grown since the newest snapshot began.
+    fn added_bytes(&self) -> u64 {
+        let unlogged_bytes = self.unlogged_bytes.load(Relaxed);
+        self.log_bytes() + unlogged_bytes.saturating_sub(self.unlogged_bytes_at_snapshot.load(Relaxed))
+    }
+
+    fn estimated_bytes(&self) -> u64 {
+        self.snapshot_bytes() + self.added_bytes()
     }
 
     /// The bytes of the records since the newest snapshot began.
@@ -61,11 +98,24 @@ impl DataSize {
         self.snapshot_bytes.load(Relaxed)
     }
 
-    /// Notes the length of a new snapshot, and the value of [`DataSize::logged_bytes`] when it began.
-    pub(super) fn set_snapshot(&self, logged_bytes: u64, bytes: u64) {
-        self.logged_bytes_at_snapshot.store(logged_bytes, Relaxed);
+    /// Notes a new snapshot of the records up to `index`, and the [`DataSize::totals`] when it began.
+    pub(super) fn set_snapshot(&self, index: u64, bytes: u64, totals: Totals) {
+        self.snapshot_index.store(index, Relaxed);
+        self.logged_bytes_at_snapshot.store(totals.logged_bytes, Relaxed);
+        self.unlogged_bytes_at_snapshot.store(totals.unlogged_bytes, Relaxed);
         self.snapshot_bytes.store(bytes, Relaxed);
         self.has_refused_entry.store(false, Relaxed);
+    }
+
+    pub(super) fn set_newest_segment(&self, first_index: u64) {
+        self.newest_segment.store(first_index, Relaxed);
+    }
+
+    /// Whether a snapshot most likely frees a segment.
+    pub(super) fn may_free_segment(&self) -> bool {
+        let has_new_segment = self.newest_segment.load(Relaxed) > self.snapshot_index.load(Relaxed).max(1);
+        // A follower's snapshot lacks uncommitted records. The follower must not repeat it while it has no leader.
+        has_new_segment && self.log_bytes() > 0 || self.log_bytes() >= self.segment_bytes / 8
     }
 
     pub(super) fn limit_bytes(&self) -> u64 {
@@ -77,40 +127,65 @@ impl DataSize {
         let Ok(Files { segments, snapshots, parts }) = Files::list(disk) else { return };
         let names = segments.into_iter().map(segment_name).chain(snapshots.into_iter().map(snapshot_name));
         let used: u64 = names.chain(parts).chain([RESERVE.to_owned()]).filter_map(|name| disk.len(&name).ok()).sum();
-        // Two segments, and the margin for updates in both snapshots.
-        let other_bytes = self.segment_bytes / 2 * 5;
-        let limit = disk.free_bytes().map_or(u64::MAX, |free| (used + free).saturating_sub(other_bytes) / 2);
-        // The smallest reserve has space for this much.
+        let volume_bytes = disk.free_bytes().map_or(u64::MAX, |free| used + free);
+        // Two segments, and a quarter segment in both snapshots for the margin and for errors of the estimate. A large
+        // snapshot takes longer, so renewals fill more segments meanwhile.
+        let other_bytes = (self.segment_bytes / 2 * 5).max(volume_bytes / 3);
+        let limit = volume_bytes.saturating_sub(other_bytes) / 2;
+        // The smallest reserve has space for this much, and for its margin.
         let limit = limit.max(self.segment_bytes / 16 * 3);
         self.limit_bytes.store(limit, Relaxed);
-        let old_base = self.update_base_bytes.load(Relaxed);
-        self.update_base_bytes.store(limit.max(old_base.min(self.snapshot_bytes() + self.log_bytes())), Relaxed);
+        let old_base = match self.update_base_bytes.load(Relaxed) {
+            // The previous process may have used the margin. Otherwise the data could grow with each restart.
+            u64::MAX if self.snapshot_bytes() <= limit + 2 * self.margin_bytes(limit) => limit,
+            old_base => old_base,
+        };
+        self.update_base_bytes.store(limit.max(old_base.min(self.estimated_bytes())), Relaxed);
     }
 
-    /// Whether the data may grow by `bytes` through a write of this class.
-    pub(super) fn can_grow(&self, class: WriteClass, bytes: u64) -> bool {
-        let limit = match class {
-            WriteClass::Growth => self.limit_bytes(),
-            // With a margin, because some updates renew locks.
-            WriteClass::Update => self.update_base_bytes.load(Relaxed).saturating_add(self.segment_bytes / 4),
-            WriteClass::Expiry | WriteClass::Release | WriteClass::Deletion => return true,
-        };
-        let fits = self.snapshot_bytes() + self.log_bytes() + bytes <= limit;
-        if !fits && bytes > 0 && class == WriteClass::Update && self.snapshot_bytes() + bytes <= limit {
+    /// By how much updates may exceed the limit, because some of them renew or release locks.
+    fn margin_bytes(&self, limit_bytes: u64) -> u64 {
+        (limit_bytes / 6).min(self.segment_bytes / 8)
+    }
+
+    fn update_limit_bytes(&self) -> u64 {
+        let base_bytes = self.update_base_bytes.load(Relaxed);
+        base_bytes.saturating_add(self.margin_bytes(base_bytes))
+    }
+
+    /// Whether the data and `queued_bytes` are within the limit for new data.
+    pub(super) fn is_within_limit(&self, queued_bytes: u64) -> bool {
+        self.estimated_bytes() + queued_bytes <= self.limit_bytes()
+    }
+
+    /// By how much the data may still grow, including the margin.
+    pub(super) fn growth_bytes_max(&self) -> u64 {
+        self.update_limit_bytes().saturating_sub(self.estimated_bytes())
+    }
+
+    /// Whether a large entry may add `bytes`. If it may only after a compaction, that compaction becomes due.
+    pub(super) fn admit_entry(&self, bytes: u64) -> bool {
+        // A very large entry counts twice: its longer segment stays until the compaction after the next one.
+        let bytes = if bytes > self.segment_bytes / 2 { 2 * bytes } else { bytes };
+        let fits = bytes <= self.growth_bytes_max();
+        if !fits && self.snapshot_bytes() + bytes <= self.update_limit_bytes() {
             self.has_refused_entry.store(true, Relaxed);
         }
         fits
     }
 
-    /// Whether the last compaction has left less than one sixteenth of a segment for new data.
+    /// Whether the last compaction has left almost no space for new data.
     pub(super) fn has_reached_limit(&self) -> bool {
-        self.snapshot_bytes() + self.segment_bytes / 16 > self.limit_bytes()
+        self.snapshot_bytes() + self.segment_bytes / 64 > self.limit_bytes()
     }
 
     /// Whether the records have used half of the space below the limit, or a refused entry needs their space. Clients
     /// can use the other half while a compaction runs.
     pub(super) fn wants_snapshot(&self) -> bool {
         let space_bytes = self.limit_bytes().saturating_sub(self.snapshot_bytes());
-        self.log_bytes() >= (space_bytes / 2).max(self.segment_bytes / 16) || self.has_refused_entry.load(Relaxed)
+        // At the limit, a compaction only makes space for updates.
+        let due_bytes =
+            if self.has_reached_limit() { self.margin_bytes(self.limit_bytes()) / 2 } else { space_bytes / 2 };
+        self.added_bytes() >= due_bytes || self.has_refused_entry.load(Relaxed)
     }
 }

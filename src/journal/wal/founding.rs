@@ -42,7 +42,7 @@ pub(super) fn found_cluster(
     let index = last + u64::from(is_former);
     let io = |error| WalError::Io { file: snapshot_name(index), error };
     let manifest = Arc::new(Manifest::open(Arc::clone(disk), parts)?);
-    let shared = Arc::new(Shared::new(options, true, Position { term: 0, index }, 0, 0));
+    let shared = Arc::new(Shared::new(options, true, Position { term: 0, index }, 0));
     let (on_disk, named) = (Arc::clone(disk), Arc::clone(&manifest));
     let mut snapshot = SnapshotWriter::begin(on_disk, named, shared, index, true, parts.anchor);
     let mut failure = None;

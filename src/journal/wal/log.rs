@@ -4,7 +4,7 @@
 mod segment;
 
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
-use super::files::{BatchStart, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
+use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
@@ -317,6 +317,11 @@ impl Log {
         self.prepared.as_ref().map_or(0, |(_, reserved)| *reserved)
     }
 
+    /// The index of the first record of the newest segment.
+    pub(super) fn newest_segment(&self) -> u64 {
+        self.segment.first
+    }
+
     /// Whether less than half a segment is left.
     pub(super) fn runs_low(&self) -> bool {
         self.free_bytes() < self.segment_bytes / 2
@@ -335,6 +340,16 @@ impl Log {
             self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?);
         }
         Ok(())
+    }
+
+    /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full,
+    /// because a compaction frees a segment only after the next one has begun.
+    pub(super) fn prepare_short_segment(&mut self) {
+        let least_bytes = self.segment_bytes / 16;
+        let has_one_segment = || Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1);
+        if self.prepared.is_none() && self.free_bytes() < 2 * least_bytes && has_one_segment() {
+            self.prepared = create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
+        }
     }
 
     /// Begins the next segment, once the present one is durable: only the newest segment may end with an unfinished

@@ -93,7 +93,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use writer::Writer;
 
-const NO_SPACE: &str = "No space left on device";
+pub(super) const NO_SPACE: &str = "No space left on device";
 
 /// When records are synced. With each policy, replies wait until the operating system has their records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -270,8 +270,9 @@ impl Wal {
         repair::rename_snapshots_after(&*disk, end.last).map_err(io("a damaged snapshot"))?;
         let snapshot = contents.snapshot;
         manifest.expect_snapshot(snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes)));
-        let (at, snapshot_bytes) = (Position { term, index: last }, snapshot.as_ref().map_or(0, |found| found.bytes));
-        let shared = Arc::new(Shared::new(options, membership.is_some(), at, log_bytes, snapshot_bytes));
+        let (snapshot_index, snapshot_bytes) = snapshot.as_ref().map_or((0, 0), |found| (found.index, found.bytes));
+        let shared = Arc::new(Shared::new(options, membership.is_some(), Position { term, index: last }, log_bytes));
+        shared.data_size.set_snapshot(snapshot_index, snapshot_bytes, Default::default());
         let open_member = |membership| {
             Member::open(membership, Arc::clone(&shared), Arc::clone(&manifest), found, is_new, Arc::clone(&clock))
         };
@@ -320,7 +321,7 @@ impl Wal {
     /// Asks the operating system whether the disk has `needed` free bytes.
     fn check_disk(&self, needed: u64) -> Result<(), Full> {
         let is_full = self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
-        if is_full { Err(Full(NO_SPACE.to_owned())) } else { self.check_unknown_size() }
+        if is_full { Err(Full::no_space()) } else { self.check_unknown_size() }
     }
 }
 
@@ -357,18 +358,27 @@ impl Journal for Wal {
         }
         // The log may get no space although the disk has some: there are quotas, and limits for the number of files.
         if space < u64::MAX {
-            return Err(Full(NO_SPACE.to_owned()));
+            return Err(Full::no_space());
         }
         // After large entries the log reserves another segment, which needs space, too.
         self.check_disk(entries + self.shared.segment_bytes())
     }
 
     fn check_growth(&self, bytes: usize) -> Result<(), Full> {
-        self.shared.check_growth(WriteClass::Update, bytes as u64)
+        let fits = self.shared.data_size.admit_entry(bytes as u64 + self.shared.uncounted_bytes());
+        if fits { Ok(()) } else { Err(Full::no_space()) }
+    }
+
+    fn growth_bytes_max(&self) -> usize {
+        self.shared.data_size.growth_bytes_max().saturating_sub(self.shared.uncounted_bytes()) as usize
+    }
+
+    fn count_unlogged(&mut self, bytes: usize) {
+        self.shared.data_size.add_unlogged_bytes(bytes as u64);
     }
 
     fn check_unknown_size(&self) -> Result<(), Full> {
-        if self.shared.refuses_large_entries() { Err(Full(NO_SPACE.to_owned())) } else { Ok(()) }
+        if self.shared.refuses_large_entries() { Err(Full::no_space()) } else { Ok(()) }
     }
 
     fn append(&mut self, entry: &Entry) -> Position {

@@ -92,13 +92,7 @@ pub struct WalStatus {
 }
 
 impl Shared {
-    pub(super) fn new(
-        options: &WalOptions,
-        is_cluster: bool,
-        last: Position,
-        log_bytes: u64,
-        snapshot_bytes: u64,
-    ) -> Self {
+    pub(super) fn new(options: &WalOptions, is_cluster: bool, last: Position, log_bytes: u64) -> Self {
         let Position { term, index: last } = last;
         Self {
             is_cluster,
@@ -124,7 +118,7 @@ impl Shared {
             checks: AtomicU64::new(0),
             failure: Mutex::new(None),
             has_failed: AtomicBool::new(false),
-            data_size: DataSize::new(options.segment_bytes, log_bytes, snapshot_bytes),
+            data_size: DataSize::new(options.segment_bytes, log_bytes),
             reserve: Reserve::new(options.segment_bytes, is_cluster),
             counts: AtomicBool::new(!options.other_data),
             syncs: AtomicU64::new(0),
@@ -285,7 +279,9 @@ impl Shared {
     /// log is reserved for releases; updates and expiries may use half of it. The same applies when the disks of so
     /// many nodes are full that the others are no majority.
     pub(super) fn check_space(&self, class: WriteClass) -> Result<(), Full> {
-        self.check_growth(class, 0)?;
+        if class == WriteClass::Growth && self.exceeds_data_limit() {
+            return Err(Full::no_space());
+        }
         let needed = match class {
             WriteClass::Growth => u64::MAX,
             WriteClass::Update | WriteClass::Expiry => self.segment_bytes / 4,
@@ -298,10 +294,13 @@ impl Shared {
         self.refusal.lock().clone().map_or(Ok(()), |text| Err(Full(text)))
     }
 
-    /// See [`DataSize::can_grow`].
-    pub(super) fn check_growth(&self, class: WriteClass, bytes: u64) -> Result<(), Full> {
-        let bytes = bytes + if self.is_cluster { self.backlog_bytes() } else { 0 };
-        if self.data_size.can_grow(class, bytes) || !self.counts() { Ok(()) } else { Err(Full(NO_SPACE.to_owned())) }
+    fn exceeds_data_limit(&self) -> bool {
+        !self.data_size.is_within_limit(self.uncounted_bytes()) && self.counts()
+    }
+
+    /// The bytes of the queued records that [`DataSize`] has not counted yet.
+    pub(super) fn uncounted_bytes(&self) -> u64 {
+        if self.is_cluster { self.backlog_bytes() } else { 0 }
     }
 
     /// With less free space the log refuses releases. The remaining space is for a script that writes more than others,
@@ -528,8 +527,7 @@ impl Shared {
     pub(super) fn status(&self) -> WalStatus {
         let queue = self.queue.lock();
         let log_bytes = self.data_size.log_bytes();
-        // With so much logged, a snapshot most likely frees a segment.
-        let frees = self.has_spare_files() || log_bytes >= self.segment_bytes / 8;
+        let frees = self.has_spare_files() || self.data_size.may_free_segment();
         WalStatus {
             log_bytes,
             wants_snapshot: self.data_size.wants_snapshot()
@@ -540,11 +538,7 @@ impl Shared {
             sync_us: self.sync_us.load(Ordering::Relaxed),
             unsynced: queue.last > self.durable(),
             queued_bytes: queue.record_bytes(),
-            write_error: self
-                .refusal
-                .lock()
-                .clone()
-                .or_else(|| self.check_growth(WriteClass::Growth, 0).err().map(|full| full.0)),
+            write_error: self.refusal.lock().clone().or_else(|| self.exceeds_data_limit().then(|| NO_SPACE.to_owned())),
             has_snapshot_under_way: queue.has_snapshot_under_way,
             peers: Vec::new(),
         }

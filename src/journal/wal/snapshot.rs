@@ -9,6 +9,7 @@
 //!         in a cluster whose members have changed: bytes 4, CRC32C of these 4, then the list of the members
 //! ```
 
+use super::data_size::Totals;
 use super::disk::{Disk, DiskFile, is_full};
 use super::files::{Files, PART, keep_snapshots, snapshot_name};
 use super::frame::{push_record, split_record};
@@ -74,8 +75,8 @@ pub(super) struct SnapshotWriter {
     omits_expired_keys: bool,
     /// How server time runs.
     anchor: Option<ClockAnchor>,
-    /// The bytes of all records when it began.
-    logged_bytes: u64,
+    /// The totals when it began.
+    totals: Totals,
     /// Time of the last entry.
     time: Millis,
     bytes: Vec<u8>,
@@ -98,7 +99,7 @@ impl SnapshotWriter {
         is_base: bool,
         anchor: Option<ClockAnchor>,
     ) -> Self {
-        let (logged_bytes, term) = (shared.data_size.logged_bytes(), shared.term());
+        let (totals, term) = (shared.data_size.totals(), shared.term());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));
         Self {
@@ -112,7 +113,7 @@ impl SnapshotWriter {
             omits_expired_keys: false,
             anchor,
             lock: None,
-            logged_bytes,
+            totals,
             time: Millis::default(),
             bytes,
             written: 0,
@@ -271,7 +272,7 @@ impl SnapshotWriter {
             change(parts);
         })?;
         self.finished = true;
-        self.shared.data_size.set_snapshot(self.logged_bytes, self.written);
+        self.shared.data_size.set_snapshot(self.index, self.written, self.totals);
         if self.shared.counts() { Ok(()) } else { self.shared.begin_to_count() }
     }
 }

@@ -463,6 +463,7 @@ impl Writer {
     /// Reserves space for later records, if little is left. Refuses writes if it gets none. After an error the log must
     /// fail.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
+        self.shared.data_size.set_newest_segment(self.log.newest_segment());
         let refuses = self.shared.refuses_writes();
         if !refuses && !self.log.runs_low() {
             return Ok(());
@@ -486,6 +487,10 @@ impl Writer {
                     Err(error) if !can_succeed_later(&error) => return Err(error),
                     grown => grown,
                 }
+            }
+            Err(error) if self.member.is_none() && lacks_space(&error) => {
+                self.log.prepare_short_segment();
+                Err(error)
             }
             prepared => prepared,
         };

@@ -184,7 +184,7 @@ impl Member {
         self.snapshots = vec![snapshot];
         self.cluster.set_status(self.core.status());
         self.cluster.install_snapshot(Committed::new(last, index));
-        self.shared.data_size.set_snapshot(self.shared.data_size.logged_bytes(), part.length);
+        self.shared.data_size.set_snapshot(index, part.length, self.shared.data_size.totals());
         tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
         self.send_all(vec![self.core.confirm_entries(from, last.number)]);
         // If the engine still reads older files, it gets an error and begins again.

@@ -1,6 +1,6 @@
 //! The space that the log keeps for its next snapshot.
 
-use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_until};
+use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_for_room, wait_until};
 use super::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::wal::Wal;
 use crate::journal::wal::disk::Disk;
@@ -140,20 +140,41 @@ fn updates_continue_if_another_program_lowers_the_limit_below_the_records() {
     disk.set_capacity(Some(disk.used()));
     wal.check_files();
     assert!(wal.check_space(WriteClass::Growth).is_err());
-    assert_eq!(wal.check_space(WriteClass::Update), Ok(()));
+    assert!(wal.growth_bytes_max() > 0);
+}
+
+/// Otherwise the log would refuse new locks until the engine tries a compaction by itself, ten seconds later.
+#[test]
+fn log_wants_a_compaction_whenever_that_ends_its_refusal() {
+    for snapshot_bytes in [0, LARGE / 32 * 5] {
+        let disk = Simulated::default();
+        // Two segments and the manifest.
+        disk.set_capacity(Some(2 * LARGE as usize + 8192));
+        let mut wal = open_large(&disk).expect("an empty directory");
+        write_snapshot(&mut wal, snapshot_bytes).expect("there is space");
+        for _ in 0..800 {
+            if wal.status().expect("a log").wants_snapshot {
+                write_snapshot(&mut wal, snapshot_bytes).expect("there is space");
+            }
+            wait_for_room(&wal);
+            wal.append(&entry_of(LARGE / 256));
+            wal.wait_until_durable();
+            wal.shared.wait_until_idle();
+        }
+    }
 }
 
 #[test]
 fn large_entry_that_is_refused_because_of_old_records_causes_a_compaction() {
     let disk = Simulated::default();
-    disk.set_capacity(Some(13 * LARGE as usize / 2));
+    disk.set_capacity(Some(27 * LARGE as usize / 4));
     let mut wal = open_large(&disk).expect("an empty directory");
     wal.append(&entry_of(LARGE / 2));
     let wants_snapshot = |wal: &Wal| wal.status().expect("a log").wants_snapshot;
-    assert!(wal.check_growth(3 * LARGE as usize).is_err() && !wants_snapshot(&wal));
-    assert!(wal.check_growth(2 * LARGE as usize).is_err() && wants_snapshot(&wal));
+    assert!(wal.check_growth(3 * LARGE as usize / 2).is_err() && !wants_snapshot(&wal));
+    assert!(wal.check_growth(LARGE as usize).is_err() && wants_snapshot(&wal));
     take_small_snapshot(&mut wal);
-    assert!(wal.check_growth(2 * LARGE as usize).is_ok() && !wants_snapshot(&wal));
+    assert!(wal.check_growth(LARGE as usize).is_ok() && !wants_snapshot(&wal));
 }
 
 #[test]
@@ -164,11 +185,37 @@ fn updates_continue_if_another_program_lowers_the_limit_below_the_data() {
     disk.set_capacity(Some(disk.used()));
     wal.check_files();
     assert!(wal.check_space(WriteClass::Growth).is_err());
-    assert_eq!(wal.check_space(WriteClass::Update), Ok(()));
+    assert!(wal.growth_bytes_max() > 0);
     // But the data do not grow further with each compaction.
     disk.set_capacity(Some(disk.used() + LARGE as usize / 4));
     write_snapshot(&mut wal, 2 * LARGE + LARGE / 3).expect("there is space");
     wal.check_files();
-    assert!(wal.check_space(WriteClass::Update).is_err());
-    assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
+    assert_eq!(wal.growth_bytes_max(), 0);
+    assert_eq!(wal.check_space(WriteClass::Update), Ok(()));
+}
+
+#[test]
+fn restart_does_not_renew_the_margin_for_updates() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(4 * LARGE as usize));
+    let mut wal = open_large(&disk).expect("an empty directory");
+    let bytes = wal.growth_bytes_max();
+    write_snapshot(&mut wal, bytes as u64).expect("there is space");
+    drop(wal);
+    assert_eq!(open_large(&disk).expect("a sound log").growth_bytes_max(), 0);
+}
+
+#[test]
+fn releases_continue_on_a_disk_without_space_for_half_a_second_segment() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, LARGE / 3);
+    for _ in 0..600 {
+        if wal.status().expect("a log").wants_snapshot {
+            take_small_snapshot(&mut wal);
+        }
+        wait_until(|| wal.check_space(WriteClass::Release).is_ok());
+        wal.append(&entry_of(LARGE / 256));
+        wal.wait_until_durable();
+        wal.shared.wait_until_idle();
+    }
 }

@@ -1,0 +1,42 @@
+//! Counts the data that commands add although their journal entries are short, as with COPY and SETRANGE. The journal
+//! must know the size of the data, because a compaction needs that much disk space.
+
+use super::{CommandError, CommandResult};
+use crate::keyspace::Recorder;
+use crate::value::{IntBuffer, Scalar, Value};
+
+/// The greatest length of a score in a snapshot. It can be much shorter in a request (`.1`).
+pub(super) const SCORE_BYTES_MAX: usize = 25;
+
+/// Must be called before a command adds `bytes` of data that its entry does not contain.
+///
+/// # Errors
+/// The journal could not compact the data after that. The command must change nothing.
+pub(super) fn reserve_bytes(recorder: &mut Recorder, bytes: usize) -> CommandResult {
+    const FULL: &str = "MISCONF Errors writing to the AOF file: No space left on device";
+    /// The engine decides about smaller changes before the first write, so that no script ends halfway.
+    const SMALL_BYTES: usize = 64 << 10;
+    if recorder.counts_growth() && recorder.unlogged_bytes + bytes > recorder.unlogged_bytes_max.max(SMALL_BYTES) {
+        return Err(CommandError::Text(FULL));
+    }
+    recorder.count_unlogged(bytes);
+    Ok(())
+}
+
+/// [`reserve_bytes`] for a whole value. O(number of elements) with a journal.
+pub(super) fn reserve_value(recorder: &mut Recorder, value: &Value) -> CommandResult {
+    if recorder.counts_growth() { reserve_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
+}
+
+/// The approximate size of the value in a snapshot.
+fn snapshot_bytes(value: &Value) -> usize {
+    const LENGTH_BYTES: usize = 4;
+    let bytes = |word: Scalar<'_>| LENGTH_BYTES + word.bytes(&mut IntBuffer::new()).len();
+    match value {
+        Value::String(string) => string.len(),
+        Value::List(list) => list.iter().map(|element| LENGTH_BYTES + element.len()).sum(),
+        Value::Set(set) => set.iter().map(bytes).sum(),
+        Value::Hash(hash) => hash.iter().map(|(field, value)| LENGTH_BYTES + field.len() + bytes(value)).sum(),
+        Value::SortedSet(set) => set.iter().map(|(member, _)| LENGTH_BYTES + member.len() + SCORE_BYTES_MAX).sum(),
+    }
+}
