@@ -366,7 +366,7 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     let (_server, mut client) = start_with_lock(&disk, 64);
     assert_eq!(client.ask("MSET count 0 lock token other token"), "+OK");
     assert_eq!(client.ask("HSET hash owner 2"), ":1");
-    assert_eq!(client.ask("ZADD leases 1 owner"), ":1");
+    assert_eq!(client.ask("ZADD leases 1 a 1 b"), ":2");
     let token = client.ask("LOCK queued owner PX 600000");
     assert!(token.starts_with(':'), "{token}");
     let push = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
@@ -379,10 +379,13 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     }
     assert_eq!(client.ask("SET lock token IFEQ token PX 600000"), "+OK");
     assert_eq!(client.ask("LOCK queued owner PX 600000"), token);
-    assert_eq!(client.ask("EVAL \"return redis.call('zadd', KEYS[1], 2, 'owner')\" 1 leases"), ":0");
+    assert_eq!(client.ask("EVAL \"return redis.call('zadd', KEYS[1], 2, 'a', 2, 'b')\" 1 leases"), ":0");
     for n in 0..2 {
         assert_eq!(client.ask(&format!("EVAL \"{UNLOCK}\" 2 hash redisson_unlock_latch:{n} owner")), ":1");
     }
+    let acquire = "EVAL \"redis.call('decr', KEYS[1]) return redis.call('zadd', 'leases', 1, ARGV[1])\" 1 count";
+    assert_eq!(client.ask(&format!("{acquire} c")), ":1");
+    assert!(client.ask(&format!("{acquire} d")).starts_with(FULL));
     renew(&mut client, 70);
     assert_eq!(client.ask("DEL jobs"), ":1");
     wait_until_lock_is_granted(&mut client);
@@ -417,4 +420,29 @@ fn locks_with_long_names_cannot_outgrow_the_disk() {
     client.send_raw(format!("{take}\r\nSET new token NX\r\n").as_bytes());
     assert!(client.reply().starts_with(FULL));
     assert_eq!(client.reply(), FULL);
+}
+
+#[test]
+fn limit_for_data_applies_as_soon_as_the_log_is_turned_on() {
+    let Some(disk) = SmallDisk::new("turned-on") else { return };
+    let server = Server::start(&["--dir", disk.0.text()]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("CONFIG SET appendonly yes"), "+OK");
+    assert_eq!(client.ask("SETRANGE large 60000000 x"), FULL);
+}
+
+#[test]
+fn renewals_outlast_the_only_segment_after_another_program_has_filled_the_disk() {
+    let Some(disk) = SmallDisk::new("only-segment") else { return };
+    let (_server, mut client) = start_with_lock(&disk, 80);
+    disk.fill();
+    let renew = format!("EVAL \"for n = 1, 100 do redis.call('pexpire', KEYS[1], 600000) end\" 1 {}", "k".repeat(1000));
+    for nth in 0..800 {
+        let started = Instant::now();
+        // At this rate, the short segment can be full before the compaction has ended.
+        while client.ask(&renew) != "nil" {
+            assert!(started.elapsed() < Duration::from_secs(20), "after {} MB", nth / 10);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
 }

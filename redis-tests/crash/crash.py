@@ -504,7 +504,8 @@ def full_disk(directory):
 def filled_disk(directory):
     """Another program takes all space: the log is compacted, and new data are stored again."""
     value = b"x" * 100_000
-    with small_disk(directory, 150) as place:
+    # On a smaller disk, a compaction would free the first segment before the other program runs.
+    with small_disk(directory, 400) as place:
         server = started(place)
         client = Client(server.port)
         for nth in range(500):
@@ -512,15 +513,14 @@ def filled_disk(directory):
         with open(os.path.join(place, "other"), "wb", buffering=0) as other, contextlib.suppress(OSError):
             while True:
                 other.write(value)
-        stored = []
-        for _ in range(3):
-            stored.append(count_until_refused(client, lambda nth: ("SET", f"key:{nth % 10}", value)))
-            wait_until_admitted(client, "SET", "lock", "token")
+        for nth in range(1500):
+            wait_until_admitted(client, "SET", f"key:{nth % 10}", value)
+        wait_until_admitted(client, "SET", "lock", "token")
         server.kill()
         server = started(place)
         expect(Client(server.port), 11, "DBSIZE")
         server.kill()
-        return f"{stored} values of 100 kB stored before each compaction"
+        return "1500 values of 100 kB stored on the full disk"
 
 
 def flipped_bits(directory):

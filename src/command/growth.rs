@@ -1,31 +1,39 @@
 //! Counts the data that commands add although their journal entries are short, as with COPY and SETRANGE. The journal
-//! must know the size of the data, because a compaction needs that much disk space.
+//! must know the size of the data, because a compaction needs that much disk space. This module must refuse nothing
+//! while an entry is applied.
 
 use super::{CommandError, CommandResult};
+use crate::journal::Full;
 use crate::keyspace::Recorder;
 use crate::value::{IntBuffer, Scalar, Value};
 
 /// The greatest length of a score in a snapshot. It can be much shorter in a request (`.1`).
 pub(super) const SCORE_BYTES_MAX: usize = 25;
 
+impl From<Full> for CommandError {
+    fn from(full: Full) -> Self {
+        Self::Owned(full.to_string())
+    }
+}
+
 /// Must be called before a command adds `bytes` of data that its entry does not contain.
 ///
 /// # Errors
 /// The journal could not compact the data after that. The command must change nothing.
-pub(super) fn reserve_bytes(recorder: &mut Recorder, bytes: usize) -> CommandResult {
-    const FULL: &str = "MISCONF Errors writing to the AOF file: No space left on device";
+pub(super) fn admit_bytes(recorder: &mut Recorder, bytes: usize) -> CommandResult {
     /// The engine decides about smaller changes before the first write, so that no script ends halfway.
     const SMALL_BYTES: usize = 64 << 10;
     if recorder.counts_growth() && recorder.unlogged_bytes + bytes > recorder.unlogged_bytes_max.max(SMALL_BYTES) {
-        return Err(CommandError::Text(FULL));
+        recorder.refused_bytes = Some(recorder.unlogged_bytes + bytes);
+        return Err(Full::no_space().into());
     }
     recorder.count_unlogged(bytes);
     Ok(())
 }
 
-/// [`reserve_bytes`] for a whole value. O(number of elements) with a journal.
-pub(super) fn reserve_value(recorder: &mut Recorder, value: &Value) -> CommandResult {
-    if recorder.counts_growth() { reserve_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
+/// [`admit_bytes`] for a whole value. O(number of elements) with a journal.
+pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResult {
+    if recorder.counts_growth() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
 }
 
 /// The approximate size of the value in a snapshot.

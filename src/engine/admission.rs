@@ -169,7 +169,7 @@ impl Engine {
         // Many scripts that release no lock begin with these commands. The counter of a semaphore is the first key.
         let is_counter = row.spec.counts_holds && row.spec.group == Group::String && first_key != Some(argv[1]);
         let is_common = is_counter || ["hset", "hmset", "zadd", "zincrby"].contains(&row.spec.name);
-        if row.spec.logs_data || self.is_at_data_limit() && self.adds_data(db, row, argv) {
+        if row.spec.logs_data || self.is_data_margin_used_up() && self.adds_data(db, row, argv) {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {
             WriteClass::Release
@@ -263,7 +263,7 @@ impl Engine {
 
     /// Whether the running script or transaction has changed data. If so, the engine refuses none of its later writes,
     /// so that it does not end after half of its changes (Redis 7.0). The exceptions are
-    /// [`Engine::check_hard_memory_limit`] and the checks for the size of its entry.
+    /// [`Engine::check_hard_memory_limit`] and the checks for the size of its entry and of the data.
     pub(super) fn has_changed_data(&self) -> bool {
         self.replica.recorder.dirty != self.dirty_before
     }

@@ -128,6 +128,12 @@ impl Engine {
         let dirty = self.replica.recorder.begin_command();
         let result = run(&mut self.data_context(client.db, argv, reads_all, context == Context::Script), out);
         self.replica.recorder.end_command(dirty, client.db, argv);
+        if result.is_err()
+            && let Some(bytes) = self.replica.recorder.refused_bytes.take()
+        {
+            // If a compaction makes space for this command, the journal now asks for one.
+            let _ = self.journal.check_growth(bytes);
+        }
         // Not only at the end of a script or transaction, which can replace a large value again and again.
         self.discard_garbage();
         if std::mem::take(&mut self.replica.recorder.flushed_all) {

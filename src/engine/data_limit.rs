@@ -1,19 +1,20 @@
 //! Keeps the data small enough for a compaction of the journal.
 //!
 //! Near its limit the journal refuses new locks, but admits writes that look like renewals and releases. Some of those
-//! add data, too. Once they have used up the journal's margin, this module refuses them. It must refuse no write that
-//! adds nothing.
+//! add data, too. Once they have used up the journal's margin, this module refuses them. It must refuse no renewal or
+//! release that adds nothing.
 
 use super::Engine;
 use super::commands::Row;
 use super::memory::request_bytes;
-use crate::command::{CommandError, Flags};
+use crate::command::{Flags, args};
 use crate::journal::Full;
+use crate::keyspace::DbHandle;
 use crate::lock::UNLOCK_LATCH_PREFIX;
 use crate::request::Argv;
 use crate::script::Sha;
-use crate::value::Value;
-use std::collections::HashSet;
+use crate::value::{IntBuffer, Value};
+use std::collections::HashMap;
 
 /// The commands that give a deadline to a key, and do nothing else.
 pub(super) const EXPIRE_COMMANDS: [&str; 4] = ["expire", "pexpire", "expireat", "pexpireat"];
@@ -24,19 +25,14 @@ pub(super) const EXPIRE_COMMANDS: [&str; 4] = ["expire", "pexpire", "expireat", 
 /// write.
 #[derive(Debug, Default)]
 pub(super) struct GrowingScripts {
-    name_hashes: HashSet<Sha>,
-    added_bytes: usize,
-}
-
-impl From<Full> for CommandError {
-    fn from(full: Full) -> Self {
-        Self::Owned(full.to_string())
-    }
+    /// By the SHA-1 of the name of the script.
+    added_bytes: HashMap<Sha, usize>,
+    total_bytes: usize,
 }
 
 impl Engine {
     /// Whether no write may add data.
-    pub(super) fn is_at_data_limit(&self) -> bool {
+    pub(super) fn is_data_margin_used_up(&self) -> bool {
         self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
     }
 
@@ -46,8 +42,8 @@ impl Engine {
         let mut database = self.replica.db_handle(db);
         match (row.spec.name, &argv[1..]) {
             // Each release of Redisson stores its result for some seconds.
-            ("set", [key, [_], ..]) if has_changed_data && key.starts_with(UNLOCK_LATCH_PREFIX) => false,
-            ("set", [key, value, ..]) | ("setex" | "psetex", [key, _, value]) => match database.peek(key) {
+            ("set", [key, [_], b"px", _]) if has_changed_data && key.starts_with(UNLOCK_LATCH_PREFIX) => false,
+            ("set" | "getset", [key, value, ..]) | ("setex" | "psetex", [key, _, value]) => match database.peek(key) {
                 Some(Value::String(old)) => old.len() < value.len(),
                 Some(_) => true,
                 None => row.spec.may_grow(argv),
@@ -58,7 +54,7 @@ impl Engine {
             (name, [key, ..]) if EXPIRE_COMMANDS.contains(&name) => {
                 !has_changed_data && database.peek(key).is_some() && database.deadline(key) == Some(None)
             }
-            _ => row.is(Flags::DENYOOM) && !self.changes_lock(db, row, argv),
+            _ => row.is(Flags::DENYOOM) && !only_overwrites(&database, row, argv) && !self.changes_lock(db, row, argv),
         }
     }
 
@@ -66,7 +62,7 @@ impl Engine {
     /// function.
     #[cold]
     pub(super) fn refuse_growing_script(&self, name: &[u8]) -> Result<(), Full> {
-        let is_growing = self.local.compactions.growing_scripts.name_hashes.contains(&Sha::of(name));
+        let is_growing = self.local.compactions.growing_scripts.added_bytes.contains_key(&Sha::of(name));
         if is_growing { Err(Full::no_space()) } else { Ok(()) }
     }
 
@@ -76,16 +72,40 @@ impl Engine {
     /// Scripts have added too much in this way: a loop has no limit, and a client can send a new text each time.
     #[cold]
     pub(super) fn note_growing_script(&mut self, name: &[u8], argv: Argv<'_>) -> Result<(), Full> {
-        const ADDED_BYTES_MAX: usize = 256 << 10;
+        const TOTAL_BYTES_MAX: usize = 256 << 10;
+        /// Scripts that add less than this have twice the total, so that a loop does not make them fail.
+        const SMALL_BYTES: usize = 4096;
         const SCRIPTS_MAX: usize = 10_000;
-        let scripts = &mut self.local.compactions.growing_scripts;
-        if scripts.name_hashes.len() < SCRIPTS_MAX {
-            scripts.name_hashes.insert(Sha::of(name));
-        }
-        if scripts.added_bytes + request_bytes(argv) > ADDED_BYTES_MAX {
+        let GrowingScripts { added_bytes, total_bytes } = &mut self.local.compactions.growing_scripts;
+        if added_bytes.len() == SCRIPTS_MAX {
             return Err(Full::no_space());
         }
-        scripts.added_bytes += request_bytes(argv);
+        let (script_bytes, bytes) = (added_bytes.entry(Sha::of(name)).or_default(), request_bytes(argv));
+        *script_bytes += bytes;
+        let limit = if *script_bytes < SMALL_BYTES { 2 * TOTAL_BYTES_MAX } else { TOTAL_BYTES_MAX };
+        if *total_bytes + bytes > limit {
+            return Err(Full::no_space());
+        }
+        *total_bytes += bytes;
         Ok(())
+    }
+}
+
+/// Whether all keys, fields or members that the request writes exist, and get no longer values.
+fn only_overwrites(database: &DbHandle<'_>, row: &Row, argv: Argv<'_>) -> bool {
+    let [_, key, words @ ..] = argv else { return false };
+    match (database.peek(key), row.spec.name) {
+        (Some(_), "setnx") => true,
+        (Some(Value::Hash(hash)), "hsetnx") => hash.contains(words[0]),
+        (Some(Value::Hash(hash)), "hset" | "hmset") => words.as_chunks().0.iter().all(|[field, value]| {
+            hash.get(field).is_some_and(|old| old.bytes(&mut IntBuffer::new()).len() >= value.len())
+        }),
+        (Some(Value::Set(set)), "sadd") => words.iter().all(|member| set.contains(member)),
+        // Options come first, and are no numbers.
+        (Some(Value::SortedSet(set)), "zadd") => {
+            let pairs = words.iter().skip_while(|word| args::float(word).is_err());
+            pairs.skip(1).step_by(2).all(|member| set.score(member).is_some())
+        }
+        _ => false,
     }
 }

@@ -30,7 +30,7 @@ const FULL_INTERVAL_S: i64 = 10;
 
 /// The engine checks whether a compaction is due each time it has appended this many bytes. Clients can fill a small
 /// disk between two ticks.
-const CHECK_INTERVAL_BYTES: usize = 512 << 10;
+const CHECK_INTERVAL_BYTES: usize = 256 << 10;
 
 const BGREWRITEAOF: ServerCommand = ServerCommand::engine(
     Spec {

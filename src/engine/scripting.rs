@@ -296,7 +296,7 @@ impl ServerContext<'_> {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,
             out_of_memory_at_start: out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM),
-            is_at_data_limit: self.engine.is_at_data_limit(),
+            is_data_margin_used_up: self.engine.is_data_margin_used_up(),
             name: self.args[1],
             wrote: false,
             slow: false,
@@ -403,8 +403,8 @@ struct ScriptHost<'a> {
     read_only: bool,
     /// At the start of the script, `maxmemory` was exceeded.
     out_of_memory_at_start: bool,
-    /// The result of [`Engine::is_at_data_limit`] at the start of the script.
-    is_at_data_limit: bool,
+    /// The result of [`Engine::is_data_margin_used_up`] at the start of the script.
+    is_data_margin_used_up: bool,
     /// The text of the script, its SHA-1 or the name of the function.
     name: &'a [u8],
     /// The script has called a write command, so it cannot be killed any more.
@@ -452,10 +452,10 @@ impl ScriptHost<'_> {
         if row.is(Flags::WRITE) {
             let (db, first_key) = (self.client.db, self.keys.first().copied());
             self.engine.check_write(|engine| engine.script_write_class(db, row, argv, first_key))?;
-            if self.is_at_data_limit && !self.wrote {
+            if self.is_data_margin_used_up && !self.wrote {
                 self.engine.refuse_growing_script(self.name)?;
             }
-            if self.is_at_data_limit && self.engine.adds_data(db, row, argv) {
+            if self.is_data_margin_used_up && self.engine.adds_data(db, row, argv) {
                 self.engine.note_growing_script(self.name, argv)?;
             }
             self.engine.check_script_size(db, row, argv)?;

@@ -148,7 +148,8 @@ pub trait Journal: Send {
     fn check_size(&self, _bytes: usize) -> Result<(), Full> {
         Ok(())
     }
-    /// Checks that the journal can still compact the data after a large request has added `bytes` to them.
+    /// Checks that the journal can still compact the data after a large request has added `bytes` to them. If
+    /// only old entries prevent that, a compaction becomes due.
     ///
     /// # Errors
     /// As [`Journal::check_space`].

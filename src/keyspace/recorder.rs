@@ -140,6 +140,8 @@ pub struct Recorder {
     pub unlogged_bytes: usize,
     /// The limit for `unlogged_bytes`. The engine sets it before each command that can add data.
     pub unlogged_bytes_max: usize,
+    /// What `unlogged_bytes` would have become, if the last command has failed because of that limit.
+    pub refused_bytes: Option<usize>,
     /// The number of changes, counted like `server.dirty` of Redis.
     pub dirty: u64,
     /// Set by [`Recorder::log`]: the command has logged other effects instead of itself.
@@ -200,6 +202,7 @@ impl Recorder {
             expiries: 0,
             unlogged_bytes: 0,
             unlogged_bytes_max: usize::MAX,
+            refused_bytes: None,
             dirty: 0,
             is_logged: false,
             mode: RecorderMode::Executing,
@@ -239,7 +242,7 @@ impl Recorder {
         if recording != self.is_recording() {
             self.positions = recording.then(Positions::new);
             self.effects.clear();
-            self.expiries = 0;
+            (self.expiries, self.unlogged_bytes) = (0, 0);
         }
     }
 

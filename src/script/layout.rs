@@ -10,21 +10,21 @@ use mlua::ffi::{LUA_TNUMBER, LUA_TSTRING, lua_State};
 pub(super) struct Thread {
     pub(super) next: *mut c_void,
     kind_marks_and_status: [u8; 3],
-    stack_top: *const Slot,
+    stack_top: *const StackValue,
     /// The first argument of the running function.
-    stack_base: *const Slot,
+    stack_base: *const StackValue,
     pub(super) shared: *mut Shared,
 }
 
 /// A value on the stack.
 #[repr(C)]
-struct Slot {
-    value: SlotValue,
+struct StackValue {
+    value: Payload,
     kind: c_int,
 }
 
 #[repr(C)]
-union SlotValue {
+union Payload {
     text: *const Text,
     number: f64,
 }
@@ -88,11 +88,11 @@ pub(super) enum Argument<'a> {
 /// The stack does not change while the iterator exists. A text lives as long as its value stays on the stack.
 #[inline]
 pub(super) unsafe fn arguments<'a>(l: *mut lua_State) -> impl ExactSizeIterator<Item = Argument<'a>> {
-    // SAFETY: the slots from the base to the top hold values, and `kind` says which field of a value is valid.
+    // SAFETY: the stack holds values from its base to its top, and `kind` says which field of a value is valid.
     unsafe {
         let Thread { stack_top, stack_base, .. } = *l.cast::<Thread>();
-        let slots = slice::from_raw_parts(stack_base, stack_top.offset_from_unsigned(stack_base));
-        slots.iter().map(|Slot { value, kind }| match *kind {
+        let values = slice::from_raw_parts(stack_base, stack_top.offset_from_unsigned(stack_base));
+        values.iter().map(|StackValue { value, kind }| match *kind {
             LUA_TSTRING => Argument::Text(slice::from_raw_parts(value.text.add(1).cast(), (*value.text).len)),
             LUA_TNUMBER => Argument::Number(value.number),
             _ => Argument::Other,

@@ -86,7 +86,7 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         out.status("OK");
         return Ok(());
     }
-    growth::reserve_value(cx.keys.recorder, &value)?;
+    growth::admit_value(cx.keys.recorder, &value)?;
     store_as_new(cx, key, value, deadline);
     if let Some(idle_s) = options.idle_s {
         cx.keys.set_idle(key, idle_s);

@@ -110,7 +110,7 @@ fn copy(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     cx.keys.db = here;
     if free {
         let value = cx.keys.peek(from).expect("it was just read").deep_copy();
-        growth::reserve_value(cx.keys.recorder, &value)?;
+        growth::admit_value(cx.keys.recorder, &value)?;
         log_session_lease(&mut cx.keys, from);
         cx.keys.db = there;
         store_as_new(cx, to, value, deadline);

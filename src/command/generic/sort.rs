@@ -145,7 +145,7 @@ fn sort(cx: &mut DataContext<'_>, out: &mut dyn Sink, may_store: bool) -> Comman
             list.push_back(&found);
         }
         let list = Value::List(list);
-        growth::reserve_value(cx.keys.recorder, &list)?;
+        growth::admit_value(cx.keys.recorder, &list)?;
         out.int(len as i64);
         store(cx, key, list);
         return Ok(());

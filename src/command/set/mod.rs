@@ -80,7 +80,7 @@ pub(super) fn store(
     if len == 0 {
         keys.delete(destination);
     } else {
-        growth::reserve_value(keys.recorder, &result)?;
+        growth::admit_value(keys.recorder, &result)?;
         keys.put(destination, result, NewDeadline::None);
         keys.changed(destination, event);
     }

@@ -155,7 +155,7 @@ fn setrange(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Ok(());
     }
     check_len(offset, patch.len())?;
-    growth::reserve_bytes(cx.keys.recorder, offset.saturating_sub(old_len))?;
+    growth::admit_bytes(cx.keys.recorder, offset.saturating_sub(old_len))?;
     let len = match cx.keys.write_as::<StringValue>(key)? {
         Some(value) => {
             value.set_range(offset, patch);

@@ -9,7 +9,7 @@ use super::files::{Files, segment_name, snapshot_name};
 use super::reserve::RESERVE;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// Two sums that do not begin again after a snapshot.
+/// The bytes of all records, and the data that commands have added beyond their records, since the log was opened.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
     logged_bytes: u64,
@@ -59,7 +59,6 @@ impl DataSize {
         }
     }
 
-    /// For [`DataSize::set_snapshot`].
     pub(super) fn totals(&self) -> Totals {
         Totals { logged_bytes: self.logged_bytes(), unlogged_bytes: self.unlogged_bytes.load(Relaxed) }
     }
@@ -124,10 +123,12 @@ impl DataSize {
 
     /// Computes the limit from the free space and the files of the log. Keeps the old limit after an error.
     pub(super) fn measure_limit(&self, disk: &dyn Disk) {
+        // Twice, because the thread of a snapshot may change the length of its file meanwhile.
+        let free_before = disk.free_bytes();
         let Ok(Files { segments, snapshots, parts }) = Files::list(disk) else { return };
         let names = segments.into_iter().map(segment_name).chain(snapshots.into_iter().map(snapshot_name));
         let used: u64 = names.chain(parts).chain([RESERVE.to_owned()]).filter_map(|name| disk.len(&name).ok()).sum();
-        let volume_bytes = disk.free_bytes().map_or(u64::MAX, |free| used + free);
+        let volume_bytes = disk.free_bytes().min(free_before).map_or(u64::MAX, |free| used + free);
         // Two segments, and a quarter segment in both snapshots for the margin and for errors of the estimate. A large
         // snapshot takes longer, so renewals fill more segments meanwhile.
         let other_bytes = (self.segment_bytes / 2 * 5).max(volume_bytes / 3);
@@ -185,7 +186,7 @@ impl DataSize {
         let space_bytes = self.limit_bytes().saturating_sub(self.snapshot_bytes());
         // At the limit, a compaction only makes space for updates.
         let due_bytes =
-            if self.has_reached_limit() { self.margin_bytes(self.limit_bytes()) / 2 } else { space_bytes / 2 };
+            if self.has_reached_limit() { self.margin_bytes(self.limit_bytes()) / 4 } else { space_bytes / 2 };
         self.added_bytes() >= due_bytes || self.has_refused_entry.load(Relaxed)
     }
 }

@@ -8,7 +8,7 @@ use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_nam
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
-use super::reserve::has_reserve;
+use super::reserve::{Reserve, has_reserve};
 use segment::Segment;
 use std::io;
 use std::sync::Arc;
@@ -343,12 +343,18 @@ impl Log {
     }
 
     /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full,
-    /// because a compaction frees a segment only after the next one has begun.
-    pub(super) fn prepare_short_segment(&mut self) {
+    /// because a compaction frees a segment only after the next one has begun. On a full disk, takes the space from
+    /// `reserve`.
+    pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve, snapshot_bytes: u64) {
         let least_bytes = self.segment_bytes / 16;
         let has_one_segment = || Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1);
         if self.prepared.is_none() && self.free_bytes() < 2 * least_bytes && has_one_segment() {
-            self.prepared = create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
+            let create = || create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
+            self.prepared = create().or_else(|| {
+                let reserve = reserve.try_lock(&*self.disk, snapshot_bytes)?;
+                // The file system needs some blocks, too.
+                reserve.free_surplus(least_bytes + least_bytes / 8).then(create)?
+            });
         }
     }
 

@@ -46,7 +46,9 @@ impl Reserve {
     fn locked<'a>(&'a self, disk: &'a dyn Disk, bytes: u64, is_taken: MutexGuard<'a, bool>) -> LockedReserve<'a> {
         // A node of a cluster leaves space for a snapshot of the leader instead.
         let limit = if self.is_cluster { self.segment_bytes } else { file_size_limit() };
-        let wanted_bytes = (bytes + bytes.min(self.segment_bytes) / 4).max(self.segment_bytes / 4).min(limit);
+        let wanted_bytes = (bytes + (bytes / 4).clamp(self.segment_bytes / 10, self.segment_bytes / 4))
+            .max(self.segment_bytes / 4)
+            .min(limit);
         LockedReserve { disk, reserve: self, snapshot_bytes: bytes.min(limit), wanted_bytes, is_taken }
     }
 }
@@ -77,6 +79,12 @@ impl LockedReserve<'_> {
         if most < self.snapshot_bytes.max(least) || allocate(most).is_err() {
             let _ = allocate(least);
         }
+    }
+
+    /// Frees `bytes` of the reserve if the rest has space for a snapshot like the last. Returns whether it did.
+    pub(super) fn free_surplus(&self, bytes: u64) -> bool {
+        let rest = self.disk.len(RESERVE).map_or(0, |len| len.saturating_sub(bytes));
+        self.snapshot_bytes > 0 && rest > self.snapshot_bytes && self.disk.truncate(RESERVE, rest).is_ok()
     }
 
     /// The space that the reserve must leave: a compaction frees a segment only after the next one has begun.

@@ -273,7 +273,12 @@ impl SnapshotWriter {
         })?;
         self.finished = true;
         self.shared.data_size.set_snapshot(self.index, self.written, self.totals);
-        if self.shared.counts() { Ok(()) } else { self.shared.begin_to_count() }
+        if self.shared.counts() {
+            return Ok(());
+        }
+        // Clients could fill the disk before the writer measures it.
+        self.shared.data_size.measure_limit(&*self.disk);
+        self.shared.begin_to_count()
     }
 }
 

@@ -489,7 +489,7 @@ impl Writer {
                 }
             }
             Err(error) if self.member.is_none() && lacks_space(&error) => {
-                self.log.prepare_short_segment();
+                self.log.prepare_short_segment(&self.shared.reserve, self.shared.data_size.snapshot_bytes());
                 Err(error)
             }
             prepared => prepared,
