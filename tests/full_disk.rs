@@ -1,7 +1,8 @@
 //! A server with a full disk: it releases locks, restarts, and recovers when there is space.
 
-use crate::harness::{Connection, Scratch, Server};
+use crate::harness::{Connection, Scratch, Server, send_signal};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::signal::Signal;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -98,7 +99,7 @@ fn full_disk_allows_releases_but_no_new_locks() {
         assert_eq!(client.ask(&format!("HSET hash:{lock} me 1")), ":1");
     }
     let filler = disk.fill();
-    write_until_full(&mut client, 10);
+    grow_until_refused(&mut client, |n| format!("SET filler{} {}", n % 10, "x".repeat(100_000)));
     let release = |client: &mut Connection, lock: &str, renewed: &str| {
         assert_eq!(client.ask("SET new token NX PX 1000"), FULL);
         assert_eq!(client.ask(&format!("DELIFEQ {lock} token")), ":1");
@@ -187,7 +188,8 @@ fn large_value_is_refused_if_the_disk_has_no_free_inode() {
 /// XFS keeps a small directory in its inode, so a rename to a longer name can need a new block.
 #[test]
 fn full_xfs_is_compacted_before_the_reserve_runs_out() {
-    let Some(disk) = SmallDisk::in_file("mkfs.xfs -q", 300) else { return };
+    // On a smaller disk, the first compaction would begin before the disk is full.
+    let Some(disk) = SmallDisk::in_file("mkfs.xfs -q", 480) else { return };
     let server = disk.start();
     let mut client = server.connect();
     let key = "k".repeat(1000);
@@ -195,7 +197,10 @@ fn full_xfs_is_compacted_before_the_reserve_runs_out() {
     assert_eq!(client.ask(&format!("SET {key} token")), "+OK");
     // Fills the first segment, and begins the second one.
     (0..200).for_each(|_| assert_eq!(client.ask(&renew), "nil"));
+    // Otherwise a compaction could free the first segment, and the filler would take its space.
+    send_signal(server.pid(), Signal::SIGSTOP);
     disk.fill();
+    send_signal(server.pid(), Signal::SIGCONT);
     while client.ask("SET new token") != FULL && !client.ask("INFO persistence").contains("aof_rewrites:1") {
         assert_eq!(client.ask(&renew), "nil");
     }
@@ -364,7 +369,8 @@ fn grow_until_refused(client: &mut Connection, request: impl Fn(usize) -> String
 fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     let Some(disk) = SmallDisk::new("data-limit") else { return };
     let (_server, mut client) = start_with_lock(&disk, 64);
-    assert_eq!(client.ask("MSET count 0 lock token other token"), "+OK");
+    assert_eq!(client.ask("MSET count 0 other token"), "+OK");
+    assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     assert_eq!(client.ask("HSET hash owner 2"), ":1");
     assert_eq!(client.ask("ZADD leases 1 a 1 b"), ":2");
     let token = client.ask("LOCK queued owner PX 600000");
@@ -374,7 +380,7 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     let is_complete = "EVAL \"return redis.call('llen', 'jobs') == 20 * redis.call('get', 'count')\" 0";
     assert_eq!(client.ask(is_complete), ":1");
     grow_until_refused(&mut client, |n| format!("EVAL \"{push} -- {n}\" 1 count"));
-    for request in ["SET lock longer-token XX", "RENAME other longer-name", "PEXPIRE other 600000"] {
+    for request in ["SET lock longer-token XX", "RENAME other longer-name", "EXPIRE other 600", "GETEX other EX 600"] {
         assert_eq!(client.ask(request), FULL, "{request}");
     }
     assert_eq!(client.ask("SET lock token IFEQ token PX 600000"), "+OK");
@@ -383,9 +389,11 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     for n in 0..2 {
         assert_eq!(client.ask(&format!("EVAL \"{UNLOCK}\" 2 hash redisson_unlock_latch:{n} owner")), ":1");
     }
-    let acquire = "EVAL \"redis.call('decr', KEYS[1]) return redis.call('zadd', 'leases', 1, ARGV[1])\" 1 count";
+    let acquire = "EVAL \"if not ARGV[1] then return redis.call('pexpire', 'lock', 600000) end \
+                   redis.call('decr', KEYS[1]) return redis.call('zadd', 'leases', 1, ARGV[1])\" 1 count";
     assert_eq!(client.ask(&format!("{acquire} c")), ":1");
     assert!(client.ask(&format!("{acquire} d")).starts_with(FULL));
+    assert_eq!(client.ask(acquire), ":1");
     renew(&mut client, 70);
     assert_eq!(client.ask("DEL jobs"), ":1");
     wait_until_lock_is_granted(&mut client);

@@ -510,9 +510,12 @@ def filled_disk(directory):
         client = Client(server.port)
         for nth in range(500):
             expect(client, "OK", "SET", f"key:{nth % 10}", value)
+        # The same could happen while the disk becomes full.
+        server.process.send_signal(signal.SIGSTOP)
         with open(os.path.join(place, "other"), "wb", buffering=0) as other, contextlib.suppress(OSError):
             while True:
                 other.write(value)
+        server.process.send_signal(signal.SIGCONT)
         for nth in range(1500):
             wait_until_admitted(client, "SET", f"key:{nth % 10}", value)
         wait_until_admitted(client, "SET", "lock", "token")

@@ -310,6 +310,10 @@ impl Engine {
         if !row.is(Flags::WRITE) {
             return Ok(());
         }
+        // An earlier command of the transaction may have deleted the key that this one was admitted for.
+        if self.is_data_margin_used_up() && self.adds_data(db, row, argv) {
+            self.note_growing_script(b"EXEC", row, argv)?;
+        }
         let checked = self.check_entry_limits(row.spec.flags, self.counted_entry_bytes(row, argv));
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }

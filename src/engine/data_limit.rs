@@ -25,8 +25,9 @@ pub(super) const EXPIRE_COMMANDS: [&str; 4] = ["expire", "pexpire", "expireat", 
 /// write.
 #[derive(Debug, Default)]
 pub(super) struct GrowingScripts {
-    /// By the SHA-1 of the name of the script.
-    added_bytes: HashMap<Sha, usize>,
+    /// By the SHA-1 of the name of the script, and the command of its first write. One script may both take and renew a
+    /// lock, but it then begins with different commands.
+    added_bytes: HashMap<(Sha, usize), usize>,
     total_bytes: usize,
 }
 
@@ -40,6 +41,14 @@ impl Engine {
     pub(super) fn adds_data(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
         let has_changed_data = self.has_changed_data();
         let mut database = self.replica.db_handle(db);
+        // A snapshot repeats the key for its deadline. But a lock that a script has just written must get one.
+        if !has_changed_data
+            && sets_deadline(row, argv)
+            && database.peek(argv[1]).is_some()
+            && database.deadline(argv[1]) == Some(None)
+        {
+            return true;
+        }
         match (row.spec.name, &argv[1..]) {
             // Each release of Redisson stores its result for some seconds.
             ("set", [key, [_], b"px", _]) if has_changed_data && key.starts_with(UNLOCK_LATCH_PREFIX) => false,
@@ -50,10 +59,8 @@ impl Engine {
             },
             ("rename" | "renamenx", [from, to]) => from.len() < to.len(),
             ("smove", [_, to, _]) => database.peek(to).is_none(),
-            // A snapshot repeats the key for its deadline. But a lock that a script has just written must get one.
-            (name, [key, ..]) if EXPIRE_COMMANDS.contains(&name) => {
-                !has_changed_data && database.peek(key).is_some() && database.deadline(key) == Some(None)
-            }
+            // As the first write, LOCK checks the space itself.
+            ("lock", [key, ..]) => has_changed_data && database.peek(key).is_none(),
             _ => row.is(Flags::DENYOOM) && !only_overwrites(&database, row, argv) && !self.changes_lock(db, row, argv),
         }
     }
@@ -61,17 +68,18 @@ impl Engine {
     /// Must be called before the first write of a script at the limit. `name` is its text, its SHA-1 or the name of the
     /// function.
     #[cold]
-    pub(super) fn refuse_growing_script(&self, name: &[u8]) -> Result<(), Full> {
-        let is_growing = self.local.compactions.growing_scripts.added_bytes.contains_key(&Sha::of(name));
+    pub(super) fn refuse_growing_script(&self, name: &[u8], first_write: &Row) -> Result<(), Full> {
+        let is_growing =
+            self.local.compactions.growing_scripts.added_bytes.contains_key(&(Sha::of(name), first_write.id));
         if is_growing { Err(Full::no_space()) } else { Ok(()) }
     }
 
-    /// Must be called before a script at the limit adds data with the request `argv`.
+    /// Must be called before a script or transaction at the limit adds data with the request `argv`.
     ///
     /// # Errors
     /// Scripts have added too much in this way: a loop has no limit, and a client can send a new text each time.
     #[cold]
-    pub(super) fn note_growing_script(&mut self, name: &[u8], argv: Argv<'_>) -> Result<(), Full> {
+    pub(super) fn note_growing_script(&mut self, name: &[u8], first_write: &Row, argv: Argv<'_>) -> Result<(), Full> {
         const TOTAL_BYTES_MAX: usize = 256 << 10;
         /// Scripts that add less than this have twice the total, so that a loop does not make them fail.
         const SMALL_BYTES: usize = 4096;
@@ -80,7 +88,8 @@ impl Engine {
         if added_bytes.len() == SCRIPTS_MAX {
             return Err(Full::no_space());
         }
-        let (script_bytes, bytes) = (added_bytes.entry(Sha::of(name)).or_default(), request_bytes(argv));
+        let (script_bytes, bytes) =
+            (added_bytes.entry((Sha::of(name), first_write.id)).or_default(), request_bytes(argv));
         *script_bytes += bytes;
         let limit = if *script_bytes < SMALL_BYTES { 2 * TOTAL_BYTES_MAX } else { TOTAL_BYTES_MAX };
         if *total_bytes + bytes > limit {
@@ -88,6 +97,15 @@ impl Engine {
         }
         *total_bytes += bytes;
         Ok(())
+    }
+}
+
+fn sets_deadline(row: &Row, argv: Argv<'_>) -> bool {
+    let is_option = |word: &&[u8]| ["ex", "px", "exat", "pxat"].iter().any(|name| args::is(word, name));
+    match row.spec.name {
+        "set" | "getex" => argv[2..].iter().any(is_option),
+        "setex" | "psetex" => true,
+        name => EXPIRE_COMMANDS.contains(&name),
     }
 }
 

@@ -297,6 +297,7 @@ impl ServerContext<'_> {
             read_only: read_only || no_writes,
             out_of_memory_at_start: out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM),
             is_data_margin_used_up: self.engine.is_data_margin_used_up(),
+            first_write: None,
             name: self.args[1],
             wrote: false,
             slow: false,
@@ -405,6 +406,8 @@ struct ScriptHost<'a> {
     out_of_memory_at_start: bool,
     /// The result of [`Engine::is_data_margin_used_up`] at the start of the script.
     is_data_margin_used_up: bool,
+    /// Set only if `is_data_margin_used_up`.
+    first_write: Option<&'static Row>,
     /// The text of the script, its SHA-1 or the name of the function.
     name: &'a [u8],
     /// The script has called a write command, so it cannot be killed any more.
@@ -452,11 +455,8 @@ impl ScriptHost<'_> {
         if row.is(Flags::WRITE) {
             let (db, first_key) = (self.client.db, self.keys.first().copied());
             self.engine.check_write(|engine| engine.script_write_class(db, row, argv, first_key))?;
-            if self.is_data_margin_used_up && !self.wrote {
-                self.engine.refuse_growing_script(self.name)?;
-            }
-            if self.is_data_margin_used_up && self.engine.adds_data(db, row, argv) {
-                self.engine.note_growing_script(self.name, argv)?;
+            if self.is_data_margin_used_up {
+                self.check_growth(row, argv)?;
             }
             self.engine.check_script_size(db, row, argv)?;
             self.engine.check_hard_memory_limit(db, row, argv)?;
@@ -467,6 +467,19 @@ impl ScriptHost<'_> {
             if needs_memory && !self.engine.changes_lock(self.client.db, row, argv) {
                 return Err(OUT_OF_MEMORY);
             }
+        }
+        Ok(())
+    }
+
+    /// Checks a write while the data must not grow.
+    #[cold]
+    fn check_growth(&mut self, row: &'static Row, argv: Argv<'_>) -> Result<(), CommandError> {
+        let first_write = *self.first_write.get_or_insert(row);
+        if !self.wrote {
+            self.engine.refuse_growing_script(self.name, first_write)?;
+        }
+        if self.engine.adds_data(self.client.db, row, argv) {
+            self.engine.note_growing_script(self.name, first_write, argv)?;
         }
         Ok(())
     }

@@ -192,7 +192,9 @@ fn is_known_to_lack(file: &File, bytes: u64) -> bool {
 
 /// Free bytes of a file system; `None` if it does not report them.
 fn free_bytes(system: &Statvfs) -> Option<u64> {
-    let blocks = if *MAY_USE_RESERVED_BLOCKS { system.blocks_free() } else { system.blocks_available() };
+    // ext4 keeps 2% of its blocks, up to 4,096, even from root.
+    let root_blocks = system.blocks_free().saturating_sub((system.blocks() / 50).min(4096));
+    let blocks = system.blocks_available().max(if *MAY_USE_RESERVED_BLOCKS { root_blocks } else { 0 });
     (system.blocks() > 0).then(|| blocks * system.fragment_size())
 }
 

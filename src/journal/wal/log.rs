@@ -333,7 +333,10 @@ impl Log {
     /// There is no space, or the disk fails. The space that is already reserved can still be written.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
         if self.runs_low() {
-            let (wanted, needed) = (self.segment_bytes, self.segment_bytes / 2);
+            let needed = self.segment_bytes / 2;
+            // The reserve has space for one snapshot, and a compaction needs space for two.
+            let is_nearly_full = self.disk.free_bytes().is_some_and(|free| free < self.segment_bytes / 4 * 5);
+            let wanted = if is_nearly_full { needed } else { self.segment_bytes };
             if self.prepared.is_some() {
                 return self.replace_prepared(wanted, needed);
             }
@@ -342,13 +345,24 @@ impl Log {
         Ok(())
     }
 
-    /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full,
-    /// because a compaction frees a segment only after the next one has begun. On a full disk, takes the space from
-    /// `reserve`.
+    /// Whether the log has space for one segment only. A compaction frees a segment only after the next one has begun.
+    fn lacks_second_segment(&self) -> bool {
+        self.prepared.is_none() && Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1)
+    }
+
+    /// Prepares a second segment before it is needed, so that no other program takes its space. Ignores errors.
+    pub(super) fn prepare_second_segment(&mut self) {
+        let bytes = self.segment_bytes / 2;
+        if !self.is_rotating && self.disk.free_bytes() > Some(bytes) && self.lacks_second_segment() {
+            self.prepared = create_largest(&*self.disk, NEXT, bytes, bytes).ok();
+        }
+    }
+
+    /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full.
+    /// On a full disk, takes the space from `reserve`.
     pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve, snapshot_bytes: u64) {
         let least_bytes = self.segment_bytes / 16;
-        let has_one_segment = || Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1);
-        if self.prepared.is_none() && self.free_bytes() < 2 * least_bytes && has_one_segment() {
+        if self.free_bytes() < 2 * least_bytes && self.lacks_second_segment() {
             let create = || create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
             self.prepared = create().or_else(|| {
                 let reserve = reserve.try_lock(&*self.disk, snapshot_bytes)?;

@@ -270,8 +270,19 @@ impl Writer {
         if self.left_us(self.last_loss_us, AFTER_LOSS_US) <= 0 {
             self.shared.admit_large_entries();
         }
-        self.shared.set_deleted_file(self.log.deleted_file().filter(|_| self.shared.counts()));
+        let deleted_file = self.log.deleted_file().filter(|_| self.shared.counts());
+        if deleted_file.is_none() && self.has_compacted_small_disk() {
+            self.log.prepare_second_segment();
+        }
+        self.shared.set_deleted_file(deleted_file);
         Ok(())
+    }
+
+    /// On a small disk a compaction removes all old segments, which the log could otherwise free later.
+    fn has_compacted_small_disk(&self) -> bool {
+        let snapshot_bytes = self.shared.data_size.snapshot_bytes();
+        let reserve = self.shared.reserve.try_lock(self.log.disk(), snapshot_bytes);
+        snapshot_bytes > 0 && reserve.is_some_and(|reserve| reserve.is_disk_small())
     }
 
     /// Updates the limit for the size of the data, and logs when the data reach it.

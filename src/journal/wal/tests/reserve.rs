@@ -1,6 +1,6 @@
 //! The space that the log keeps for its next snapshot.
 
-use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_for_room, wait_until};
+use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_until};
 use super::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::wal::Wal;
 use crate::journal::wal::disk::Disk;
@@ -14,6 +14,19 @@ fn write_snapshot(wal: &mut Wal, bytes: u64) -> std::io::Result<()> {
     let mut snapshot = wal.begin_snapshot().expect("none is running");
     snapshot.push(&entry_of(bytes))?;
     snapshot.finish()
+}
+
+/// Fills several segments with writes of this class, and writes a snapshot whenever the log wants one.
+fn write_and_compact(wal: &mut Wal, class: WriteClass, snapshot_bytes: u64) {
+    for _ in 0..600 {
+        if wal.status().expect("a log").wants_snapshot {
+            write_snapshot(wal, snapshot_bytes).expect("there is space");
+        }
+        wait_until(|| wal.check_space(class).is_ok());
+        wal.append(&entry_of(LARGE / 256));
+        wal.wait_until_durable();
+        wal.shared.wait_until_idle();
+    }
 }
 
 #[test]
@@ -152,15 +165,7 @@ fn log_wants_a_compaction_whenever_that_ends_its_refusal() {
         disk.set_capacity(Some(2 * LARGE as usize + 8192));
         let mut wal = open_large(&disk).expect("an empty directory");
         write_snapshot(&mut wal, snapshot_bytes).expect("there is space");
-        for _ in 0..800 {
-            if wal.status().expect("a log").wants_snapshot {
-                write_snapshot(&mut wal, snapshot_bytes).expect("there is space");
-            }
-            wait_for_room(&wal);
-            wal.append(&entry_of(LARGE / 256));
-            wal.wait_until_durable();
-            wal.shared.wait_until_idle();
-        }
+        write_and_compact(&mut wal, WriteClass::Growth, snapshot_bytes);
     }
 }
 
@@ -209,13 +214,25 @@ fn restart_does_not_renew_the_margin_for_updates() {
 fn releases_continue_on_a_disk_without_space_for_half_a_second_segment() {
     let disk = Simulated::default();
     let mut wal = open_on_full_disk(&disk, LARGE / 3);
-    for _ in 0..600 {
-        if wal.status().expect("a log").wants_snapshot {
-            take_small_snapshot(&mut wal);
-        }
-        wait_until(|| wal.check_space(WriteClass::Release).is_ok());
-        wal.append(&entry_of(LARGE / 256));
-        wal.wait_until_durable();
-        wal.shared.wait_until_idle();
-    }
+    write_and_compact(&mut wal, WriteClass::Release, 0);
+}
+
+#[test]
+fn log_keeps_a_second_segment_while_another_program_fills_the_disk() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, 2 * LARGE);
+    take_small_snapshot(&mut wal);
+    wal.check_files();
+    disk.set_capacity(Some(disk.used() + LARGE as usize / 32));
+    write_and_compact(&mut wal, WriteClass::Growth, 0);
+}
+
+#[test]
+fn second_segment_leaves_space_for_two_small_snapshots() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, LARGE + LARGE / 16);
+    (0..5).for_each(|_| _ = wal.append(&entry_of(LARGE / 8)));
+    wal.wait_until_durable();
+    wal.shared.wait_until_idle();
+    write_and_compact(&mut wal, WriteClass::Release, LARGE / 5);
 }
