@@ -46,6 +46,12 @@ pub(super) fn head(index: u64, last: Option<EntryId>) -> Vec<u8> {
     head
 }
 
+/// Whether `found` is a head of the first version, which stored a time in the bytes that are now unused.
+fn is_old_head(found: &[u8], index: u64) -> bool {
+    let sum = u64::from(crc32c::crc32c(&found[..24]));
+    found[..16] == head(index, None)[..16] && found[24..] == sum.to_le_bytes()
+}
+
 /// A snapshot without damage.
 #[derive(Debug, Clone)]
 pub(super) struct SoundSnapshot {
@@ -324,7 +330,7 @@ fn read_file(
     } else {
         None
     };
-    if found != head(index, last) {
+    if found != head(index, last) && !is_old_head(&found, index) {
         return Err(reader.corrupt(0, "its head is damaged"));
     }
     let (mut time, last) = (Millis::default(), last.unwrap_or_default());
@@ -406,5 +412,25 @@ impl<R: Read> Frames<R> {
 
     fn corrupt(&self, offset: u64, text: &str) -> WalError {
         WalError::Corrupt { file: self.name.clone(), offset, text: text.to_owned() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::wal::simulated::Simulated;
+
+    /// A test of the whole directory would pass without this, because the log falls back to its first segment.
+    #[test]
+    fn snapshots_of_older_versions_are_sound() {
+        for (format, index) in [(1, 8), (2, 7)] {
+            let (disk, name) = (Simulated::default(), snapshot_name(index));
+            let path = format!("{}/tests/old-log/format-{format}/{name}", env!("CARGO_MANIFEST_DIR"));
+            let bytes = std::fs::read(path).expect("a file");
+            disk.create(&name, 0).and_then(|mut file| file.write_at(&bytes, 0)).expect("there is space");
+            assert!(check_snapshot(&disk, index).is_ok(), "{format}");
+            disk.flip(&name, 17, 0);
+            assert!(check_snapshot(&disk, index).is_err(), "{format}");
+        }
     }
 }
