@@ -212,7 +212,7 @@ fn locks_are_renewed_while_the_lock_file_waits_for_a_frozen_disk() {
 fn server_continues_in_a_directory_that_it_may_not_change() {
     // After 20 MB the next segment is prepared, and only its renaming fails.
     for (megabytes_before, megabytes_after) in [(1, 40), (20, 14)] {
-        let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q", 200) else { return };
+        let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q", 360) else { return };
         let options = ["--dir", disk.0.text(), "--appendonly", "yes"];
         let server = Server::start(&options);
         let mut client = server.connect();

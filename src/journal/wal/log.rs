@@ -346,7 +346,7 @@ impl Log {
     }
 
     /// Whether the log has space for one segment only. A compaction frees a segment only after the next one has begun.
-    fn lacks_second_segment(&self) -> bool {
+    pub(super) fn lacks_second_segment(&self) -> bool {
         self.prepared.is_none() && Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1)
     }
 
@@ -450,6 +450,10 @@ impl Log {
 
     pub(super) fn disk(&self) -> &dyn Disk {
         &*self.disk
+    }
+
+    pub(super) fn shared_disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.disk)
     }
 
     /// Notes in the manifest where the log ends. The caller writes nothing after that.

@@ -69,7 +69,11 @@ impl LockedReserve<'_> {
         let spare = if self.reserve.is_cluster { segment_bytes / 128 } else { 0 };
         let available = disk.free_bytes().map_or(u64::MAX, |free| free.saturating_sub(spare) + reserved.unwrap_or(0));
         let least = available.min(segment_bytes / 4);
-        let most = self.wanted_bytes.min(available.saturating_sub(self.second_segment_bytes()));
+        let mut most = self.wanted_bytes.min(available.saturating_sub(self.second_segment_bytes()));
+        if most < self.snapshot_bytes && !self.reserve.is_cluster {
+            // A single server can take a short second segment from the reserve. The file system needs some blocks, too.
+            most = self.wanted_bytes.min(available.saturating_sub(segment_bytes / 128));
+        }
         let allocate = |bytes: u64| match reserved {
             // After an error, the file may hold all the space that was left.
             Some(old) => disk.open(RESERVE)?.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
@@ -79,6 +83,11 @@ impl LockedReserve<'_> {
         if most < self.snapshot_bytes.max(least) || allocate(most).is_err() {
             let _ = allocate(least);
         }
+    }
+
+    /// Whether a snapshot is being written into the file.
+    pub(super) fn is_taken(&self) -> bool {
+        *self.is_taken
     }
 
     /// Frees `bytes` of the reserve if the rest has space for a snapshot like the last. Returns whether it did.

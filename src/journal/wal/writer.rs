@@ -486,11 +486,20 @@ impl Writer {
         self.last_full_us = self.clock.now_us();
         // The disk may have freed the space of old files only after the last compaction. If a compaction is freeing
         // space now, the reserve gets that space first.
-        if !self.try_restore_reserve() && refuses {
+        let (shared, disk) = (Arc::clone(&self.shared), self.log.shared_disk());
+        let reserve =
+            shared.reserve.try_lock(&*disk, shared.data_size.snapshot_bytes()).inspect(LockedReserve::restore);
+        if reserve.is_none() && refuses {
             self.shared.set_free(self.free_bytes());
             return Ok(());
         }
-        let prepared = match self.log.prepare() {
+        let prepared = if self.may_take_reserve_space(reserve.as_ref()) {
+            Err(nix::errno::Errno::ENOSPC.into())
+        } else {
+            self.log.prepare()
+        };
+        drop(reserve);
+        let prepared = match prepared {
             Err(error) if self.member.is_none() && refuses_new_files(&error) => {
                 // Otherwise no task would report the result of a running background sync.
                 self.sync()?;
@@ -515,10 +524,25 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns false if the thread of a snapshot is using the reserve.
-    fn try_restore_reserve(&self) -> bool {
+    /// Whether a third segment could take space that the reserve needs after the running compaction. `reserve` is
+    /// `None` while that compaction removes old files.
+    fn may_take_reserve_space(&self, reserve: Option<&LockedReserve<'_>>) -> bool {
+        let segment_bytes = self.shared.segment_bytes();
+        let needed_bytes = match reserve {
+            Some(reserve) if !reserve.is_taken() => return false,
+            // The old snapshot will free most of the space.
+            Some(_) => segment_bytes / 4 * 3,
+            None => 2 * segment_bytes + self.shared.data_size.snapshot_bytes(),
+        };
+        self.member.is_none()
+            && self.log.disk().free_bytes().is_some_and(|free| free < needed_bytes)
+            && !self.log.lacks_second_segment()
+    }
+
+    /// Does nothing if the thread of a snapshot is using the reserve.
+    fn try_restore_reserve(&self) {
         let reserve = self.shared.reserve.try_lock(self.log.disk(), self.shared.data_size.snapshot_bytes());
-        reserve.inspect(LockedReserve::restore).is_some()
+        reserve.iter().for_each(LockedReserve::restore);
     }
 
     /// Bytes that the log can take without more space on the disk; 0 if an entry waits for that.

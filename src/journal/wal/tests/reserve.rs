@@ -9,6 +9,7 @@ use crate::journal::wal::manifest::Parts;
 use crate::journal::wal::reserve::RESERVE;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::{Journal, WriteClass};
+use std::sync::Arc;
 
 fn write_snapshot(wal: &mut Wal, bytes: u64) -> std::io::Result<()> {
     let mut snapshot = wal.begin_snapshot().expect("none is running");
@@ -235,4 +236,31 @@ fn second_segment_leaves_space_for_two_small_snapshots() {
     wal.wait_until_durable();
     wal.shared.wait_until_idle();
     write_and_compact(&mut wal, WriteClass::Release, LARGE / 5);
+}
+
+#[test]
+fn third_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
+    let disk = Simulated::default();
+    let mut wal = open_on_full_disk(&disk, LARGE / 8 * 7);
+    wal.shared.wait_until_idle();
+    let shared = Arc::clone(&wal.shared);
+    // As the thread of a snapshot does before it restores the reserve.
+    let reserve = shared.reserve.lock(&disk, 0);
+    disk.remove(RESERVE).expect("a file");
+    while !shared.refuses_writes() {
+        wal.append(&entry_of(LARGE / 32));
+        wal.wait_until_durable();
+        shared.wait_until_idle();
+    }
+    reserve.restore();
+    assert_eq!(disk.file_len(RESERVE) as u64, LARGE / 4);
+}
+
+#[test]
+fn reserve_keeps_its_size_on_a_full_disk_with_one_segment() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    write_snapshot(&mut wal, LARGE / 2).expect("there is space");
+    disk.set_capacity(Some(disk.used()));
+    write_and_compact(&mut wal, WriteClass::Release, LARGE / 2);
 }
