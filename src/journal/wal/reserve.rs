@@ -79,8 +79,9 @@ impl LockedReserve<'_> {
             Some(old) => disk.open(RESERVE)?.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
             None => disk.create(RESERVE, bytes).map(drop),
         };
-        // With a quota, the disk reports more space than the log can get.
-        if most < self.snapshot_bytes.max(least) || allocate(most).is_err() {
+        // The disk can report more space than the log gets: a few blocks on ext4, and much more with a quota.
+        let useful = self.snapshot_bytes.max(least);
+        if most < useful || [0, 1, 4, 8].iter().all(|eighths| allocate(most - (most - useful) / 8 * eighths).is_err()) {
             let _ = allocate(least);
         }
     }

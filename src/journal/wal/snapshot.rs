@@ -427,7 +427,8 @@ mod tests {
             let (disk, name) = (Simulated::default(), snapshot_name(index));
             let path = format!("{}/tests/old-log/format-{format}/{name}", env!("CARGO_MANIFEST_DIR"));
             let bytes = std::fs::read(path).expect("a file");
-            disk.create(&name, 0).and_then(|mut file| file.write_at(&bytes, 0)).expect("there is space");
+            let mut file = disk.create(&name, 0).expect("a directory");
+            file.write_at(&bytes, 0).and_then(|()| file.sync()).expect("there is space");
             assert!(check_snapshot(&disk, index).is_ok(), "{format}");
             disk.flip(&name, 17, 0);
             assert!(check_snapshot(&disk, index).is_err(), "{format}");

@@ -243,7 +243,7 @@ fn log_with_a_lost_entry_fails_to_close() {
 fn entry_waits_for_space_if_the_reserve_is_used_up() {
     let disk = Simulated::default();
     let mut wal = open_on_full_disk(&disk, 0);
-    let last = write_while_room(&mut wal, 4, WriteClass::Release);
+    let last = write_while_room(&mut wal, 4, WriteClass::Deletion);
     wal.append(&entry_of(LARGE));
     wal.shared.flush();
     wal.shared.wait_until_idle();
