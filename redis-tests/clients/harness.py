@@ -4,6 +4,7 @@ A script creates one `Client`, records the result of each test, and calls `finis
 checks the failures against exceptions.txt.
 """
 
+import fcntl
 import hashlib
 import json
 import os
@@ -67,7 +68,6 @@ class Client:
         self.notes = []
         self.running = set()
         self.recording = threading.Lock()
-        self.making = threading.RLock()
         self.started = time.monotonic()
         self.scratch = tempfile.TemporaryDirectory(prefix="holdfast-clients-")
         print(f"== {title}", flush=True)
@@ -77,11 +77,14 @@ class Client:
     def _once(self, folder, key, make):
         """Runs `make` to fill `folder`, unless an earlier call with the same `key` has done so."""
         mark = folder / ".made-of"
-        with self.making:
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        # Suites that run at the same time share some folders.
+        with open(f"{folder}.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
             if mark.exists() and mark.read_text() == key:
                 return
             shutil.rmtree(folder, ignore_errors=True)
-            folder.mkdir(parents=True)
+            folder.mkdir()
             make()
             mark.write_text(key)
 
