@@ -52,7 +52,7 @@ impl Segment {
     ) -> io::Result<Self> {
         let (mut file, reserved) = prepared.take().expect("the caller has reserved the space");
         let filled = FILLED_BYTES.min(reserved);
-        let renamed = erase(&mut *file, 0, filled)
+        let renamed = write_zeros(&mut *file, 0, filled)
             .and_then(|()| file.write_at(&segment_head(format, next), 0))
             .and_then(|()| file.sync())
             .and_then(|()| rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes));
@@ -116,28 +116,36 @@ impl Segment {
 
     /// Appends zeros to the file, from `start` to `end`.
     pub(super) fn extend(&mut self, start: u64, end: u64) -> io::Result<()> {
-        // Forwards, so that an error leaves no hole, which the next start would have to fill.
-        (start..end).step_by(ZEROS.len()).try_for_each(|at| erase(&mut *self.file, at, end.min(at + FILLED_BYTES)))
+        write_zeros(&mut *self.file, start, end)
     }
 
     pub(super) fn fill(&mut self) -> io::Result<()> {
         self.filled = self.filled.max(self.at);
         let end = (self.filled + FILLED_BYTES).min(self.reserved);
         if self.at + FILLED_BYTES / 2 > self.filled && self.filled < end {
-            erase(&mut *self.file, self.filled, end)?;
+            write_zeros(&mut *self.file, self.filled, end)?;
             self.filled = end;
         }
         Ok(())
     }
 }
 
+/// Writes forwards, so that an error leaves no hole, which the next start would have to fill.
+fn write_zeros(file: &mut dyn DiskFile, start: u64, end: u64) -> io::Result<()> {
+    (start..end)
+        .step_by(ZEROS.len())
+        .try_for_each(|at| file.write_at(&ZEROS[..FILLED_BYTES.min(end - at) as usize], at))
+}
+
 /// Writes zeros from `at` to `end`, backwards. So after a crash the head of an unfinished batch still shows which bytes
 /// are its records. They could look like a later batch.
 fn erase(file: &mut dyn DiskFile, at: u64, mut end: u64) -> io::Result<()> {
+    /// SIGKILL can end a longer write after any page.
+    const PAGE_BYTES: u64 = 4096;
     while at < end {
-        let length = FILLED_BYTES.min(end - at);
-        end -= length;
-        file.write_at(&ZEROS[..length as usize], end)?;
+        let start = at.max((end - 1) / PAGE_BYTES * PAGE_BYTES);
+        write_zeros(file, start, end)?;
+        end = start;
     }
     Ok(())
 }
@@ -149,11 +157,13 @@ mod tests {
 
     #[test]
     fn interrupted_erase_keeps_the_head() {
-        let (disk, len) = (Simulated::default(), 3 * FILLED_BYTES);
-        let mut file = disk.create("segment", len).expect("there is space");
-        file.write_at(&vec![7; len as usize], 0).expect("there is space");
-        disk.fail_after(1);
-        assert!(erase(&mut *file, 0, len).is_err());
-        assert_eq!(disk.copy().read_at("segment", 0, 1).expect("a file"), [7]);
+        for writes in 0..3 {
+            let disk = Simulated::default();
+            let mut file = disk.create("segment", 13_000).expect("there is space");
+            file.write_at(&[7; 13_000], 0).expect("there is space");
+            disk.fail_after(writes);
+            assert!(erase(&mut *file, 4000, 13_000).is_err());
+            assert_eq!(disk.copy().read_at("segment", 4000, 96).expect("a file"), [7; 96]);
+        }
     }
 }
