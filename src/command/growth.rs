@@ -3,8 +3,8 @@
 //! while an entry is applied.
 
 use super::{CommandError, CommandResult};
-use crate::journal::Full;
-use crate::keyspace::Recorder;
+use crate::journal::{Effects, Full};
+use crate::keyspace::{Recorder, State};
 use crate::value::{IntBuffer, Scalar, Value};
 
 /// The greatest length of a score in a snapshot. It can be much shorter in a request (`.1`).
@@ -34,6 +34,15 @@ pub(super) fn admit_bytes(recorder: &mut Recorder, bytes: usize) -> CommandResul
 /// [`admit_bytes`] for a whole value. O(number of elements) with a journal.
 pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResult {
     if recorder.counts_growth() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
+}
+
+/// The approximate size of all keys in a snapshot. O(number of keys and elements).
+pub fn data_bytes(state: &State) -> usize {
+    state.sum(|key, value, attributes| {
+        // The effect for a token is about as long as that for a deadline.
+        let attribute_bytes = Effects::bytes_of(&[b"PEXPIREAT", key, &[0; 13]]);
+        Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value) + attributes * attribute_bytes
+    })
 }
 
 /// The approximate size of the value in a snapshot.

@@ -25,6 +25,7 @@ pub mod syntax;
 mod tests;
 
 pub use error::{CLIPPED_MAX, CommandError, clip_word};
+pub use growth::data_bytes;
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 

@@ -13,6 +13,7 @@ use crate::command::{CLIPPED_MAX, CommandError, Flags, Group, args, clip_word};
 use crate::journal::{Effects, WriteClass};
 use crate::reply::{Sink, quoting};
 use crate::request::{Argv, Owned};
+use crate::script::Sha;
 use crate::session::{Client, SessionFlags};
 use crate::value::{IntBuffer, Set, Value};
 
@@ -312,7 +313,8 @@ impl Engine {
         }
         // An earlier command of the transaction may have deleted the key that this one was admitted for.
         if self.is_data_margin_used_up() && self.adds_data(db, row, argv) {
-            self.note_growing_script(b"EXEC", row, argv)?;
+            let noted = self.note_growing_script(Sha::of(b"EXEC"), row, argv);
+            noted.or_else(|full| self.allow_lock_deadline(db, row, argv, full.into()))?;
         }
         let checked = self.check_entry_limits(row.spec.flags, self.counted_entry_bytes(row, argv));
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))

@@ -7,7 +7,7 @@
 use super::Engine;
 use super::commands::Row;
 use super::memory::request_bytes;
-use crate::command::{Flags, args};
+use crate::command::{Flags, args, data_bytes};
 use crate::journal::Full;
 use crate::keyspace::DbHandle;
 use crate::lock::UNLOCK_LATCH_PREFIX;
@@ -25,13 +25,20 @@ pub(super) const EXPIRE_COMMANDS: [&str; 4] = ["expire", "pexpire", "expireat", 
 /// write.
 #[derive(Debug, Default)]
 pub(super) struct GrowingScripts {
-    /// By the SHA-1 of the name of the script, and the command of its first write. One script may both take and renew a
-    /// lock, but it then begins with different commands.
+    /// By the SHA-1 of the script or of the function's name, and the command of its first write. One script may both
+    /// take and renew a lock, but it then begins with different commands.
     added_bytes: HashMap<(Sha, usize), usize>,
     total_bytes: usize,
 }
 
 impl Engine {
+    /// Must be called after a restart. Tells the journal by how much the data exceed its files, as they do after COPY.
+    pub(super) fn count_loaded_data(&mut self) {
+        let Some(status) = self.journal.status().filter(|status| status.log_bytes > 0) else { return };
+        let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
+        self.journal.count_unlogged(data_bytes(&self.replica.state).saturating_sub(file_bytes));
+    }
+
     /// Whether no write may add data.
     pub(super) fn is_data_margin_used_up(&self) -> bool {
         self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
@@ -41,8 +48,8 @@ impl Engine {
     pub(super) fn adds_data(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
         let has_changed_data = self.has_changed_data();
         let mut database = self.replica.db_handle(db);
-        // A snapshot repeats the key for its deadline. But a lock that a script has just written must get one.
-        if !has_changed_data
+        // A snapshot repeats the key for its deadline. But some scripts renew a lock with SET and then PEXPIRE.
+        if !database.recorder.has_removed_deadline
             && sets_deadline(row, argv)
             && database.peek(argv[1]).is_some()
             && database.deadline(argv[1]) == Some(None)
@@ -65,12 +72,10 @@ impl Engine {
         }
     }
 
-    /// Must be called before the first write of a script at the limit. `name` is its text, its SHA-1 or the name of the
-    /// function.
+    /// Must be called before the first write of a script at the limit.
     #[cold]
-    pub(super) fn refuse_growing_script(&self, name: &[u8], first_write: &Row) -> Result<(), Full> {
-        let is_growing =
-            self.local.compactions.growing_scripts.added_bytes.contains_key(&(Sha::of(name), first_write.id));
+    pub(super) fn refuse_growing_script(&self, script: Sha, first_write: &Row) -> Result<(), Full> {
+        let is_growing = self.local.compactions.growing_scripts.added_bytes.contains_key(&(script, first_write.id));
         if is_growing { Err(Full::no_space()) } else { Ok(()) }
     }
 
@@ -79,7 +84,7 @@ impl Engine {
     /// # Errors
     /// Scripts have added too much in this way: a loop has no limit, and a client can send a new text each time.
     #[cold]
-    pub(super) fn note_growing_script(&mut self, name: &[u8], first_write: &Row, argv: Argv<'_>) -> Result<(), Full> {
+    pub(super) fn note_growing_script(&mut self, script: Sha, first_write: &Row, argv: Argv<'_>) -> Result<(), Full> {
         const TOTAL_BYTES_MAX: usize = 256 << 10;
         /// Scripts that add less than this have twice the total, so that a loop does not make them fail.
         const SMALL_BYTES: usize = 4096;
@@ -88,8 +93,7 @@ impl Engine {
         if added_bytes.len() == SCRIPTS_MAX {
             return Err(Full::no_space());
         }
-        let (script_bytes, bytes) =
-            (added_bytes.entry((Sha::of(name), first_write.id)).or_default(), request_bytes(argv));
+        let (script_bytes, bytes) = (added_bytes.entry((script, first_write.id)).or_default(), request_bytes(argv));
         *script_bytes += bytes;
         let limit = if *script_bytes < SMALL_BYTES { 2 * TOTAL_BYTES_MAX } else { TOTAL_BYTES_MAX };
         if *total_bytes + bytes > limit {

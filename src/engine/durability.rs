@@ -256,6 +256,7 @@ impl Engine {
             self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
         } else if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
+            self.count_loaded_data();
             for file in aof_files(&self.local.config) {
                 warn_if_exists(&file, "holdfast has its own log. Any later changes by redis-server are missing");
             }

@@ -326,7 +326,7 @@ impl ServerContext<'_> {
         }
         let (keys, argv) = super::scripting::split_keys(self.args)?;
         let mut functions = self.engine.local.functions.take().expect("a function calls no function");
-        let call = ScriptCall { flags: function.flags, read_only, function: Some(&function.name) };
+        let call = ScriptCall { flags: function.flags, read_only, function: Some(&function.name), sha: None };
         let flow = self.run_as_script(call, out, |host, out| functions.run(&function, keys, argv, host, out));
         self.engine.local.functions = Some(functions);
         flow

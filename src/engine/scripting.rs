@@ -261,7 +261,7 @@ impl ServerContext<'_> {
         out: &mut dyn Sink,
     ) -> ServerResult {
         let mut vm = self.engine.local.vm.take().expect("a script calls no script");
-        let caller = ScriptCall { flags: script.flags, read_only, function: None };
+        let caller = ScriptCall { flags: script.flags, read_only, function: None, sha: Some(&script.sha) };
         let flow = self.run_as_script(caller, out, |host, out| vm.run(script, keys, argv, host, out));
         self.engine.local.vm = Some(vm);
         flow
@@ -274,7 +274,7 @@ impl ServerContext<'_> {
         out: &mut dyn Sink,
         run: impl FnOnce(&mut dyn Host, &mut dyn Sink) -> RunStatus,
     ) -> ServerResult {
-        let ScriptCall { flags, read_only, function } = caller;
+        let ScriptCall { flags, read_only, function, sha } = caller;
         let compat = flags.contains(script::Flags::COMPAT);
         let no_writes = flags.contains(script::Flags::NO_WRITES);
         if read_only && !compat && !no_writes {
@@ -296,9 +296,11 @@ impl ServerContext<'_> {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,
             out_of_memory_at_start: out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM),
-            is_data_margin_used_up: self.engine.is_data_margin_used_up(),
+            sha_at_limit: self
+                .engine
+                .is_data_margin_used_up()
+                .then(|| sha.map_or_else(|| Sha::of(self.args[1]), |it| *it)),
             first_write: None,
-            name: self.args[1],
             wrote: false,
             slow: false,
             function: function.map(|name| (name, self.args)),
@@ -377,6 +379,8 @@ pub(crate) struct ScriptCall<'a> {
     pub(crate) read_only: bool,
     /// The name of the function; `None` for a script.
     pub(crate) function: Option<&'a [u8]>,
+    /// `None` for a function.
+    pub(crate) sha: Option<&'a Sha>,
 }
 
 /// Logs a message of `redis.log`.
@@ -404,12 +408,10 @@ struct ScriptHost<'a> {
     read_only: bool,
     /// At the start of the script, `maxmemory` was exceeded.
     out_of_memory_at_start: bool,
-    /// The result of [`Engine::is_data_margin_used_up`] at the start of the script.
-    is_data_margin_used_up: bool,
-    /// Set only if `is_data_margin_used_up`.
+    /// If the data must not grow: the SHA-1 of the script or of the function's name.
+    sha_at_limit: Option<Sha>,
+    /// Set only if the data must not grow.
     first_write: Option<&'static Row>,
-    /// The text of the script, its SHA-1 or the name of the function.
-    name: &'a [u8],
     /// The script has called a write command, so it cannot be killed any more.
     wrote: bool,
     /// The script has run longer than `busy-reply-threshold`: the busy handler replies to other clients.
@@ -455,8 +457,8 @@ impl ScriptHost<'_> {
         if row.is(Flags::WRITE) {
             let (db, first_key) = (self.client.db, self.keys.first().copied());
             self.engine.check_write(|engine| engine.script_write_class(db, row, argv, first_key))?;
-            if self.is_data_margin_used_up {
-                self.check_growth(row, argv)?;
+            if let Some(sha) = self.sha_at_limit {
+                self.check_growth(sha, row, argv)?;
             }
             self.engine.check_script_size(db, row, argv)?;
             self.engine.check_hard_memory_limit(db, row, argv)?;
@@ -473,13 +475,14 @@ impl ScriptHost<'_> {
 
     /// Checks a write while the data must not grow.
     #[cold]
-    fn check_growth(&mut self, row: &'static Row, argv: Argv<'_>) -> Result<(), CommandError> {
+    fn check_growth(&mut self, sha: Sha, row: &'static Row, argv: Argv<'_>) -> Result<(), CommandError> {
         let first_write = *self.first_write.get_or_insert(row);
         if !self.wrote {
-            self.engine.refuse_growing_script(self.name, first_write)?;
+            self.engine.refuse_growing_script(sha, first_write)?;
         }
         if self.engine.adds_data(self.client.db, row, argv) {
-            self.engine.note_growing_script(self.name, first_write, argv)?;
+            let noted = self.engine.note_growing_script(sha, first_write, argv);
+            noted.or_else(|full| self.engine.allow_lock_deadline(self.client.db, row, argv, full.into()))?;
         }
         Ok(())
     }

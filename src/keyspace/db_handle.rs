@@ -191,7 +191,7 @@ impl DbHandle<'_> {
                     self.end_hold(handle, HoldEnd::Released);
                 }
                 if loses_deadline {
-                    self.db_mut().clear_deadline(handle);
+                    self.recorder.has_removed_deadline |= self.db_mut().clear_deadline(handle);
                 }
                 self.db_mut().tokens.remove(handle);
                 let seconds = self.now.seconds();
@@ -341,7 +341,9 @@ impl DbHandle<'_> {
         found.is_some_and(|handle| {
             self.capture_before_change(handle);
             self.end_hold(handle, HoldEnd::Released);
-            self.db_mut().clear_deadline(handle)
+            let had_deadline = self.db_mut().clear_deadline(handle);
+            self.recorder.has_removed_deadline |= had_deadline;
+            had_deadline
         })
     }
 

@@ -142,6 +142,8 @@ pub struct Recorder {
     pub unlogged_bytes_max: usize,
     /// What `unlogged_bytes` would have become, if the last command has failed because of that limit.
     pub refused_bytes: Option<usize>,
+    /// Whether one of these effects has made a key persistent.
+    pub has_removed_deadline: bool,
     /// The number of changes, counted like `server.dirty` of Redis.
     pub dirty: u64,
     /// Set by [`Recorder::log`]: the command has logged other effects instead of itself.
@@ -203,6 +205,7 @@ impl Recorder {
             unlogged_bytes: 0,
             unlogged_bytes_max: usize::MAX,
             refused_bytes: None,
+            has_removed_deadline: false,
             dirty: 0,
             is_logged: false,
             mode: RecorderMode::Executing,
@@ -391,6 +394,7 @@ impl Recorder {
 
     /// Takes the collected effects as a journal entry with this time; `None` if there are none.
     pub fn take_entry(&mut self, at: Millis) -> Option<crate::journal::Entry> {
+        self.has_removed_deadline = false;
         (!self.effects.is_empty()).then(|| crate::journal::Entry { at, effects: std::mem::take(&mut self.effects) })
     }
 

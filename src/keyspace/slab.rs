@@ -136,7 +136,6 @@ impl<T> Slab<T> {
     }
 
     /// All items with their handles, in the order of the handles.
-    #[cfg(test)]
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         self.chunks.iter().enumerate().flat_map(|(number, chunk)| {
             chunk.places.iter().enumerate().filter_map(move |(offset, place)| match place {
