@@ -162,7 +162,7 @@ fn failed_compaction_is_repeated_soon_after_large_values_were_deleted() {
 fn copy_of_a_log_with_holes_gets_its_reserve_again() {
     let dir = Scratch::new("holes");
     let start = || Server::start(&["--dir", dir.text(), "--appendonly", "yes"]);
-    assert_eq!(start().connect().ask("SET lock token"), "+OK");
+    assert_eq!(start().connect().ask("SET lock token PX 600000"), "+OK");
     let script = "cp -a --sparse=always appendonlydir copy && rm -r appendonlydir && mv copy appendonlydir";
     assert!(Command::new("sh").args(["-c", script]).current_dir(dir.path()).status().expect("a shell").success());
     assert_eq!(start().connect().ask("GET lock"), "\"token\"");
@@ -178,7 +178,7 @@ fn large_value_is_refused_if_the_disk_has_no_free_inode() {
     disk.remount("size=400m,nr_inodes=32");
     let server = disk.start();
     let mut client = server.connect();
-    assert_eq!(client.ask("SET lock token"), "+OK");
+    assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     assert!((0..32).any(|nth| std::fs::File::create(disk.0.path().join(nth.to_string())).is_err()));
     client.send_raw(&redis::cmd("SET").arg("large").arg("x".repeat(45_000_000)).get_packed_command());
     assert_eq!(client.reply_within(Duration::from_secs(20)).as_deref(), Some(FULL));
@@ -213,7 +213,7 @@ fn large_values_leave_space_for_renewals() {
         let Some(disk) = SmallDisk::new("large-values") else { return };
         let server = disk.start();
         let mut client = server.connect();
-        assert_eq!(client.ask("SET lock token"), "+OK");
+        assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
         disk.fill();
         write_until_full(&mut client, 1);
         let replace = redis::cmd("SET").arg("filler0").arg("x".repeat(bytes)).arg("XX").get_packed_command();
@@ -369,9 +369,10 @@ fn grow_until_refused(client: &mut Connection, request: impl Fn(usize) -> String
 fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     let Some(disk) = SmallDisk::new("data-limit") else { return };
     let (_server, mut client) = start_with_lock(&disk, 64);
-    assert_eq!(client.ask("MSET count 0 other token"), "+OK");
+    assert_eq!(client.ask("MSET count 0 other token third token"), "+OK");
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     assert_eq!(client.ask("HSET hash owner 2"), ":1");
+    assert_eq!(client.ask("PEXPIRE hash 600000"), ":1");
     assert_eq!(client.ask("ZADD leases 1 a 1 b"), ":2");
     let token = client.ask("LOCK queued owner PX 600000");
     assert!(token.starts_with(':'), "{token}");
@@ -394,6 +395,12 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     assert_eq!(client.ask(&format!("{acquire} c")), ":1");
     assert!(client.ask(&format!("{acquire} d")).starts_with(FULL));
     assert_eq!(client.ask(acquire), ":1");
+    let set_and_expire =
+        "EVAL \"redis.call('set', KEYS[1], 'token', 'xx') return redis.call('expire', KEYS[1], 600)\" 1";
+    for key in ["lock", "lock", "other"] {
+        assert_eq!(client.ask(&format!("{set_and_expire} {key}")), ":1");
+    }
+    assert!(client.ask(&format!("{set_and_expire} third")).starts_with(FULL));
     renew(&mut client, 70);
     assert_eq!(client.ask("DEL jobs"), ":1");
     wait_until_lock_is_granted(&mut client);
@@ -453,4 +460,35 @@ fn renewals_outlast_the_only_segment_after_another_program_has_filled_the_disk()
             std::thread::sleep(Duration::from_millis(10));
         }
     }
+}
+
+#[test]
+fn renewals_continue_if_another_program_fills_the_disk_after_the_data_have_grown() {
+    let Some(disk) = SmallDisk::new("grown") else { return };
+    let (_server, mut client) = start_with_lock(&disk, 1000);
+    let value = "x".repeat(100_000);
+    (0..250).for_each(|n| assert_eq!(client.ask(&format!("SET filler{n} {value}")), "+OK"));
+    disk.fill();
+    renew(&mut client, 100);
+}
+
+#[test]
+fn restart_keeps_the_size_of_data_with_short_entries() {
+    let Some(disk) = SmallDisk::new("short-restart") else { return };
+    let (server, mut client) = start_with_lock(&disk, 120);
+    assert_eq!(client.ask("SETRANGE first 9000000 x"), ":9000001");
+    drop(server);
+    let server = disk.start();
+    assert_eq!(server.connect().ask("SETRANGE second 16000000 x"), FULL);
+}
+
+#[test]
+fn log_is_not_turned_on_if_the_disk_could_not_compact_the_data() {
+    let Some(disk) = SmallDisk::new("too-large") else { return };
+    let server = Server::start(&["--dir", disk.0.text()]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("SETRANGE large 30000000 x"), ":30000001");
+    assert!(client.ask("CONFIG SET appendonly yes").starts_with("-ERR Unable to turn on AOF"));
+    assert_eq!(client.ask("SET large small"), "+OK");
+    assert_eq!(client.ask("CONFIG SET appendonly yes"), "+OK");
 }

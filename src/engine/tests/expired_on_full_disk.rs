@@ -17,28 +17,27 @@ fn request(stage: &mut Stage, request: &str) -> String {
 fn fill_disk(lock: &str, command: &str, lifetime: &str) -> Stage {
     let disk = Simulated::default();
     let mut stage = Stage::with_journal(Config::default(), Box::new(disk.open_log(SEGMENT_BYTES).expect("a new log")));
-    // After the log has measured the disk, so that it takes more data than it can compact.
-    disk.set_capacity(Some(4 * SEGMENT_BYTES as usize));
     // The tests decide when a compaction begins.
     stage.engine.local.tick_paused = true;
     stage.play(&format!("B: {lock}"));
-    let taken =
-        (0..).take_while(|n| !request(&mut stage, &format!("{command} {n:01000} A {lifetime}")).starts_with('-'));
-    assert!(taken.count() > 200);
+    for n in 0..300 {
+        assert!(!request(&mut stage, &format!("{command} {n:01000} A {lifetime}")).starts_with('-'));
+    }
+    disk.set_capacity(Some(disk.used()));
     while stage.engine.journal.check_space(WriteClass::Expiry).is_ok() {
         assert_eq!(request(&mut stage, &format!("PEXPIRE {:01000} 1000", 0)), ":1");
     }
     stage
 }
 
-/// Runs the compaction that is due but no other timers, and checks that it succeeds.
+/// Runs the compaction that is due but no other timers, and checks that it writes a small snapshot.
 fn compact(stage: &mut Stage) {
     stage.engine.compact_if_due();
     assert!(stage.engine.running_snapshot().is_some());
     for waited_ms in 0.. {
         assert!(stage.engine.local.compactions.failures == 0 && waited_ms < 60_000);
         if stage.engine.running_snapshot().is_none() && stage.engine.journal.check_space(WriteClass::Growth).is_ok() {
-            return;
+            return assert!(stage.engine.journal.status().is_some_and(|log| log.snapshot_bytes < SEGMENT_BYTES / 4));
         }
         stage.engine.snapshot_slice(1000);
         std::thread::sleep(Duration::from_millis(1));

@@ -5,8 +5,9 @@
 //! of the data only after a compaction. Until the next one, it assumes that each record adds data.
 
 use super::disk::Disk;
-use super::files::{Files, segment_name, snapshot_name};
+use super::files::{Files, NEXT, segment_name, snapshot_name};
 use super::reserve::RESERVE;
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The bytes of all records, and the data that commands have added beyond their records, since the log was opened.
@@ -31,12 +32,15 @@ pub(super) struct DataSize {
     snapshot_index: AtomicU64,
     /// The index of the first record of the newest segment.
     newest_segment: AtomicU64,
+    newest_segment_bytes: AtomicU64,
     /// The limit for new data.
     limit_bytes: AtomicU64,
     /// The limit for updates and large entries, without their margin. It is greater than `limit_bytes` if another
     /// program has taken so much space that `limit_bytes` has fallen below the size of the data. `u64::MAX` before the
     /// first measurement.
     update_base_bytes: AtomicU64,
+    /// The size at which two snapshots and the present segments fill the volume. No limit exceeds it.
+    capacity_bytes: AtomicU64,
     /// Whether a large entry was refused only because of the records since the newest snapshot.
     has_refused_entry: AtomicBool,
 }
@@ -53,8 +57,10 @@ impl DataSize {
             snapshot_bytes: AtomicU64::new(0),
             snapshot_index: AtomicU64::new(0),
             newest_segment: AtomicU64::new(0),
+            newest_segment_bytes: AtomicU64::new(0),
             limit_bytes: AtomicU64::new(u64::MAX),
             update_base_bytes: AtomicU64::new(u64::MAX),
+            capacity_bytes: AtomicU64::new(u64::MAX),
             has_refused_entry: AtomicBool::new(false),
         }
     }
@@ -83,7 +89,7 @@ impl DataSize {
         self.log_bytes() + unlogged_bytes.saturating_sub(self.unlogged_bytes_at_snapshot.load(Relaxed))
     }
 
-    fn estimated_bytes(&self) -> u64 {
+    pub(super) fn estimated_bytes(&self) -> u64 {
         self.snapshot_bytes() + self.added_bytes()
     }
 
@@ -106,8 +112,22 @@ impl DataSize {
         self.has_refused_entry.store(false, Relaxed);
     }
 
-    pub(super) fn set_newest_segment(&self, first_index: u64) {
+    pub(super) fn set_newest_segment(&self, (first_index, bytes): (u64, u64)) {
         self.newest_segment.store(first_index, Relaxed);
+        self.newest_segment_bytes.store(bytes, Relaxed);
+    }
+
+    /// The space that the reserve needs because the data may have grown since the newest snapshot, or may grow by their
+    /// margin.
+    pub(super) fn growth_reserve_bytes(&self) -> u64 {
+        // Clients can add this much before the writer notices that another program has filled the disk.
+        let estimated_bytes = self.estimated_bytes() + self.segment_bytes / 4;
+        let next_bytes = (estimated_bytes + self.margin_bytes(estimated_bytes)).min(self.update_limit_bytes());
+        let growth_bytes = next_bytes.saturating_sub(self.snapshot_bytes());
+        // The growth takes space in the next snapshot, and again in the reserve after it. That reserve also gets the
+        // space of all segments but the newest.
+        let freed_bytes = self.log_bytes().saturating_sub(self.newest_segment_bytes.load(Relaxed));
+        growth_bytes + growth_bytes.saturating_sub(freed_bytes)
     }
 
     /// Whether a snapshot most likely frees a segment.
@@ -123,18 +143,15 @@ impl DataSize {
 
     /// Computes the limit from the free space and the files of the log. Keeps the old limit after an error.
     pub(super) fn measure_limit(&self, disk: &dyn Disk) {
-        // Twice, because the thread of a snapshot may change the length of its file meanwhile.
-        let free_before = disk.free_bytes();
-        let Ok(Files { segments, snapshots, parts }) = Files::list(disk) else { return };
-        let names = segments.into_iter().map(segment_name).chain(snapshots.into_iter().map(snapshot_name));
-        let used: u64 = names.chain(parts).chain([RESERVE.to_owned()]).filter_map(|name| disk.len(&name).ok()).sum();
-        let volume_bytes = disk.free_bytes().min(free_before).map_or(u64::MAX, |free| used + free);
+        let Some(volume_bytes) = volume_bytes(disk) else { return };
         // Two segments, and a quarter segment in both snapshots for the margin and for errors of the estimate. A large
         // snapshot takes longer, so renewals fill more segments meanwhile.
         let other_bytes = (self.segment_bytes / 2 * 5).max(volume_bytes / 3);
         let limit = volume_bytes.saturating_sub(other_bytes) / 2;
-        // The smallest reserve has space for this much, and for its margin.
-        let limit = limit.max(self.segment_bytes / 16 * 3);
+        let capacity = self.capacity_of(disk, volume_bytes);
+        self.capacity_bytes.store(capacity, Relaxed);
+        // With few data, a compaction is so fast that half segments are enough.
+        let limit = limit.max(self.segment_bytes / 16 * 3).min(capacity - self.margin_bytes(capacity));
         self.limit_bytes.store(limit, Relaxed);
         let old_base = match self.update_base_bytes.load(Relaxed) {
             // The previous process may have used the margin. Otherwise the data could grow with each restart.
@@ -144,6 +161,26 @@ impl DataSize {
         self.update_base_bytes.store(limit.max(old_base.min(self.estimated_bytes())), Relaxed);
     }
 
+    fn capacity_of(&self, disk: &dyn Disk, volume_bytes: u64) -> u64 {
+        let (half_bytes, short_bytes) = (self.segment_bytes / 2, self.segment_bytes / 12);
+        let least_next_bytes = if disk.free_bytes() >= Some(half_bytes) { half_bytes } else { short_bytes };
+        let segments_bytes = self.newest_segment_bytes.load(Relaxed) + disk.len(NEXT).unwrap_or(least_next_bytes);
+        // The rest is for the file system, and for errors of the estimate.
+        let kept_bytes = segments_bytes.max(self.segment_bytes + short_bytes) + self.segment_bytes / 24;
+        volume_bytes.saturating_sub(kept_bytes) / 2
+    }
+
+    /// Fails if the disk has no space for two snapshots of `bytes`.
+    pub(super) fn check_capacity(&self, disk: &dyn Disk, bytes: u64) -> io::Result<()> {
+        let capacity = volume_bytes(disk).map_or(u64::MAX, |volume_bytes| self.capacity_of(disk, volume_bytes));
+        if bytes <= capacity {
+            return Ok(());
+        }
+        let (data_mb, capacity_mb) = (bytes.div_ceil(1 << 20), capacity >> 20);
+        let text = format!("the data take {data_mb} MB, and the disk has space to compact at most {capacity_mb} MB");
+        Err(io::Error::new(io::ErrorKind::StorageFull, text))
+    }
+
     /// By how much updates may exceed the limit, because some of them renew or release locks.
     fn margin_bytes(&self, limit_bytes: u64) -> u64 {
         (limit_bytes / 6).min(self.segment_bytes / 8)
@@ -151,7 +188,7 @@ impl DataSize {
 
     fn update_limit_bytes(&self) -> u64 {
         let base_bytes = self.update_base_bytes.load(Relaxed);
-        base_bytes.saturating_add(self.margin_bytes(base_bytes))
+        base_bytes.saturating_add(self.margin_bytes(base_bytes)).min(self.capacity_bytes.load(Relaxed))
     }
 
     /// Whether the data and `queued_bytes` are within the limit for new data.
@@ -187,6 +224,16 @@ impl DataSize {
         // At the limit, a compaction only makes space for updates.
         let due_bytes =
             if self.has_reached_limit() { self.margin_bytes(self.limit_bytes()) / 4 } else { space_bytes / 2 };
-        self.added_bytes() >= due_bytes || self.has_refused_entry.load(Relaxed)
+        self.added_bytes() >= due_bytes.max(self.segment_bytes / 128) || self.has_refused_entry.load(Relaxed)
     }
+}
+
+/// The free space and the length of all files of the log; `None` after an error.
+fn volume_bytes(disk: &dyn Disk) -> Option<u64> {
+    // Twice, because the thread of a snapshot may change the length of its file meanwhile.
+    let free_before = disk.free_bytes();
+    let Files { segments, snapshots, parts } = Files::list(disk).ok()?;
+    let names = segments.into_iter().map(segment_name).chain(snapshots.into_iter().map(snapshot_name));
+    let used: u64 = names.chain(parts).chain([RESERVE.to_owned()]).filter_map(|name| disk.len(&name).ok()).sum();
+    Some(disk.free_bytes().min(free_before).map_or(u64::MAX, |free| used + free))
 }

@@ -252,10 +252,12 @@ impl DiskFile for File {
     fn allocate(&mut self, len_min: u64) -> io::Result<()> {
         let found = self.metadata()?;
         let len = found.len().max(len_min);
+        // On tmpfs, the time depends on the whole range, even if most of it has its space.
+        let start = if found.blocks() * 512 == found.len().next_multiple_of(4096) { found.len() } else { 0 };
         match len.saturating_sub(found.blocks() * 512) {
             0 if len == found.len() => Ok(()),
             missing if is_known_to_lack(self, missing) => Err(Errno::ENOSPC.into()),
-            _ => match fallocate(&*self, FallocateFlags::empty(), 0, len.cast_signed()) {
+            _ => match fallocate(&*self, FallocateFlags::empty(), start.cast_signed(), (len - start).cast_signed()) {
                 // Such a file system cannot reserve space.
                 Err(Errno::EOPNOTSUPP) => self.set_len(len),
                 filled => Ok(filled?),

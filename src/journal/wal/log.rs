@@ -3,6 +3,7 @@
 
 mod segment;
 
+use super::data_size::DataSize;
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
@@ -136,12 +137,15 @@ impl Log {
     /// for releases after them.
     ///
     /// # Errors
-    /// `error` itself, unless it only [refuses new files](refuses_new_files); or an error of the disk.
+    /// `error` itself, unless it only [refuses new files](refuses_new_files) or says that the directory is gone; or an
+    /// error of the disk.
     pub(super) fn grow_segment(&mut self, bytes: usize, error: io::Error) -> io::Result<()> {
         let segment = &mut self.segment;
         let start = segment.reserved.max(segment.at);
         let end = start.max(segment.at + (bytes + BATCH_HEAD) as u64 + self.segment_bytes / 2);
-        if !refuses_new_files(&error) || self.is_rotating || start > GROWTH_FACTOR_MAX * self.segment_bytes {
+        // Renewals must continue until the engine replaces a deleted log.
+        let can_write = refuses_new_files(&error) || is_gone(&error);
+        if !can_write || self.is_rotating || start > GROWTH_FACTOR_MAX * self.segment_bytes {
             return Err(error);
         }
         // A compaction frees the space of this segment only after the next one has begun.
@@ -317,9 +321,9 @@ impl Log {
         self.prepared.as_ref().map_or(0, |(_, reserved)| *reserved)
     }
 
-    /// The index of the first record of the newest segment.
-    pub(super) fn newest_segment(&self) -> u64 {
-        self.segment.first
+    /// The index of the first record of the newest segment, and the length of that segment.
+    pub(super) fn newest_segment(&self) -> (u64, u64) {
+        (self.segment.first, self.segment.reserved)
     }
 
     /// Whether less than half a segment is left.
@@ -360,12 +364,12 @@ impl Log {
 
     /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full.
     /// On a full disk, takes the space from `reserve`.
-    pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve, snapshot_bytes: u64) {
+    pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve, size: &DataSize) {
         let least_bytes = self.segment_bytes / 16;
         if self.free_bytes() < 2 * least_bytes && self.lacks_second_segment() {
             let create = || create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
             self.prepared = create().or_else(|| {
-                let reserve = reserve.try_lock(&*self.disk, snapshot_bytes)?;
+                let reserve = reserve.try_lock(&*self.disk, size)?;
                 // The file system needs some blocks, too.
                 reserve.free_surplus(least_bytes + least_bytes / 8).then(create)?
             });

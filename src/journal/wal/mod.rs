@@ -285,10 +285,9 @@ impl Wal {
         let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
         shared.set_has_spare_files(!contents.files.snapshots.is_empty());
         let cluster = member.as_ref().map(Member::cluster);
-        restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk, snapshot_bytes));
+        restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk, &shared.data_size));
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
         writer.prepare().map_err(io("the newest segment"))?;
-        writer.measure_disk();
         let (thread, checked, anchor, lock) = (None, snapshot, logged_time.anchor, None);
         // A node of a cluster counts only what is committed.
         let last = cluster.as_ref().map_or(last, |cluster| cluster.revealed().index);

@@ -1,6 +1,7 @@
 //! A file that holds space for the next snapshot. So the log can be compacted, which frees space, even if its segments
 //! or other programs have filled the disk.
 
+use super::data_size::DataSize;
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone};
 use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished};
 use parking_lot::{Mutex, MutexGuard};
@@ -13,8 +14,8 @@ pub(super) const RESERVE: &str = "holdfast.reserve";
 pub(super) struct Reserve {
     segment_bytes: u64,
     is_cluster: bool,
-    /// Whether a snapshot is being written into the file.
-    is_taken: Mutex<bool>,
+    /// While a snapshot is being written into the file: the length that the file had before.
+    taken_bytes: Mutex<Option<u64>>,
 }
 
 /// A [`Reserve`] that no other thread changes.
@@ -23,41 +24,58 @@ pub(super) struct LockedReserve<'a> {
     reserve: &'a Reserve,
     /// The length of the newest snapshot, or the greatest length that the file may have.
     snapshot_bytes: u64,
-    /// The length that the file should have.
+    /// The length that the file should have if the data have not grown since that snapshot.
     wanted_bytes: u64,
-    is_taken: MutexGuard<'a, bool>,
+    /// The length that it should have if each later record has added data.
+    grown_bytes: u64,
+    /// The free space that a file of more than `wanted_bytes` must leave for segments, large entries and `dump.rdb`.
+    left_bytes: u64,
+    taken_bytes: MutexGuard<'a, Option<u64>>,
 }
 
 impl Reserve {
     pub(super) fn new(segment_bytes: u64, is_cluster: bool) -> Self {
-        Self { segment_bytes, is_cluster, is_taken: Mutex::new(false) }
+        Self { segment_bytes, is_cluster, taken_bytes: Mutex::new(None) }
     }
 
-    /// `snapshot_bytes` is the length of the newest snapshot.
-    pub(super) fn lock<'a>(&'a self, disk: &'a dyn Disk, snapshot_bytes: u64) -> LockedReserve<'a> {
-        self.locked(disk, snapshot_bytes, self.is_taken.lock())
+    pub(super) fn lock<'a>(&'a self, disk: &'a dyn Disk, size: &DataSize) -> LockedReserve<'a> {
+        self.locked(disk, size, self.taken_bytes.lock())
     }
 
     /// Like [`Reserve::lock`]; `None` while another thread has the lock.
-    pub(super) fn try_lock<'a>(&'a self, disk: &'a dyn Disk, snapshot_bytes: u64) -> Option<LockedReserve<'a>> {
-        Some(self.locked(disk, snapshot_bytes, self.is_taken.try_lock()?))
+    pub(super) fn try_lock<'a>(&'a self, disk: &'a dyn Disk, size: &DataSize) -> Option<LockedReserve<'a>> {
+        Some(self.locked(disk, size, self.taken_bytes.try_lock()?))
     }
 
-    fn locked<'a>(&'a self, disk: &'a dyn Disk, bytes: u64, is_taken: MutexGuard<'a, bool>) -> LockedReserve<'a> {
+    fn locked<'a>(
+        &'a self,
+        disk: &'a dyn Disk,
+        size: &DataSize,
+        taken_bytes: MutexGuard<'a, Option<u64>>,
+    ) -> LockedReserve<'a> {
         // A node of a cluster leaves space for a snapshot of the leader instead.
         let limit = if self.is_cluster { self.segment_bytes } else { file_size_limit() };
-        let wanted_bytes = (bytes + (bytes / 4).clamp(self.segment_bytes / 10, self.segment_bytes / 4))
-            .max(self.segment_bytes / 4)
-            .min(limit);
-        LockedReserve { disk, reserve: self, snapshot_bytes: bytes.min(limit), wanted_bytes, is_taken }
+        let bytes = size.snapshot_bytes();
+        let surplus_bytes = (bytes / 4).clamp(self.segment_bytes / 10, self.segment_bytes / 4);
+        let growth_bytes = if self.is_cluster { 0 } else { size.growth_reserve_bytes() };
+        let length = |growth_bytes| u64::max(bytes + surplus_bytes + growth_bytes, self.segment_bytes / 4).min(limit);
+        LockedReserve {
+            disk,
+            reserve: self,
+            snapshot_bytes: bytes.min(limit),
+            wanted_bytes: length(0),
+            grown_bytes: length(growth_bytes),
+            left_bytes: size.limit_bytes().saturating_add(self.segment_bytes / 2 * 3),
+            taken_bytes,
+        }
     }
 }
 
 impl LockedReserve<'_> {
-    /// Reserves space for a snapshot a little larger than the last, or only the minimum if the disk has no space for
-    /// the last. Never frees space. Ignores errors, because the next call tries again.
+    /// Reserves space for the next snapshot, or only the minimum if the disk has no space for one like the last.
+    /// Never frees space. Ignores errors, because the next call tries again.
     pub(super) fn restore(&self) {
-        if *self.is_taken {
+        if self.is_taken() {
             return;
         }
         let (disk, segment_bytes) = (self.disk, self.reserve.segment_bytes);
@@ -74,6 +92,7 @@ impl LockedReserve<'_> {
             // A single server can take a short second segment from the reserve. The file system needs some blocks, too.
             most = self.wanted_bytes.min(available.saturating_sub(segment_bytes / 128));
         }
+        let most = most.max(self.grown_bytes.min(available.saturating_sub(self.left_bytes)));
         let allocate = |bytes: u64| match reserved {
             // After an error, the file may hold all the space that was left.
             Some(old) => disk.open(RESERVE)?.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
@@ -88,7 +107,7 @@ impl LockedReserve<'_> {
 
     /// Whether a snapshot is being written into the file.
     pub(super) fn is_taken(&self) -> bool {
-        *self.is_taken
+        self.taken_bytes.is_some()
     }
 
     /// Frees `bytes` of the reserve if the rest has space for a snapshot like the last. Returns whether it did.
@@ -122,17 +141,17 @@ impl LockedReserve<'_> {
             .open(RESERVE)
             .and_then(|file| rename_on_full_disk(disk, RESERVE, part, self.reserve.segment_bytes).map(|()| file));
         let file = renamed.or_else(|_| disk.create(part, 0))?;
-        *self.is_taken = true;
+        *self.taken_bytes = Some(disk.len(part).unwrap_or(0));
         Ok(file)
     }
 
     /// Must be called when the snapshot has ended. An `unfinished` file becomes the reserve again, so that no other
     /// program gets its space.
     pub(super) fn give_back(&mut self, unfinished: Option<&str>) {
-        *self.is_taken = false;
+        let kept_bytes = self.taken_bytes.take().unwrap_or(0).clamp(self.wanted_bytes, self.grown_bytes);
         let (disk, Some(part)) = (self.disk, unfinished) else { return };
         let Ok(len) = disk.len(part) else { return };
-        let fits = len <= self.wanted_bytes || disk.truncate(part, self.wanted_bytes).is_ok();
+        let fits = len <= kept_bytes || disk.truncate(part, kept_bytes).is_ok();
         if !fits || len < disk.len(RESERVE).unwrap_or(0) || disk.rename(part, RESERVE).is_err() {
             // The file is still open, so its removal alone would free no space. After an error, the next snapshot or
             // the next start removes it.

@@ -62,6 +62,8 @@ pub(super) struct Shared {
     pub(super) reserve: Reserve,
     /// Whether a restart would use the records. Until it would, no reply waits for them, and no write is refused.
     counts: AtomicBool,
+    /// See [`WalOptions::replaces_deleted`].
+    pub(super) replaces_deleted: bool,
     syncs: AtomicU64,
     sync_us: AtomicU64,
 }
@@ -121,6 +123,7 @@ impl Shared {
             data_size: DataSize::new(options.segment_bytes, log_bytes),
             reserve: Reserve::new(options.segment_bytes, is_cluster),
             counts: AtomicBool::new(!options.other_data),
+            replaces_deleted: options.replaces_deleted,
             syncs: AtomicU64::new(0),
             sync_us: AtomicU64::new(0),
         }

@@ -135,7 +135,7 @@ impl SnapshotWriter {
     }
 
     fn lock_reserve(&self) -> LockedReserve<'_> {
-        self.shared.reserve.lock(&*self.disk, self.shared.data_size.snapshot_bytes())
+        self.shared.reserve.lock(&*self.disk, &self.shared.data_size)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -215,6 +215,10 @@ impl Snapshot for SnapshotWriter {
         }
         // Else a crash could leave a log that ends before the snapshot: the one before it would be of no use.
         self.shared.wait_until_durable(Position { term: self.term, index: self.index })?;
+        if !self.shared.counts() && !self.shared.replaces_deleted {
+            // The server can continue without a log. With one that it cannot compact, it would soon refuse renewals.
+            self.shared.data_size.check_capacity(&*self.disk, self.written)?;
+        }
         self.publish(|_| ())
     }
 }
@@ -299,6 +303,9 @@ impl Drop for SnapshotWriter {
                 self.shared.set_has_spare_files(true);
             }
             restore_reserve(&*self.disk, &self.shared, &reserve);
+            if self.finished {
+                self.shared.data_size.measure_limit(&*self.disk);
+            }
         }
         self.shared.end_snapshot();
     }

@@ -49,6 +49,8 @@ pub(super) struct Writer {
     last_check_us: i64,
     /// Whether the data had reached their limit at the last measurement of the disk.
     is_at_limit: bool,
+    /// The estimated size of the data when the writer last adapted the reserve to it.
+    data_bytes: u64,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
@@ -87,7 +89,8 @@ pub(crate) enum Task {
 impl Writer {
     pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, member: Option<Member>) -> Self {
         let (synced_us, last_full_us, last_loss_us) = (clock.now_us(), i64::MIN, i64::MIN);
-        Self {
+        shared.data_size.set_newest_segment(log.newest_segment());
+        let mut writer = Self {
             shared,
             log,
             clock,
@@ -96,11 +99,14 @@ impl Writer {
             last_loss_us,
             last_check_us: synced_us,
             is_at_limit: false,
+            data_bytes: u64::MAX,
             batch: vec![0; BATCH_HEAD],
             unwritten: 0,
             has_begun_batch: false,
             member,
-        }
+        };
+        writer.measure_disk();
+        writer
     }
 
     #[cfg(test)]
@@ -262,8 +268,8 @@ impl Writer {
     }
 
     fn check(&mut self) -> io::Result<()> {
-        self.measure_disk();
         if self.member.is_some() {
+            self.measure_disk();
             self.last_check_us = self.clock.now_us();
             return Member::fail_if_deleted(self.log.deleted_file());
         }
@@ -271,29 +277,32 @@ impl Writer {
             self.shared.admit_large_entries();
         }
         let deleted_file = self.log.deleted_file().filter(|_| self.shared.counts());
-        if deleted_file.is_none() && self.has_compacted_small_disk() {
-            self.log.prepare_second_segment();
+        if deleted_file.is_none() {
+            self.enlarge_reserve();
+            if self.has_compacted_small_disk() {
+                self.log.prepare_second_segment();
+            }
         }
+        self.measure_disk();
         self.shared.set_deleted_file(deleted_file);
         Ok(())
     }
 
     /// On a small disk a compaction removes all old segments, which the log could otherwise free later.
     fn has_compacted_small_disk(&self) -> bool {
-        let snapshot_bytes = self.shared.data_size.snapshot_bytes();
-        let reserve = self.shared.reserve.try_lock(self.log.disk(), snapshot_bytes);
-        snapshot_bytes > 0 && reserve.is_some_and(|reserve| reserve.is_disk_small())
+        self.shared.data_size.snapshot_bytes() > 0
+            && self.try_lock_reserve().is_some_and(|reserve| reserve.is_disk_small())
     }
 
     /// Updates the limit for the size of the data, and logs when the data reach it.
-    pub(super) fn measure_disk(&mut self) {
+    fn measure_disk(&mut self) {
         // Before its first snapshot, a new log does not know the size of the data.
         if !self.shared.counts() {
             return;
         }
         let (disk, size) = (self.log.disk(), &self.shared.data_size);
         // Otherwise the thread of a snapshot could create the reserve during the measurement.
-        let Some(_reserve) = self.shared.reserve.try_lock(disk, size.snapshot_bytes()) else { return };
+        let Some(_reserve) = self.shared.reserve.try_lock(disk, size) else { return };
         size.measure_limit(disk);
         let was_at_limit = std::mem::replace(&mut self.is_at_limit, size.has_reached_limit());
         match (was_at_limit, self.is_at_limit) {
@@ -351,8 +360,7 @@ impl Writer {
     }
 
     /// Writes or discards the batch. If a full disk allows neither, the batch waits, and new writes are refused
-    /// meanwhile. The same applies if the directory was deleted, until the engine begins a new log. The log fails
-    /// instead if records of the batch are committed, as they are while it is being started.
+    /// meanwhile. The log fails instead if records of the batch are committed, as they are while it is being started.
     fn write(&mut self, sync: bool) -> io::Result<()> {
         if self.discard_if_too_large()? {
             return Ok(());
@@ -428,7 +436,7 @@ impl Writer {
             self.last_full_us = self.clock.now_us();
             self.shared.refuse_writes(super::NO_SPACE.to_owned(), 0);
             // Without the reserve, the next attempt would begin no segment.
-            self.try_restore_reserve();
+            self.try_lock_reserve().inspect(LockedReserve::restore);
         }
         self.report_progress();
         self.end_batch()
@@ -475,6 +483,7 @@ impl Writer {
     /// fail.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
         self.shared.data_size.set_newest_segment(self.log.newest_segment());
+        self.enlarge_reserve();
         let refuses = self.shared.refuses_writes();
         if !refuses && !self.log.runs_low() {
             return Ok(());
@@ -483,13 +492,13 @@ impl Writer {
             self.shared.set_free(self.free_bytes());
             return Ok(());
         }
-        self.last_full_us = self.clock.now_us();
+        // The log also refuses writes while the disk is only slow.
+        let was_full = std::mem::replace(&mut self.last_full_us, self.clock.now_us()) != i64::MIN;
         // The disk may have freed the space of old files only after the last compaction. If a compaction is freeing
         // space now, the reserve gets that space first.
         let (shared, disk) = (Arc::clone(&self.shared), self.log.shared_disk());
-        let reserve =
-            shared.reserve.try_lock(&*disk, shared.data_size.snapshot_bytes()).inspect(LockedReserve::restore);
-        if reserve.is_none() && refuses {
+        let reserve = shared.reserve.try_lock(&*disk, &shared.data_size).inspect(LockedReserve::restore);
+        if reserve.is_none() && refuses && was_full {
             self.shared.set_free(self.free_bytes());
             return Ok(());
         }
@@ -509,7 +518,7 @@ impl Writer {
                 }
             }
             Err(error) if self.member.is_none() && lacks_space(&error) => {
-                self.log.prepare_short_segment(&self.shared.reserve, self.shared.data_size.snapshot_bytes());
+                self.log.prepare_short_segment(&self.shared.reserve, &self.shared.data_size);
                 Err(error)
             }
             prepared => prepared,
@@ -517,6 +526,8 @@ impl Writer {
         match prepared {
             Ok(()) => {
                 self.last_full_us = i64::MIN;
+                // The new segment may have taken space that the limit for data has counted on.
+                self.measure_disk();
                 self.shared.admit_writes();
             }
             Err(error) => self.shared.refuse_writes(error_text(&error), self.free_bytes()),
@@ -539,10 +550,20 @@ impl Writer {
             && !self.log.lacks_second_segment()
     }
 
-    /// Does nothing if the thread of a snapshot is using the reserve.
-    fn try_restore_reserve(&self) {
-        let reserve = self.shared.reserve.try_lock(self.log.disk(), self.shared.data_size.snapshot_bytes());
-        reserve.iter().for_each(LockedReserve::restore);
+    /// On a single server, adapts the reserve to data that have grown.
+    fn enlarge_reserve(&mut self) {
+        let bytes = self.shared.data_size.estimated_bytes();
+        let is_due = self.member.is_none() && bytes.abs_diff(self.data_bytes) >= self.shared.segment_bytes() / 32;
+        if is_due && self.try_lock_reserve().inspect(LockedReserve::restore).is_some() {
+            self.data_bytes = bytes;
+            // If another program has filled the disk, the data must not outgrow the reserve before the next check.
+            self.measure_disk();
+        }
+    }
+
+    /// `None` while the thread of a snapshot changes the reserve.
+    fn try_lock_reserve(&self) -> Option<LockedReserve<'_>> {
+        self.shared.reserve.try_lock(self.log.disk(), &self.shared.data_size)
     }
 
     /// Bytes that the log can take without more space on the disk; 0 if an entry waits for that.

@@ -220,3 +220,15 @@ fn log_with_other_data_uses_the_space_of_the_prepared_file() {
     let options = WalOptions { other_data: true, segment_bytes: LARGE, ..options() };
     super::take_small_snapshot(&mut Wal::on_disk(Arc::new(disk), &options, 1, None).expect("there is space"));
 }
+
+#[test]
+fn renewals_continue_after_a_large_write_to_a_deleted_directory() {
+    let dir = crate::transcript::Scratch::new();
+    let path = dir.path().join("log");
+    let mut wal = Wal::open(&path, &options(), 0).expect("a directory");
+    std::fs::remove_dir_all(&path).expect("a directory");
+    wal.append(&full_disk::entry_of(2 * SEGMENT));
+    assert!(wal.wait_until_durable());
+    wal.shared.wait_until_idle();
+    assert_eq!(wal.check_space(crate::journal::WriteClass::Release), Ok(()));
+}

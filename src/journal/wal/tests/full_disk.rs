@@ -35,6 +35,7 @@ fn write_while_room(wal: &mut Wal, from: u64, class: WriteClass) -> u64 {
 }
 
 pub(super) fn wait_for_room(wal: &Wal) {
+    wal.check_files();
     wait_until(|| wal.check_space(WriteClass::Growth).is_ok());
 }
 
@@ -450,6 +451,17 @@ fn locks_are_renewed_and_released_while_the_disk_is_slow() {
         }
         assert_eq!(wal.check_space(WriteClass::Growth), Ok(()));
     }
+}
+
+#[test]
+fn slow_disk_does_not_count_as_full_while_a_compaction_removes_files() {
+    let disk = Simulated::default();
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)), None);
+    let (mut wal, mut writer) = opened.expect("an empty directory");
+    wal.append(&entry_of(QUEUED_BYTES_MAX as u64));
+    let _reserve = wal.shared.reserve.lock(&disk, &wal.shared.data_size);
+    writer.prepare().expect("a sound disk");
+    assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod background_sync;
 mod changed_files;
 mod full_disk;
+mod random_volumes;
 mod refused_files;
 mod reserve;
 

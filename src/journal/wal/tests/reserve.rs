@@ -135,12 +135,13 @@ fn reserve_stays_if_it_cannot_be_enlarged() {
     let wal = open_large(&disk).expect("an empty directory");
     wal.shared.wait_until_idle();
     let reserve = disk.open(RESERVE).expect("a file");
+    wal.shared.data_size.set_snapshot(0, 2 * LARGE, Default::default());
     // As with a quota, the disk reports no limit.
     disk.full_after(Some(0));
-    wal.shared.reserve.lock(&disk, 2 * LARGE).restore();
+    wal.shared.reserve.lock(&disk, &wal.shared.data_size).restore();
     assert!(disk.has(RESERVE, &*reserve).expect("a directory"));
     disk.full_after(None);
-    wal.shared.reserve.lock(&disk, 2 * LARGE).restore();
+    wal.shared.reserve.lock(&disk, &wal.shared.data_size).restore();
     assert!(disk.file_len(RESERVE) as u64 > 2 * LARGE);
 }
 
@@ -148,7 +149,7 @@ fn reserve_stays_if_it_cannot_be_enlarged() {
 fn updates_continue_if_another_program_lowers_the_limit_below_the_records() {
     let disk = Simulated::default();
     let mut wal = open_large(&disk).expect("an empty directory");
-    wal.append(&entry_of(2 * LARGE));
+    wal.append(&entry_of(LARGE / 3));
     wal.wait_until_durable();
     wal.shared.wait_until_idle();
     disk.set_capacity(Some(disk.used()));
@@ -245,7 +246,7 @@ fn third_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
     wal.shared.wait_until_idle();
     let shared = Arc::clone(&wal.shared);
     // As the thread of a snapshot does before it restores the reserve.
-    let reserve = shared.reserve.lock(&disk, 0);
+    let reserve = shared.reserve.lock(&disk, &shared.data_size);
     disk.remove(RESERVE).expect("a file");
     while !shared.refuses_writes() {
         wal.append(&entry_of(LARGE / 32));
@@ -253,7 +254,7 @@ fn third_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
         shared.wait_until_idle();
     }
     reserve.restore();
-    assert_eq!(disk.file_len(RESERVE) as u64, LARGE / 4);
+    assert!(disk.file_len(RESERVE) as u64 >= LARGE / 4);
 }
 
 #[test]
@@ -263,4 +264,24 @@ fn reserve_keeps_its_size_on_a_full_disk_with_one_segment() {
     write_snapshot(&mut wal, LARGE / 2).expect("there is space");
     disk.set_capacity(Some(disk.used()));
     write_and_compact(&mut wal, WriteClass::Release, LARGE / 2);
+}
+
+#[test]
+fn reserve_for_grown_data_leaves_space_for_a_large_entry() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(5 * LARGE as usize));
+    let mut wal = open_large(&disk).expect("an empty directory");
+    for _ in 0..20 {
+        wal.append(&entry_of(LARGE / 32));
+        wal.wait_until_durable();
+        wal.shared.wait_until_idle();
+        assert_eq!(wal.check_size(LARGE as usize / 3), Ok(()));
+    }
+}
+
+#[test]
+fn idle_log_on_a_tiny_disk_wants_no_compaction() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(LARGE as usize + 8192));
+    assert!(!open_large(&disk).expect("an empty directory").status().expect("a log").wants_snapshot);
 }

@@ -1,0 +1,120 @@
+//! Random writes on volumes of random sizes, with restarts, and with another program that fills the disk once. The log
+//! must admit a renewal at any time.
+
+use super::full_disk::{LARGE, entry_of};
+use super::options;
+use crate::journal::wal::simulated::Simulated;
+use crate::journal::wal::writer::{Next, Task, Writer};
+use crate::journal::wal::{Wal, WalOptions};
+use crate::journal::{Journal, WriteClass};
+use crate::time::{Clock, LoggedTime, Machine, Millis};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use std::sync::Arc;
+
+/// What a megabyte is for a log with the usual segments.
+const MB: u64 = LARGE / 32;
+const WRITE_BYTES: u64 = MB / 8;
+
+/// A log, and what the engine does with it.
+struct Server {
+    wal: Wal,
+    writer: Writer,
+    machine: Machine,
+    data_bytes: u64,
+}
+
+impl Server {
+    fn start(disk: &Simulated, data_bytes: u64) -> Self {
+        let (options, machine) = (WalOptions { segment_bytes: LARGE, ..options() }, Machine::manual(Millis(0)));
+        let clock = Clock::resume(machine.clone(), LoggedTime::default());
+        let (mut wal, writer) = Wal::without_thread(Arc::new(disk.clone()), &options, 0, clock, None).expect("a log");
+        let status = wal.status().expect("a log");
+        wal.count_unlogged(data_bytes.saturating_sub(status.snapshot_bytes + status.log_bytes) as usize);
+        let mut server = Self { wal, writer, machine, data_bytes };
+        server.writer.perform(Task::Check);
+        server
+    }
+
+    fn write(&mut self, bytes: u64) {
+        let mut entry = entry_of(0);
+        entry.effects.clear();
+        entry.effects.push(0, &[&vec![7; bytes as usize]]);
+        self.wal.append(&entry);
+        self.wal.shared.flush();
+        self.machine.advance_us(50_000);
+        while let Next::Perform(task) = self.writer.next() {
+            assert!(self.writer.perform(task));
+        }
+    }
+
+    /// Adds data if the log admits them.
+    fn add(&mut self, class: WriteClass, bytes: u64, unlogged_bytes: u64) {
+        let is_admitted = self.wal.check_space(class).is_ok()
+            && self.wal.check_growth((bytes + unlogged_bytes) as usize).is_ok()
+            && (bytes < MB || self.wal.check_size(bytes as usize).is_ok());
+        if is_admitted {
+            self.data_bytes += bytes + unlogged_bytes;
+            self.wal.count_unlogged(unlogged_bytes as usize);
+            self.write(bytes);
+        }
+    }
+
+    fn compact_if_due(&mut self) -> std::io::Result<()> {
+        let status = self.wal.status().expect("a log");
+        let is_due = status.wants_snapshot || status.log_bytes >= status.snapshot_bytes.max(64 * MB);
+        if is_due { self.compact() } else { Ok(()) }
+    }
+
+    fn compact(&mut self) -> std::io::Result<()> {
+        let mut snapshot = self.wal.begin_snapshot().expect("none is running");
+        snapshot.push(&entry_of(self.data_bytes))?;
+        self.write(WRITE_BYTES);
+        snapshot.finish()
+    }
+}
+
+fn run(seed: u64) {
+    let (mut random, disk) = (SmallRng::seed_from_u64(seed), Simulated::default());
+    let volume_mb = 64 + random.random_range(0..=1000) / random.random_range(1..=5);
+    // The manifest has 8 kB, whatever the size of a segment is.
+    disk.set_capacity(Some((volume_mb * MB) as usize + 8192));
+    let (fill_step, growth_chance) = (random.random_range(0..600), random.random_range(0.0..1.0));
+    let class = [WriteClass::Growth, WriteClass::Update][random.random_range(0..2)];
+    let unlogged_bytes = [0, 0, WRITE_BYTES, 8 * WRITE_BYTES][random.random_range(0..4)];
+    let mut server = Server::start(&disk, 0);
+    for step in 0..fill_step + 800 {
+        if step == fill_step {
+            // On a smaller volume, the reserve has no space for data that are newer than the snapshot.
+            let is_small = volume_mb * MB < 250 * MB + 6 * server.data_bytes;
+            if is_small {
+                server.compact().expect("the disk has space");
+            }
+            disk.set_capacity(Some(disk.used() + random.random_range(0..=1) * random.random_range(0..LARGE as usize)));
+            if is_small {
+                server.writer.perform(Task::Check);
+            }
+        }
+        match random.random_range(0..1000) {
+            0..2 => server = Server::start(&disk, server.data_bytes),
+            2..4 => {
+                // The reserve has no space for a large write that comes before the next check.
+                server.writer.perform(Task::Check);
+                server.add(class, random.random_range(MB..60 * MB), 0);
+            }
+            4..50 => assert!(server.writer.perform(Task::Check)),
+            _ if random.random_bool(growth_chance) => server.add(class, WRITE_BYTES, unlogged_bytes),
+            _ => {}
+        }
+        let place = format!("seed {seed}, step {step}, {volume_mb} MB, filled at step {fill_step}");
+        assert!(server.wal.check_space(WriteClass::Release).is_ok() && !server.wal.is_lost(), "{place}");
+        server.write(WRITE_BYTES);
+        server.compact_if_due().expect(&place);
+    }
+}
+
+#[test]
+fn renewals_continue_on_random_volumes() {
+    // The last two seeds have found rare defects.
+    (0..80).chain([970, 1067]).for_each(run);
+}
