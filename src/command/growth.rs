@@ -38,10 +38,10 @@ pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResu
 
 /// The approximate size of all keys in a snapshot. O(number of keys and elements).
 pub fn data_bytes(state: &State) -> usize {
-    state.sum(|key, value, attributes| {
+    state.sum_over_keys(|key, value, attribute_count| {
         // The effect for a token is about as long as that for a deadline.
         let attribute_bytes = Effects::bytes_of(&[b"PEXPIREAT", key, &[0; 13]]);
-        Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value) + attributes * attribute_bytes
+        Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value) + attribute_count * attribute_bytes
     })
 }
 

@@ -313,7 +313,8 @@ impl Engine {
         }
         // An earlier command of the transaction may have deleted the key that this one was admitted for.
         if self.is_data_margin_used_up() && self.adds_data(db, row, argv) {
-            let noted = self.note_growing_script(Sha::of(b"EXEC"), row, argv);
+            let first_write = self.describe_first_write(Sha::of(b"EXEC"), db, row, argv);
+            let noted = self.note_growing_script(first_write, argv);
             noted.or_else(|full| self.allow_lock_deadline(db, row, argv, full.into()))?;
         }
         let checked = self.check_entry_limits(row.spec.flags, self.counted_entry_bytes(row, argv));

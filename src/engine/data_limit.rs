@@ -25,10 +25,17 @@ pub(super) const EXPIRE_COMMANDS: [&str; 4] = ["expire", "pexpire", "expireat", 
 /// write.
 #[derive(Debug, Default)]
 pub(super) struct GrowingScripts {
-    /// By the SHA-1 of the script or of the function's name, and the command of its first write. One script may both
-    /// take and renew a lock, but it then begins with different commands.
-    added_bytes: HashMap<(Sha, usize), usize>,
+    added_bytes: HashMap<FirstWrite, usize>,
     total_bytes: usize,
+}
+
+/// How a run of a script begins. One script may both add data and renew a lock, but these runs begin differently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct FirstWrite {
+    /// The SHA-1 of the script or of the function's name.
+    script: Sha,
+    command: usize,
+    key_has_deadline: bool,
 }
 
 impl Engine {
@@ -72,10 +79,16 @@ impl Engine {
         }
     }
 
+    pub(super) fn describe_first_write(&mut self, script: Sha, db: usize, row: &Row, argv: Argv<'_>) -> FirstWrite {
+        let mut database = self.replica.db_handle(db);
+        let has_deadline = |key: &&[u8]| database.peek(key).is_some() && database.deadline(key) != Some(None);
+        FirstWrite { script, command: row.id, key_has_deadline: argv.get(1).is_some_and(has_deadline) }
+    }
+
     /// Must be called before the first write of a script at the limit.
     #[cold]
-    pub(super) fn refuse_growing_script(&self, script: Sha, first_write: &Row) -> Result<(), Full> {
-        let is_growing = self.local.compactions.growing_scripts.added_bytes.contains_key(&(script, first_write.id));
+    pub(super) fn refuse_growing_script(&self, first_write: FirstWrite) -> Result<(), Full> {
+        let is_growing = self.local.compactions.growing_scripts.added_bytes.contains_key(&first_write);
         if is_growing { Err(Full::no_space()) } else { Ok(()) }
     }
 
@@ -84,7 +97,7 @@ impl Engine {
     /// # Errors
     /// Scripts have added too much in this way: a loop has no limit, and a client can send a new text each time.
     #[cold]
-    pub(super) fn note_growing_script(&mut self, script: Sha, first_write: &Row, argv: Argv<'_>) -> Result<(), Full> {
+    pub(super) fn note_growing_script(&mut self, first_write: FirstWrite, argv: Argv<'_>) -> Result<(), Full> {
         const TOTAL_BYTES_MAX: usize = 256 << 10;
         /// Scripts that add less than this have twice the total, so that a loop does not make them fail.
         const SMALL_BYTES: usize = 4096;
@@ -93,7 +106,7 @@ impl Engine {
         if added_bytes.len() == SCRIPTS_MAX {
             return Err(Full::no_space());
         }
-        let (script_bytes, bytes) = (added_bytes.entry((script, first_write.id)).or_default(), request_bytes(argv));
+        let (script_bytes, bytes) = (added_bytes.entry(first_write).or_default(), request_bytes(argv));
         *script_bytes += bytes;
         let limit = if *script_bytes < SMALL_BYTES { 2 * TOTAL_BYTES_MAX } else { TOTAL_BYTES_MAX };
         if *total_bytes + bytes > limit {

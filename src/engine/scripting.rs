@@ -5,6 +5,7 @@
 
 use super::call::JOURNAL_LOST;
 use super::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
+use super::data_limit::FirstWrite;
 use super::error_recorder::ErrorRecorder;
 use super::function_stats::RunningFunction;
 use super::functions::LoadingHost;
@@ -411,7 +412,7 @@ struct ScriptHost<'a> {
     /// If the data must not grow: the SHA-1 of the script or of the function's name.
     sha_at_limit: Option<Sha>,
     /// Set only if the data must not grow.
-    first_write: Option<&'static Row>,
+    first_write: Option<FirstWrite>,
     /// The script has called a write command, so it cannot be killed any more.
     wrote: bool,
     /// The script has run longer than `busy-reply-threshold`: the busy handler replies to other clients.
@@ -476,12 +477,13 @@ impl ScriptHost<'_> {
     /// Checks a write while the data must not grow.
     #[cold]
     fn check_growth(&mut self, sha: Sha, row: &'static Row, argv: Argv<'_>) -> Result<(), CommandError> {
-        let first_write = *self.first_write.get_or_insert(row);
+        let first_write =
+            *self.first_write.get_or_insert_with(|| self.engine.describe_first_write(sha, self.client.db, row, argv));
         if !self.wrote {
-            self.engine.refuse_growing_script(sha, first_write)?;
+            self.engine.refuse_growing_script(first_write)?;
         }
         if self.engine.adds_data(self.client.db, row, argv) {
-            let noted = self.engine.note_growing_script(sha, first_write, argv);
+            let noted = self.engine.note_growing_script(first_write, argv);
             noted.or_else(|full| self.engine.allow_lock_deadline(self.client.db, row, argv, full.into()))?;
         }
         Ok(())

@@ -245,7 +245,7 @@ impl Recorder {
         if recording != self.is_recording() {
             self.positions = recording.then(Positions::new);
             self.effects.clear();
-            (self.expiries, self.unlogged_bytes) = (0, 0);
+            (self.expiries, self.unlogged_bytes, self.has_removed_deadline) = (0, 0, false);
         }
     }
 

@@ -176,7 +176,7 @@ impl State {
 
     /// The sum of `measure` over all keys. Its arguments are the key, the value, and how many of deadline and token the
     /// key has. Reads the memory in order, so it is much faster than [`State::all`].
-    pub fn sum(&self, measure: impl Fn(&[u8], &Value, usize) -> usize) -> usize {
+    pub fn sum_over_keys(&self, measure: impl Fn(&[u8], &Value, usize) -> usize) -> usize {
         let items = self.dbs.iter().flat_map(|db| db.items.iter().map(|(handle, item)| (item, db.tokens.get(handle))));
         let sizes = items.map(|(item, token)| {
             measure(item.key.as_bytes(), &item.value, usize::from(item.has_deadline()) + usize::from(token.is_some()))
