@@ -372,7 +372,6 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     assert_eq!(client.ask("MSET count 0 other token third token"), "+OK");
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     assert_eq!(client.ask("HSET hash owner 2"), ":1");
-    assert_eq!(client.ask("PEXPIRE hash 600000"), ":1");
     assert_eq!(client.ask("ZADD leases 1 a 1 b"), ":2");
     let token = client.ask("LOCK queued owner PX 600000");
     assert!(token.starts_with(':'), "{token}");
@@ -397,7 +396,7 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     assert_eq!(client.ask(acquire), ":1");
     let set_and_expire =
         "EVAL \"redis.call('set', KEYS[1], 'token', 'xx') return redis.call('expire', KEYS[1], 600)\" 1";
-    for key in ["lock", "lock", "other"] {
+    for key in ["lock", "other", "lock"] {
         assert_eq!(client.ask(&format!("{set_and_expire} {key}")), ":1");
     }
     assert!(client.ask(&format!("{set_and_expire} third")).starts_with(FULL));
@@ -491,4 +490,13 @@ fn log_is_not_turned_on_if_the_disk_could_not_compact_the_data() {
     assert!(client.ask("CONFIG SET appendonly yes").starts_with("-ERR Unable to turn on AOF"));
     assert_eq!(client.ask("SET large small"), "+OK");
     assert_eq!(client.ask("CONFIG SET appendonly yes"), "+OK");
+}
+
+#[test]
+fn reserve_has_no_hole_on_a_file_system_without_fallocate() {
+    let Some(disk) = SmallDisk::in_file("mkfs.ext3 -q", 410) else { return };
+    let server = disk.start();
+    assert_eq!(server.connect().ask("PING"), "+PONG");
+    let reserve = disk.0.path().join("appendonlydir/holdfast.reserve").metadata().expect("a file");
+    assert!(reserve.len() > 8 << 20 && reserve.blocks() * 512 >= reserve.len(), "{reserve:?}");
 }

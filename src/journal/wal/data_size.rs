@@ -20,6 +20,7 @@ pub(super) struct Totals {
 /// The sizes of the newest snapshot and of the records after it, and the limit for their sum.
 pub(super) struct DataSize {
     segment_bytes: u64,
+    is_cluster: bool,
     /// Grows with each record, and does not begin again after a snapshot.
     logged_bytes: AtomicU64,
     /// The value of `logged_bytes` when the newest snapshot began.
@@ -39,7 +40,7 @@ pub(super) struct DataSize {
     /// program has taken so much space that `limit_bytes` has fallen below the size of the data. `u64::MAX` before the
     /// first measurement.
     update_base_bytes: AtomicU64,
-    /// The size at which two snapshots and the present segments fill the volume. No limit exceeds it.
+    /// The size at which two snapshots and the present segments fill the volume. Not even updates may exceed it.
     capacity_bytes: AtomicU64,
     /// Whether a large entry was refused only because of the records since the newest snapshot.
     has_refused_entry: AtomicBool,
@@ -47,9 +48,10 @@ pub(super) struct DataSize {
 
 impl DataSize {
     /// There is no limit until [`DataSize::measure_limit`] is called.
-    pub(super) fn new(segment_bytes: u64, log_bytes: u64) -> Self {
+    pub(super) fn new(segment_bytes: u64, is_cluster: bool, log_bytes: u64) -> Self {
         Self {
             segment_bytes,
+            is_cluster,
             logged_bytes: AtomicU64::new(log_bytes),
             logged_bytes_at_snapshot: AtomicU64::new(0),
             unlogged_bytes: AtomicU64::new(0),
@@ -148,7 +150,8 @@ impl DataSize {
         // snapshot takes longer, so renewals fill more segments meanwhile.
         let other_bytes = (self.segment_bytes / 2 * 5).max(volume_bytes / 3);
         let limit = volume_bytes.saturating_sub(other_bytes) / 2;
-        let capacity = self.capacity_of(disk, volume_bytes);
+        // The reserve of a node is too small for its data, so updates would have no margin on a full disk.
+        let capacity = if self.is_cluster { u64::MAX } else { self.capacity_of(disk, volume_bytes) };
         self.capacity_bytes.store(capacity, Relaxed);
         // With few data, a compaction is so fast that half segments are enough.
         let limit = limit.max(self.segment_bytes / 16 * 3).min(capacity - self.margin_bytes(capacity));
@@ -177,7 +180,8 @@ impl DataSize {
             return Ok(());
         }
         let (data_mb, capacity_mb) = (bytes.div_ceil(1 << 20), capacity >> 20);
-        let text = format!("the data take {data_mb} MB, and the disk has space to compact at most {capacity_mb} MB");
+        let text =
+            format!("the data take {data_mb} MB, but the disk has space only for two snapshots of {capacity_mb} MB");
         Err(io::Error::new(io::ErrorKind::StorageFull, text))
     }
 
@@ -228,12 +232,18 @@ impl DataSize {
     }
 }
 
-/// The free space and the length of all files of the log; `None` after an error.
+/// The free space plus the length of all files of the log. `None` after an error, or if another thread has created or
+/// renamed a file meanwhile.
 fn volume_bytes(disk: &dyn Disk) -> Option<u64> {
+    let list = || {
+        let Files { segments, snapshots, parts } = Files::list(disk).ok()?;
+        let names = segments.into_iter().map(segment_name).chain(snapshots.into_iter().map(snapshot_name));
+        Some(names.chain(parts).chain([RESERVE.to_owned()]).collect::<Vec<_>>())
+    };
+    let names = list()?;
     // Twice, because the thread of a snapshot may change the length of its file meanwhile.
     let free_before = disk.free_bytes();
-    let Files { segments, snapshots, parts } = Files::list(disk).ok()?;
-    let names = segments.into_iter().map(segment_name).chain(snapshots.into_iter().map(snapshot_name));
-    let used: u64 = names.chain(parts).chain([RESERVE.to_owned()]).filter_map(|name| disk.len(&name).ok()).sum();
-    Some(disk.free_bytes().min(free_before).map_or(u64::MAX, |free| used + free))
+    let used: u64 = names.iter().filter_map(|name| disk.len(name).ok()).sum();
+    let bytes = disk.free_bytes().min(free_before).map_or(u64::MAX, |free| used + free);
+    (list()? == names).then_some(bytes)
 }

@@ -143,7 +143,7 @@ impl Log {
         let segment = &mut self.segment;
         let start = segment.reserved.max(segment.at);
         let end = start.max(segment.at + (bytes + BATCH_HEAD) as u64 + self.segment_bytes / 2);
-        // Renewals must continue until the engine replaces a deleted log.
+        // In a deleted log, a waiting batch would block renewals until the engine notices the deletion.
         let can_write = refuses_new_files(&error) || is_gone(&error);
         if !can_write || self.is_rotating || start > GROWTH_FACTOR_MAX * self.segment_bytes {
             return Err(error);

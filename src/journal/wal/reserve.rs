@@ -6,6 +6,7 @@ use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone};
 use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished};
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 pub(super) const RESERVE: &str = "holdfast.reserve";
 
@@ -14,6 +15,8 @@ pub(super) const RESERVE: &str = "holdfast.reserve";
 pub(super) struct Reserve {
     segment_bytes: u64,
     is_cluster: bool,
+    /// Whether the file grows with the records since the newest snapshot.
+    grows: AtomicBool,
     /// While a snapshot is being written into the file: the length that the file had before.
     taken_bytes: Mutex<Option<u64>>,
 }
@@ -29,13 +32,13 @@ pub(super) struct LockedReserve<'a> {
     /// The length that it should have if each later record has added data.
     grown_bytes: u64,
     /// The free space that a file of more than `wanted_bytes` must leave for segments, large entries and `dump.rdb`.
-    left_bytes: u64,
+    free_bytes_min: u64,
     taken_bytes: MutexGuard<'a, Option<u64>>,
 }
 
 impl Reserve {
     pub(super) fn new(segment_bytes: u64, is_cluster: bool) -> Self {
-        Self { segment_bytes, is_cluster, taken_bytes: Mutex::new(None) }
+        Self { segment_bytes, is_cluster, grows: AtomicBool::new(!is_cluster), taken_bytes: Mutex::new(None) }
     }
 
     pub(super) fn lock<'a>(&'a self, disk: &'a dyn Disk, size: &DataSize) -> LockedReserve<'a> {
@@ -57,7 +60,7 @@ impl Reserve {
         let limit = if self.is_cluster { self.segment_bytes } else { file_size_limit() };
         let bytes = size.snapshot_bytes();
         let surplus_bytes = (bytes / 4).clamp(self.segment_bytes / 10, self.segment_bytes / 4);
-        let growth_bytes = if self.is_cluster { 0 } else { size.growth_reserve_bytes() };
+        let growth_bytes = if self.grows.load(Relaxed) { size.growth_reserve_bytes() } else { 0 };
         let length = |growth_bytes| u64::max(bytes + surplus_bytes + growth_bytes, self.segment_bytes / 4).min(limit);
         LockedReserve {
             disk,
@@ -65,7 +68,7 @@ impl Reserve {
             snapshot_bytes: bytes.min(limit),
             wanted_bytes: length(0),
             grown_bytes: length(growth_bytes),
-            left_bytes: size.limit_bytes().saturating_add(self.segment_bytes / 2 * 3),
+            free_bytes_min: size.limit_bytes().saturating_add(self.segment_bytes / 2 * 3),
             taken_bytes,
         }
     }
@@ -92,7 +95,7 @@ impl LockedReserve<'_> {
             // A single server can take a short second segment from the reserve. The file system needs some blocks, too.
             most = self.wanted_bytes.min(available.saturating_sub(segment_bytes / 128));
         }
-        let most = most.max(self.grown_bytes.min(available.saturating_sub(self.left_bytes)));
+        let most = most.max(self.grown_bytes.min(available.saturating_sub(self.free_bytes_min)));
         let allocate = |bytes: u64| match reserved {
             // After an error, the file may hold all the space that was left.
             Some(old) => disk.open(RESERVE)?.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
@@ -108,6 +111,17 @@ impl LockedReserve<'_> {
     /// Whether a snapshot is being written into the file.
     pub(super) fn is_taken(&self) -> bool {
         self.taken_bytes.is_some()
+    }
+
+    /// Must be called when the log got no space for a segment. If the disk reports space, there is a quota, whose
+    /// size is unknown. The file then shrinks to `wanted_bytes` and stops growing. Returns whether that freed space.
+    pub(super) fn shrink_under_quota(&self) -> bool {
+        if self.disk.free_bytes().is_some_and(|free| free < 4 * self.reserve.segment_bytes) {
+            return false;
+        }
+        self.reserve.grows.store(false, Relaxed);
+        self.disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes)
+            && self.disk.truncate(RESERVE, self.wanted_bytes).is_ok()
     }
 
     /// Frees `bytes` of the reserve if the rest has space for a snapshot like the last. Returns whether it did.

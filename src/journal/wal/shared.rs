@@ -120,7 +120,7 @@ impl Shared {
             checks: AtomicU64::new(0),
             failure: Mutex::new(None),
             has_failed: AtomicBool::new(false),
-            data_size: DataSize::new(options.segment_bytes, log_bytes),
+            data_size: DataSize::new(options.segment_bytes, is_cluster, log_bytes),
             reserve: Reserve::new(options.segment_bytes, is_cluster),
             counts: AtomicBool::new(!options.other_data),
             replaces_deleted: options.replaces_deleted,

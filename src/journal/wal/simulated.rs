@@ -39,6 +39,8 @@ struct Inner {
     sync_fails: bool,
     /// No file can be opened, except by [`Disk::read`].
     lacks_descriptors: bool,
+    /// The disk does not report its capacity.
+    has_quota: bool,
     /// The process may not open, create, rename or remove files.
     denies_access: bool,
     /// The process may not create, rename or remove files.
@@ -164,6 +166,12 @@ impl Simulated {
     /// Room for so many bytes in all.
     pub(crate) fn set_capacity(&self, bytes: Option<usize>) {
         self.0.lock().capacity = bytes;
+    }
+
+    /// Like [`Simulated::set_capacity`], but the disk reports no limit.
+    pub(super) fn set_quota(&self, bytes: usize) {
+        self.set_capacity(Some(bytes));
+        self.0.lock().has_quota = true;
     }
 
     /// What is there when the power is back: of what was not synced each sector is kept with a chance of `kept`.
@@ -327,7 +335,7 @@ impl Disk for Simulated {
 
     fn free_bytes(&self) -> Option<u64> {
         let inner = self.0.lock();
-        inner.capacity.map(|capacity| capacity.saturating_sub(inner.used()) as u64)
+        inner.capacity.filter(|_| !inner.has_quota).map(|capacity| capacity.saturating_sub(inner.used()) as u64)
     }
 }
 

@@ -49,8 +49,8 @@ pub(super) struct Writer {
     last_check_us: i64,
     /// Whether the data had reached their limit at the last measurement of the disk.
     is_at_limit: bool,
-    /// The estimated size of the data when the writer last adapted the reserve to it.
-    data_bytes: u64,
+    /// The estimated size of the data when the writer last adapted the reserve to it; at first `u64::MAX`.
+    last_estimate_bytes: u64,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
@@ -99,7 +99,7 @@ impl Writer {
             last_loss_us,
             last_check_us: synced_us,
             is_at_limit: false,
-            data_bytes: u64::MAX,
+            last_estimate_bytes: u64::MAX,
             batch: vec![0; BATCH_HEAD],
             unwritten: 0,
             has_begun_batch: false,
@@ -505,7 +505,10 @@ impl Writer {
         let prepared = if self.may_take_reserve_space(reserve.as_ref()) {
             Err(nix::errno::Errno::ENOSPC.into())
         } else {
-            self.log.prepare()
+            self.log.prepare().or_else(|error| {
+                let has_freed = lacks_space(&error) && reserve.as_ref().is_some_and(LockedReserve::shrink_under_quota);
+                if has_freed { self.log.prepare() } else { Err(error) }
+            })
         };
         drop(reserve);
         let prepared = match prepared {
@@ -553,9 +556,10 @@ impl Writer {
     /// On a single server, adapts the reserve to data that have grown.
     fn enlarge_reserve(&mut self) {
         let bytes = self.shared.data_size.estimated_bytes();
-        let is_due = self.member.is_none() && bytes.abs_diff(self.data_bytes) >= self.shared.segment_bytes() / 32;
+        let is_due =
+            self.member.is_none() && bytes.abs_diff(self.last_estimate_bytes) >= self.shared.segment_bytes() / 32;
         if is_due && self.try_lock_reserve().inspect(LockedReserve::restore).is_some() {
-            self.data_bytes = bytes;
+            self.last_estimate_bytes = bytes;
             // If another program has filled the disk, the data must not outgrow the reserve before the next check.
             self.measure_disk();
         }

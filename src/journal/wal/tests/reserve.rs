@@ -280,6 +280,19 @@ fn reserve_for_grown_data_leaves_space_for_a_large_entry() {
 }
 
 #[test]
+fn reserve_for_grown_data_shrinks_under_a_quota() {
+    let disk = Simulated::default();
+    disk.set_quota(3 * LARGE as usize);
+    let mut wal = open_large(&disk).expect("an empty directory");
+    for _ in 0..40 {
+        wal.append(&entry_of(LARGE / 32));
+        wal.wait_until_durable();
+        wal.shared.wait_until_idle();
+        assert_eq!(wal.check_space(WriteClass::Growth), Ok(()));
+    }
+}
+
+#[test]
 fn idle_log_on_a_tiny_disk_wants_no_compaction() {
     let disk = Simulated::default();
     disk.set_capacity(Some(LARGE as usize + 8192));
