@@ -169,7 +169,7 @@ impl DataSize {
         let least_next_bytes = if disk.free_bytes() >= Some(half_bytes) { half_bytes } else { short_bytes };
         let segments_bytes = self.newest_segment_bytes.load(Relaxed) + disk.len(NEXT).unwrap_or(least_next_bytes);
         // The rest is for the file system, and for errors of the estimate.
-        let kept_bytes = segments_bytes.max(self.segment_bytes + short_bytes) + self.segment_bytes / 24;
+        let kept_bytes = segments_bytes.max(half_bytes) + self.segment_bytes / 24;
         volume_bytes.saturating_sub(kept_bytes) / 2
     }
 

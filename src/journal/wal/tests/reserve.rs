@@ -293,6 +293,13 @@ fn reserve_for_grown_data_shrinks_under_a_quota() {
 }
 
 #[test]
+fn updates_have_a_margin_on_a_full_disk_with_half_a_segment() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(LARGE as usize));
+    assert!(open_large(&disk).expect("an empty directory").growth_bytes_max() as u64 >= LARGE / 32);
+}
+
+#[test]
 fn idle_log_on_a_tiny_disk_wants_no_compaction() {
     let disk = Simulated::default();
     disk.set_capacity(Some(LARGE as usize + 8192));
