@@ -498,5 +498,5 @@ fn reserve_has_no_hole_on_a_file_system_without_fallocate() {
     let server = disk.start();
     assert_eq!(server.connect().ask("PING"), "+PONG");
     let reserve = disk.0.path().join("appendonlydir/holdfast.reserve").metadata().expect("a file");
-    assert!(reserve.len() > 8 << 20 && reserve.blocks() * 512 >= reserve.len(), "{reserve:?}");
+    assert!(reserve.blocks() * 512 >= reserve.len(), "{reserve:?}");
 }

@@ -46,6 +46,12 @@ impl Engine {
         self.journal.count_unlogged(data_bytes(&self.replica.state).saturating_sub(file_bytes));
     }
 
+    /// Tells the journal how much more memory the server uses than an empty one.
+    pub(super) fn report_used_memory(&mut self) {
+        let bytes = self.used_memory().saturating_sub(self.local.memory.startup_bytes);
+        self.journal.note_used_memory(bytes);
+    }
+
     /// Whether no write may add data.
     pub(super) fn is_data_margin_used_up(&self) -> bool {
         self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0

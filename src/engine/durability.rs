@@ -391,6 +391,7 @@ impl Engine {
 
     /// Starts to compact the log. Does nothing if there is no log; Redis would write one.
     pub(super) fn compact(&mut self) -> io::Result<()> {
+        self.report_used_memory();
         let compactions = &mut self.local.compactions;
         compactions.count += 1;
         compactions.scheduled = false;
@@ -444,6 +445,7 @@ impl Engine {
     /// Starts to compact the log if it has grown by `auto-aof-rewrite-percentage`, if the disk is full, or if a
     /// compaction is scheduled.
     pub(crate) fn compact_if_due(&mut self) {
+        self.report_used_memory();
         // Only a single server omits expired keys from its snapshots.
         let (omits_keys, leads) = (self.is_expiry_due() && self.replica.term() == 0, self.replica.leads());
         let (config, compactions) = (&self.local.config, &mut self.local.compactions);

@@ -163,6 +163,8 @@ pub trait Journal: Send {
     }
     /// Notes that the next entry adds `bytes` of data more than it contains.
     fn count_unlogged(&mut self, _bytes: usize) {}
+    /// Notes how much memory the server uses. The journal reserves disk space for new data only if this value grows.
+    fn note_used_memory(&self, _bytes: u64) {}
     /// Checks that the journal takes an entry whose size the caller cannot estimate well.
     ///
     /// # Errors

@@ -11,10 +11,12 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The bytes of all records, and the data that commands have added beyond their records, since the log was opened.
+/// Also the memory that the server uses.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
     logged_bytes: u64,
     unlogged_bytes: u64,
+    memory_bytes: u64,
 }
 
 /// The sizes of the newest snapshot and of the records after it, and the limit for their sum.
@@ -28,6 +30,9 @@ pub(super) struct DataSize {
     /// The data that commands have added, and that their records do not contain.
     unlogged_bytes: AtomicU64,
     unlogged_bytes_at_snapshot: AtomicU64,
+    /// The memory that the server uses, and the least that it has used since the newest snapshot began.
+    memory_bytes: AtomicU64,
+    least_memory_bytes: AtomicU64,
     snapshot_bytes: AtomicU64,
     /// The index of the last record that the newest snapshot covers.
     snapshot_index: AtomicU64,
@@ -56,6 +61,8 @@ impl DataSize {
             logged_bytes_at_snapshot: AtomicU64::new(0),
             unlogged_bytes: AtomicU64::new(0),
             unlogged_bytes_at_snapshot: AtomicU64::new(0),
+            memory_bytes: AtomicU64::new(0),
+            least_memory_bytes: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
             snapshot_index: AtomicU64::new(0),
             newest_segment: AtomicU64::new(0),
@@ -68,7 +75,11 @@ impl DataSize {
     }
 
     pub(super) fn totals(&self) -> Totals {
-        Totals { logged_bytes: self.logged_bytes(), unlogged_bytes: self.unlogged_bytes.load(Relaxed) }
+        Totals {
+            logged_bytes: self.logged_bytes(),
+            unlogged_bytes: self.unlogged_bytes.load(Relaxed),
+            memory_bytes: self.memory_bytes.load(Relaxed),
+        }
     }
 
     fn logged_bytes(&self) -> u64 {
@@ -85,6 +96,11 @@ impl DataSize {
         self.unlogged_bytes.store(self.unlogged_bytes.load(Relaxed) + bytes, Relaxed);
     }
 
+    pub(super) fn set_memory_bytes(&self, bytes: u64) {
+        self.memory_bytes.store(bytes, Relaxed);
+        self.least_memory_bytes.fetch_min(bytes, Relaxed);
+    }
+
     /// By how much the data can have grown since the newest snapshot began.
     fn added_bytes(&self) -> u64 {
         let unlogged_bytes = self.unlogged_bytes.load(Relaxed);
@@ -93,6 +109,13 @@ impl DataSize {
 
     pub(super) fn estimated_bytes(&self) -> u64 {
         self.snapshot_bytes() + self.added_bytes()
+    }
+
+    /// Like [`DataSize::estimated_bytes`], but less if the memory shows that most records have added no data.
+    fn likely_bytes(&self) -> u64 {
+        let added_memory_bytes = self.memory_bytes.load(Relaxed).saturating_sub(self.least_memory_bytes.load(Relaxed));
+        // A snapshot repeats the key of a lock.
+        self.snapshot_bytes() + self.added_bytes().min(2 * added_memory_bytes)
     }
 
     /// The bytes of the records since the newest snapshot began.
@@ -110,6 +133,7 @@ impl DataSize {
         self.snapshot_index.store(index, Relaxed);
         self.logged_bytes_at_snapshot.store(totals.logged_bytes, Relaxed);
         self.unlogged_bytes_at_snapshot.store(totals.unlogged_bytes, Relaxed);
+        self.least_memory_bytes.store(totals.memory_bytes, Relaxed);
         self.snapshot_bytes.store(bytes, Relaxed);
         self.has_refused_entry.store(false, Relaxed);
     }
@@ -122,8 +146,8 @@ impl DataSize {
     /// The space that the reserve needs because the data may have grown since the newest snapshot, or may grow by their
     /// margin.
     pub(super) fn growth_reserve_bytes(&self) -> u64 {
-        // Clients can add this much before the writer notices that another program has filled the disk.
-        let estimated_bytes = self.estimated_bytes() + self.segment_bytes / 4;
+        // Clients can add a quarter segment before the writer notices that another program has filled the disk.
+        let estimated_bytes = self.likely_bytes() + self.segment_bytes / 4;
         let next_bytes = (estimated_bytes + self.margin_bytes(estimated_bytes)).min(self.update_limit_bytes());
         let growth_bytes = next_bytes.saturating_sub(self.snapshot_bytes());
         // The growth takes space in the next snapshot, and again in the reserve after it. That reserve also gets the
@@ -192,7 +216,7 @@ impl DataSize {
 
     fn update_limit_bytes(&self) -> u64 {
         let base_bytes = self.update_base_bytes.load(Relaxed);
-        base_bytes.saturating_add(self.margin_bytes(base_bytes)).min(self.capacity_bytes.load(Relaxed))
+        base_bytes.saturating_add(self.margin_bytes(base_bytes))
     }
 
     /// Whether the data and `queued_bytes` are within the limit for new data.
@@ -202,7 +226,8 @@ impl DataSize {
 
     /// By how much the data may still grow, including the margin.
     pub(super) fn growth_bytes_max(&self) -> u64 {
-        self.update_limit_bytes().saturating_sub(self.estimated_bytes())
+        let unused_capacity_bytes = self.capacity_bytes.load(Relaxed).saturating_sub(self.likely_bytes());
+        self.update_limit_bytes().saturating_sub(self.estimated_bytes()).min(unused_capacity_bytes)
     }
 
     /// Whether a large entry may add `bytes`. If it may only after a compaction, that compaction becomes due.
@@ -210,7 +235,7 @@ impl DataSize {
         // A very large entry counts twice: its longer segment stays until the compaction after the next one.
         let bytes = if bytes > self.segment_bytes / 2 { 2 * bytes } else { bytes };
         let fits = bytes <= self.growth_bytes_max();
-        if !fits && self.snapshot_bytes() + bytes <= self.update_limit_bytes() {
+        if !fits && self.snapshot_bytes() + bytes <= self.update_limit_bytes().min(self.capacity_bytes.load(Relaxed)) {
             self.has_refused_entry.store(true, Relaxed);
         }
         fits

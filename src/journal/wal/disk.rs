@@ -258,11 +258,8 @@ impl DiskFile for File {
             0 if len == found.len() => Ok(()),
             missing if is_known_to_lack(self, missing) => Err(Errno::ENOSPC.into()),
             _ => match fallocate(&*self, FallocateFlags::empty(), start.cast_signed(), (len - start).cast_signed()) {
-                // On such a file system, the C library writes to each new block. It cannot fill old holes.
+                // Such a file system cannot fill holes. A longer file would only have another one.
                 Err(Errno::EOPNOTSUPP) if len == found.len() => Ok(()),
-                Err(Errno::EOPNOTSUPP) => {
-                    Ok(posix_fallocate(&*self, found.len().cast_signed(), (len - found.len()).cast_signed())?)
-                }
                 filled => Ok(filled?),
             },
         }

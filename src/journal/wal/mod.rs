@@ -376,6 +376,10 @@ impl Journal for Wal {
         self.shared.data_size.add_unlogged_bytes(bytes as u64);
     }
 
+    fn note_used_memory(&self, bytes: u64) {
+        self.shared.data_size.set_memory_bytes(bytes);
+    }
+
     fn check_unknown_size(&self) -> Result<(), Full> {
         if self.shared.refuses_large_entries() { Err(Full::no_space()) } else { Ok(()) }
     }

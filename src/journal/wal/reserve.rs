@@ -2,7 +2,7 @@
 //! or other programs have filled the disk.
 
 use super::data_size::DataSize;
-use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone};
+use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space};
 use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished};
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
@@ -15,7 +15,7 @@ pub(super) const RESERVE: &str = "holdfast.reserve";
 pub(super) struct Reserve {
     segment_bytes: u64,
     is_cluster: bool,
-    /// Whether the file grows with the records since the newest snapshot.
+    /// Whether the file grows with the data since the newest snapshot.
     grows: AtomicBool,
     /// While a snapshot is being written into the file: the length that the file had before.
     taken_bytes: Mutex<Option<u64>>,
@@ -29,7 +29,7 @@ pub(super) struct LockedReserve<'a> {
     snapshot_bytes: u64,
     /// The length that the file should have if the data have not grown since that snapshot.
     wanted_bytes: u64,
-    /// The length that it should have if each later record has added data.
+    /// The length that it should have for the data that may have been added since then.
     grown_bytes: u64,
     /// The free space that a file of more than `wanted_bytes` must leave for segments, large entries and `dump.rdb`.
     free_bytes_min: u64,
@@ -95,7 +95,6 @@ impl LockedReserve<'_> {
             // A single server can take a short second segment from the reserve. The file system needs some blocks, too.
             most = self.wanted_bytes.min(available.saturating_sub(segment_bytes / 128));
         }
-        let most = most.max(self.grown_bytes.min(available.saturating_sub(self.free_bytes_min)));
         let allocate = |bytes: u64| match reserved {
             // After an error, the file may hold all the space that was left.
             Some(old) => disk.open(RESERVE)?.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
@@ -106,6 +105,20 @@ impl LockedReserve<'_> {
         if most < useful || [0, 1, 4, 8].iter().all(|eighths| allocate(most - (most - useful) / 8 * eighths).is_err()) {
             let _ = allocate(least);
         }
+        self.grow();
+    }
+
+    /// Adds space for the data that are newer than the last snapshot, as far as the disk has unused space.
+    pub(super) fn grow(&self) {
+        let (disk, Ok(len)) = (self.disk, self.disk.len(RESERVE)) else { return };
+        let unused_bytes = disk.free_bytes().map_or(u64::MAX, |free| free.saturating_sub(self.free_bytes_min));
+        let bytes = self.grown_bytes.min(len.saturating_add(unused_bytes));
+        if bytes > len.max(self.wanted_bytes)
+            && disk.open(RESERVE).and_then(|mut file| file.allocate(bytes)).is_err_and(|error| lacks_space(&error))
+        {
+            let _ = disk.truncate(RESERVE, len);
+            self.shrink_under_quota();
+        }
     }
 
     /// Whether a snapshot is being written into the file.
@@ -113,7 +126,7 @@ impl LockedReserve<'_> {
         self.taken_bytes.is_some()
     }
 
-    /// Must be called when the log got no space for a segment. If the disk reports space, there is a quota, whose
+    /// Must be called when the log got no space. If the disk reports space, there is a quota, whose
     /// size is unknown. The file then shrinks to `wanted_bytes` and stops growing. Returns whether that freed space.
     pub(super) fn shrink_under_quota(&self) -> bool {
         if self.disk.free_bytes().is_some_and(|free| free < 4 * self.reserve.segment_bytes) {

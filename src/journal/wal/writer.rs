@@ -278,7 +278,7 @@ impl Writer {
         }
         let deleted_file = self.log.deleted_file().filter(|_| self.shared.counts());
         if deleted_file.is_none() {
-            self.enlarge_reserve();
+            self.try_lock_reserve().inspect(LockedReserve::grow);
             if self.has_compacted_small_disk() {
                 self.log.prepare_second_segment();
             }
@@ -373,6 +373,8 @@ impl Writer {
         let can_wait = |error: &io::Error| self.shared.committed(u64::MAX) <= last && can_succeed_later(error);
         match written {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
+                // At its quota, btrfs refuses even writes into reserved space.
+                self.try_lock_reserve().filter(|_| lacks_space(&error)).map(|reserve| reserve.shrink_under_quota());
                 self.last_full_us = self.clock.now_us();
                 self.shared.refuse_writes(error_text(&error), 0);
                 self.shared.set_waits_for_space(true);
@@ -558,7 +560,7 @@ impl Writer {
         let bytes = self.shared.data_size.estimated_bytes();
         let is_due =
             self.member.is_none() && bytes.abs_diff(self.last_estimate_bytes) >= self.shared.segment_bytes() / 32;
-        if is_due && self.try_lock_reserve().inspect(LockedReserve::restore).is_some() {
+        if is_due && self.try_lock_reserve().inspect(LockedReserve::grow).is_some() {
             self.last_estimate_bytes = bytes;
             // If another program has filled the disk, the data must not outgrow the reserve before the next check.
             self.measure_disk();

@@ -31,6 +31,7 @@ impl Server {
         let (mut wal, writer) = Wal::without_thread(Arc::new(disk.clone()), &options, 0, clock, None).expect("a log");
         let status = wal.status().expect("a log");
         wal.count_unlogged(data_bytes.saturating_sub(status.snapshot_bytes + status.log_bytes) as usize);
+        wal.note_used_memory(data_bytes / 2);
         let mut server = Self { wal, writer, machine, data_bytes };
         server.writer.perform(Task::Check);
         server
@@ -56,6 +57,7 @@ impl Server {
         if is_admitted {
             self.data_bytes += bytes + unlogged_bytes;
             self.wal.count_unlogged(unlogged_bytes as usize);
+            self.wal.note_used_memory(self.data_bytes / 2);
             self.write(bytes);
         }
     }

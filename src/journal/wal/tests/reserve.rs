@@ -149,7 +149,7 @@ fn reserve_stays_if_it_cannot_be_enlarged() {
 fn updates_continue_if_another_program_lowers_the_limit_below_the_records() {
     let disk = Simulated::default();
     let mut wal = open_large(&disk).expect("an empty directory");
-    wal.append(&entry_of(LARGE / 3));
+    wal.append(&entry_of(2 * LARGE));
     wal.wait_until_durable();
     wal.shared.wait_until_idle();
     disk.set_capacity(Some(disk.used()));
@@ -271,6 +271,7 @@ fn reserve_for_grown_data_leaves_space_for_a_large_entry() {
     let disk = Simulated::default();
     disk.set_capacity(Some(5 * LARGE as usize));
     let mut wal = open_large(&disk).expect("an empty directory");
+    wal.note_used_memory(LARGE);
     for _ in 0..20 {
         wal.append(&entry_of(LARGE / 32));
         wal.wait_until_durable();
@@ -284,6 +285,7 @@ fn reserve_for_grown_data_shrinks_under_a_quota() {
     let disk = Simulated::default();
     disk.set_quota(3 * LARGE as usize);
     let mut wal = open_large(&disk).expect("an empty directory");
+    wal.note_used_memory(LARGE);
     for _ in 0..40 {
         wal.append(&entry_of(LARGE / 32));
         wal.wait_until_durable();
@@ -295,8 +297,22 @@ fn reserve_for_grown_data_shrinks_under_a_quota() {
 #[test]
 fn updates_have_a_margin_on_a_full_disk_with_half_a_segment() {
     let disk = Simulated::default();
-    disk.set_capacity(Some(LARGE as usize));
-    assert!(open_large(&disk).expect("an empty directory").growth_bytes_max() as u64 >= LARGE / 32);
+    disk.set_capacity(Some(1_000_000));
+    assert!(disk.open_log(1 << 20).expect("an empty directory").growth_bytes_max() >= 1 << 15);
+}
+
+#[test]
+fn reserve_grows_only_with_the_memory_and_shrinks_at_a_quota() {
+    let disk = Simulated::default();
+    disk.set_quota(8 * LARGE as usize);
+    let mut wal = open_large(&disk).expect("an empty directory");
+    wal.count_unlogged(100 * LARGE as usize);
+    let lengths = [0, LARGE, 10 * LARGE].map(|memory_bytes| {
+        wal.note_used_memory(memory_bytes);
+        wal.check_files();
+        disk.file_len(RESERVE) as u64 / LARGE
+    });
+    assert_eq!(lengths, [0, 4, 0]);
 }
 
 #[test]
