@@ -10,8 +10,7 @@ use super::reserve::RESERVE;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// The bytes of all records, and the data that commands have added beyond their records, since the log was opened.
-/// Also the memory that the server uses.
+/// The counters of a [`DataSize`] at one moment.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
     logged_bytes: u64,
@@ -153,7 +152,9 @@ impl DataSize {
         // The growth takes space in the next snapshot, and again in the reserve after it. That reserve also gets the
         // space of all segments but the newest.
         let freed_bytes = self.log_bytes().saturating_sub(self.newest_segment_bytes.load(Relaxed));
-        growth_bytes + growth_bytes.saturating_sub(freed_bytes)
+        let needed_bytes = growth_bytes + growth_bytes.saturating_sub(freed_bytes);
+        // The estimate can be far too high. This much is enough until a compaction is due with the default settings.
+        needed_bytes.min(4 * self.segment_bytes + self.snapshot_bytes())
     }
 
     /// Whether a snapshot most likely frees a segment.

@@ -76,7 +76,7 @@ impl Reserve {
 
 impl LockedReserve<'_> {
     /// Reserves space for the next snapshot, or only the minimum if the disk has no space for one like the last.
-    /// Never frees space. Ignores errors, because the next call tries again.
+    /// Frees space only under a quota. Ignores errors, because the next call tries again.
     pub(super) fn restore(&self) {
         if self.is_taken() {
             return;
@@ -126,8 +126,8 @@ impl LockedReserve<'_> {
         self.taken_bytes.is_some()
     }
 
-    /// Must be called when the log got no space. If the disk reports space, there is a quota, whose
-    /// size is unknown. The file then shrinks to `wanted_bytes` and stops growing. Returns whether that freed space.
+    /// Must be called when the log got no space. If the disk reports space, there is a quota of unknown size.
+    /// The file then shrinks to `wanted_bytes` and stops growing. Returns whether that freed space.
     pub(super) fn shrink_under_quota(&self) -> bool {
         if self.disk.free_bytes().is_some_and(|free| free < 4 * self.reserve.segment_bytes) {
             return false;

@@ -87,13 +87,14 @@ fn run(seed: u64) {
     let mut server = Server::start(&disk, 0);
     for step in 0..fill_step + 800 {
         if step == fill_step {
-            // On a smaller volume, the reserve has no space for data that are newer than the snapshot.
-            let is_small = volume_mb * MB < 250 * MB + 6 * server.data_bytes;
-            if is_small {
+            // In these cases, the reserve has no space for the data that are newer than the snapshot.
+            let lacks_reserve = volume_mb * MB < 250 * MB + 6 * server.data_bytes
+                || server.data_bytes > server.wal.shared.data_size.snapshot_bytes() + 50 * MB;
+            if lacks_reserve {
                 server.compact().expect("the disk has space");
             }
             disk.set_capacity(Some(disk.used() + random.random_range(0..=1) * random.random_range(0..LARGE as usize)));
-            if is_small {
+            if lacks_reserve {
                 server.writer.perform(Task::Check);
             }
         }

@@ -304,15 +304,25 @@ fn updates_have_a_margin_on_a_full_disk_with_half_a_segment() {
 #[test]
 fn reserve_grows_only_with_the_memory_and_shrinks_at_a_quota() {
     let disk = Simulated::default();
-    disk.set_quota(8 * LARGE as usize);
     let mut wal = open_large(&disk).expect("an empty directory");
+    disk.set_quota(5 * LARGE as usize);
     wal.count_unlogged(100 * LARGE as usize);
-    let lengths = [0, LARGE, 10 * LARGE].map(|memory_bytes| {
+    let lengths = [0, LARGE / 2, 10 * LARGE].map(|memory_bytes| {
         wal.note_used_memory(memory_bytes);
         wal.check_files();
         disk.file_len(RESERVE) as u64 / LARGE
     });
-    assert_eq!(lengths, [0, 4, 0]);
+    assert_eq!(lengths, [0, 2, 0]);
+}
+
+#[test]
+fn peak_of_the_memory_adds_at_most_four_segments_to_the_reserve() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    wal.count_unlogged(100 * LARGE as usize);
+    wal.note_used_memory(100 * LARGE);
+    wal.check_files();
+    assert_eq!(disk.file_len(RESERVE) as u64 / LARGE, 4);
 }
 
 #[test]
