@@ -500,3 +500,13 @@ fn reserve_has_no_hole_on_a_file_system_without_fallocate() {
     let reserve = disk.0.path().join("appendonlydir/holdfast.reserve").metadata().expect("a file");
     assert!(reserve.blocks() * 512 >= reserve.len(), "{reserve:?}");
 }
+
+#[test]
+fn hole_in_a_copied_reserve_does_not_count_as_space() {
+    let Some(disk) = SmallDisk::new("reserve-hole") else { return };
+    drop(start_with_lock(&disk, 80));
+    let reserve = std::fs::File::create(disk.0.path().join("appendonlydir/holdfast.reserve"));
+    reserve.and_then(|file| file.set_len(130 << 20)).expect("a file");
+    let server = disk.start();
+    assert_eq!(server.connect().ask("SETRANGE large 30000000 x"), FULL);
+}

@@ -76,12 +76,18 @@ impl Reserve {
 
 impl LockedReserve<'_> {
     /// Reserves space for the next snapshot, or only the minimum if the disk has no space for one like the last.
-    /// Frees space only under a quota. Ignores errors, because the next call tries again.
+    /// Ignores errors, because the next call tries again.
     pub(super) fn restore(&self) {
         if self.is_taken() {
             return;
         }
         let (disk, segment_bytes) = (self.disk, self.reserve.segment_bytes);
+        // In a copy of the log, the file can be a hole that is too large for the disk. That must not count as space.
+        if disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes)
+            && self.allocate(0).is_err_and(|error| lacks_space(&error))
+        {
+            let _ = disk.truncate(RESERVE, self.wanted_bytes);
+        }
         let reserved = match disk.len(RESERVE) {
             Err(error) if !is_gone(&error) => return,
             len => len.ok(),
@@ -97,7 +103,7 @@ impl LockedReserve<'_> {
         }
         let allocate = |bytes: u64| match reserved {
             // After an error, the file may hold all the space that was left.
-            Some(old) => disk.open(RESERVE)?.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
+            Some(old) => self.allocate(bytes).inspect_err(|_| drop(disk.truncate(RESERVE, old))),
             None => disk.create(RESERVE, bytes).map(drop),
         };
         // The disk can report more space than the log gets: a few blocks on ext4, and much more with a quota.
@@ -113,12 +119,14 @@ impl LockedReserve<'_> {
         let (disk, Ok(len)) = (self.disk, self.disk.len(RESERVE)) else { return };
         let unused_bytes = disk.free_bytes().map_or(u64::MAX, |free| free.saturating_sub(self.free_bytes_min));
         let bytes = self.grown_bytes.min(len.saturating_add(unused_bytes));
-        if bytes > len.max(self.wanted_bytes)
-            && disk.open(RESERVE).and_then(|mut file| file.allocate(bytes)).is_err_and(|error| lacks_space(&error))
-        {
+        if bytes > len.max(self.wanted_bytes) && self.allocate(bytes).is_err_and(|error| lacks_space(&error)) {
             let _ = disk.truncate(RESERVE, len);
             self.shrink_under_quota();
         }
+    }
+
+    fn allocate(&self, len_min: u64) -> io::Result<()> {
+        self.disk.open(RESERVE)?.allocate(len_min)
     }
 
     /// Whether a snapshot is being written into the file.
