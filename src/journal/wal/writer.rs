@@ -374,7 +374,11 @@ impl Writer {
         match written {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
                 // At its quota, btrfs refuses even writes into reserved space.
-                self.try_lock_reserve().filter(|_| lacks_space(&error)).map(|reserve| reserve.shrink_under_quota());
+                if lacks_space(&error)
+                    && let Some(reserve) = self.try_lock_reserve()
+                {
+                    reserve.shrink_under_quota();
+                }
                 self.last_full_us = self.clock.now_us();
                 self.shared.refuse_writes(error_text(&error), 0);
                 self.shared.set_waits_for_space(true);

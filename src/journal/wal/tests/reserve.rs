@@ -17,6 +17,13 @@ fn write_snapshot(wal: &mut Wal, bytes: u64) -> std::io::Result<()> {
     snapshot.finish()
 }
 
+/// Writes an entry of `bytes`, and waits until the writer has reserved space for the next one.
+fn write_and_wait(wal: &mut Wal, bytes: u64) {
+    wal.append(&entry_of(bytes));
+    wal.wait_until_durable();
+    wal.shared.wait_until_idle();
+}
+
 /// Fills several segments with writes of this class, and writes a snapshot whenever the log wants one.
 fn write_and_compact(wal: &mut Wal, class: WriteClass, snapshot_bytes: u64) {
     for _ in 0..600 {
@@ -24,9 +31,7 @@ fn write_and_compact(wal: &mut Wal, class: WriteClass, snapshot_bytes: u64) {
             write_snapshot(wal, snapshot_bytes).expect("there is space");
         }
         wait_until(|| wal.check_space(class).is_ok());
-        wal.append(&entry_of(LARGE / 256));
-        wal.wait_until_durable();
-        wal.shared.wait_until_idle();
+        write_and_wait(wal, LARGE / 256);
     }
 }
 
@@ -60,9 +65,7 @@ fn segments_never_take_the_space_for_a_snapshot_like_the_last() {
             assert!(write_snapshot(&mut wal, bytes).is_ok(), "{bytes} {extra}");
             wait_until(|| !wal.shared.refuses_writes());
             while !wal.shared.refuses_writes() {
-                wal.append(&entry_of(SEGMENT / 2));
-                wal.wait_until_durable();
-                wal.shared.wait_until_idle();
+                write_and_wait(&mut wal, SEGMENT / 2);
             }
         }
     }
@@ -149,9 +152,7 @@ fn reserve_stays_if_it_cannot_be_enlarged() {
 fn updates_continue_if_another_program_lowers_the_limit_below_the_records() {
     let disk = Simulated::default();
     let mut wal = open_large(&disk).expect("an empty directory");
-    wal.append(&entry_of(2 * LARGE));
-    wal.wait_until_durable();
-    wal.shared.wait_until_idle();
+    write_and_wait(&mut wal, 2 * LARGE);
     disk.set_capacity(Some(disk.used()));
     wal.check_files();
     assert!(wal.check_space(WriteClass::Growth).is_err());
@@ -249,12 +250,10 @@ fn third_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
     let reserve = shared.reserve.lock(&disk, &shared.data_size);
     disk.remove(RESERVE).expect("a file");
     while !shared.refuses_writes() {
-        wal.append(&entry_of(LARGE / 32));
-        wal.wait_until_durable();
-        shared.wait_until_idle();
+        write_and_wait(&mut wal, LARGE / 32);
     }
     reserve.restore();
-    assert!(disk.file_len(RESERVE) as u64 >= LARGE / 4);
+    assert_eq!(disk.file_len(RESERVE) as u64, LARGE / 4);
 }
 
 #[test]
@@ -273,9 +272,7 @@ fn reserve_for_grown_data_leaves_space_for_a_large_entry() {
     let mut wal = open_large(&disk).expect("an empty directory");
     wal.note_used_memory(LARGE);
     for _ in 0..20 {
-        wal.append(&entry_of(LARGE / 32));
-        wal.wait_until_durable();
-        wal.shared.wait_until_idle();
+        write_and_wait(&mut wal, LARGE / 32);
         assert_eq!(wal.check_size(LARGE as usize / 3), Ok(()));
     }
 }
@@ -287,9 +284,7 @@ fn reserve_for_grown_data_shrinks_under_a_quota() {
     let mut wal = open_large(&disk).expect("an empty directory");
     wal.note_used_memory(LARGE);
     for _ in 0..40 {
-        wal.append(&entry_of(LARGE / 32));
-        wal.wait_until_durable();
-        wal.shared.wait_until_idle();
+        write_and_wait(&mut wal, LARGE / 32);
         assert_eq!(wal.check_space(WriteClass::Growth), Ok(()));
     }
 }
