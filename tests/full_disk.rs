@@ -248,6 +248,17 @@ fn full_btrfs_allows_renewals() {
 }
 
 #[test]
+fn btrfs_gets_no_more_data_than_it_can_compact() {
+    let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q", 250) else { return };
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
+    assert_eq!(client.ask("SETRANGE large 55000000 x"), FULL);
+    grow_until_refused(&mut client, |n| format!("SET filler{n} {}", "x".repeat(100_000)));
+    renew(&mut client, 60);
+}
+
+#[test]
 fn prepared_segment_that_cannot_be_renamed_does_not_count_as_reserve() {
     let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q", 140) else { return };
     let server = disk.start();

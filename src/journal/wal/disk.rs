@@ -4,13 +4,17 @@
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::statvfs::{Statvfs, fstatvfs};
+use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
+use nix::sys::statvfs::fstatvfs;
+use parking_lot::Mutex;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, mpsc};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 /// Whether this process may use the blocks that a file system reserves for root.
 static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {
@@ -46,6 +50,8 @@ pub(super) trait Disk: Send + Sync {
     fn sync_directory(&self) -> io::Result<()>;
     /// Bytes for which there is space; `None` if this is unknown.
     fn free_bytes(&self) -> Option<u64>;
+    /// Makes [`Disk::free_bytes`] count the files that have grown. Waits for the disk, but only for a short time.
+    fn update_free_bytes(&self) {}
 }
 
 /// A file that is open for writing.
@@ -69,13 +75,15 @@ pub(super) trait DiskFile: Send {
 pub(super) struct Directory {
     path: PathBuf,
     handle: File,
+    /// The thread of a sync that [`Disk::update_free_bytes`] has stopped waiting for.
+    slow_sync: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Directory {
     /// Opens the directory at `path`. Creates it if there is none.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         fs::create_dir_all(path)?;
-        Ok(Self { path: path.to_owned(), handle: File::open(path)? })
+        Ok(Self { path: path.to_owned(), handle: File::open(path)?, slow_sync: Mutex::new(None) })
     }
 
     /// Like [`Directory::open`], for writing. The directory may be new, so this syncs its parent.
@@ -102,12 +110,10 @@ impl Disk for Directory {
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let path = self.path(name)?;
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(&path)?;
-        if len > 0
-            && let Err(error) = reserve(&file, len)
-        {
+        if len > 0 {
             // The file may hold all the space that was left. If it cannot be removed, the next start does it.
-            let _ = fs::remove_file(&path);
-            return Err(error);
+            reserve(&file, len).inspect_err(|_| drop(fs::remove_file(&path)))?;
+            self.update_free_bytes();
         }
         Ok(Box::new(file))
     }
@@ -149,8 +155,13 @@ impl Disk for Directory {
 
     fn truncate(&self, name: &str, len: u64) -> io::Result<()> {
         let file = OpenOptions::new().write(true).open(self.path(name)?)?;
+        let old_len = file.metadata()?.len();
         file.set_len(len)?;
-        file.sync_all()
+        file.sync_all()?;
+        if len != old_len {
+            self.update_free_bytes();
+        }
+        Ok(())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -162,13 +173,35 @@ impl Disk for Directory {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.handle.sync_all()
+        self.handle.sync_all().inspect(|()| self.update_free_bytes())
     }
 
     fn free_bytes(&self) -> Option<u64> {
         let system = fstatvfs(&self.handle).ok()?;
         // The log needs a new file for more space.
-        if system.files() > 0 && system.files_free() == 0 { Some(0) } else { free_bytes(&system) }
+        if system.files() > 0 && system.files_free() == 0 { Some(0) } else { free_bytes(&self.handle) }
+    }
+
+    /// btrfs reports allocated and freed space only after a commit of the whole file system, by default every 30
+    /// seconds. A sync of one file is not enough.
+    fn update_free_bytes(&self) {
+        /// With more free space, the log does not need an exact number.
+        const FREE_BYTES_MAX: u64 = 4 << 30;
+        /// The sync also writes the data of other programs, and replies must not wait for that.
+        const WAIT_MAX: Duration = Duration::from_millis(100);
+        if !is_on_btrfs(&self.handle) || self.free_bytes() > Some(FREE_BYTES_MAX) {
+            return;
+        }
+        let mut slow_sync = self.slow_sync.lock();
+        if slow_sync.as_ref().is_none_or(JoinHandle::is_finished)
+            && let Ok(handle) = self.handle.try_clone()
+        {
+            let (sender, receiver) = mpsc::channel();
+            // The log's own syncs still get each error that concerns its files.
+            let sync = move || _ = sender.send(nix::unistd::syncfs(handle));
+            let thread = thread::Builder::new().name("btrfs sync".to_owned()).spawn(sync);
+            *slow_sync = thread.ok().filter(|_| receiver.recv_timeout(WAIT_MAX).is_err());
+        }
     }
 }
 
@@ -187,14 +220,21 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
 /// Whether the file system of `file` reports less than `bytes` free bytes. Checked before space is reserved, because
 /// ext4 allocates all free space before it reports that this is too little. Other programs would find the disk full.
 fn is_known_to_lack(file: &File, bytes: u64) -> bool {
-    fstatvfs(file).is_ok_and(|system| free_bytes(&system).is_some_and(|free| free < bytes))
+    free_bytes(file).is_some_and(|free| free < bytes)
 }
 
-/// Free bytes of a file system; `None` if it does not report them.
-fn free_bytes(system: &Statvfs) -> Option<u64> {
+fn is_on_btrfs(file: &File) -> bool {
+    fstatfs(file).is_ok_and(|found| found.filesystem_type() == BTRFS_SUPER_MAGIC)
+}
+
+/// Free bytes of the file system of `file`; `None` if it does not report them.
+fn free_bytes(file: &File) -> Option<u64> {
+    let system = fstatvfs(file).ok()?;
     // ext4 keeps 2% of its blocks, up to 4,096, even from root.
     let root_blocks = system.blocks_free().saturating_sub((system.blocks() / 50).min(4096));
-    let blocks = system.blocks_available().max(if *MAY_USE_RESERVED_BLOCKS { root_blocks } else { 0 });
+    // On btrfs these blocks are for metadata, so no file can get them.
+    let has_root_blocks = *MAY_USE_RESERVED_BLOCKS && !is_on_btrfs(file);
+    let blocks = system.blocks_available().max(if has_root_blocks { root_blocks } else { 0 });
     (system.blocks() > 0).then(|| blocks * system.fragment_size())
 }
 

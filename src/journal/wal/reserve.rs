@@ -126,7 +126,12 @@ impl LockedReserve<'_> {
     }
 
     fn allocate(&self, len_min: u64) -> io::Result<()> {
-        self.disk.open(RESERVE)?.allocate(len_min)
+        let old_len = self.disk.len(RESERVE)?;
+        self.disk.open(RESERVE)?.allocate(len_min)?;
+        if old_len < len_min {
+            self.disk.update_free_bytes();
+        }
+        Ok(())
     }
 
     /// Whether a snapshot is being written into the file.

@@ -156,6 +156,7 @@ impl SnapshotWriter {
         if self.written - self.synced > UNSYNCED {
             file.sync()?;
             self.synced = self.written;
+            self.disk.update_free_bytes();
         }
         Ok(())
     }
