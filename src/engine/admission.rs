@@ -314,8 +314,7 @@ impl Engine {
         // An earlier command of the transaction may have deleted the key that this one was admitted for.
         if self.is_data_margin_used_up() && self.adds_data(db, row, argv) {
             let first_write = self.describe_first_write(Sha::of(b"EXEC"), db, row, argv);
-            let noted = self.note_growing_script(first_write, argv);
-            noted.or_else(|full| self.allow_lock_deadline(db, row, argv, full.into()))?;
+            self.admit_growth_at_limit(first_write, db, row, argv)?;
         }
         let checked = self.check_entry_limits(row.spec.flags, self.counted_entry_bytes(row, argv));
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))

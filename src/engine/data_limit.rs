@@ -7,7 +7,7 @@
 use super::Engine;
 use super::commands::Row;
 use super::memory::request_bytes;
-use crate::command::{Flags, args, data_bytes};
+use crate::command::{CommandError, Flags, args, data_bytes};
 use crate::journal::Full;
 use crate::keyspace::DbHandle;
 use crate::lock::UNLOCK_LATCH_PREFIX;
@@ -103,7 +103,17 @@ impl Engine {
     /// # Errors
     /// Scripts have added too much in this way: a loop has no limit, and a client can send a new text each time.
     #[cold]
-    pub(super) fn note_growing_script(&mut self, first_write: FirstWrite, argv: Argv<'_>) -> Result<(), Full> {
+    pub(super) fn admit_growth_at_limit(
+        &mut self,
+        first_write: FirstWrite,
+        db: usize,
+        row: &Row,
+        argv: Argv<'_>,
+    ) -> Result<(), CommandError> {
+        self.note_growing_script(first_write, argv).or_else(|full| self.allow_lock_deadline(db, row, argv, full.into()))
+    }
+
+    fn note_growing_script(&mut self, first_write: FirstWrite, argv: Argv<'_>) -> Result<(), Full> {
         const TOTAL_BYTES_MAX: usize = 256 << 10;
         /// Scripts that add less than this have twice the total, so that a loop does not make them fail.
         const SMALL_BYTES: usize = 4096;

@@ -9,7 +9,7 @@ use super::commands::{Flow, ServerCommand, ServerContext, ServerResult};
 use super::connection_command::Runner;
 use super::function_stats::{FunctionCounts, write_stats};
 use super::local::{Local, script_limits};
-use super::scripting::{KEYS, KEYS_RO, RUNNING, ScriptCall};
+use super::scripting::{KEYS, KEYS_RO, RUNNING, ScriptCall, ScriptName};
 use crate::command::{Command, CommandError, Flags, Group, Spec};
 use crate::glob;
 use crate::keyspace::LibraryChange;
@@ -326,7 +326,7 @@ impl ServerContext<'_> {
         }
         let (keys, argv) = super::scripting::split_keys(self.args)?;
         let mut functions = self.engine.local.functions.take().expect("a function calls no function");
-        let call = ScriptCall { flags: function.flags, read_only, function: Some(&function.name), sha: None };
+        let call = ScriptCall { flags: function.flags, read_only, name: ScriptName::Function(&function.name) };
         let flow = self.run_as_script(call, out, |host, out| functions.run(&function, keys, argv, host, out));
         self.engine.local.functions = Some(functions);
         flow

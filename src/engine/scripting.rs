@@ -262,7 +262,7 @@ impl ServerContext<'_> {
         out: &mut dyn Sink,
     ) -> ServerResult {
         let mut vm = self.engine.local.vm.take().expect("a script calls no script");
-        let caller = ScriptCall { flags: script.flags, read_only, function: None, sha: Some(&script.sha) };
+        let caller = ScriptCall { flags: script.flags, read_only, name: ScriptName::Sha(&script.sha) };
         let flow = self.run_as_script(caller, out, |host, out| vm.run(script, keys, argv, host, out));
         self.engine.local.vm = Some(vm);
         flow
@@ -275,7 +275,7 @@ impl ServerContext<'_> {
         out: &mut dyn Sink,
         run: impl FnOnce(&mut dyn Host, &mut dyn Sink) -> RunStatus,
     ) -> ServerResult {
-        let ScriptCall { flags, read_only, function, sha } = caller;
+        let ScriptCall { flags, read_only, name } = caller;
         let compat = flags.contains(script::Flags::COMPAT);
         let no_writes = flags.contains(script::Flags::NO_WRITES);
         if read_only && !compat && !no_writes {
@@ -297,14 +297,14 @@ impl ServerContext<'_> {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,
             out_of_memory_at_start: out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM),
-            sha_at_limit: self
-                .engine
-                .is_data_margin_used_up()
-                .then(|| sha.map_or_else(|| Sha::of(self.args[1]), |it| *it)),
+            sha_at_limit: self.engine.is_data_margin_used_up().then(|| match name {
+                ScriptName::Sha(sha) => *sha,
+                ScriptName::Function(name) => Sha::of(name),
+            }),
             first_write: None,
             wrote: false,
             slow: false,
-            function: function.map(|name| (name, self.args)),
+            function: if let ScriptName::Function(name) = name { Some((name, self.args)) } else { None },
             keys,
             engine: self.engine,
             client: self.client,
@@ -378,10 +378,12 @@ pub(crate) struct ScriptCall<'a> {
     pub(crate) flags: script::Flags,
     /// The command that runs it is EVAL_RO, EVALSHA_RO or FCALL_RO.
     pub(crate) read_only: bool,
-    /// The name of the function; `None` for a script.
-    pub(crate) function: Option<&'a [u8]>,
-    /// `None` for a function.
-    pub(crate) sha: Option<&'a Sha>,
+    pub(crate) name: ScriptName<'a>,
+}
+
+pub(crate) enum ScriptName<'a> {
+    Sha(&'a Sha),
+    Function(&'a [u8]),
 }
 
 /// Logs a message of `redis.log`.
@@ -483,8 +485,7 @@ impl ScriptHost<'_> {
             self.engine.refuse_growing_script(first_write)?;
         }
         if self.engine.adds_data(self.client.db, row, argv) {
-            let noted = self.engine.note_growing_script(first_write, argv);
-            noted.or_else(|full| self.engine.allow_lock_deadline(self.client.db, row, argv, full.into()))?;
+            self.engine.admit_growth_at_limit(first_write, self.client.db, row, argv)?;
         }
         Ok(())
     }
