@@ -3,7 +3,6 @@
 
 mod segment;
 
-use super::data_size::DataSize;
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
@@ -364,12 +363,12 @@ impl Log {
 
     /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full.
     /// On a full disk, takes the space from `reserve`.
-    pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve, size: &DataSize) {
+    pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve) {
         let least_bytes = self.segment_bytes / 16;
         if self.free_bytes() < 2 * least_bytes && self.lacks_second_segment() {
             let create = || create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
             self.prepared = create().or_else(|| {
-                let reserve = reserve.try_lock(&*self.disk, size)?;
+                let reserve = reserve.try_lock(&*self.disk)?;
                 // The file system needs some blocks, too.
                 reserve.free_surplus(least_bytes + least_bytes / 8).then(create)?
             });

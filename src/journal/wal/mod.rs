@@ -285,7 +285,7 @@ impl Wal {
         let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
         shared.set_has_spare_files(!contents.files.snapshots.is_empty());
         let cluster = member.as_ref().map(Member::cluster);
-        restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk, &shared.data_size));
+        restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk));
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
         writer.prepare().map_err(io("the newest segment"))?;
         let (thread, checked, anchor, lock) = (None, snapshot, logged_time.anchor, None);

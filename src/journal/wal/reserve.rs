@@ -6,6 +6,7 @@ use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space
 use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished};
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 pub(super) const RESERVE: &str = "holdfast.reserve";
@@ -15,6 +16,7 @@ pub(super) const RESERVE: &str = "holdfast.reserve";
 pub(super) struct Reserve {
     segment_bytes: u64,
     is_cluster: bool,
+    data_size: Arc<DataSize>,
     /// Whether the file grows with the data since the newest snapshot.
     grows: AtomicBool,
     /// While a snapshot is being written into the file: the length that the file had before.
@@ -37,27 +39,29 @@ pub(super) struct LockedReserve<'a> {
 }
 
 impl Reserve {
-    pub(super) fn new(segment_bytes: u64, is_cluster: bool) -> Self {
-        Self { segment_bytes, is_cluster, grows: AtomicBool::new(!is_cluster), taken_bytes: Mutex::new(None) }
+    pub(super) fn new(segment_bytes: u64, is_cluster: bool, data_size: Arc<DataSize>) -> Self {
+        Self {
+            segment_bytes,
+            is_cluster,
+            data_size,
+            grows: AtomicBool::new(!is_cluster),
+            taken_bytes: Mutex::new(None),
+        }
     }
 
-    pub(super) fn lock<'a>(&'a self, disk: &'a dyn Disk, size: &DataSize) -> LockedReserve<'a> {
-        self.locked(disk, size, self.taken_bytes.lock())
+    pub(super) fn lock<'a>(&'a self, disk: &'a dyn Disk) -> LockedReserve<'a> {
+        self.locked(disk, self.taken_bytes.lock())
     }
 
     /// Like [`Reserve::lock`]; `None` while another thread has the lock.
-    pub(super) fn try_lock<'a>(&'a self, disk: &'a dyn Disk, size: &DataSize) -> Option<LockedReserve<'a>> {
-        Some(self.locked(disk, size, self.taken_bytes.try_lock()?))
+    pub(super) fn try_lock<'a>(&'a self, disk: &'a dyn Disk) -> Option<LockedReserve<'a>> {
+        Some(self.locked(disk, self.taken_bytes.try_lock()?))
     }
 
-    fn locked<'a>(
-        &'a self,
-        disk: &'a dyn Disk,
-        size: &DataSize,
-        taken_bytes: MutexGuard<'a, Option<u64>>,
-    ) -> LockedReserve<'a> {
+    fn locked<'a>(&'a self, disk: &'a dyn Disk, taken_bytes: MutexGuard<'a, Option<u64>>) -> LockedReserve<'a> {
         // A node of a cluster leaves space for a snapshot of the leader instead.
         let limit = if self.is_cluster { self.segment_bytes } else { file_size_limit() };
+        let size = &self.data_size;
         let bytes = size.snapshot_bytes();
         let surplus_bytes = (bytes / 4).clamp(self.segment_bytes / 10, self.segment_bytes / 4);
         let growth_bytes = if self.grows.load(Relaxed) { size.growth_reserve_bytes() } else { 0 };

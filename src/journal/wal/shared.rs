@@ -13,6 +13,7 @@ use crate::journal::{Callback, Entry, Full, Position, WriteClass};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 /// Bytes that may wait for the disk before new data are refused.
@@ -58,7 +59,7 @@ pub(super) struct Shared {
     /// Why the log ended.
     failure: Mutex<Option<String>>,
     has_failed: AtomicBool,
-    pub(super) data_size: DataSize,
+    pub(super) data_size: Arc<DataSize>,
     pub(super) reserve: Reserve,
     /// Whether a restart would use the records. Until it would, no reply waits for them, and no write is refused.
     counts: AtomicBool,
@@ -96,6 +97,7 @@ pub struct WalStatus {
 impl Shared {
     pub(super) fn new(options: &WalOptions, is_cluster: bool, last: Position, log_bytes: u64) -> Self {
         let Position { term, index: last } = last;
+        let data_size = Arc::new(DataSize::new(options.segment_bytes, is_cluster, log_bytes));
         Self {
             is_cluster,
             queue: Mutex::new(Queue { batch: vec![0; BATCH_HEAD], last, ..Queue::default() }),
@@ -120,8 +122,8 @@ impl Shared {
             checks: AtomicU64::new(0),
             failure: Mutex::new(None),
             has_failed: AtomicBool::new(false),
-            data_size: DataSize::new(options.segment_bytes, is_cluster, log_bytes),
-            reserve: Reserve::new(options.segment_bytes, is_cluster),
+            reserve: Reserve::new(options.segment_bytes, is_cluster, Arc::clone(&data_size)),
+            data_size,
             counts: AtomicBool::new(!options.other_data),
             replaces_deleted: options.replaces_deleted,
             syncs: AtomicU64::new(0),

@@ -135,7 +135,7 @@ impl SnapshotWriter {
     }
 
     fn lock_reserve(&self) -> LockedReserve<'_> {
-        self.shared.reserve.lock(&*self.disk, &self.shared.data_size)
+        self.shared.reserve.lock(&*self.disk)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -302,7 +302,7 @@ impl Writer {
         }
         let (disk, size) = (self.log.disk(), &self.shared.data_size);
         // Otherwise the thread of a snapshot could create the reserve during the measurement.
-        let Some(_reserve) = self.shared.reserve.try_lock(disk, size) else { return };
+        let Some(_reserve) = self.shared.reserve.try_lock(disk) else { return };
         size.measure_limit(disk);
         let was_at_limit = std::mem::replace(&mut self.is_at_limit, size.has_reached_limit());
         match (was_at_limit, self.is_at_limit) {
@@ -503,7 +503,7 @@ impl Writer {
         // The disk may have freed the space of old files only after the last compaction. If a compaction is freeing
         // space now, the reserve gets that space first.
         let (shared, disk) = (Arc::clone(&self.shared), self.log.shared_disk());
-        let reserve = shared.reserve.try_lock(&*disk, &shared.data_size).inspect(LockedReserve::restore);
+        let reserve = shared.reserve.try_lock(&*disk).inspect(LockedReserve::restore);
         if reserve.is_none() && refuses && was_full {
             self.shared.set_free(self.free_bytes());
             return Ok(());
@@ -527,7 +527,7 @@ impl Writer {
                 }
             }
             Err(error) if self.member.is_none() && lacks_space(&error) => {
-                self.log.prepare_short_segment(&self.shared.reserve, &self.shared.data_size);
+                self.log.prepare_short_segment(&self.shared.reserve);
                 Err(error)
             }
             prepared => prepared,
@@ -573,7 +573,7 @@ impl Writer {
 
     /// `None` while the thread of a snapshot changes the reserve.
     fn try_lock_reserve(&self) -> Option<LockedReserve<'_>> {
-        self.shared.reserve.try_lock(self.log.disk(), &self.shared.data_size)
+        self.shared.reserve.try_lock(self.log.disk())
     }
 
     /// Bytes that the log can take without more space on the disk; 0 if an entry waits for that.

@@ -459,7 +459,7 @@ fn slow_disk_does_not_count_as_full_while_a_compaction_removes_files() {
     let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)), None);
     let (mut wal, mut writer) = opened.expect("an empty directory");
     wal.append(&entry_of(QUEUED_BYTES_MAX as u64));
-    let _reserve = wal.shared.reserve.lock(&disk, &wal.shared.data_size);
+    let _reserve = wal.shared.reserve.lock(&disk);
     writer.prepare().expect("a sound disk");
     assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
 }

@@ -141,10 +141,10 @@ fn reserve_stays_if_it_cannot_be_enlarged() {
     wal.shared.data_size.set_snapshot(0, 2 * LARGE, Default::default());
     // As with a quota, the disk reports no limit.
     disk.full_after(Some(0));
-    wal.shared.reserve.lock(&disk, &wal.shared.data_size).restore();
+    wal.shared.reserve.lock(&disk).restore();
     assert!(disk.has(RESERVE, &*reserve).expect("a directory"));
     disk.full_after(None);
-    wal.shared.reserve.lock(&disk, &wal.shared.data_size).restore();
+    wal.shared.reserve.lock(&disk).restore();
     assert!(disk.file_len(RESERVE) as u64 > 2 * LARGE);
 }
 
@@ -247,7 +247,7 @@ fn third_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
     wal.shared.wait_until_idle();
     let shared = Arc::clone(&wal.shared);
     // As the thread of a snapshot does before it restores the reserve.
-    let reserve = shared.reserve.lock(&disk, &shared.data_size);
+    let reserve = shared.reserve.lock(&disk);
     disk.remove(RESERVE).expect("a file");
     while !shared.refuses_writes() {
         write_and_wait(&mut wal, LARGE / 32);
