@@ -222,6 +222,16 @@ class ReadWriteLockTest extends OnServer {
         }
     }
 
+    /**
+     * After the release of a write lock, Redisson wakes only threads that already sleep. With `lock()`, a thread whose
+     * attempt has just failed can wait for the whole lease. This happens with Redis, too.
+     */
+    private static void lockWithRetries(RLock lock) throws InterruptedException {
+        for (int attempt = 1; !lock.tryLock(2, TimeUnit.SECONDS); attempt++) {
+            assertTrue(attempt < 10, "the lock is never free");
+        }
+    }
+
     @Test
     void readers_never_see_an_incomplete_write() throws Exception {
         int[] pair = new int[2];
@@ -230,7 +240,7 @@ class ReadWriteLockTest extends OnServer {
             RLock own = i % 2 == 0 ? read : theirRead;
             readers.add(OtherThread.begin(() -> {
                 for (int look = 0; look < 50; look++) {
-                    own.lock();
+                    lockWithRetries(own);
                     int left = pair[0];
                     Thread.yield();
                     assertEquals(left, pair[1], "a writer was inside with a reader");
@@ -242,7 +252,7 @@ class ReadWriteLockTest extends OnServer {
         contest.run(client -> {
             RLock own = client.getReadWriteLock(name).writeLock();
             return new Contest.Guard(() -> {
-                own.lock();
+                lockWithRetries(own);
                 pair[0]++;
                 Thread.yield();
             }, () -> {
