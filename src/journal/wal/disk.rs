@@ -2,7 +2,7 @@
 //! fails.
 
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
+use nix::fcntl::{FallocateFlags, OFlag, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
 use nix::sys::statvfs::fstatvfs;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, mpsc};
 use std::thread::{self, JoinHandle};
@@ -77,13 +77,20 @@ pub(super) struct Directory {
     handle: File,
     /// The thread of a sync that [`Disk::update_free_bytes`] has stopped waiting for.
     slow_sync: Mutex<Option<JoinHandle<()>>>,
+    /// Empty files without a name. The log closes one if it needs a file and the file system has no free inode.
+    spare_inodes: Mutex<Vec<File>>,
 }
 
 impl Directory {
     /// Opens the directory at `path`. Creates it if there is none.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         fs::create_dir_all(path)?;
-        Ok(Self { path: path.to_owned(), handle: File::open(path)?, slow_sync: Mutex::new(None) })
+        Ok(Self {
+            path: path.to_owned(),
+            handle: File::open(path)?,
+            slow_sync: Mutex::new(None),
+            spare_inodes: Mutex::default(),
+        })
     }
 
     /// Like [`Directory::open`], for writing. The directory may be new, so this syncs its parent.
@@ -91,7 +98,18 @@ impl Directory {
         let directory = Self::open(path)?;
         // An error is ignored, because this user may have no right to read the parent.
         let _ = File::open(path.join("..")).and_then(|parent| parent.sync_all());
+        directory.reserve_inodes();
         Ok(directory)
+    }
+
+    /// Fills `spare_inodes`, as far as the file system allows it.
+    fn reserve_inodes(&self) {
+        /// A new log lacks the files for a snapshot and for a second segment.
+        const SPARE_COUNT: usize = 2;
+        let create = || OpenOptions::new().write(true).custom_flags(OFlag::O_TMPFILE.bits()).open(&self.path);
+        let mut spare_inodes = self.spare_inodes.lock();
+        let missing = spare_inodes.len()..SPARE_COUNT;
+        spare_inodes.extend(missing.map_while(|_| create().ok()));
     }
 
     /// The path of a file. Fails if another directory has replaced this one, because another server may use that one.
@@ -109,7 +127,10 @@ impl Disk for Directory {
 
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let path = self.path(name)?;
-        let file = OpenOptions::new().write(true).create(true).truncate(true).open(&path)?;
+        let file = match File::create(&path) {
+            Err(error) if lacks_space(&error) && self.spare_inodes.lock().pop().is_some() => File::create(&path)?,
+            created => created?,
+        };
         if len > 0 {
             // The file may hold all the space that was left. If it cannot be removed, the next start does it.
             reserve(&file, len).inspect_err(|_| drop(fs::remove_file(&path)))?;
@@ -169,7 +190,7 @@ impl Disk for Directory {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.path(name)?)
+        fs::remove_file(self.path(name)?).inspect(|()| self.reserve_inodes())
     }
 
     fn sync_directory(&self) -> io::Result<()> {
