@@ -173,16 +173,16 @@ fn copy_of_a_log_with_holes_gets_its_reserve_again() {
 }
 
 #[test]
-fn large_value_is_refused_if_the_disk_has_no_free_inode() {
+fn disk_without_free_inodes_refuses_large_values_and_allows_renewals() {
     let Some(disk) = SmallDisk::new("inodes") else { return };
-    disk.remount("size=400m,nr_inodes=32");
-    let server = disk.start();
-    let mut client = server.connect();
+    disk.remount("nr_inodes=32");
+    let (_server, mut client) = start_with_lock(&disk, 400);
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     assert!((0..32).any(|nth| std::fs::File::create(disk.0.path().join(nth.to_string())).is_err()));
     client.send_raw(&redis::cmd("SET").arg("large").arg("x".repeat(45_000_000)).get_packed_command());
     assert_eq!(client.reply_within(Duration::from_secs(20)).as_deref(), Some(FULL));
     assert_eq!(client.ask("SET lock token IFEQ token PX 60000"), "+OK");
+    renew(&mut client, 70);
 }
 
 /// XFS keeps a small directory in its inode, so a rename to a longer name can need a new block.
@@ -445,6 +445,31 @@ fn locks_with_long_names_cannot_outgrow_the_disk() {
     client.send_raw(format!("{take}\r\nSET new token NX\r\n").as_bytes());
     assert!(client.reply().starts_with(FULL));
     assert_eq!(client.reply(), FULL);
+}
+
+#[test]
+fn long_keys_and_compressed_libraries_cannot_outgrow_the_disk() {
+    let Some(disk) = SmallDisk::new("long-keys") else { return };
+    let (_server, mut client) = start_with_lock(&disk, 64);
+    assert_eq!(client.ask("SADD set member"), ":1");
+    let key = "k".repeat(5_000_000);
+    let source = Server::start(&[]);
+    let mut other = redis::Client::open(("127.0.0.1", source.port)).and_then(|it| it.get_connection()).expect("a port");
+    let code = format!("#!lua name=large\nredis.register_function('f', function() end) --{}", "x".repeat(8_000_000));
+    redis::cmd("FUNCTION").arg("LOAD").arg(code).exec(&mut other).expect("a library");
+    let payload: Vec<u8> = redis::cmd("FUNCTION").arg("DUMP").query(&mut other).expect("a payload");
+    let rename = "for n = 1, 5000 do redis.call('set', n, 1) end \
+                  for n = 1, 5000 do redis.call('rename', n, ('k'):rep(1000) .. n) end";
+    for request in [
+        redis::cmd("SET").arg(&[&key, "token", "EX", "600"]),
+        redis::cmd("RENAME").arg(&["set", &key]),
+        redis::cmd("SMOVE").arg(&["set", &key, "member"]),
+        redis::cmd("FUNCTION").arg("RESTORE").arg(payload),
+        redis::cmd("EVAL").arg(rename).arg(0),
+    ] {
+        client.send_raw(&request.get_packed_command());
+        assert!(client.reply().starts_with(FULL));
+    }
 }
 
 #[test]

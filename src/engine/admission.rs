@@ -9,7 +9,7 @@ use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
-use crate::command::{CLIPPED_MAX, CommandError, Flags, Group, args, clip_word};
+use crate::command::{CLIPPED_MAX, CommandError, Flags, Group, args, clip_word, keys_with_access};
 use crate::journal::{Effects, WriteClass};
 use crate::reply::{Sink, quoting};
 use crate::request::{Argv, Owned};
@@ -102,7 +102,7 @@ impl Engine {
         if all.contains(Flags::WRITE) {
             self.check_write(|engine| engine.write_class(client, row, argv))?;
             let queued: usize = queued_requests(client, row).map(Owned::memory_usage).sum();
-            self.check_size(all, argv, queued + self.entry_bytes_with(argv))?;
+            self.check_size(client.db, row, all, argv, queued + self.entry_bytes_with(argv))?;
         }
         if self.local.config.maxmemory_bytes > 0 {
             self.check_kept_arguments(client, row, argv)?;
@@ -281,26 +281,46 @@ impl Engine {
 
     /// Refuses a request if the disk has no space for its entry of `bytes`. Otherwise the journal would discard the
     /// entry, and the server would close all connections. A long request may not use the space for releases.
-    fn check_size(&self, flags: Flags, argv: Argv<'_>, bytes: usize) -> Result<(), CommandError> {
+    #[inline]
+    fn check_size(
+        &mut self,
+        db: usize,
+        row: &Row,
+        flags: Flags,
+        argv: Argv<'_>,
+        bytes: usize,
+    ) -> Result<(), CommandError> {
         const LONG_BYTES: usize = 4096;
-        if bytes > LONG_BYTES && request_bytes(argv) > LONG_BYTES {
+        if bytes <= LONG_BYTES {
+            return Ok(());
+        }
+        if request_bytes(argv) > LONG_BYTES {
             self.check_journal(WriteClass::Update)?;
         }
-        self.check_entry_limits(flags, bytes)
+        self.check_entry_limits(db, row, flags, argv, bytes)
     }
 
     /// Whether the format of the journal and its disk can take an entry of `bytes`, from a request with `flags`.
-    fn check_entry_limits(&self, flags: Flags, bytes: usize) -> Result<(), CommandError> {
+    fn check_entry_limits(
+        &mut self,
+        db: usize,
+        row: &Row,
+        flags: Flags,
+        argv: Argv<'_>,
+        bytes: usize,
+    ) -> Result<(), CommandError> {
         /// The journal stores lengths in 32 bits.
         const ENTRY_BYTES_MAX: usize = 2 << 30;
-        if bytes < LARGE_ENTRY_BYTES {
+        if bytes < LARGE_ENTRY_BYTES || !self.replica.recorder.is_recording() {
             return Ok(());
         }
-        if bytes > ENTRY_BYTES_MAX && self.replica.recorder.is_recording() {
+        if bytes > ENTRY_BYTES_MAX {
             return Err(CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal"));
         }
-        if flags.contains(Flags::DENYOOM) {
-            self.journal.check_growth(bytes + self.replica.recorder.unlogged_bytes)?;
+        if flags.contains(Flags::DENYOOM) || self.adds_data(db, row, argv) {
+            // A snapshot repeats a key for its deadline.
+            let key_bytes = keys_with_access(row.spec, argv).iter().map(|(at, _)| argv[*at].len()).max();
+            self.journal.check_growth(bytes + key_bytes.unwrap_or(0) + self.replica.recorder.unlogged_bytes)?;
         }
         self.check_entry_size(bytes)
     }
@@ -316,7 +336,7 @@ impl Engine {
             let first_write = self.describe_first_write(Sha::of(b"EXEC"), db, row, argv);
             self.admit_growth_at_limit(first_write, db, row, argv)?;
         }
-        let checked = self.check_entry_limits(row.spec.flags, self.counted_entry_bytes(row, argv));
+        let checked = self.check_entry_limits(db, row, row.spec.flags, argv, self.counted_entry_bytes(row, argv));
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
 
@@ -367,7 +387,7 @@ impl Engine {
             // The journal copies the entry.
             Err(OUT_OF_MEMORY)
         } else {
-            self.check_size(row.spec.flags, argv, bytes)
+            self.check_size(db, row, row.spec.flags, argv, bytes)
         };
         checked.or_else(|error| self.allow_lock_deadline(db, row, argv, error))
     }
