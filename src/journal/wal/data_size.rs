@@ -38,6 +38,8 @@ pub(super) struct DataSize {
     /// The index of the first record of the newest segment.
     newest_segment: AtomicU64,
     newest_segment_bytes: AtomicU64,
+    /// The length of the file for the next segment; 0 without one.
+    prepared_bytes: AtomicU64,
     /// The limit for new data.
     limit_bytes: AtomicU64,
     /// The limit for updates and large entries, without their margin. It is greater than `limit_bytes` if another
@@ -66,6 +68,7 @@ impl DataSize {
             snapshot_index: AtomicU64::new(0),
             newest_segment: AtomicU64::new(0),
             newest_segment_bytes: AtomicU64::new(0),
+            prepared_bytes: AtomicU64::new(0),
             limit_bytes: AtomicU64::new(u64::MAX),
             update_base_bytes: AtomicU64::new(u64::MAX),
             capacity_bytes: AtomicU64::new(u64::MAX),
@@ -111,7 +114,7 @@ impl DataSize {
     }
 
     /// Like [`DataSize::estimated_bytes`], but less if the memory shows that most records have added no data.
-    fn likely_bytes(&self) -> u64 {
+    pub(super) fn likely_bytes(&self) -> u64 {
         let added_memory_bytes = self.memory_bytes.load(Relaxed).saturating_sub(self.least_memory_bytes.load(Relaxed));
         // A snapshot repeats the key of a lock.
         self.snapshot_bytes() + self.added_bytes().min(2 * added_memory_bytes)
@@ -137,9 +140,23 @@ impl DataSize {
         self.has_refused_entry.store(false, Relaxed);
     }
 
-    pub(super) fn set_newest_segment(&self, (first_index, bytes): (u64, u64)) {
+    pub(super) fn set_newest_segment(&self, (first_index, bytes): (u64, u64), prepared_bytes: u64) {
         self.newest_segment.store(first_index, Relaxed);
         self.newest_segment_bytes.store(bytes, Relaxed);
+        self.prepared_bytes.store(prepared_bytes, Relaxed);
+    }
+
+    /// With less free space in the log, a full disk takes no updates.
+    ///
+    /// Updates alone must be able to fill the newest segment, because only then can a compaction free it. So if the
+    /// next segment is short, they may use half of the space that was left at the last compaction.
+    pub(super) fn update_bytes_min(&self) -> u64 {
+        let usual_bytes = self.segment_bytes / 4;
+        match self.prepared_bytes.load(Relaxed) {
+            0 => usual_bytes,
+            // A little less, because the head of the next batch already counts as used.
+            prepared_bytes => (prepared_bytes / 32 * 31).max(self.log_bytes()).min(usual_bytes),
+        }
     }
 
     /// The space that the reserve needs because the data may have grown since the newest snapshot, or may grow by their

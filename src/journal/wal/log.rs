@@ -316,7 +316,8 @@ impl Log {
         self.segment.free_bytes() + self.prepared_bytes()
     }
 
-    fn prepared_bytes(&self) -> u64 {
+    /// The length of the file for the next segment; 0 without one.
+    pub(super) fn prepared_bytes(&self) -> u64 {
         self.prepared.as_ref().map_or(0, |(_, reserved)| *reserved)
     }
 
@@ -365,13 +366,14 @@ impl Log {
     /// On a full disk, takes the space from `reserve`.
     pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve) {
         let least_bytes = self.segment_bytes / 16;
-        if self.free_bytes() < 2 * least_bytes && self.lacks_second_segment() {
+        // Before the log refuses updates, because no other writes may follow.
+        if self.free_bytes() < 5 * least_bytes
+            && self.lacks_second_segment()
+            && let Some(reserve) = reserve.try_lock(&*self.disk)
+        {
             let create = || create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
-            self.prepared = create().or_else(|| {
-                let reserve = reserve.try_lock(&*self.disk)?;
-                // The file system needs some blocks, too.
-                reserve.free_surplus(least_bytes + least_bytes / 8).then(create)?
-            });
+            // The file system needs some blocks, too.
+            self.prepared = create().or_else(|| reserve.free_surplus(least_bytes + least_bytes / 8).then(create)?);
         }
     }
 
@@ -380,7 +382,9 @@ impl Log {
     fn rotate(&mut self, needed: u64, format: Format) -> io::Result<()> {
         self.sync().map_err(without_retry)?;
         let needed = needed + SEGMENT_HEAD as u64;
-        if self.prepared_bytes() < needed {
+        // Someone may have emptied the file to free space. A start would take the short segment for damage.
+        let is_truncated = self.disk.len(NEXT).is_ok_and(|len| len < self.prepared_bytes());
+        if self.prepared_bytes() < needed || is_truncated {
             self.prepared = None;
             if format >= Format::Cluster && !has_reserve(&*self.disk, self.segment_bytes) {
                 // A follower cannot refuse writes. Without space for a snapshot, it could never free the disk again.

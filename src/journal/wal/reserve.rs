@@ -21,6 +21,8 @@ pub(super) struct Reserve {
     grows: AtomicBool,
     /// While a snapshot is being written into the file: the length that the file had before.
     taken_bytes: Mutex<Option<u64>>,
+    /// Whether that snapshot frees space which the next reserve needs.
+    is_freeing: AtomicBool,
 }
 
 /// A [`Reserve`] that no other thread changes.
@@ -46,6 +48,7 @@ impl Reserve {
             data_size,
             grows: AtomicBool::new(!is_cluster),
             taken_bytes: Mutex::new(None),
+            is_freeing: AtomicBool::new(false),
         }
     }
 
@@ -53,9 +56,9 @@ impl Reserve {
         self.locked(disk, self.taken_bytes.lock())
     }
 
-    /// Like [`Reserve::lock`]; `None` while another thread has the lock.
+    /// Like [`Reserve::lock`]; `None` while another thread has the lock, or frees space for the next reserve.
     pub(super) fn try_lock<'a>(&'a self, disk: &'a dyn Disk) -> Option<LockedReserve<'a>> {
-        Some(self.locked(disk, self.taken_bytes.try_lock()?))
+        Some(self.locked(disk, self.taken_bytes.try_lock().filter(|_| !self.is_freeing.load(Relaxed))?))
     }
 
     fn locked<'a>(&'a self, disk: &'a dyn Disk, taken_bytes: MutexGuard<'a, Option<u64>>) -> LockedReserve<'a> {
@@ -113,7 +116,7 @@ impl LockedReserve<'_> {
         // The disk can report more space than the log gets: a few blocks on ext4, and much more with a quota.
         let useful = self.snapshot_bytes.max(least);
         if most < useful || [0, 1, 4, 8].iter().all(|eighths| allocate(most - (most - useful) / 8 * eighths).is_err()) {
-            let _ = allocate(least);
+            let _ = [0, 1, 8].iter().any(|parts| allocate(least - least / 128 * parts).is_ok());
         }
         self.grow();
     }
@@ -189,9 +192,16 @@ impl LockedReserve<'_> {
         Ok(file)
     }
 
+    /// Must be called before the snapshot frees the unused part of its file. On a single server, [`Reserve::try_lock`]
+    /// then fails until [`LockedReserve::give_back`], so that no segment takes this space.
+    pub(super) fn begin_freeing(&self) {
+        self.reserve.is_freeing.store(!self.reserve.is_cluster, Relaxed);
+    }
+
     /// Must be called when the snapshot has ended. An `unfinished` file becomes the reserve again, so that no other
     /// program gets its space.
     pub(super) fn give_back(&mut self, unfinished: Option<&str>) {
+        self.reserve.is_freeing.store(false, Relaxed);
         let kept_bytes = self.taken_bytes.take().unwrap_or(0).clamp(self.wanted_bytes, self.grown_bytes);
         let (disk, Some(part)) = (self.disk, unfinished) else { return };
         let Ok(len) = disk.len(part) else { return };

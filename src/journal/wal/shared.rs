@@ -289,7 +289,8 @@ impl Shared {
         }
         let needed = match class {
             WriteClass::Growth => u64::MAX,
-            WriteClass::Update | WriteClass::Expiry => self.segment_bytes / 4,
+            WriteClass::Update => self.data_size.update_bytes_min(),
+            WriteClass::Expiry => self.segment_bytes / 4,
             WriteClass::Release => self.release_bytes_min(),
             WriteClass::Deletion => self.release_bytes_min() / 2,
         };
@@ -537,6 +538,7 @@ impl Shared {
             log_bytes,
             wants_snapshot: self.data_size.wants_snapshot()
                 || frees && self.refuses_writes()
+                || !self.is_cluster && log_bytes > (self.space() / 2).max(self.release_bytes_min())
                 || self.is_cluster && log_bytes > CLUSTER_LOG_BYTES_MAX,
             snapshot_bytes: self.data_size.snapshot_bytes(),
             syncs: self.syncs.load(Ordering::Relaxed),

@@ -237,6 +237,7 @@ impl SnapshotWriter {
         self.bytes.extend_from_slice(&sum.to_le_bytes());
         self.bytes.extend_from_slice(&self.frames.to_le_bytes());
         self.flush()?;
+        self.lock_reserve().begin_freeing();
         self.disk.truncate(&self.part_name(), self.written)
     }
 

@@ -28,7 +28,7 @@ const SECOND_US: i64 = 1_000_000;
 /// With `appendfsync everysec`, the writer begins a sync early when more bytes than this are unsynced. Replies wait for
 /// the last sync of each segment, so that one must be short.
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
-/// Time between two checks whether a background sync has ended.
+/// Time between two checks whether a background sync or a compaction has ended.
 const POLL_US: i64 = 5_000;
 /// If the engine of a Raft node has asked for no [`Task::Check`] for so long, it may be waiting for a disk that hangs.
 const ENGINE_SILENCE_US: i64 = 1_500_000;
@@ -89,7 +89,7 @@ pub(crate) enum Task {
 impl Writer {
     pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, member: Option<Member>) -> Self {
         let (synced_us, last_full_us, last_loss_us) = (clock.now_us(), i64::MIN, i64::MIN);
-        shared.data_size.set_newest_segment(log.newest_segment());
+        shared.data_size.set_newest_segment(log.newest_segment(), log.prepared_bytes());
         let mut writer = Self {
             shared,
             log,
@@ -488,7 +488,7 @@ impl Writer {
     /// Reserves space for later records, if little is left. Refuses writes if it gets none. After an error the log must
     /// fail.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
-        self.shared.data_size.set_newest_segment(self.log.newest_segment());
+        self.shared.data_size.set_newest_segment(self.log.newest_segment(), self.log.prepared_bytes());
         self.enlarge_reserve();
         let refuses = self.shared.refuses_writes();
         if !refuses && !self.log.runs_low() {
@@ -505,6 +505,8 @@ impl Writer {
         let (shared, disk) = (Arc::clone(&self.shared), self.log.shared_disk());
         let reserve = shared.reserve.try_lock(&*disk).inspect(LockedReserve::restore);
         if reserve.is_none() && refuses && was_full {
+            // The next attempt comes sooner, because another compaction may follow at once.
+            self.last_full_us -= RETRY_US - POLL_US;
             self.shared.set_free(self.free_bytes());
             return Ok(());
         }
@@ -544,19 +546,17 @@ impl Writer {
         Ok(())
     }
 
-    /// Whether a third segment could take space that the reserve needs after the running compaction. `reserve` is
-    /// `None` while that compaction removes old files.
+    /// Whether another segment could take space that the reserve needs after the running compaction. `reserve` is
+    /// `None` while that compaction frees space.
     fn may_take_reserve_space(&self, reserve: Option<&LockedReserve<'_>>) -> bool {
         let segment_bytes = self.shared.segment_bytes();
         let needed_bytes = match reserve {
-            Some(reserve) if !reserve.is_taken() => return false,
+            Some(reserve) if !reserve.is_taken() || self.log.lacks_second_segment() => return false,
             // The old snapshot will free most of the space.
             Some(_) => segment_bytes / 4 * 3,
-            None => 2 * segment_bytes + self.shared.data_size.snapshot_bytes(),
+            None => 2 * segment_bytes + self.shared.data_size.likely_bytes(),
         };
-        self.member.is_none()
-            && self.log.disk().free_bytes().is_some_and(|free| free < needed_bytes)
-            && !self.log.lacks_second_segment()
+        self.member.is_none() && self.log.disk().free_bytes().is_some_and(|free| free < needed_bytes)
     }
 
     /// On a single server, adapts the reserve to data that have grown.

@@ -1,8 +1,10 @@
 //! Random writes on volumes of random sizes, with restarts, and with another program that fills the disk once. The log
 //! must admit a renewal at any time.
 
-use super::full_disk::{LARGE, entry_of};
+use super::full_disk::{LARGE, entry_of, wait_until};
 use super::options;
+use crate::journal::wal::disk::Disk;
+use crate::journal::wal::reserve::RESERVE;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::writer::{Next, Task, Writer};
 use crate::journal::wal::{Wal, WalOptions};
@@ -111,9 +113,38 @@ fn run(seed: u64) {
         }
         let place = format!("seed {seed}, step {step}, {volume_mb} MB, filled at step {fill_step}");
         assert!(server.wal.check_space(WriteClass::Release).is_ok() && !server.wal.is_lost(), "{place}");
+        if server.wal.check_space(WriteClass::Update).is_err() {
+            // Some clients renew only with updates. The engine compacts a full log after some seconds.
+            server.compact().expect(&place);
+            (0..2).for_each(|_| server.write(0));
+            assert!(server.wal.check_space(WriteClass::Update).is_ok(), "{place}");
+        }
         server.write(WRITE_BYTES);
         server.compact_if_due().expect(&place);
     }
+}
+
+#[test]
+fn second_segment_does_not_take_the_space_that_a_snapshot_has_not_used() {
+    let disk = Simulated::default();
+    let mut server = Server::start(&disk, 0);
+    (0..14).for_each(|_| server.add(WriteClass::Growth, MB, 0));
+    disk.truncate(RESERVE, 36 * MB).expect("a file");
+    let capacity = disk.used();
+    disk.set_capacity(Some(capacity));
+    // The snapshot waits for this entry after it has shortened its file.
+    server.wal.append(&entry_of(3 * MB));
+    let mut snapshot = server.wal.begin_snapshot().expect("none is running");
+    snapshot.push(&entry_of(14 * MB)).expect("there is space");
+    let thread = std::thread::spawn(|| snapshot.finish());
+    wait_until(|| disk.used() < capacity);
+    server.writer.perform(Task::Check);
+    server.wal.shared.flush();
+    assert!(matches!(server.writer.next(), Next::Perform(Task::Write { .. })));
+    server.writer.perform(Task::Write { sync: false });
+    server.writer.perform(Task::Sync);
+    thread.join().expect("no panic").expect("there is space");
+    assert!(disk.file_len(RESERVE) as u64 > 14 * MB);
 }
 
 #[test]

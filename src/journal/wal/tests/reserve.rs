@@ -4,7 +4,7 @@ use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_unti
 use super::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::wal::Wal;
 use crate::journal::wal::disk::Disk;
-use crate::journal::wal::files::{Files, snapshot_name};
+use crate::journal::wal::files::{Files, NEXT, snapshot_name};
 use crate::journal::wal::manifest::Parts;
 use crate::journal::wal::reserve::RESERVE;
 use crate::journal::wal::simulated::Simulated;
@@ -254,6 +254,50 @@ fn third_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
     }
     reserve.restore();
     assert_eq!(disk.file_len(RESERVE) as u64, LARGE / 4);
+}
+
+#[test]
+fn second_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    write_snapshot(&mut wal, LARGE / 2).expect("there is space");
+    disk.set_capacity(Some(disk.used()));
+    let shared = Arc::clone(&wal.shared);
+    let reserve = shared.reserve.lock(&disk);
+    disk.remove(RESERVE).expect("a file");
+    (0..17).for_each(|_| write_and_wait(&mut wal, LARGE / 32));
+    reserve.restore();
+    assert!(disk.file_len(RESERVE) as u64 > LARGE / 2);
+}
+
+#[test]
+fn log_opens_after_someone_has_emptied_the_prepared_segment() {
+    let disk = Simulated::default();
+    let mut wal = open_large(&disk).expect("an empty directory");
+    write_and_wait(&mut wal, LARGE / 4 * 3);
+    disk.truncate(NEXT, 0).expect("a file");
+    write_and_wait(&mut wal, LARGE / 4);
+    assert!(open_large(&disk.copy()).is_ok());
+}
+
+#[test]
+fn updates_alone_outlast_the_only_segment_on_a_full_disk() {
+    for free_bytes in [0, LARGE / 8, LARGE / 8 * 3] {
+        let disk = Simulated::default();
+        let mut wal = open_on_full_disk(&disk, free_bytes);
+        write_and_compact(&mut wal, WriteClass::Update, 100);
+    }
+}
+
+#[test]
+fn short_reserve_is_created_if_the_disk_gives_less_than_it_reports() {
+    let disk = Simulated::default();
+    let wal = open_large(&disk).expect("an empty directory");
+    let reserve = wal.shared.reserve.lock(&disk);
+    disk.remove(RESERVE).expect("a file");
+    disk.set_quota(disk.used() + LARGE as usize / 4 - 1);
+    reserve.restore();
+    assert!(disk.file_len(RESERVE) as u64 > LARGE / 5);
 }
 
 #[test]
