@@ -146,10 +146,11 @@ impl DataSize {
         self.prepared_bytes.store(prepared_bytes, Relaxed);
     }
 
-    /// With less free space in the log, a full disk takes no updates.
+    /// With less free space in the log, a full disk takes no updates and no expiries.
     ///
     /// Updates alone must be able to fill the newest segment, because only then can a compaction free it. So if the
-    /// next segment is short, they may use half of the space that was left at the last compaction.
+    /// next segment is short, the limit falls to its length. But the log keeps as many bytes as it has taken since the
+    /// last compaction, so that releases have space if compactions fail.
     pub(super) fn update_bytes_min(&self) -> u64 {
         let usual_bytes = self.segment_bytes / 4;
         match self.prepared_bytes.load(Relaxed) {
@@ -187,6 +188,7 @@ impl DataSize {
 
     /// Computes the limit from the free space and the files of the log. Keeps the old limit after an error.
     pub(super) fn measure_limit(&self, disk: &dyn Disk) {
+        disk.update_free_bytes(0);
         let Some(volume_bytes) = volume_bytes(disk) else { return };
         // Two segments, and a quarter segment in both snapshots for the margin and for errors of the estimate. A large
         // snapshot takes longer, so renewals fill more segments meanwhile.

@@ -12,6 +12,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -50,8 +51,13 @@ pub(super) trait Disk: Send + Sync {
     fn sync_directory(&self) -> io::Result<()>;
     /// Bytes for which there is space; `None` if this is unknown.
     fn free_bytes(&self) -> Option<u64>;
-    /// Makes [`Disk::free_bytes`] count the files that have grown. Waits for the disk, but only for a short time.
-    fn update_free_bytes(&self) {}
+    /// Like [`Disk::free_bytes`], but not 0 if the file system only lacks inodes.
+    fn free_block_bytes(&self) -> Option<u64> {
+        self.free_bytes()
+    }
+    /// Notes that files have grown or shrunk by `changed_bytes`. If [`Disk::free_bytes`] would be too inexact
+    /// otherwise, waits for the disk for a short time.
+    fn update_free_bytes(&self, _changed_bytes: u64) {}
 }
 
 /// A file that is open for writing.
@@ -75,6 +81,8 @@ pub(super) trait DiskFile: Send {
 pub(super) struct Directory {
     path: PathBuf,
     handle: File,
+    /// By how much files have grown or shrunk since the last sync of [`Disk::update_free_bytes`].
+    changed_bytes: AtomicU64,
     /// The thread of a sync that [`Disk::update_free_bytes`] has stopped waiting for.
     slow_sync: Mutex<Option<JoinHandle<()>>>,
     /// Empty files without a name. The log closes one if it needs a file and the file system has no free inode.
@@ -88,6 +96,7 @@ impl Directory {
         Ok(Self {
             path: path.to_owned(),
             handle: File::open(path)?,
+            changed_bytes: AtomicU64::new(0),
             slow_sync: Mutex::new(None),
             spare_inodes: Mutex::default(),
         })
@@ -131,11 +140,15 @@ impl Disk for Directory {
             Err(error) if lacks_space(&error) && self.spare_inodes.lock().pop().is_some() => File::create(&path)?,
             created => created?,
         };
-        if len > 0 {
+        if len > 0
+            && let Err(error) = reserve(&file, len)
+        {
+            drop(file);
             // The file may hold all the space that was left. If it cannot be removed, the next start does it.
-            reserve(&file, len).inspect_err(|_| drop(fs::remove_file(&path)))?;
-            self.update_free_bytes();
+            let _ = self.remove(name);
+            return Err(error);
         }
+        self.update_free_bytes(len);
         Ok(Box::new(file))
     }
 
@@ -179,9 +192,7 @@ impl Disk for Directory {
         let old_len = file.metadata()?.len();
         file.set_len(len)?;
         file.sync_all()?;
-        if len != old_len {
-            self.update_free_bytes();
-        }
+        self.update_free_bytes(len.abs_diff(old_len));
         Ok(())
     }
 
@@ -190,33 +201,40 @@ impl Disk for Directory {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.changed_bytes.fetch_add(self.len(name).unwrap_or(0), Relaxed);
         fs::remove_file(self.path(name)?).inspect(|()| self.reserve_inodes())
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.handle.sync_all().inspect(|()| self.update_free_bytes())
+        self.handle.sync_all().inspect(|()| self.update_free_bytes(0))
     }
 
     fn free_bytes(&self) -> Option<u64> {
         let system = fstatvfs(&self.handle).ok()?;
         // The log needs a new file for more space.
-        if system.files() > 0 && system.files_free() == 0 { Some(0) } else { free_bytes(&self.handle) }
+        if system.files() > 0 && system.files_free() == 0 { Some(0) } else { self.free_block_bytes() }
+    }
+
+    fn free_block_bytes(&self) -> Option<u64> {
+        free_bytes(&self.handle)
     }
 
     /// btrfs reports allocated and freed space only after a commit of the whole file system, by default every 30
     /// seconds. A sync of one file is not enough.
-    fn update_free_bytes(&self) {
+    fn update_free_bytes(&self, changed_bytes: u64) {
         /// With more free space, the log does not need an exact number.
         const FREE_BYTES_MAX: u64 = 4 << 30;
-        /// The sync also writes the data of other programs, and replies must not wait for that.
-        const WAIT_MAX: Duration = Duration::from_millis(100);
-        if !is_on_btrfs(&self.handle) || self.free_bytes() > Some(FREE_BYTES_MAX) {
+        /// The sync also writes the data of other programs, and replies and heartbeats must not wait for that.
+        const WAIT_MAX: Duration = Duration::from_millis(50);
+        let changed_bytes = self.changed_bytes.fetch_add(changed_bytes, Relaxed) + changed_bytes;
+        if !is_on_btrfs(&self.handle) || self.free_bytes() >= Some(FREE_BYTES_MAX.min(32 * changed_bytes)) {
             return;
         }
         let mut slow_sync = self.slow_sync.lock();
         if slow_sync.as_ref().is_none_or(JoinHandle::is_finished)
             && let Ok(handle) = self.handle.try_clone()
         {
+            self.changed_bytes.store(0, Relaxed);
             let (sender, receiver) = mpsc::channel();
             // The log's own syncs still get each error that concerns its files.
             let sync = move || _ = sender.send(nix::unistd::syncfs(handle));

@@ -61,6 +61,12 @@ impl Files {
         files.snapshots.sort_unstable_by(|a, b| b.cmp(a));
         Ok(files)
     }
+
+    /// Removes the unfinished files. A log that `resumes` its newest segment keeps the file for the next one.
+    pub(super) fn remove_parts(&self, disk: &dyn Disk, resumes: bool) -> Result<(), WalError> {
+        let mut parts = self.parts.iter().filter(|part| !resumes || *part != NEXT);
+        parts.try_for_each(|part| remove_unfinished(disk, part).map_err(WalError::io(part)))
+    }
 }
 
 /// Removes an unfinished file. Only logs a warning if the permission is denied.

@@ -349,6 +349,11 @@ impl Log {
         Ok(())
     }
 
+    /// Forgets the prepared file if someone has emptied it to free space. A start would take it for a damaged segment.
+    pub(super) fn forget_truncated_file(&mut self) {
+        self.prepared.take_if(|(_, bytes)| self.disk.len(NEXT).is_ok_and(|len| len < *bytes));
+    }
+
     /// Whether the log has space for one segment only. A compaction frees a segment only after the next one has begun.
     pub(super) fn lacks_second_segment(&self) -> bool {
         self.prepared.is_none() && Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1)
@@ -366,7 +371,7 @@ impl Log {
     /// On a full disk, takes the space from `reserve`.
     pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve) {
         let least_bytes = self.segment_bytes / 16;
-        // Before the log refuses updates, because no other writes may follow.
+        // The log needs this segment before it refuses updates, because some clients send no other writes.
         if self.free_bytes() < 5 * least_bytes
             && self.lacks_second_segment()
             && let Some(reserve) = reserve.try_lock(&*self.disk)
@@ -382,9 +387,8 @@ impl Log {
     fn rotate(&mut self, needed: u64, format: Format) -> io::Result<()> {
         self.sync().map_err(without_retry)?;
         let needed = needed + SEGMENT_HEAD as u64;
-        // Someone may have emptied the file to free space. A start would take the short segment for damage.
-        let is_truncated = self.disk.len(NEXT).is_ok_and(|len| len < self.prepared_bytes());
-        if self.prepared_bytes() < needed || is_truncated {
+        self.forget_truncated_file();
+        if self.prepared_bytes() < needed {
             self.prepared = None;
             if format >= Format::Cluster && !has_reserve(&*self.disk, self.segment_bytes) {
                 // A follower cannot refuse writes. Without space for a snapshot, it could never free the disk again.
@@ -406,6 +410,7 @@ impl Log {
 
     /// Reserves the space that [`Log::continue_after_snapshot`] needs. After an error the log can continue as before.
     pub(super) fn prepare_continuation(&mut self) -> io::Result<()> {
+        self.forget_truncated_file();
         if self.prepared.is_none() {
             self.prepared = Some(create_first(&*self.disk, self.segment_bytes)?);
         }
@@ -479,7 +484,7 @@ impl Log {
 fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
     let bytes = disk.read_at(NEXT, 0, segment_bytes as usize + 1)?;
     let len = bytes.len() as u64;
-    if !(segment_bytes / 2..=segment_bytes).contains(&len) || !trim_zeros(&bytes).is_empty() {
+    if !(segment_bytes / 16..=segment_bytes).contains(&len) || !trim_zeros(&bytes).is_empty() {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut file = disk.open(NEXT)?;

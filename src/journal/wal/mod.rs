@@ -82,7 +82,7 @@ use crate::time::{Clock, ClockAnchor, LoggedTime};
 use cluster::Cluster;
 use contents::Contents;
 use disk::{Directory, Disk, is_gone};
-use files::{End, Files, NEXT, drop_cached_tail, remove_unfinished, segment_name};
+use files::{End, Files, NEXT, drop_cached_tail, segment_name};
 use log::Log;
 use manifest::{Ballot, MANIFEST, Manifest, Parts};
 use member::{FoundEntries, Member};
@@ -243,7 +243,7 @@ impl Wal {
         if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = &membership {
             founding::found_cluster(&disk, options, *node, *former)?;
         }
-        let (contents, clock) = (Contents::find(&*disk, None)?, Arc::new(clock));
+        let (mut contents, clock) = (Contents::find(&*disk, None)?, Arc::new(clock));
         let mut found = FoundEntries::after(contents.snapshot.clone());
         let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
         let end = contents.read_segments(&*disk, &mut |batch| {
@@ -254,10 +254,11 @@ impl Wal {
         })?;
         let logged_time = contents.logged_time(&end);
         let End { mut last, mut tail, last_batches, .. } = end;
-        // `Log::resume` examines the file for the next segment.
-        let keeps_next = tail.is_some() && !options.other_data;
-        let mut unfinished = contents.files.parts.iter().filter(|part| !keeps_next || *part != NEXT);
-        unfinished.try_for_each(|part| remove_unfinished(&*disk, part).map_err(io(part)))?;
+        let resumes = tail.is_some() && !options.other_data;
+        if resumes && membership.is_none() {
+            reserve::reuse_unfinished_snapshot(&*disk, &mut contents.files, options.segment_bytes);
+        }
+        contents.files.remove_parts(&*disk, resumes)?;
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
         let is_new = last == 0 && contents.snapshot.is_none();

@@ -3,7 +3,8 @@
 
 use super::data_size::DataSize;
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space};
-use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished};
+use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished, snapshot_name};
+use super::snapshot::complete_len;
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::sync::Arc;
@@ -101,7 +102,8 @@ impl LockedReserve<'_> {
         };
         // A node of a cluster needs some space for `nodes.conf`.
         let spare = if self.reserve.is_cluster { segment_bytes / 128 } else { 0 };
-        let available = disk.free_bytes().map_or(u64::MAX, |free| free.saturating_sub(spare) + reserved.unwrap_or(0));
+        let available =
+            disk.free_block_bytes().map_or(u64::MAX, |free| free.saturating_sub(spare) + reserved.unwrap_or(0));
         let least = available.min(segment_bytes / 4);
         let mut most = self.wanted_bytes.min(available.saturating_sub(self.second_segment_bytes()));
         if most < self.snapshot_bytes && !self.reserve.is_cluster {
@@ -135,9 +137,7 @@ impl LockedReserve<'_> {
     fn allocate(&self, len_min: u64) -> io::Result<()> {
         let old_len = self.disk.len(RESERVE)?;
         self.disk.open(RESERVE)?.allocate(len_min)?;
-        if old_len < len_min {
-            self.disk.update_free_bytes();
-        }
+        self.disk.update_free_bytes(len_min.saturating_sub(old_len));
         Ok(())
     }
 
@@ -193,7 +193,7 @@ impl LockedReserve<'_> {
     }
 
     /// Must be called before the snapshot frees the unused part of its file. On a single server, [`Reserve::try_lock`]
-    /// then fails until [`LockedReserve::give_back`], so that no segment takes this space.
+    /// then fails until [`LockedReserve::give_back`], so that the writer prepares no segment in this space.
     pub(super) fn begin_freeing(&self) {
         self.reserve.is_freeing.store(!self.reserve.is_cluster, Relaxed);
     }
@@ -219,6 +219,30 @@ impl LockedReserve<'_> {
 pub(super) fn has_reserve(disk: &dyn Disk, segment_bytes: u64) -> bool {
     disk.len(RESERVE).is_ok_and(|len| len >= segment_bytes / 4)
         || disk.list().is_ok_and(|names| names.iter().any(|name| is_unfinished_snapshot(name)))
+}
+
+/// Must be called at the start of a single server. If a crash has interrupted a snapshot, its file becomes the reserve
+/// again: a new reserve would have no space for the data that are newer than the last snapshot. Ignores errors.
+pub(super) fn reuse_unfinished_snapshot(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
+    // After a power loss during its renaming, the file can be a finished snapshot under a second name.
+    let is_missing = |name: &str| disk.len(name).is_err_and(|error| is_gone(&error));
+    let is_reusable = |part: &String| is_unfinished_snapshot(part) && is_missing(part.trim_end_matches(PART));
+    let Some(at) = files.parts.iter().position(is_reusable) else { return };
+    if !is_missing(RESERVE) || disk.rename(&files.parts[at], RESERVE).is_err() {
+        return;
+    }
+    files.parts.remove(at);
+    // A complete snapshot has already freed the space that the reserve after it needs.
+    if let Some(len) = complete_len(disk, RESERVE) {
+        let old_len = files.snapshots.first().and_then(|index| disk.len(&snapshot_name(*index)).ok()).unwrap_or(0);
+        let free_bytes = disk.free_bytes().unwrap_or(0).saturating_sub(segment_bytes / 128);
+        let added_bytes = (len.saturating_sub(old_len) + segment_bytes / 10).min(free_bytes);
+        if disk.open(RESERVE).and_then(|mut file| file.allocate(len + added_bytes)).is_err() {
+            // Without `fallocate` or under a quota, only a new file can get another length.
+            let _ = disk.remove(RESERVE);
+        }
+        disk.update_free_bytes(added_bytes);
+    }
 }
 
 fn is_unfinished_snapshot(name: &str) -> bool {

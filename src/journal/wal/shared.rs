@@ -281,7 +281,7 @@ impl Shared {
     }
 
     /// Whether a write of this class may append another record. When the disk is full, the last half segment of the
-    /// log is reserved for releases; updates and expiries may use half of it. The same applies when the disks of so
+    /// log is reserved for releases; updates and expiries may use a part of it. The same applies when the disks of so
     /// many nodes are full that the others are no majority.
     pub(super) fn check_space(&self, class: WriteClass) -> Result<(), Full> {
         if class == WriteClass::Growth && self.exceeds_data_limit() {
@@ -289,8 +289,7 @@ impl Shared {
         }
         let needed = match class {
             WriteClass::Growth => u64::MAX,
-            WriteClass::Update => self.data_size.update_bytes_min(),
-            WriteClass::Expiry => self.segment_bytes / 4,
+            WriteClass::Update | WriteClass::Expiry => self.data_size.update_bytes_min(),
             WriteClass::Release => self.release_bytes_min(),
             WriteClass::Deletion => self.release_bytes_min() / 2,
         };
@@ -538,6 +537,7 @@ impl Shared {
             log_bytes,
             wants_snapshot: self.data_size.wants_snapshot()
                 || frees && self.refuses_writes()
+                // Otherwise the log would soon refuse updates: see `DataSize::update_bytes_min`.
                 || !self.is_cluster && log_bytes > (self.space() / 2).max(self.release_bytes_min())
                 || self.is_cluster && log_bytes > CLUSTER_LOG_BYTES_MAX,
             snapshot_bytes: self.data_size.snapshot_bytes(),

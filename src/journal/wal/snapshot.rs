@@ -155,11 +155,18 @@ impl SnapshotWriter {
         self.bytes.clear();
         if self.written - self.synced > UNSYNCED {
             file.sync()?;
+            self.disk.update_free_bytes(self.written - self.synced);
             self.synced = self.written;
-            self.disk.update_free_bytes();
         }
         Ok(())
     }
+}
+
+/// The length of a file that ends like the snapshot of a single server.
+pub(super) fn complete_len(disk: &dyn Disk, name: &str) -> Option<u64> {
+    const END_BYTES: u64 = 16;
+    let len = disk.len(name).ok()?;
+    (disk.read_at(name, len.checked_sub(END_BYTES)?, 4).ok()? == END.to_le_bytes()).then_some(len)
 }
 
 /// Removes all but the newest snapshot and the log since then, if that snapshot is sound.

@@ -268,6 +268,7 @@ impl Writer {
     }
 
     fn check(&mut self) -> io::Result<()> {
+        self.log.forget_truncated_file();
         if self.member.is_some() {
             self.measure_disk();
             self.last_check_us = self.clock.now_us();

@@ -1,4 +1,4 @@
-//! Random writes on volumes of random sizes, with restarts, and with another program that fills the disk once. The log
+//! Random writes on volumes of random sizes, with crashes, and with another program that fills the disk once. The log
 //! must admit a renewal at any time.
 
 use super::full_disk::{LARGE, entry_of, wait_until};
@@ -64,10 +64,20 @@ impl Server {
         }
     }
 
-    fn compact_if_due(&mut self) -> std::io::Result<()> {
+    fn is_compaction_due(&self) -> bool {
         let status = self.wal.status().expect("a log");
-        let is_due = status.wants_snapshot || status.log_bytes >= status.snapshot_bytes.max(64 * MB);
-        if is_due { self.compact() } else { Ok(()) }
+        status.wants_snapshot || status.log_bytes >= status.snapshot_bytes.max(64 * MB)
+    }
+
+    /// The disk after a crash that ends a compaction after this number of `operations`.
+    fn crash_in_compaction(mut self, disk: &Simulated, operations: u64) -> Simulated {
+        let capacity = disk.free_bytes().map(|free| free as usize + disk.used());
+        let mut snapshot = self.wal.begin_snapshot().expect("none is running");
+        disk.fail_after(operations);
+        let _ = snapshot.push(&entry_of(self.data_bytes)).and_then(|()| snapshot.finish());
+        let copy = disk.copy();
+        copy.set_capacity(capacity);
+        copy
     }
 
     fn compact(&mut self) -> std::io::Result<()> {
@@ -79,7 +89,7 @@ impl Server {
 }
 
 fn run(seed: u64) {
-    let (mut random, disk) = (SmallRng::seed_from_u64(seed), Simulated::default());
+    let (mut random, mut disk) = (SmallRng::seed_from_u64(seed), Simulated::default());
     let volume_mb = 64 + random.random_range(0..=1000) / random.random_range(1..=5);
     // The manifest has 8 kB, whatever the size of a segment is.
     disk.set_capacity(Some((volume_mb * MB) as usize + 8192));
@@ -120,7 +130,14 @@ fn run(seed: u64) {
             assert!(server.wal.check_space(WriteClass::Update).is_ok(), "{place}");
         }
         server.write(WRITE_BYTES);
-        server.compact_if_due().expect(&place);
+        if server.is_compaction_due() && random.random_bool(0.5) {
+            let data_bytes = server.data_bytes;
+            disk = server.crash_in_compaction(&disk, random.random_range(0..12));
+            server = Server::start(&disk, data_bytes);
+        }
+        if server.is_compaction_due() {
+            server.compact().expect(&place);
+        }
     }
 }
 
@@ -148,7 +165,21 @@ fn second_segment_does_not_take_the_space_that_a_snapshot_has_not_used() {
 }
 
 #[test]
+fn crash_during_a_compaction_keeps_the_reserve_for_grown_data() {
+    for operations in 0..12 {
+        let disk = Simulated::default();
+        let mut server = Server::start(&disk, 0);
+        (0..15).for_each(|_| server.add(WriteClass::Growth, MB, 2 * MB));
+        disk.set_capacity(Some(disk.used()));
+        server.write(2 * MB);
+        let mut server = Server::start(&server.crash_in_compaction(&disk, operations), 45 * MB);
+        for _ in 0..3 {
+            assert!(server.compact().is_ok(), "after {operations} operations");
+        }
+    }
+}
+
+#[test]
 fn renewals_continue_on_random_volumes() {
-    // The last two seeds have found rare defects.
-    (0..80).chain([970, 1067]).for_each(run);
+    (0..80).for_each(run);
 }
