@@ -183,6 +183,12 @@ fn disk_without_free_inodes_refuses_large_values_and_allows_renewals() {
     assert_eq!(client.reply_within(Duration::from_secs(20)).as_deref(), Some(FULL));
     assert_eq!(client.ask("SET lock token IFEQ token PX 60000"), "+OK");
     renew(&mut client, 70);
+    let reserve = disk.0.path().join("appendonlydir/holdfast.reserve");
+    // The file is missing during a compaction.
+    assert!((0..2000).any(|_| {
+        std::thread::sleep(Duration::from_millis(10));
+        reserve.metadata().is_ok_and(|file| file.len() >= 8 << 20)
+    }));
 }
 
 /// XFS keeps a small directory in its inode, so a rename to a longer name can need a new block.
@@ -468,8 +474,23 @@ fn long_keys_and_compressed_libraries_cannot_outgrow_the_disk() {
         redis::cmd("EVAL").arg(rename).arg(0),
     ] {
         client.send_raw(&request.get_packed_command());
-        assert!(client.reply().starts_with(FULL));
+        assert!(client.reply().starts_with(FULL), "{}", request.get_packed_command()[..20].escape_ascii());
     }
+}
+
+#[test]
+fn blocked_clients_cannot_outgrow_the_disk() {
+    let Some(disk) = SmallDisk::new("blocked-moves") else { return };
+    let (server, mut client) = start_with_lock(&disk, 64);
+    let mut waiters: Vec<_> = (0..20).map(|_| server.connect()).collect();
+    for (n, waiter) in waiters.iter_mut().enumerate() {
+        waiter.send_raw(&redis::cmd("BRPOPLPUSH").arg("list").arg("k".repeat(900_000 + n)).arg(0).get_packed_command());
+    }
+    assert!((0..100_000).any(|_| client.ask("INFO clients").contains("blocked_clients:20")));
+    assert_eq!(client.ask(&format!("RPUSH list {}", "job ".repeat(20))), ":20");
+    let refused = waiters.iter_mut().map(Connection::reply).filter(|reply| reply == FULL).count();
+    assert!((12..20).contains(&refused), "{refused}");
+    assert_eq!(client.ask("LLEN list"), format!(":{refused}"));
 }
 
 #[test]

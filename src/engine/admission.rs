@@ -368,6 +368,15 @@ impl Engine {
         })
     }
 
+    /// Whether the journal can take and compact `bytes` of new data, besides the changes that its next entry has.
+    pub(super) fn check_new_data(&self, bytes: usize) -> Result<(), CommandError> {
+        let bytes = bytes + self.entry_bytes_with(&[]);
+        if bytes >= LARGE_ENTRY_BYTES {
+            self.journal.check_growth(bytes + self.replica.recorder.unlogged_bytes)?;
+        }
+        self.check_entry_size(bytes)
+    }
+
     /// Whether the disk has space for an entry of `bytes`.
     #[inline]
     pub(super) fn check_entry_size(&self, bytes: usize) -> Result<(), CommandError> {

@@ -85,6 +85,16 @@ impl Engine {
         }
     }
 
+    /// Must be called before a blocked request is served. BLMOVE and BRPOPLPUSH can create a key with a long name.
+    pub(super) fn check_destination(&mut self, db: usize, argv: Argv<'_>) -> Result<(), CommandError> {
+        if self.lookup(argv).is_ok_and(|row| row.is(Flags::DENYOOM))
+            && self.replica.db_handle(db).peek(argv[2]).is_none()
+        {
+            self.journal.check_growth(argv[2].len())?;
+        }
+        Ok(())
+    }
+
     pub(super) fn describe_first_write(&mut self, script: Sha, db: usize, row: &Row, argv: Argv<'_>) -> FirstWrite {
         let mut database = self.replica.db_handle(db);
         let has_deadline = |key: &&[u8]| database.peek(key).is_some() && database.deadline(key) != Some(None);

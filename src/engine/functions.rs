@@ -307,9 +307,7 @@ fn restore(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let policy = policy(cx)?;
     let codes = read_payload(cx.args[2])?;
     // The payload is compressed, and the entry is not.
-    let bytes = codes.iter().map(Vec::len).sum();
-    cx.engine.journal.check_growth(bytes)?;
-    cx.engine.check_entry_size(bytes)?;
+    cx.engine.check_new_data(codes.iter().map(Vec::len).sum())?;
     let names = cx.engine.load_functions(|functions, host| functions.restore(&codes, policy, host))?;
     let flush = (policy == RestorePolicy::Flush).then_some(LibraryChange::Flush);
     let loads = names.iter().zip(&codes).map(|(name, code)| LibraryChange::Load { name, code });

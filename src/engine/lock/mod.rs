@@ -212,6 +212,8 @@ impl Engine {
                 return Err(OUT_OF_MEMORY);
             }
             self.check_write(|_| WriteClass::Growth)?;
+            // A snapshot repeats the key for the deadline and for the token.
+            self.check_new_data(3 * key.len() + owner.len())?;
             // If the owner waits for this lock again, its place is the last one.
             self.local.blocked_clients.leave_lock_queue(db, key, owner);
         }

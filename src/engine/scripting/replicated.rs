@@ -18,7 +18,7 @@ impl Engine {
     pub(super) fn replicate_script(&mut self, sha: &Sha, text: &[u8], source: ScriptSource) {
         if self.replicates_scripts() {
             self.replica.recorder.touch_libraries();
-            if self.check_journal(WriteClass::Growth).is_ok() && self.check_entry_size(text.len()).is_ok() {
+            if self.check_journal(WriteClass::Growth).is_ok() && self.check_new_data(text.len()).is_ok() {
                 let bytes_max = self.stored_script_bytes_max();
                 self.replica.state.scripts.add(&mut self.replica.recorder, &sha.0, text, source, bytes_max);
             }
