@@ -176,9 +176,12 @@ fn copy_of_a_log_with_holes_gets_its_reserve_again() {
 fn disk_without_free_inodes_refuses_large_values_and_allows_renewals() {
     let Some(disk) = SmallDisk::new("inodes") else { return };
     disk.remount("nr_inodes=32");
-    let (_server, mut client) = start_with_lock(&disk, 400);
+    let (server, mut client) = start_with_lock(&disk, 400);
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
+    drop(server);
     assert!((0..32).any(|nth| std::fs::File::create(disk.0.path().join(nth.to_string())).is_err()));
+    let server = disk.start();
+    let mut client = server.connect();
     client.send_raw(&redis::cmd("SET").arg("large").arg("x".repeat(45_000_000)).get_packed_command());
     assert_eq!(client.reply_within(Duration::from_secs(20)).as_deref(), Some(FULL));
     assert_eq!(client.ask("SET lock token IFEQ token PX 60000"), "+OK");

@@ -546,7 +546,7 @@ def flipped_bits(directory):
         copy = os.path.join(directory, "copy")
         shutil.rmtree(copy, ignore_errors=True)
         shutil.copytree(place, copy)
-        name = chance.choice(sorted(os.listdir(logs)))
+        name = chance.choice(sorted(file.name for file in os.scandir(logs) if file.stat().st_size > 0))
         path = os.path.join(copy, "appendonlydir", name)
         with open(path, "r+b") as file:
             content = file.read().rstrip(b"\0")

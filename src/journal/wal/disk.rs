@@ -2,7 +2,7 @@
 //! fails.
 
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, OFlag, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
 use nix::sys::statvfs::fstatvfs;
@@ -10,12 +10,15 @@ use parking_lot::Mutex;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+/// Empty files that keep inodes for a snapshot and a second segment, which a new log lacks.
+const SPARE_FILES: [&str; 2] = ["holdfast.spare1", "holdfast.spare2"];
 
 /// Whether this process may use the blocks that a file system reserves for root.
 static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {
@@ -85,8 +88,6 @@ pub(super) struct Directory {
     changed_bytes: AtomicU64,
     /// The thread of a sync that [`Disk::update_free_bytes`] has stopped waiting for.
     slow_sync: Mutex<Option<JoinHandle<()>>>,
-    /// Empty files without a name. The log closes one if it needs a file and the file system has no free inode.
-    spare_inodes: Mutex<Vec<File>>,
 }
 
 impl Directory {
@@ -98,7 +99,6 @@ impl Directory {
             handle: File::open(path)?,
             changed_bytes: AtomicU64::new(0),
             slow_sync: Mutex::new(None),
-            spare_inodes: Mutex::default(),
         })
     }
 
@@ -107,18 +107,19 @@ impl Directory {
         let directory = Self::open(path)?;
         // An error is ignored, because this user may have no right to read the parent.
         let _ = File::open(path.join("..")).and_then(|parent| parent.sync_all());
-        directory.reserve_inodes();
         Ok(directory)
     }
 
-    /// Fills `spare_inodes`, as far as the file system allows it.
+    /// Creates the missing [`SPARE_FILES`]. Ignores errors, because the next call tries again.
     fn reserve_inodes(&self) {
-        /// A new log lacks the files for a snapshot and for a second segment.
-        const SPARE_COUNT: usize = 2;
-        let create = || OpenOptions::new().write(true).custom_flags(OFlag::O_TMPFILE.bits()).open(&self.path);
-        let mut spare_inodes = self.spare_inodes.lock();
-        let missing = spare_inodes.len()..SPARE_COUNT;
-        spare_inodes.extend(missing.map_while(|_| create().ok()));
+        for name in SPARE_FILES {
+            let _ = self.path(name).and_then(File::create_new);
+        }
+    }
+
+    /// Removes one of the [`SPARE_FILES`]. Returns whether there was one.
+    fn free_inode(&self) -> bool {
+        SPARE_FILES.iter().any(|name| self.path(name).and_then(fs::remove_file).is_ok())
     }
 
     /// The path of a file. Fails if another directory has replaced this one, because another server may use that one.
@@ -137,7 +138,7 @@ impl Disk for Directory {
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let path = self.path(name)?;
         let file = match File::create(&path) {
-            Err(error) if lacks_space(&error) && self.spare_inodes.lock().pop().is_some() => File::create(&path)?,
+            Err(error) if lacks_space(&error) && self.free_inode() => File::create(&path)?,
             created => created?,
         };
         if len > 0
@@ -148,6 +149,7 @@ impl Disk for Directory {
             let _ = self.remove(name);
             return Err(error);
         }
+        self.reserve_inodes();
         self.update_free_bytes(len);
         Ok(Box::new(file))
     }
@@ -224,7 +226,9 @@ impl Disk for Directory {
     fn update_free_bytes(&self, changed_bytes: u64) {
         /// With more free space, the log does not need an exact number.
         const FREE_BYTES_MAX: u64 = 4 << 30;
-        /// The sync also writes the data of other programs, and replies and heartbeats must not wait for that.
+        /// The sync also writes the data of other programs, and not even SIGKILL ends this process before that.
+        const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
+        /// Replies and heartbeats wait meanwhile.
         const WAIT_MAX: Duration = Duration::from_millis(50);
         let changed_bytes = self.changed_bytes.fetch_add(changed_bytes, Relaxed) + changed_bytes;
         if !is_on_btrfs(&self.handle) || self.free_bytes() >= Some(FREE_BYTES_MAX.min(32 * changed_bytes)) {
@@ -232,6 +236,7 @@ impl Disk for Directory {
         }
         let mut slow_sync = self.slow_sync.lock();
         if slow_sync.as_ref().is_none_or(JoinHandle::is_finished)
+            && unwritten_btrfs_bytes() <= UNWRITTEN_BYTES_MAX
             && let Ok(handle) = self.handle.try_clone()
         {
             self.changed_bytes.store(0, Relaxed);
@@ -260,6 +265,13 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
 /// ext4 allocates all free space before it reports that this is too little. Other programs would find the disk full.
 fn is_known_to_lack(file: &File, bytes: u64) -> bool {
     free_bytes(file).is_some_and(|free| free < bytes)
+}
+
+/// The data that all btrfs volumes of this machine have only in memory; 0 if this is unknown.
+fn unwritten_btrfs_bytes() -> u64 {
+    let volumes = fs::read_dir("/sys/fs/btrfs").into_iter().flatten().flatten();
+    let texts = volumes.flat_map(|volume| fs::read_to_string(volume.path().join("allocation/data/bytes_may_use")));
+    texts.flat_map(|text| text.trim().parse::<u64>()).sum()
 }
 
 fn is_on_btrfs(file: &File) -> bool {
