@@ -1,11 +1,12 @@
 //! Reads a log: the newest snapshot, and the segments after it. Notices if any part is missing.
 
 use super::disk::{Disk, unless_full};
-use super::files::{End, Files, TakeBatch, read_log, segment_name, snapshot_name};
-use super::frame::Batch;
-use super::manifest::{MANIFEST, Manifest, Parts};
+use super::files::{End, Files, NEXT, TakeBatch, read_log, segment_name, snapshot_name};
+use super::frame::{Batch, Format, SEGMENT_HEAD, segment_head};
+use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
+use super::reserve::RESERVE;
 use super::snapshot::{SoundSnapshot, check_snapshot, read_snapshot};
-use super::{WalError, log_warning};
+use super::{WalError, WalOptions, log_warning};
 use crate::journal::Entry;
 use crate::time::LoggedTime;
 use std::collections::VecDeque;
@@ -148,6 +149,47 @@ impl Contents {
         let text = format!("is missing or too short: the log had {expected} records, and {} are left", end.reached);
         missing(newest, text)
     }
+}
+
+/// Refuses a log that this server must not use. Changes no file. Accepts a damaged manifest, which the caller reports
+/// or repairs.
+pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Result<(), WalError> {
+    let parts = Parts::read(disk).ok().flatten().unwrap_or_default();
+    if !is_member && parts.ballot != Ballot::default() {
+        return Err(WalError::Membership("belongs to a node of a cluster"));
+    }
+    if !options.other_data {
+        // A node of a cluster gets its data from the leader.
+        if !options.repair && !is_member {
+            check_manifest_exists(disk)?;
+        }
+        return if options.repair { Ok(()) } else { parts.check_complete() };
+    }
+    let needed = options.segment_bytes / 2;
+    let has_space =
+        disk.free_bytes().is_none_or(|free| free >= needed) || disk.len(NEXT).is_ok_and(|len| len >= needed);
+    if !options.replaces_deleted && !has_space {
+        // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
+        return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));
+    }
+    Ok(())
+}
+
+/// Fails if someone has removed the manifest. Otherwise a log that also lacks its newest segment would look complete.
+pub(super) fn check_manifest_exists(disk: &dyn Disk) -> Result<(), WalError> {
+    // A log creates its manifest before its reserve. But on a full disk, a log of the first format gets none.
+    let has_first_format = |first: &u64| {
+        let head = disk.read_at(&segment_name(*first), 0, SEGMENT_HEAD);
+        head.is_ok_and(|head| head == segment_head(Format::NoManifest, *first))
+    };
+    if disk.len(RESERVE).is_ok()
+        && matches!(Parts::read(disk), Ok(None))
+        && Files::list(disk).is_ok_and(|files| !files.segments.last().is_some_and(has_first_format))
+    {
+        let text = "is missing: newer segments may be missing, too".to_owned();
+        return Err(WalError::Missing { file: MANIFEST.to_owned(), text });
+    }
+    Ok(())
 }
 
 /// Takes the batches of a log, and passes on the entries that no later batch replaces.

@@ -80,11 +80,11 @@ use super::raft::{NodeId, Options as RaftOptions};
 use super::{Callback, Entry, Full, Journal, Position, Progress, ReadCommitted, Snapshot, Ticket, WriteClass};
 use crate::time::{Clock, ClockAnchor, LoggedTime};
 use cluster::Cluster;
-use contents::Contents;
+use contents::{Contents, check_usable};
 use disk::{Directory, Disk, is_gone};
-use files::{End, Files, NEXT, drop_cached_tail, segment_name};
+use files::{End, Files, drop_cached_tail, segment_name};
 use log::Log;
-use manifest::{Ballot, MANIFEST, Manifest, Parts};
+use manifest::{MANIFEST, Manifest, Parts};
 use member::{FoundEntries, Member};
 use shared::Shared;
 use snapshot::{SnapshotWriter, SoundSnapshot, restore_reserve};
@@ -162,26 +162,6 @@ pub struct Wal {
     cluster: Option<Arc<Cluster>>,
     /// Dropped last.
     lock: Option<Arc<dyn Send + Sync>>,
-}
-
-/// Refuses a log that this server must not use. Changes no file. Accepts a damaged manifest, which the caller reports
-/// or repairs.
-fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Result<(), WalError> {
-    let parts = Parts::read(disk).ok().flatten().unwrap_or_default();
-    if !is_member && parts.ballot != Ballot::default() {
-        return Err(WalError::Membership("belongs to a node of a cluster"));
-    }
-    if !options.other_data {
-        return if options.repair { Ok(()) } else { parts.check_complete() };
-    }
-    let needed = options.segment_bytes / 2;
-    let has_space =
-        disk.free_bytes().is_none_or(|free| free >= needed) || disk.len(NEXT).is_ok_and(|len| len >= needed);
-    if !options.replaces_deleted && !has_space {
-        // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
-        return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));
-    }
-    Ok(())
 }
 
 impl Wal {

@@ -1,7 +1,7 @@
 //! Reads a log without changing it. A server may write the log at the same time.
 
 use super::WalError;
-use super::contents::Contents;
+use super::contents::{Contents, check_manifest_exists};
 use super::disk::Directory;
 use super::manifest::{Ballot, Parts};
 use crate::journal::{Entry, Full, Journal, Position, Progress, WriteClass};
@@ -38,6 +38,7 @@ impl WalReader {
         let contents = Contents::find(&self.disk, None)?;
         let parts = contents.parts.unwrap_or_default();
         parts.check_complete()?;
+        check_manifest_exists(&self.disk)?;
         let end = contents.read_segments(&self.disk, &mut |_| Ok(()))?;
         let mut time = contents.logged_time(&end);
         // A cluster uses the clock of its leader, which continues from the newest entry.

@@ -232,3 +232,14 @@ fn renewals_continue_after_a_large_write_to_a_deleted_directory() {
     wal.shared.wait_until_idle();
     assert_eq!(wal.check_space(crate::journal::WriteClass::Release), Ok(()));
 }
+
+#[test]
+fn log_without_its_manifest_and_its_segment_opens_only_with_a_repair() {
+    let disk = Simulated::default();
+    write(&mut open(&disk).expect("an empty directory"), 1, 3);
+    disk.remove(MANIFEST).and_then(|()| disk.remove(&segment_name(1))).expect("two files");
+    assert!(matches!(open(&disk), Err(WalError::Missing { file, .. }) if file == MANIFEST));
+    let options = WalOptions { repair: true, ..options() };
+    assert!(Wal::without_thread(Arc::new(disk.clone()), &options, 0, Clock::manual(Millis(0)), None).is_ok());
+    assert!(open(&disk).is_ok());
+}
