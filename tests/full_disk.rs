@@ -395,6 +395,7 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     assert_eq!(client.ask("ZADD leases 1 a 1 b"), ":2");
     let token = client.ask("LOCK queued owner PX 600000");
     assert!(token.starts_with(':'), "{token}");
+    assert_eq!(client.ask("COPY queued without-token"), ":1");
     let push = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
     grow_until_refused(&mut client, |_| format!("EVAL \"{push}\" 1 count"));
     let is_complete = "EVAL \"return redis.call('llen', 'jobs') == 20 * redis.call('get', 'count')\" 0";
@@ -405,6 +406,7 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     }
     assert_eq!(client.ask("SET lock token IFEQ token PX 600000"), "+OK");
     assert_eq!(client.ask("LOCK queued owner PX 600000"), token);
+    assert_eq!(client.ask("LOCK without-token owner PX 600000"), FULL);
     assert_eq!(client.ask("EVAL \"return redis.call('zadd', KEYS[1], 2, 'a', 2, 'b')\" 1 leases"), ":0");
     for n in 0..2 {
         assert_eq!(client.ask(&format!("EVAL \"{UNLOCK}\" 2 hash redisson_unlock_latch:{n} owner")), ":1");

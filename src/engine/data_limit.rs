@@ -80,7 +80,9 @@ impl Engine {
             ("rename" | "renamenx", [from, to]) => from.len() < to.len(),
             ("smove", [_, to, _]) => database.peek(to).is_none(),
             // As the first write, LOCK checks the space itself.
-            ("lock", [key, ..]) => has_changed_data && database.peek(key).is_none(),
+            ("lock", [key, ..]) => {
+                has_changed_data && (database.peek(key).is_none() || database.state.token(db, key).is_none())
+            }
             _ => row.is(Flags::DENYOOM) && !only_overwrites(&database, row, argv) && !self.changes_lock(db, row, argv),
         }
     }

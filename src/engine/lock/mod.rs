@@ -22,7 +22,7 @@ use super::memory::{OUT_OF_MEMORY, SHORT_TOKEN_BYTES};
 use crate::command::args::{self, is};
 use crate::command::lock::{self, Holder};
 use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};
-use crate::journal::WriteClass;
+use crate::journal::{Full, WriteClass};
 use crate::lock::NAME_BYTES_MAX;
 use crate::replica::Replica;
 use crate::reply::{Reply, Sink};
@@ -220,6 +220,14 @@ impl Engine {
         // A waiter gets the lock above `maxmemory`, but gets OOM far above it if the name of its owner is long.
         if is_next && holder == Holder::None && owner.len() > SHORT_TOKEN_BYTES && self.is_far_above_maxmemory(0) {
             return Err(OUT_OF_MEMORY);
+        }
+        // A lock from a backup has no token yet, and a token makes the snapshot larger.
+        if holder == Holder::Owner
+            && !self.has_changed_data()
+            && self.is_data_margin_used_up()
+            && self.replica.state.token(db, key).is_none()
+        {
+            return Err(Full::no_space().into());
         }
         // Each further connection takes memory.
         if is_session
