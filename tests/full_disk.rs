@@ -9,11 +9,12 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on device";
+pub(crate) const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on device";
 /// Releases a reentrant lock once, as Redisson does.
-const UNLOCK: &str = "if redis.call('hincrby', KEYS[1], ARGV[1], -1) > 0 then redis.call('pexpire', KEYS[1], 60000) \
-                      else redis.call('del', KEYS[1]) redis.call('publish', 'channel', 0) end \
-                      redis.call('set', KEYS[2], 1, 'px', 5000) return 1";
+pub(crate) const UNLOCK: &str = "\
+    if redis.call('hincrby', KEYS[1], ARGV[1], -1) > 0 then redis.call('pexpire', KEYS[1], 60000) \
+    else redis.call('del', KEYS[1]) redis.call('publish', 'channel', 0) end \
+    redis.call('set', KEYS[2], 1, 'px', 5000) return 1";
 
 /// A file system of 80 MB in memory. Dropping it unmounts it.
 pub(crate) struct SmallDisk(pub(crate) Scratch);
@@ -81,7 +82,7 @@ fn write_until_full(client: &mut Connection, keys: usize) {
     panic!("the disk never fills");
 }
 
-fn wait_until_lock_is_granted(client: &mut Connection) {
+pub(crate) fn wait_until_lock_is_granted(client: &mut Connection) {
     let started = Instant::now();
     while client.ask("SET new token NX PX 60000") == FULL {
         assert!(started.elapsed() < Duration::from_secs(20), "it does not recover");
@@ -179,6 +180,11 @@ fn disk_without_free_inodes_refuses_large_values_and_allows_renewals() {
     let (server, mut client) = start_with_lock(&disk, 400);
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     drop(server);
+    // Earlier versions had no spare files.
+    for name in ["holdfast.spare1", "holdfast.spare2"] {
+        std::fs::remove_file(disk.0.path().join("appendonlydir").join(name)).expect("it is there");
+    }
+    assert_eq!(disk.start().connect().ask("PING"), "+PONG");
     assert!((0..32).any(|nth| std::fs::File::create(disk.0.path().join(nth.to_string())).is_err()));
     let server = disk.start();
     let mut client = server.connect();
@@ -256,6 +262,29 @@ fn full_btrfs_allows_renewals() {
     }
 }
 
+/// At its quota, btrfs refuses even writes into reserved space.
+#[test]
+fn full_quota_of_btrfs_allows_a_start_and_renewals() {
+    for crashes in [false, true] {
+        let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q", 2000) else { return };
+        let run = |script| {
+            let output = Command::new("sh").args(["-c", script]).current_dir(disk.0.path()).output().expect("a shell");
+            assert!(output.status.success(), "{output:?}");
+        };
+        run("btrfs quota enable . && btrfs quota rescan -w . && btrfs qgroup limit 260M .");
+        let server = disk.start();
+        assert_eq!(server.connect().ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
+        let server = (!crashes).then_some(server);
+        if crashes {
+            run("echo unfinished | dd of=$(ls appendonlydir/*.log) bs=4096 seek=1 conv=notrunc,fsync");
+        }
+        // Unlike a filler, a lower limit leaves no byte.
+        run("fallocate -l 200M filler && sync -f . && btrfs qgroup limit $(($(du -sm . | cut -f1) - 2))M .");
+        let server = server.unwrap_or_else(|| disk.start());
+        renew(&mut server.connect(), 10);
+    }
+}
+
 #[test]
 fn btrfs_gets_no_more_data_than_it_can_compact() {
     let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q", 250) else { return };
@@ -283,7 +312,7 @@ fn prepared_segment_that_cannot_be_renamed_does_not_count_as_reserve() {
 }
 
 /// Takes a lock with a long name, and renews it until the log has taken about `megabytes`.
-fn renew(client: &mut Connection, megabytes: usize) {
+pub(crate) fn renew(client: &mut Connection, megabytes: usize) {
     let key = "k".repeat(1000);
     let renew = format!("EVAL \"for n = 1, 100 do redis.call('pexpire', KEYS[1], 600000 + n) end\" 1 {key}");
     for nth in 0..10 * megabytes {
@@ -296,7 +325,7 @@ fn renew(client: &mut Connection, megabytes: usize) {
 }
 
 /// A server on a disk of `megabytes`, and a client that holds the lock of [`renew`].
-fn start_with_lock(disk: &SmallDisk, megabytes: usize) -> (Server, Connection) {
+pub(crate) fn start_with_lock(disk: &SmallDisk, megabytes: usize) -> (Server, Connection) {
     disk.remount(&format!("size={megabytes}m"));
     let server = disk.start();
     let mut client = server.connect();
@@ -367,7 +396,7 @@ fn compaction_on_a_frozen_disk_delays_no_reader() {
 }
 
 /// Sends the `n`th request until the server still refuses it after a compaction.
-fn grow_until_refused(client: &mut Connection, request: impl Fn(usize) -> String) {
+pub(crate) fn grow_until_refused(client: &mut Connection, request: impl Fn(usize) -> String) {
     for n in 0..3000 {
         if client.ask(&request(n)).starts_with(FULL) {
             // The first compaction may have begun before the last write.
@@ -383,128 +412,6 @@ fn grow_until_refused(client: &mut Connection, request: impl Fn(usize) -> String
         }
     }
     panic!("the data have no limit");
-}
-
-#[test]
-fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
-    let Some(disk) = SmallDisk::new("data-limit") else { return };
-    let (_server, mut client) = start_with_lock(&disk, 64);
-    assert_eq!(client.ask("MSET count 0 other token third token"), "+OK");
-    assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
-    assert_eq!(client.ask("HSET hash owner 2"), ":1");
-    assert_eq!(client.ask("ZADD leases 1 a 1 b"), ":2");
-    let token = client.ask("LOCK queued owner PX 600000");
-    assert!(token.starts_with(':'), "{token}");
-    assert_eq!(client.ask("COPY queued without-token"), ":1");
-    let push = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
-    grow_until_refused(&mut client, |_| format!("EVAL \"{push}\" 1 count"));
-    let is_complete = "EVAL \"return redis.call('llen', 'jobs') == 20 * redis.call('get', 'count')\" 0";
-    assert_eq!(client.ask(is_complete), ":1");
-    grow_until_refused(&mut client, |n| format!("EVAL \"{push} -- {n}\" 1 count"));
-    for request in ["SET lock longer-token XX", "RENAME other longer-name", "EXPIRE other 600", "GETEX other EX 600"] {
-        assert_eq!(client.ask(request), FULL, "{request}");
-    }
-    assert_eq!(client.ask("SET lock token IFEQ token PX 600000"), "+OK");
-    assert_eq!(client.ask("LOCK queued owner PX 600000"), token);
-    assert_eq!(client.ask("LOCK without-token owner PX 600000"), FULL);
-    assert_eq!(client.ask("EVAL \"return redis.call('zadd', KEYS[1], 2, 'a', 2, 'b')\" 1 leases"), ":0");
-    for n in 0..2 {
-        assert_eq!(client.ask(&format!("EVAL \"{UNLOCK}\" 2 hash redisson_unlock_latch:{n} owner")), ":1");
-    }
-    let acquire = "EVAL \"if not ARGV[1] then return redis.call('pexpire', 'lock', 600000) end \
-                   redis.call('decr', KEYS[1]) return redis.call('zadd', 'leases', 1, ARGV[1])\" 1 count";
-    assert_eq!(client.ask(&format!("{acquire} c")), ":1");
-    assert!(client.ask(&format!("{acquire} d")).starts_with(FULL));
-    assert_eq!(client.ask(acquire), ":1");
-    let set_and_expire =
-        "EVAL \"redis.call('set', KEYS[1], 'token', 'xx') return redis.call('expire', KEYS[1], 600)\" 1";
-    for key in ["lock", "other", "lock"] {
-        assert_eq!(client.ask(&format!("{set_and_expire} {key}")), ":1");
-    }
-    assert!(client.ask(&format!("{set_and_expire} third")).starts_with(FULL));
-    renew(&mut client, 70);
-    assert_eq!(client.ask("DEL jobs"), ":1");
-    wait_until_lock_is_granted(&mut client);
-    assert_eq!(client.ask(&format!("EVAL \"{push}\" 1 count")), "nil");
-}
-
-#[test]
-fn commands_with_short_entries_cannot_outgrow_the_disk() {
-    for request in [
-        "COPY set key#",
-        "SETRANGE key# 1000000 x",
-        "SUNIONSTORE key# set",
-        "ZUNIONSTORE key# 1 set",
-        "SORT set ALPHA STORE key#",
-        "EVAL \"redis.call('restore', KEYS[1], 0, redis.call('dump', 'set'))\" 1 key#",
-    ] {
-        let Some(disk) = SmallDisk::new("short-entries") else { return };
-        let (_server, mut client) = start_with_lock(&disk, 64);
-        assert_eq!(client.ask("SETRANGE large 60000000 x"), FULL);
-        assert_eq!(client.ask("EVAL \"return redis.call('sadd', 'set', ('x'):rep(1e6))\" 0"), ":1");
-        let accepted = (0..20).filter(|n| !client.ask(&request.replace('#', &n.to_string())).starts_with(FULL)).count();
-        assert!((4..=6).contains(&accepted), "{request}: {accepted}");
-    }
-}
-
-/// A snapshot contains the name of a lock twice, and the log only once.
-#[test]
-fn locks_with_long_names_cannot_outgrow_the_disk() {
-    let Some(disk) = SmallDisk::new("long-names") else { return };
-    let (_server, mut client) = start_with_lock(&disk, 64);
-    let take = "EVAL \"for n = 1, 4000 do redis.call('set', ('k'):rep(1000) .. n, 1, 'px', 600000) end\" 0";
-    client.send_raw(format!("{take}\r\nSET new token NX\r\n").as_bytes());
-    assert!(client.reply().starts_with(FULL));
-    assert_eq!(client.reply(), FULL);
-}
-
-#[test]
-fn long_keys_and_compressed_libraries_cannot_outgrow_the_disk() {
-    let Some(disk) = SmallDisk::new("long-keys") else { return };
-    let (_server, mut client) = start_with_lock(&disk, 64);
-    assert_eq!(client.ask("SADD set member"), ":1");
-    let key = "k".repeat(5_000_000);
-    let source = Server::start(&[]);
-    let mut other = redis::Client::open(("127.0.0.1", source.port)).and_then(|it| it.get_connection()).expect("a port");
-    let code = format!("#!lua name=large\nredis.register_function('f', function() end) --{}", "x".repeat(8_000_000));
-    redis::cmd("FUNCTION").arg("LOAD").arg(code).exec(&mut other).expect("a library");
-    let payload: Vec<u8> = redis::cmd("FUNCTION").arg("DUMP").query(&mut other).expect("a payload");
-    let rename = "for n = 1, 5000 do redis.call('set', n, 1) end \
-                  for n = 1, 5000 do redis.call('rename', n, ('k'):rep(1000) .. n) end";
-    for request in [
-        redis::cmd("SET").arg(&[&key, "token", "EX", "600"]),
-        redis::cmd("RENAME").arg(&["set", &key]),
-        redis::cmd("SMOVE").arg(&["set", &key, "member"]),
-        redis::cmd("FUNCTION").arg("RESTORE").arg(payload),
-        redis::cmd("EVAL").arg(rename).arg(0),
-    ] {
-        client.send_raw(&request.get_packed_command());
-        assert!(client.reply().starts_with(FULL), "{}", request.get_packed_command()[..20].escape_ascii());
-    }
-}
-
-#[test]
-fn blocked_clients_cannot_outgrow_the_disk() {
-    let Some(disk) = SmallDisk::new("blocked-moves") else { return };
-    let (server, mut client) = start_with_lock(&disk, 64);
-    let mut waiters: Vec<_> = (0..20).map(|_| server.connect()).collect();
-    for (n, waiter) in waiters.iter_mut().enumerate() {
-        waiter.send_raw(&redis::cmd("BRPOPLPUSH").arg("list").arg("k".repeat(900_000 + n)).arg(0).get_packed_command());
-    }
-    assert!((0..100_000).any(|_| client.ask("INFO clients").contains("blocked_clients:20")));
-    assert_eq!(client.ask(&format!("RPUSH list {}", "job ".repeat(20))), ":20");
-    let refused = waiters.iter_mut().map(Connection::reply).filter(|reply| reply == FULL).count();
-    assert!((12..20).contains(&refused), "{refused}");
-    assert_eq!(client.ask("LLEN list"), format!(":{refused}"));
-}
-
-#[test]
-fn limit_for_data_applies_as_soon_as_the_log_is_turned_on() {
-    let Some(disk) = SmallDisk::new("turned-on") else { return };
-    let server = Server::start(&["--dir", disk.0.text()]);
-    let mut client = server.connect();
-    assert_eq!(client.ask("CONFIG SET appendonly yes"), "+OK");
-    assert_eq!(client.ask("SETRANGE large 60000000 x"), FULL);
 }
 
 #[test]

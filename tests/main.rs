@@ -5,6 +5,7 @@ mod caching;
 mod cases;
 mod certificates;
 mod cluster;
+mod data_limit;
 mod directory;
 mod durability;
 mod exchange;

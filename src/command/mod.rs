@@ -28,6 +28,7 @@ pub use error::{CLIPPED_MAX, CommandError, clip_word};
 pub use growth::data_bytes;
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
+pub(crate) use string::would_set;
 
 use crate::journal::Entry;
 use crate::keyspace::{DbHandle, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State};

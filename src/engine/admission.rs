@@ -4,7 +4,7 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
-use super::data_limit::EXPIRE_COMMANDS;
+use super::data_limit::{EXPIRE_COMMANDS, split_zadd_options};
 use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::{Engine, ServerContext};
@@ -248,8 +248,7 @@ impl Engine {
             }
             // The score is the end of the lease.
             (Some(Value::SortedSet(set)), "zadd" | "zincrby", words @ [.., owner]) => {
-                let is_option = |word| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|name| args::is(word, name));
-                let (options, pairs) = words.split_at(words.iter().take_while(|word| is_option(word)).count());
+                let (options, pairs) = split_zadd_options(words);
                 options.iter().any(|word| args::is(word, "xx")) || pairs.len() == 2 && set.score(owner).is_some()
             }
             (Some(Value::String(held)), "set", [token, ..])

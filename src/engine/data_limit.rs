@@ -7,7 +7,8 @@
 use super::Engine;
 use super::commands::Row;
 use super::memory::request_bytes;
-use crate::command::{CommandError, Flags, args, data_bytes};
+use crate::command::lock::{Holder, holder};
+use crate::command::{CommandError, Flags, args, data_bytes, would_set};
 use crate::journal::Full;
 use crate::keyspace::DbHandle;
 use crate::lock::UNLOCK_LATCH_PREFIX;
@@ -61,9 +62,12 @@ impl Engine {
     pub(super) fn adds_data(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
         let has_changed_data = self.has_changed_data();
         let mut database = self.replica.db_handle(db);
+        if has_no_effect(&mut database, row, argv) {
+            return false;
+        }
         // A snapshot repeats the key for its deadline. But some scripts renew a lock with SET and then PEXPIRE.
         if !database.recorder.has_removed_deadline
-            && sets_deadline(row, argv)
+            && adds_deadline(row, argv)
             && database.peek(argv[1]).is_some()
             && database.deadline(argv[1]) == Some(None)
         {
@@ -74,8 +78,7 @@ impl Engine {
             ("set", [key, [_], b"px", _]) if has_changed_data && key.starts_with(UNLOCK_LATCH_PREFIX) => false,
             ("set" | "getset", [key, value, ..]) | ("setex" | "psetex", [key, _, value]) => match database.peek(key) {
                 Some(Value::String(old)) => old.len() < value.len(),
-                Some(_) => true,
-                None => row.spec.may_grow(argv),
+                _ => true,
             },
             ("rename" | "renamenx", [from, to]) => from.len() < to.len(),
             ("smove", [_, to, _]) => database.peek(to).is_none(),
@@ -145,12 +148,43 @@ impl Engine {
     }
 }
 
-fn sets_deadline(row: &Row, argv: Argv<'_>) -> bool {
-    let is_option = |word: &&[u8]| ["ex", "px", "exat", "pxat"].iter().any(|name| args::is(word, name));
+/// Whether the write changes nothing, because its key is missing or its condition fails. A script that renews several
+/// locks sends such a write for each lock that it has lost.
+fn has_no_effect(database: &mut DbHandle<'_>, row: &Row, argv: Argv<'_>) -> bool {
+    let [_, key, words @ ..] = argv else { return false };
+    // Other lookups would delete an expired key.
+    let exists = database.peek(key).is_some();
     match row.spec.name {
-        "set" | "getex" => argv[2..].iter().any(is_option),
+        "set" if exists => !would_set(database, argv),
+        "set" => !row.spec.may_grow(argv),
+        "lock" if exists => !holder(database, key, words[0]).is_ok_and(|holder| holder == Holder::Owner),
+        "lock" => has_option(&words[1..], &["xx"]),
+        "zadd" => !exists && has_option(split_zadd_options(words).0, &["xx"]),
+        "rename" | "renamenx" | "copy" | "smove" | "lmove" | "rpoplpush" | "lpushx" | "rpushx" => !exists,
+        _ => false,
+    }
+}
+
+fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
+    words.iter().any(|word| names.iter().any(|name| args::is(word, name)))
+}
+
+/// Splits the words after the key of ZADD into options, and pairs of a score and a member.
+pub(super) fn split_zadd_options(words: Argv<'_>) -> (Argv<'_>, Argv<'_>) {
+    let is_option = |word: &&&[u8]| has_option(&[word], &["nx", "xx", "gt", "lt", "ch", "incr"]);
+    words.split_at(words.iter().take_while(is_option).count())
+}
+
+/// Whether the request gives a deadline to a key that has none.
+fn adds_deadline(row: &Row, argv: Argv<'_>) -> bool {
+    match row.spec.name {
+        "set" | "getex" => has_option(&argv[2..], &["ex", "px", "exat", "pxat"]),
         "setex" | "psetex" => true,
-        name => EXPIRE_COMMANDS.contains(&name),
+        name => {
+            EXPIRE_COMMANDS.contains(&name)
+                && args::int(argv[2]).is_ok_and(|time| time > 0)
+                && !has_option(&argv[3..], &["xx", "gt"])
+        }
     }
 }
 
@@ -164,10 +198,9 @@ fn only_overwrites(database: &DbHandle<'_>, row: &Row, argv: Argv<'_>) -> bool {
             hash.get(field).is_some_and(|old| old.bytes(&mut IntBuffer::new()).len() >= value.len())
         }),
         (Some(Value::Set(set)), "sadd") => words.iter().all(|member| set.contains(member)),
-        // Options come first, and are no numbers.
         (Some(Value::SortedSet(set)), "zadd") => {
-            let pairs = words.iter().skip_while(|word| args::float(word).is_err());
-            pairs.skip(1).step_by(2).all(|member| set.score(member).is_some())
+            let (_, pairs) = split_zadd_options(words);
+            pairs.iter().skip(1).step_by(2).all(|member| set.score(member).is_some())
         }
         _ => false,
     }

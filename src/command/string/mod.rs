@@ -4,6 +4,8 @@ mod lcs;
 mod number;
 mod set;
 
+pub(crate) use set::would_set;
+
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args, growth,
 };

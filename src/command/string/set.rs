@@ -126,6 +126,11 @@ impl<'a> Options<'a> {
     }
 }
 
+/// Whether the SET request `argv` has valid options, and its condition holds.
+pub(crate) fn would_set(keys: &mut DbHandle<'_>, argv: &[&[u8]]) -> bool {
+    Options::parse(&argv[3..], keys).and_then(|options| options.condition.holds(keys, argv[1])).unwrap_or(false)
+}
+
 fn time_unit(word: &[u8]) -> Option<TimeUnit> {
     match word.len() {
         2 if is(word, "px") => Some(TimeUnit::Millis),
