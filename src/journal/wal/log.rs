@@ -8,7 +8,7 @@ use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_nam
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
-use super::reserve::{Reserve, has_reserve};
+use super::reserve::{Reserve, has_reserve, remove_at_quota};
 use segment::Segment;
 use std::io;
 use std::sync::Arc;
@@ -84,11 +84,14 @@ impl Log {
         tail: &Tail,
         earlier_batches: Vec<BatchStart>,
     ) -> io::Result<Self> {
-        let segment = Segment::resume(&*disk, tail)?;
-        match manifest.name_segment(tail.first, segment.reserved, next - 1) {
-            Err(error) if is_full(&error) && tail.is_named => {}
-            named => named?,
-        }
+        let resume = || {
+            let segment = Segment::resume(&*disk, tail)?;
+            match manifest.name_segment(tail.first, segment.reserved, next - 1) {
+                Err(error) if is_full(&error) && tail.is_named => Ok(segment),
+                named => named.map(|()| segment),
+            }
+        };
+        let segment = resume().or_else(|error| remove_at_quota(&*disk, error).and_then(|()| resume()))?;
         let prepared = match open_prepared(&*disk, segment_bytes) {
             Err(error) if is_gone(&error) => None,
             Err(_) => remove_unfinished(&*disk, NEXT).map(|()| None)?,

@@ -153,8 +153,10 @@ impl LockedReserve<'_> {
             return false;
         }
         self.reserve.grows.store(false, Relaxed);
-        self.disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes)
-            && self.disk.truncate(RESERVE, self.wanted_bytes).is_ok()
+        let disk = self.disk;
+        let replace = |error| remove_at_quota(disk, error).map(|()| drop(disk.create(RESERVE, self.wanted_bytes)));
+        disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes)
+            && disk.truncate(RESERVE, self.wanted_bytes).or_else(replace).is_ok()
     }
 
     /// Frees `bytes` of the reserve if the rest has space for a snapshot like the last. Returns whether it did.
@@ -219,6 +221,12 @@ impl LockedReserve<'_> {
 pub(super) fn has_reserve(disk: &dyn Disk, segment_bytes: u64) -> bool {
     disk.len(RESERVE).is_ok_and(|len| len >= segment_bytes / 4)
         || disk.list().is_ok_and(|names| names.iter().any(|name| is_unfinished_snapshot(name)))
+}
+
+/// Removes the reserve if a quota has caused `error`; otherwise returns `error`. At its quota, btrfs refuses to
+/// overwrite or truncate a file, but allows its removal.
+pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<()> {
+    if error.kind() == io::ErrorKind::QuotaExceeded && disk.remove(RESERVE).is_ok() { Ok(()) } else { Err(error) }
 }
 
 /// Must be called at the start of a single server. If a crash has interrupted a snapshot, its file becomes the reserve
