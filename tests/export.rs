@@ -70,3 +70,18 @@ fn empty_log_does_not_hide_the_append_only_file_of_redis() {
     let (done, output) = export(&dir, "out", &["--appendonly", "yes"]);
     assert!(done && output.contains("1 keys written to "), "{output}");
 }
+
+#[test]
+fn deleted_log_is_not_replaced_by_an_older_append_only_file() {
+    let dir = Scratch::new("export-deleted-log");
+    std::fs::write(dir.path().join("appendonly.aof"), redis::pipe().set("old", "A").get_packed_pipeline())
+        .expect("a file");
+    assert_eq!(Server::start(&["--dir", dir.text(), "--appendonly", "yes"]).connect().ask("SET lock B"), "+OK");
+    for file in std::fs::read_dir(dir.path().join("appendonlydir")).expect("a directory").flatten() {
+        if file.file_name() != "holdfast.spare1" {
+            std::fs::remove_file(file.path()).expect("it is there");
+        }
+    }
+    let (done, output) = export(&dir, "out", &["--appendonly", "yes"]);
+    assert!(!done && output.contains("holdfast.manifest is missing"), "{output}");
+}

@@ -46,7 +46,8 @@ pub(super) fn load_data(config: &Config) -> Result<Engine, StartError> {
     if !config.appendonly && (has_log || !config.dir.join(&config.dbfilename).exists()) {
         return Err(missing_data(config));
     }
-    let (journal, logged_time): (Box<dyn Journal>, _) = if has_log {
+    // The reader also notices that someone has deleted the files of a log.
+    let (journal, logged_time): (Box<dyn Journal>, _) = if has_log || config.appendonly && log_dir.is_dir() {
         let opened = WalReader::open(&log_dir).and_then(|log| Ok((log.logged_time()?, log)));
         let (logged_time, log) = opened.map_err(|error| cannot_load(error.to_string()))?;
         (Box::new(log), logged_time)

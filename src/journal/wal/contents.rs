@@ -1,6 +1,6 @@
 //! Reads a log: the newest snapshot, and the segments after it. Notices if any part is missing.
 
-use super::disk::{Disk, unless_full};
+use super::disk::{Disk, SPARE_FILES, unless_full};
 use super::files::{End, Files, NEXT, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::{Batch, Format, SEGMENT_HEAD, segment_head};
 use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
@@ -160,8 +160,11 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
     }
     if !options.other_data {
         // A node of a cluster gets its data from the leader.
-        if !options.repair && !is_member {
-            check_manifest_exists(disk)?;
+        if !is_member && let Err(error) = check_manifest_exists(disk) {
+            if !options.repair {
+                return Err(error);
+            }
+            log_warning(&format!("Repairing: {error}"));
         }
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }
@@ -177,14 +180,15 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
 
 /// Fails if someone has removed the manifest. Otherwise a log that also lacks its newest segment would look complete.
 pub(super) fn check_manifest_exists(disk: &dyn Disk) -> Result<(), WalError> {
-    // A log creates its manifest before its reserve. But on a full disk, a log of the first format gets none.
+    // A log creates its manifest before these files. But on a full disk, a log of the first format gets none.
+    let has_later_files = [RESERVE].iter().chain(&SPARE_FILES).any(|name| disk.len(name).is_ok());
     let has_first_format = |first: &u64| {
         let head = disk.read_at(&segment_name(*first), 0, SEGMENT_HEAD);
         head.is_ok_and(|head| head == segment_head(Format::NoManifest, *first))
     };
-    if disk.len(RESERVE).is_ok()
+    if has_later_files
         && matches!(Parts::read(disk), Ok(None))
-        && Files::list(disk).is_ok_and(|files| !files.segments.last().is_some_and(has_first_format))
+        && Files::list(disk).is_ok_and(|files| !files.segments.iter().any(has_first_format))
     {
         let text = "is missing: newer segments may be missing, too".to_owned();
         return Err(WalError::Missing { file: MANIFEST.to_owned(), text });

@@ -1,6 +1,7 @@
 //! The operations of the file system that the log needs. They are a trait, so that tests can simulate a disk that
 //! fails.
 
+use super::manifest::MANIFEST;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use nix::sys::resource::{Resource, getrlimit};
@@ -18,7 +19,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 /// Empty files that keep inodes for a snapshot and a second segment, which a new log lacks.
-const SPARE_FILES: [&str; 2] = ["holdfast.spare1", "holdfast.spare2"];
+pub(super) const SPARE_FILES: [&str; 2] = ["holdfast.spare1", "holdfast.spare2"];
 
 /// Whether this process may use the blocks that a file system reserves for root.
 static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {
@@ -107,11 +108,16 @@ impl Directory {
         let directory = Self::open(path)?;
         // An error is ignored, because this user may have no right to read the parent.
         let _ = File::open(path.join("..")).and_then(|parent| parent.sync_all());
+        directory.reserve_inodes();
         Ok(directory)
     }
 
     /// Creates the missing [`SPARE_FILES`]. Ignores errors, because the next call tries again.
     fn reserve_inodes(&self) {
+        // A start refuses a directory that has these files but no manifest.
+        if self.len(MANIFEST).is_err() {
+            return;
+        }
         for name in SPARE_FILES {
             let _ = self.path(name).and_then(File::create_new);
         }

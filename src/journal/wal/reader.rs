@@ -15,7 +15,7 @@ pub struct WalReader {
 }
 
 impl WalReader {
-    /// Opens the log in the directory `dir`. There must be one ([`Wal::exists`](super::Wal::exists)).
+    /// Opens the log in the directory `dir`, which must exist. A directory without a log counts as an empty log.
     ///
     /// # Errors
     /// [`WalError`]

@@ -2,7 +2,7 @@
 
 use super::full_disk::{LARGE, open_with_prepared_segment};
 use super::*;
-use crate::journal::wal::frame::Head;
+use crate::journal::wal::frame::{Format, Head, segment_head};
 use crate::journal::wal::manifest::MANIFEST;
 
 #[test]
@@ -242,4 +242,17 @@ fn log_without_its_manifest_and_its_segment_opens_only_with_a_repair() {
     let options = WalOptions { repair: true, ..options() };
     assert!(Wal::without_thread(Arc::new(disk.clone()), &options, 0, Clock::manual(Millis(0)), None).is_ok());
     assert!(open(&disk).is_ok());
+}
+
+/// On a full disk, a log of the first format gets a reserve but no manifest.
+#[test]
+fn log_of_the_first_format_opens_after_a_crash_at_the_start_of_a_segment() {
+    let disk = Simulated::default();
+    write(&mut open(&disk).expect("an empty directory"), 1, 3);
+    disk.remove(MANIFEST).and_then(|()| disk.create(&segment_name(4), 1000)).expect("a sound disk");
+    for (first, format) in [(1, Format::NoManifest), (4, Format::SingleServer)] {
+        let head = segment_head(format, first);
+        disk.open(&segment_name(first)).and_then(|mut file| file.write_at(&head, 0)).expect("a segment");
+    }
+    assert_eq!(open(&disk).expect("a complete log").records(), 3);
 }
