@@ -151,6 +151,11 @@ fn write_without_effect_does_not_prevent_other_renewals_at_the_limit() {
             assert_eq!(client.ask(&format!("{script} {write}")), ":1", "{write}");
         }
     }
+    let renew_all = "EVAL \"redis.call('zadd', KEYS[1], 'xx', 1, 'owner') return redis.call('expire', KEYS[2], 600)\"";
+    for maxmemory in [1, 0] {
+        assert_eq!(client.ask(&format!("CONFIG SET maxmemory {maxmemory}")), "+OK");
+        assert_eq!(client.ask(&format!("{renew_all} 2 missing lock")), ":1");
+    }
     let transaction = ["MULTI", "SET lock longer-token IFEQ longer-token", "PEXPIRE lock 600000", "EXEC"];
     assert_eq!(transaction.map(|request| client.ask(request))[3], "[nil, :1]");
     assert_eq!(client.ask("SET lock longer-token IFEQ token"), FULL);

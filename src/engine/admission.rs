@@ -4,7 +4,7 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
-use super::data_limit::{EXPIRE_COMMANDS, split_zadd_options};
+use super::data_limit::{EXPIRE_COMMANDS, has_option, split_zadd_options};
 use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::{Engine, ServerContext};
@@ -144,7 +144,7 @@ impl Engine {
         let commands = self.local.commands;
         let mut classify = |row: &Row, argv: Argv<'_>| {
             // LOCK renews or waits for a lock that exists.
-            let takes_lock = row.spec.name == "lock" && !argv[3..].iter().any(|word| word.eq_ignore_ascii_case(b"xx"));
+            let takes_lock = row.spec.name == "lock" && !has_option(&argv[3..], &["xx"]);
             if row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv)) {
                 WriteClass::Growth
             } else if ["del", "unlink", "flushdb", "flushall"].contains(&row.spec.name) {
@@ -174,7 +174,10 @@ impl Engine {
             WriteClass::Growth
         } else if !row.is(Flags::DENYOOM) || !is_common && self.changes_lock(db, row, argv) {
             WriteClass::Release
-        } else if self.all_keys_exist(db, row, argv) || first_key.is_some_and(|key| self.is_held_lock(db, key)) {
+        } else if self.all_keys_exist(db, row, argv)
+            || first_key.is_some_and(|key| self.is_held_lock(db, key))
+            || self.changes_lock(db, row, argv)
+        {
             WriteClass::Update
         } else {
             WriteClass::Growth
@@ -246,10 +249,11 @@ impl Engine {
             (Some(Value::Hash(hash)), "hset" | "hmset", [owner, number]) => {
                 number.len() <= NUMBER_BYTES_MAX && hash.contains(owner)
             }
-            // The score is the end of the lease.
+            // The score is the end of the lease. A script that renews several locks may have lost the first one.
+            (None, "zadd", words) => has_option(split_zadd_options(words).0, &["xx"]),
             (Some(Value::SortedSet(set)), "zadd" | "zincrby", words @ [.., owner]) => {
                 let (options, pairs) = split_zadd_options(words);
-                options.iter().any(|word| args::is(word, "xx")) || pairs.len() == 2 && set.score(owner).is_some()
+                has_option(options, &["xx"]) || pairs.len() == 2 && set.score(owner).is_some()
             }
             (Some(Value::String(held)), "set", [token, ..])
             | (Some(Value::String(held)), "setex" | "psetex", [_, token]) => {

@@ -149,23 +149,22 @@ impl Engine {
 }
 
 /// Whether the write changes nothing, because its key is missing or its condition fails. A script that renews several
-/// locks sends such a write for each lock that it has lost.
+/// locks sends such a write for each lock that it has lost. False for commands that such scripts do not use.
 fn has_no_effect(database: &mut DbHandle<'_>, row: &Row, argv: Argv<'_>) -> bool {
     let [_, key, words @ ..] = argv else { return false };
-    // Other lookups would delete an expired key.
+    // `would_set` and `holder` would delete an expired key.
     let exists = database.peek(key).is_some();
     match row.spec.name {
         "set" if exists => !would_set(database, argv),
         "set" => !row.spec.may_grow(argv),
         "lock" if exists => !holder(database, key, words[0]).is_ok_and(|holder| holder == Holder::Owner),
         "lock" => has_option(&words[1..], &["xx"]),
-        "zadd" => !exists && has_option(split_zadd_options(words).0, &["xx"]),
-        "rename" | "renamenx" | "copy" | "smove" | "lmove" | "rpoplpush" | "lpushx" | "rpushx" => !exists,
+        "copy" | "smove" | "lmove" | "rpoplpush" | "lpushx" | "rpushx" => !exists,
         _ => false,
     }
 }
 
-fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
+pub(super) fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
     words.iter().any(|word| names.iter().any(|name| args::is(word, name)))
 }
 
