@@ -160,11 +160,11 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
     }
     if !options.other_data {
         // A node of a cluster gets its data from the leader.
-        if !is_member && let Err(error) = check_manifest_exists(disk) {
+        if !is_member && let Err(WalError::Missing { file, text }) = check_manifest_exists(disk) {
             if !options.repair {
-                return Err(error);
+                return Err(WalError::Missing { file, text });
             }
-            log_warning(&format!("Repairing: {error}"));
+            log_warning(&format!("Repairing: {file}: {text}"));
         }
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }
@@ -180,13 +180,14 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
 
 /// Fails if someone has removed the manifest. Otherwise a log that also lacks its newest segment would look complete.
 pub(super) fn check_manifest_exists(disk: &dyn Disk) -> Result<(), WalError> {
-    // A log creates its manifest before these files. But on a full disk, a log of the first format gets none.
-    let has_later_files = [RESERVE].iter().chain(&SPARE_FILES).any(|name| disk.len(name).is_ok());
+    // A log creates its manifest before its reserve and its spare files. But on a full disk, a log of the first format
+    // gets no manifest.
+    let has_reserve_or_spare = [RESERVE].iter().chain(&SPARE_FILES).any(|name| disk.len(name).is_ok());
     let has_first_format = |first: &u64| {
         let head = disk.read_at(&segment_name(*first), 0, SEGMENT_HEAD);
         head.is_ok_and(|head| head == segment_head(Format::NoManifest, *first))
     };
-    if has_later_files
+    if has_reserve_or_spare
         && matches!(Parts::read(disk), Ok(None))
         && Files::list(disk).is_ok_and(|files| !files.segments.iter().any(has_first_format))
     {

@@ -232,7 +232,7 @@ impl Disk for Directory {
     fn update_free_bytes(&self, changed_bytes: u64) {
         /// With more free space, the log does not need an exact number.
         const FREE_BYTES_MAX: u64 = 4 << 30;
-        /// The sync also writes the data of other programs, and not even SIGKILL ends this process before that.
+        /// The sync also writes the data of other programs, and not even SIGKILL ends this process during the sync.
         const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
         /// Replies and heartbeats wait meanwhile.
         const WAIT_MAX: Duration = Duration::from_millis(50);

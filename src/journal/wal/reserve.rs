@@ -4,6 +4,7 @@
 use super::data_size::DataSize;
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space};
 use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished, snapshot_name};
+use super::log_warning;
 use super::snapshot::complete_len;
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
@@ -147,7 +148,8 @@ impl LockedReserve<'_> {
     }
 
     /// Must be called when the log got no space. If the disk reports space, there is a quota of unknown size.
-    /// The file then shrinks to `wanted_bytes` and stops growing. Returns whether that freed space.
+    /// The file then shrinks to `wanted_bytes` and stops growing. Returns whether that freed space. On btrfs the file
+    /// can be missing afterwards, until the writer calls [`LockedReserve::restore`].
     pub(super) fn shrink_under_quota(&self) -> bool {
         if self.disk.free_bytes().is_some_and(|free| free < 4 * self.reserve.segment_bytes) {
             return false;
@@ -226,7 +228,11 @@ pub(super) fn has_reserve(disk: &dyn Disk, segment_bytes: u64) -> bool {
 /// Removes the reserve if a quota has caused `error`; otherwise returns `error`. At its quota, btrfs refuses to
 /// overwrite or truncate a file, but allows its removal.
 pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<()> {
-    if error.kind() == io::ErrorKind::QuotaExceeded && disk.remove(RESERVE).is_ok() { Ok(()) } else { Err(error) }
+    if error.kind() != io::ErrorKind::QuotaExceeded || disk.remove(RESERVE).is_err() {
+        return Err(error);
+    }
+    log_warning(&format!("The quota is used up. {RESERVE} is removed, and created again if there is space for it"));
+    Ok(())
 }
 
 /// Must be called at the start of a single server. If a crash has interrupted a snapshot, its file becomes the reserve
