@@ -506,6 +506,11 @@ impl Writer {
         let (shared, disk) = (Arc::clone(&self.shared), self.log.shared_disk());
         let reserve = shared.reserve.try_lock(&*disk).inspect(LockedReserve::restore);
         if reserve.is_none() && refuses && was_full {
+            // On a slow disk, compactions can have the reserve at each attempt.
+            let needed_bytes = shared.segment_bytes() / 4 * 3 + shared.data_size.likely_bytes();
+            if self.member.is_none() && disk.free_bytes() > Some(needed_bytes) {
+                self.log.prepare_second_segment();
+            }
             // The next attempt comes sooner, because another compaction may follow at once.
             self.last_full_us -= RETRY_US - POLL_US;
             self.shared.set_free(self.free_bytes());

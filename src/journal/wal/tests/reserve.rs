@@ -370,3 +370,14 @@ fn idle_log_on_a_tiny_disk_wants_no_compaction() {
     disk.set_capacity(Some(LARGE as usize + 8192));
     assert!(!open_large(&disk).expect("an empty directory").status().expect("a log").wants_snapshot);
 }
+
+#[test]
+fn second_segment_is_prepared_while_a_slow_compaction_frees_space() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(5 * LARGE as usize / 2));
+    let mut wal = open_large(&disk).expect("an empty directory");
+    wal.note_used_memory(0);
+    wal.shared.reserve.lock(&disk).begin_freeing();
+    (0..20).for_each(|_| write_and_wait(&mut wal, LARGE / 32));
+    wait_until(|| disk.len(NEXT).is_ok());
+}
