@@ -50,6 +50,12 @@ impl SmallDisk {
         mount(None::<&str>, self.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some(options)).expect("it is mounted");
     }
 
+    /// Runs a shell script in the top directory.
+    fn run(&self, script: &str) {
+        let output = Command::new("sh").args(["-c", script]).current_dir(self.0.path()).output().expect("a shell");
+        assert!(output.status.success(), "{output:?}");
+    }
+
     fn start(&self) -> Server {
         Server::start(&["--dir", self.0.text(), "--appendonly", "yes"])
     }
@@ -262,24 +268,40 @@ fn full_btrfs_allows_renewals() {
     }
 }
 
+#[test]
+fn copied_log_allows_renewals_on_a_full_btrfs() {
+    let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q", 300) else { return };
+    assert_eq!(disk.start().connect().ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
+    disk.run("mv appendonlydir old && cp -r --reflink=never old appendonlydir && rm -r old && sync -f .");
+    let server = disk.start();
+    let mut client = server.connect();
+    assert_eq!(client.ask("DBSIZE"), ":1");
+    disk.fill();
+    renew(&mut client, 10);
+}
+
+#[test]
+fn truncation_of_the_reserve_frees_space_on_btrfs() {
+    let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q", 190) else { return };
+    assert_eq!(disk.start().connect().ask("PING"), "+PONG");
+    disk.fill();
+    disk.run("truncate -s -2M appendonlydir/holdfast.reserve && sync -f . && fallocate -l 1500K file");
+}
+
 /// At its quota, btrfs refuses even writes into reserved space.
 #[test]
 fn full_quota_of_btrfs_allows_a_start_and_renewals() {
     for crashes in [false, true] {
         let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q", 2000) else { return };
-        let run = |script| {
-            let output = Command::new("sh").args(["-c", script]).current_dir(disk.0.path()).output().expect("a shell");
-            assert!(output.status.success(), "{output:?}");
-        };
-        run("btrfs quota enable . && btrfs quota rescan -w . && btrfs qgroup limit 260M .");
+        disk.run("btrfs quota enable . && btrfs quota rescan -w . && btrfs qgroup limit 260M .");
         let server = disk.start();
         assert_eq!(server.connect().ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
         let server = (!crashes).then_some(server);
         if crashes {
-            run("echo unfinished | dd of=$(ls appendonlydir/*.log) bs=4096 seek=1 conv=notrunc,fsync");
+            disk.run("echo unfinished | dd of=$(ls appendonlydir/*.log) bs=4096 seek=1 conv=notrunc,fsync");
         }
         // Unlike a filler, a lower limit leaves no byte.
-        run("fallocate -l 200M filler && sync -f . && btrfs qgroup limit $(($(du -sm . | cut -f1) - 2))M .");
+        disk.run("fallocate -l 200M filler && sync -f . && btrfs qgroup limit $(($(du -sm . | cut -f1) - 2))M .");
         let server = server.unwrap_or_else(|| disk.start());
         renew(&mut server.connect(), 10);
     }

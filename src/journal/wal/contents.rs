@@ -77,6 +77,15 @@ impl Contents {
         manifest.update(name).or_else(unless_full)
     }
 
+    /// Removes the unfinished files ([`Files::remove_parts`]). Then turns off copy-on-write for the files that the log
+    /// must be able to write on a full disk.
+    pub(super) fn prepare_files(&self, disk: &dyn Disk, resumes: bool) -> Result<(), WalError> {
+        self.files.remove_parts(disk, resumes)?;
+        let newest = self.files.segments.last().copied().filter(|_| resumes).map(segment_name);
+        let mut names = newest.as_deref().into_iter().chain([MANIFEST, NEXT, RESERVE]);
+        names.try_for_each(|name| disk.disable_copy_on_write(name).map_err(WalError::io(name)))
+    }
+
     /// The last record that the snapshot replaces; 0 without a snapshot.
     pub(super) fn snapshot_index(&self) -> u64 {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index)

@@ -1,6 +1,7 @@
 //! The operations of the file system that the log needs. They are a trait, so that tests can simulate a disk that
 //! fails.
 
+use super::log_warning;
 use super::manifest::MANIFEST;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
@@ -20,6 +21,9 @@ use std::time::Duration;
 
 /// Empty files that keep inodes for a snapshot and a second segment, which a new log lacks.
 pub(super) const SPARE_FILES: [&str; 2] = ["holdfast.spare1", "holdfast.spare2"];
+
+/// The length of an allocation on btrfs. The log frees no smaller part of its reserve.
+const BTRFS_PIECE_BYTES: usize = 256 << 10;
 
 /// Whether this process may use the blocks that a file system reserves for root.
 static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {
@@ -62,6 +66,11 @@ pub(super) trait Disk: Send + Sync {
     /// Notes that files have grown or shrunk by `changed_bytes`. If [`Disk::free_bytes`] would be too inexact
     /// otherwise, waits for the disk for a short time.
     fn update_free_bytes(&self, _changed_bytes: u64) {}
+    /// Replaces a file that btrfs copies on write by an equal one that it overwrites in place. `cp` does not keep this
+    /// flag, and only an empty file can get it. The file must not be open. Keeps the old file if the copy fails.
+    fn disable_copy_on_write(&self, _name: &str) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A file that is open for writing.
@@ -126,6 +135,24 @@ impl Directory {
     /// Removes one of the [`SPARE_FILES`]. Returns whether there was one.
     fn free_inode(&self) -> bool {
         SPARE_FILES.iter().any(|name| self.path(name).and_then(fs::remove_file).is_ok())
+    }
+
+    /// Copies `source` to a new, durable file without copy-on-write.
+    fn copy(&self, source: &File, name: &str) -> io::Result<()> {
+        let len = source.metadata()?.len();
+        let (mut copy, mut buffer) = (self.create(name, len)?, vec![0; BTRFS_PIECE_BYTES]);
+        if copies_on_write(&File::open(self.path(name)?)?) {
+            return Err(io::Error::other("btrfs refuses this, for example for compressed files"));
+        }
+        // With `io::copy`, both files could share their blocks.
+        for at in (0..len).step_by(BTRFS_PIECE_BYTES) {
+            buffer.truncate((len - at) as usize);
+            source.read_exact_at(&mut buffer, at)?;
+            if buffer.iter().any(|byte| *byte != 0) {
+                copy.write_at(&buffer, at)?;
+            }
+        }
+        copy.sync()
     }
 
     /// The path of a file. Fails if another directory has replaced this one, because another server may use that one.
@@ -227,6 +254,20 @@ impl Disk for Directory {
         free_bytes(&self.handle)
     }
 
+    fn disable_copy_on_write(&self, name: &str) -> io::Result<()> {
+        const COPY: &str = "holdfast.copy.part";
+        let Some(source) = File::open(self.path(name)?).ok().filter(copies_on_write) else { return Ok(()) };
+        if let Err(error) = self.copy(&source, COPY).and_then(|()| self.rename(COPY, name)) {
+            log_warning(&format!("Cannot turn off copy-on-write for {name}, so a full disk stops renewals: {error}"));
+            // If this fails too, the next start removes the file.
+            let _ = self.remove(COPY);
+            return Ok(());
+        }
+        drop(source);
+        self.changed_bytes.fetch_add(self.len(name)?, Relaxed);
+        self.sync_directory()
+    }
+
     /// btrfs reports allocated and freed space only after a commit of the whole file system, by default every 30
     /// seconds. A sync of one file is not enough.
     fn update_free_bytes(&self, changed_bytes: u64) {
@@ -263,8 +304,21 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
     // Without this flag, btrfs needs new space for each write to a block, also to a reserved one. Other file systems
     // refuse the flag or ignore it.
     let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
-    let len = i64::try_from(len).map_err(io::Error::other)?;
-    Ok(posix_fallocate(file, 0, len)?)
+    Ok(pieces(file, 0, len).try_for_each(|(offset, len)| posix_fallocate(file, offset, len))?)
+}
+
+/// The offset and the length of each allocation from `start` to `end`. btrfs frees an allocation only as a whole, so
+/// the truncation of a file with a single one would free no space.
+fn pieces(file: &File, start: u64, end: u64) -> impl Iterator<Item = (i64, i64)> {
+    let piece_bytes = if is_on_btrfs(file) { BTRFS_PIECE_BYTES } else { usize::MAX };
+    (start..end)
+        .step_by(piece_bytes)
+        .map(move |at| (at.cast_signed(), (end - at).min(piece_bytes as u64).cast_signed()))
+}
+
+/// Whether btrfs needs new space for each write to the file.
+fn copies_on_write(file: &File) -> bool {
+    is_on_btrfs(file) && ioctl_getflags(file).is_ok_and(|flags| !flags.contains(IFlags::NOCOW))
 }
 
 /// Whether the file system of `file` reports less than `bytes` free bytes. Checked before space is reserved, because
@@ -354,7 +408,9 @@ impl DiskFile for File {
         match len.saturating_sub(found.blocks() * 512) {
             0 if len == found.len() => Ok(()),
             missing if is_known_to_lack(self, missing) => Err(Errno::ENOSPC.into()),
-            _ => match fallocate(&*self, FallocateFlags::empty(), start.cast_signed(), (len - start).cast_signed()) {
+            _ => match pieces(self, start, len)
+                .try_for_each(|(at, len)| fallocate(&*self, FallocateFlags::empty(), at, len))
+            {
                 // Such a file system cannot fill holes. A longer file would only have another one.
                 Err(Errno::EOPNOTSUPP) if len == found.len() => Ok(()),
                 filled => Ok(filled?),

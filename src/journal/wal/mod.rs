@@ -238,7 +238,7 @@ impl Wal {
         if resumes && membership.is_none() {
             reserve::reuse_unfinished_snapshot(&*disk, &mut contents.files, options.segment_bytes);
         }
-        contents.files.remove_parts(&*disk, resumes)?;
+        contents.prepare_files(&*disk, resumes)?;
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
         let is_new = last == 0 && contents.snapshot.is_none();
