@@ -273,9 +273,11 @@ fn copied_log_allows_renewals_on_a_full_btrfs() {
     let Some(disk) = SmallDisk::in_file("mkfs.btrfs -q", 300) else { return };
     assert_eq!(disk.start().connect().ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
     disk.run("mv appendonlydir old && cp -r --reflink=never old appendonlydir && rm -r old && sync -f .");
+    disk.run("chown 1:2 appendonlydir/* && chmod 600 appendonlydir/*");
     let server = disk.start();
     let mut client = server.connect();
     assert_eq!(client.ask("DBSIZE"), ":1");
+    disk.run("test $(stat -c %u:%g:%a appendonlydir/*.log) = 1:2:600");
     disk.fill();
     renew(&mut client, 10);
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, mpsc};
@@ -66,8 +66,9 @@ pub(super) trait Disk: Send + Sync {
     /// Notes that files have grown or shrunk by `changed_bytes`. If [`Disk::free_bytes`] would be too inexact
     /// otherwise, waits for the disk for a short time.
     fn update_free_bytes(&self, _changed_bytes: u64) {}
-    /// Replaces a file that btrfs copies on write by an equal one that it overwrites in place. `cp` does not keep this
-    /// flag, and only an empty file can get it. The file must not be open. Keeps the old file if the copy fails.
+    /// Replaces a file that btrfs copies on write by an equal one that it overwrites in place. `cp` does not keep the
+    /// flag NOCOW, and only an empty file can get it. The file must not be open. If the copy fails, this keeps the old
+    /// file, logs a warning and returns `Ok`.
     fn disable_copy_on_write(&self, _name: &str) -> io::Result<()> {
         Ok(())
     }
@@ -138,12 +139,19 @@ impl Directory {
     }
 
     /// Copies `source` to a new, durable file without copy-on-write.
-    fn copy(&self, source: &File, name: &str) -> io::Result<()> {
-        let len = source.metadata()?.len();
+    fn copy_file(&self, source: &File, name: &str) -> io::Result<()> {
+        let found = source.metadata()?;
+        let len = found.len();
         let (mut copy, mut buffer) = (self.create(name, len)?, vec![0; BTRFS_PIECE_BYTES]);
-        if copies_on_write(&File::open(self.path(name)?)?) {
-            return Err(io::Error::other("btrfs refuses this, for example for compressed files"));
+        let created = File::open(self.path(name)?)?;
+        if copies_on_write(&created) {
+            return Err(io::Error::other("btrfs refuses the flag NOCOW, for example in a compressed directory"));
         }
+        // After a start by root, the usual user must still be able to write the file.
+        if nix::unistd::geteuid().is_root() {
+            fchown(&created, Some(found.uid()), Some(found.gid()))?;
+        }
+        created.set_permissions(found.permissions())?;
         // With `io::copy`, both files could share their blocks.
         for at in (0..len).step_by(BTRFS_PIECE_BYTES) {
             buffer.truncate((len - at) as usize);
@@ -257,7 +265,7 @@ impl Disk for Directory {
     fn disable_copy_on_write(&self, name: &str) -> io::Result<()> {
         const COPY: &str = "holdfast.copy.part";
         let Some(source) = File::open(self.path(name)?).ok().filter(copies_on_write) else { return Ok(()) };
-        if let Err(error) = self.copy(&source, COPY).and_then(|()| self.rename(COPY, name)) {
+        if let Err(error) = self.copy_file(&source, COPY).and_then(|()| self.rename(COPY, name)) {
             log_warning(&format!("Cannot turn off copy-on-write for {name}, so a full disk stops renewals: {error}"));
             // If this fails too, the next start removes the file.
             let _ = self.remove(COPY);
@@ -304,12 +312,12 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
     // Without this flag, btrfs needs new space for each write to a block, also to a reserved one. Other file systems
     // refuse the flag or ignore it.
     let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
-    Ok(pieces(file, 0, len).try_for_each(|(offset, len)| posix_fallocate(file, offset, len))?)
+    Ok(split_allocation(file, 0, len).try_for_each(|(offset, len)| posix_fallocate(file, offset, len))?)
 }
 
 /// The offset and the length of each allocation from `start` to `end`. btrfs frees an allocation only as a whole, so
 /// the truncation of a file with a single one would free no space.
-fn pieces(file: &File, start: u64, end: u64) -> impl Iterator<Item = (i64, i64)> {
+fn split_allocation(file: &File, start: u64, end: u64) -> impl Iterator<Item = (i64, i64)> {
     let piece_bytes = if is_on_btrfs(file) { BTRFS_PIECE_BYTES } else { usize::MAX };
     (start..end)
         .step_by(piece_bytes)
@@ -408,7 +416,7 @@ impl DiskFile for File {
         match len.saturating_sub(found.blocks() * 512) {
             0 if len == found.len() => Ok(()),
             missing if is_known_to_lack(self, missing) => Err(Errno::ENOSPC.into()),
-            _ => match pieces(self, start, len)
+            _ => match split_allocation(self, start, len)
                 .try_for_each(|(at, len)| fallocate(&*self, FallocateFlags::empty(), at, len))
             {
                 // Such a file system cannot fill holes. A longer file would only have another one.

@@ -506,7 +506,8 @@ impl Writer {
         let (shared, disk) = (Arc::clone(&self.shared), self.log.shared_disk());
         let reserve = shared.reserve.try_lock(&*disk).inspect(LockedReserve::restore);
         if reserve.is_none() && refuses && was_full {
-            // On a slow disk, compactions can have the reserve at each attempt.
+            // On a slow disk, the writer can find the reserve locked each time. The second segment needs half the usual
+            // length, and the reserve needs a quarter of that length more than the data.
             let needed_bytes = shared.segment_bytes() / 4 * 3 + shared.data_size.likely_bytes();
             if self.member.is_none() && disk.free_bytes() > Some(needed_bytes) {
                 self.log.prepare_second_segment();
