@@ -50,6 +50,7 @@ enum Condition<'a> {
 impl Condition<'_> {
     /// # Errors
     /// WRONGTYPE if the option compares a value that is not a string.
+    #[inline(always)]
     fn holds(self, keys: &mut DbHandle<'_>, key: &[u8]) -> Result<bool, CommandError> {
         Ok(match self {
             Self::Always => true,
@@ -76,6 +77,7 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// Redis 7.0: if a time option is repeated with the same unit, the last one counts; another unit is an error.
+    #[inline(always)]
     fn parse(argv: &[&'a [u8]], keys: &DbHandle<'_>) -> Result<Self, CommandError> {
         let mut options = Self {
             condition: Condition::Always,
