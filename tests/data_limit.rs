@@ -5,6 +5,9 @@ use crate::full_disk::{
 };
 use crate::harness::{Connection, Server};
 
+/// Begins like a renewal, and then adds data.
+const PUSH: &str = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
+
 #[test]
 fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     let Some(disk) = SmallDisk::new("data-limit") else { return };
@@ -16,11 +19,10 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     let token = client.ask("LOCK queued owner PX 600000");
     assert!(token.starts_with(':'), "{token}");
     assert_eq!(client.ask("COPY queued without-token"), ":1");
-    let push = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
-    grow_until_refused(&mut client, |_| format!("EVAL \"{push}\" 1 count"));
+    grow_until_refused(&mut client, |_| format!("EVAL \"{PUSH}\" 1 count"));
     let is_complete = "EVAL \"return redis.call('llen', 'jobs') == 20 * redis.call('get', 'count')\" 0";
     assert_eq!(client.ask(is_complete), ":1");
-    grow_until_refused(&mut client, |n| format!("EVAL \"{push} -- {n}\" 1 count"));
+    grow_until_refused(&mut client, |n| format!("EVAL \"{PUSH} -- {n}\" 1 count"));
     for request in ["SET lock longer-token XX", "RENAME other longer-name", "EXPIRE other 600", "GETEX other EX 600"] {
         assert_eq!(client.ask(request), FULL, "{request}");
     }
@@ -45,7 +47,7 @@ fn writes_that_look_like_renewals_add_no_data_at_the_limit() {
     renew(&mut client, 70);
     assert_eq!(client.ask("DEL jobs"), ":1");
     wait_until_lock_is_granted(&mut client);
-    assert_eq!(client.ask(&format!("EVAL \"{push}\" 1 count")), "nil");
+    assert_eq!(client.ask(&format!("EVAL \"{PUSH}\" 1 count")), "nil");
 }
 
 #[test]
@@ -133,8 +135,7 @@ fn write_without_effect_does_not_prevent_other_renewals_at_the_limit() {
     let (_server, mut client) = start_with_lock(&disk, 64);
     assert_eq!(client.ask("SET count 0"), "+OK");
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
-    let push = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
-    grow_until_refused(&mut client, |_| format!("EVAL \"{push}\" 1 count"));
+    grow_until_refused(&mut client, |_| format!("EVAL \"{PUSH}\" 1 count"));
     let script = "EVAL \"redis.call('pexpire', KEYS[1], 600000) redis.call(unpack(ARGV)) return 1\" 1 lock";
     for write in [
         "LOCK missing owner PX 1000 XX",
