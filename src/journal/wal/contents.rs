@@ -169,11 +169,13 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
     }
     if !options.other_data {
         // A node of a cluster gets its data from the leader.
-        if !is_member && let Err(WalError::Missing { file, text }) = check_manifest_exists(disk) {
-            if !options.repair {
-                return Err(WalError::Missing { file, text });
+        if !is_member {
+            match check_manifest_exists(disk) {
+                Err(WalError::Missing { file, text }) if options.repair => {
+                    log_warning(&format!("Repairing: {file}: {text}"));
+                }
+                checked => checked?,
             }
-            log_warning(&format!("Repairing: {file}: {text}"));
         }
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }

@@ -1,6 +1,7 @@
 //! The operations of the file system that the log needs. They are a trait, so that tests can simulate a disk that
 //! fails.
 
+use super::files::trim_zeros;
 use super::log_warning;
 use super::manifest::MANIFEST;
 use nix::errno::Errno;
@@ -156,7 +157,7 @@ impl Directory {
         for at in (0..len).step_by(BTRFS_PIECE_BYTES) {
             buffer.truncate((len - at) as usize);
             source.read_exact_at(&mut buffer, at)?;
-            if buffer.iter().any(|byte| *byte != 0) {
+            if !trim_zeros(&buffer).is_empty() {
                 copy.write_at(&buffer, at)?;
             }
         }
