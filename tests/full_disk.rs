@@ -1,12 +1,12 @@
 //! A server with a full disk: it releases locks, restarts, and recovers when there is space.
 
-use crate::harness::{Connection, Scratch, Server, send_signal};
+use crate::harness::{Connection, Scratch, Server, free_port, send_signal};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 pub(crate) const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on device";
@@ -133,7 +133,7 @@ fn start_with_too_much_data(disk: &SmallDisk) -> (Server, Connection) {
     let (server, mut client) = start_with_lock(disk, 400);
     assert_eq!(client.ask("EVAL \"for n = 1, 5000 do redis.call('set', n, 1) end\" 0"), "nil");
     assert_eq!(client.ask("SETRANGE filler 60000000 x"), ":60000001");
-    disk.remount("size=80m");
+    disk.remount("size=96m");
     (server, client)
 }
 
@@ -462,6 +462,39 @@ fn renewals_continue_if_another_program_fills_the_disk_after_the_data_have_grown
     (0..250).for_each(|n| assert_eq!(client.ask(&format!("SET filler{n} {value}")), "+OK"));
     disk.fill();
     renew(&mut client, 100);
+}
+
+/// ext4 gives freed blocks to root until root has its 5% again.
+#[test]
+fn renewals_of_another_user_continue_after_root_has_filled_an_ext4() {
+    let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q -m 30", 700) else { return };
+    let start = || {
+        let (port, mut command) = (free_port(), Command::new("setpriv"));
+        // The capability lets this user reach the binary and the directory. It gives no right to reserved blocks.
+        command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]);
+        command.args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override", env!("CARGO_BIN_EXE_holdfast")]);
+        command.args(["--port", &port.to_string(), "--dir", disk.0.text(), "--appendonly", "yes"]);
+        Server::spawn(port, command.stdout(Stdio::null()).stderr(Stdio::null()))
+    };
+    assert_eq!(start().connect().ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
+    disk.run("! fallocate -l 700M filler");
+    disk.fill();
+    for _ in 0..2 {
+        renew(&mut start().connect(), 70);
+    }
+    assert_eq!(start().connect().ask(&format!("DELIFEQ {} token", "k".repeat(1000))), ":1");
+}
+
+#[test]
+fn reuse_of_files_changes_no_backup_with_hard_links() {
+    let Some(disk) = SmallDisk::new("hard-links") else { return };
+    let (_server, mut client) = start_with_lock(&disk, 300);
+    disk.run("mkdir backup && ln appendonlydir/*.log backup");
+    renew(&mut client, 35);
+    disk.run("cksum backup/* > sums");
+    disk.fill();
+    renew(&mut client, 100);
+    disk.run("cksum backup/* | cmp - sums");
 }
 
 #[test]

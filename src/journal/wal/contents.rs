@@ -1,10 +1,10 @@
 //! Reads a log: the newest snapshot, and the segments after it. Notices if any part is missing.
 
 use super::disk::{Disk, SPARE_FILES, unless_full};
-use super::files::{End, Files, NEXT, TakeBatch, read_log, segment_name, snapshot_name};
+use super::files::{End, Files, NEXT, RESERVE, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::{Batch, Format, SEGMENT_HEAD, segment_head};
 use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
-use super::reserve::RESERVE;
+use super::reuse::remove_useless_second_reserve;
 use super::snapshot::{SoundSnapshot, check_snapshot, read_snapshot};
 use super::{WalError, WalOptions, log_warning};
 use crate::journal::Entry;
@@ -79,8 +79,9 @@ impl Contents {
 
     /// Removes the unfinished files ([`Files::remove_parts`]). Then turns off copy-on-write for the files that the log
     /// must be able to write on a full disk.
-    pub(super) fn prepare_files(&self, disk: &dyn Disk, resumes: bool) -> Result<(), WalError> {
+    pub(super) fn prepare_files(&self, disk: &dyn Disk, resumes: bool, is_cluster: bool) -> Result<(), WalError> {
         self.files.remove_parts(disk, resumes)?;
+        remove_useless_second_reserve(disk, is_cluster);
         let newest = self.files.segments.last().copied().filter(|_| resumes).map(segment_name);
         let mut names = newest.as_deref().into_iter().chain([MANIFEST, NEXT, RESERVE]);
         names.try_for_each(|name| disk.disable_copy_on_write(name).map_err(WalError::io(name)))

@@ -5,8 +5,8 @@
 //! of the data only after a compaction. Until the next one, it assumes that each record adds data.
 
 use super::disk::Disk;
-use super::files::{Files, NEXT, segment_name, snapshot_name};
-use super::reserve::RESERVE;
+use super::files::{Files, NEXT, RESERVE, segment_name, snapshot_name};
+use super::reuse::{SECOND_RESERVE, SnapshotFiles};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -140,6 +140,11 @@ impl DataSize {
         self.has_refused_entry.store(false, Relaxed);
     }
 
+    pub(super) fn snapshot_files<'a>(&self, disk: &'a dyn Disk) -> SnapshotFiles<'a> {
+        let newest = (self.snapshot_index.load(Relaxed), self.snapshot_bytes());
+        SnapshotFiles { disk, segment_bytes: self.segment_bytes, newest }
+    }
+
     pub(super) fn set_newest_segment(&self, (first_index, bytes): (u64, u64), prepared_bytes: u64) {
         self.newest_segment.store(first_index, Relaxed);
         self.newest_segment_bytes.store(bytes, Relaxed);
@@ -195,8 +200,12 @@ impl DataSize {
         let other_bytes = (self.segment_bytes / 2 * 5).max(volume_bytes / 3);
         let limit = volume_bytes.saturating_sub(other_bytes) / 2;
         // The reserve of a node is too small for its data, so updates would have no margin on a full disk.
-        let capacity = if self.is_cluster { u64::MAX } else { self.capacity_of(disk, volume_bytes) };
-        self.capacity_bytes.store(capacity, Relaxed);
+        let volume_capacity = if self.is_cluster { u64::MAX } else { self.capacity_of(disk, volume_bytes) };
+        // The data must also fit into reused files, because these may be unable to get the rest of the volume.
+        let reused_bytes = self.snapshot_files(disk).capacity_bytes().unwrap_or(u64::MAX);
+        let capacity = volume_capacity.min(reused_bytes.saturating_sub(self.segment_bytes / 24));
+        // If the data are already too large for that, the next compaction frees these files.
+        self.capacity_bytes.store(if self.likely_bytes() > reused_bytes { volume_capacity } else { capacity }, Relaxed);
         // With few data, a compaction is so fast that half segments are enough.
         let limit = limit.max(self.segment_bytes / 16 * 3).min(capacity - self.margin_bytes(capacity));
         self.limit_bytes.store(limit, Relaxed);
@@ -283,7 +292,7 @@ fn volume_bytes(disk: &dyn Disk) -> Option<u64> {
     let list = || {
         let Files { segments, snapshots, parts } = Files::list(disk).ok()?;
         let names = segments.into_iter().map(segment_name).chain(snapshots.into_iter().map(snapshot_name));
-        Some(names.chain(parts).chain([RESERVE.to_owned()]).collect::<Vec<_>>())
+        Some(names.chain(parts).chain([RESERVE, SECOND_RESERVE].map(str::to_owned)).collect::<Vec<_>>())
     };
     let names = list()?;
     // Twice, because the thread of a snapshot may change the length of its file meanwhile.

@@ -10,7 +10,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
 use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
-use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+use rustix::fs::{CWD, IFlags, RenameFlags, ioctl_getflags, ioctl_setflags, renameat_with};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
@@ -54,6 +54,15 @@ pub(super) trait Disk: Send + Sync {
     fn truncate(&self, name: &str, len: u64) -> io::Result<()>;
     /// Renames a file. Replaces an existing one with the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+    /// Swaps the names of two files. Some file systems cannot do this.
+    fn exchange(&self, first: &str, second: &str) -> io::Result<()>;
+    /// Whether this is a regular file without other names. A backup with hard links, or a power loss during a renaming,
+    /// can give it a second name.
+    fn has_one_name(&self, name: &str) -> bool;
+    /// False if writes to an old file can need new space.
+    fn overwrites_in_place(&self) -> bool {
+        true
+    }
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Syncs the directory.
@@ -79,6 +88,12 @@ pub(super) trait Disk: Send + Sync {
 pub(super) trait DiskFile: Send {
     /// Writes all of `bytes` at `offset`. After an error some of them may be written.
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()>;
+    /// Writes forwards, so that an error leaves no hole, which the next start would have to fill.
+    fn write_zeros(&mut self, start: u64, end: u64) -> io::Result<()> {
+        static ZEROS: [u8; 256 << 10] = [0; _];
+        let mut offsets = (start..end).step_by(ZEROS.len());
+        offsets.try_for_each(|at| self.write_at(&ZEROS[..ZEROS.len().min((end - at) as usize)], at))
+    }
     /// Replaces `len` bytes at `offset` by zeros that take no space. The length of the file does not change.
     fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()>;
     /// Extends the file to `len_min` bytes, and reserves space for all of it. A copy of a log can have holes where the
@@ -242,6 +257,18 @@ impl Disk for Directory {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.path(from)?, self.path(to)?)
+    }
+
+    fn exchange(&self, first: &str, second: &str) -> io::Result<()> {
+        Ok(renameat_with(CWD, self.path(first)?, CWD, self.path(second)?, RenameFlags::EXCHANGE)?)
+    }
+
+    fn has_one_name(&self, name: &str) -> bool {
+        self.path(name).and_then(fs::symlink_metadata).is_ok_and(|found| found.is_file() && found.nlink() == 1)
+    }
+
+    fn overwrites_in_place(&self) -> bool {
+        !is_on_btrfs(&self.handle)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

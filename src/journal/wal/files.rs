@@ -14,6 +14,12 @@ pub(super) const PART: &str = ".part";
 /// The file that is prepared for the next segment.
 pub(super) const NEXT: &str = "holdfast.next.part";
 
+/// The file that holds space for the next snapshot.
+pub(super) const RESERVE: &str = "holdfast.reserve";
+
+/// The first bytes of the padding after a snapshot.
+pub(super) const PADDING_MARK: [u8; 4] = [0xff; 4];
+
 const SEGMENT: (&str, &str) = ("holdfast.", ".log");
 const SNAPSHOT: (&str, &str) = ("holdfast.", ".snapshot");
 
@@ -27,6 +33,10 @@ pub(super) fn snapshot_name(last: u64) -> String {
 
 pub(super) fn is_snapshot(name: &str) -> bool {
     index_of(name, SNAPSHOT).is_some()
+}
+
+pub(super) fn is_unfinished_snapshot(name: &str) -> bool {
+    name.strip_suffix(PART).is_some_and(is_snapshot)
 }
 
 fn index_of(name: &str, (prefix, suffix): (&str, &str)) -> Option<u64> {
@@ -80,14 +90,17 @@ pub(super) fn remove_unfinished(disk: &dyn Disk, name: &str) -> io::Result<()> {
     }
 }
 
-/// Keeps the newest `count` snapshots, and the segments that the oldest of these needs; removes all others.
-pub(super) fn keep_snapshots(disk: &dyn Disk, count: usize) -> io::Result<()> {
+/// Removes or renames a file that no recovery needs.
+pub(super) type Discard<'a> = &'a dyn Fn(&str) -> io::Result<()>;
+
+/// Keeps the newest `count` snapshots, and the segments that the oldest of these needs; discards all others.
+pub(super) fn keep_snapshots(disk: &dyn Disk, count: usize, discard: Discard<'_>) -> io::Result<()> {
     let files = Files::list(disk)?;
-    files.snapshots.iter().skip(count).try_for_each(|last| disk.remove(&snapshot_name(*last)))?;
+    files.snapshots.iter().skip(count).try_for_each(|last| discard(&snapshot_name(*last)))?;
     let Some(oldest) = files.snapshots.get(count - 1) else { return Ok(()) };
     for pair in files.segments.windows(2) {
         if pair[1] <= *oldest || pair[1] == oldest + 1 && !ends_without_records(disk, pair[0], pair[1])? {
-            disk.remove(&segment_name(pair[0]))?;
+            discard(&segment_name(pair[0]))?;
         }
     }
     disk.sync_directory()
@@ -97,9 +110,18 @@ pub(super) fn keep_snapshots(disk: &dyn Disk, count: usize) -> io::Result<()> {
 /// before `next` may lack this entry.
 fn ends_without_records(disk: &dyn Disk, first: u64, next: u64) -> io::Result<bool> {
     let mut bytes = Vec::new();
-    disk.read(&segment_name(first))?.read_to_end(&mut bytes)?;
+    read_segment(disk, first, &mut bytes)?;
     let is_entry = |batch: Batch<'_>| batch.head.first == next && batch.head.place.number > 0;
     Ok(Batches::new(&bytes, first).is_some_and(|mut batches| batches.any(is_entry)))
+}
+
+/// Replaces `bytes` by the contents of the segment `first`.
+fn read_segment(disk: &dyn Disk, first: u64, bytes: &mut Vec<u8>) -> io::Result<()> {
+    let name = segment_name(first);
+    bytes.clear();
+    disk.read(&name)?.read_to_end(bytes)?;
+    // A running server may have renamed the segment and begun to erase it.
+    disk.len(&name).map(drop)
 }
 
 /// Must be called before the log is read: the server may have ended because a sync had failed.
@@ -186,9 +208,7 @@ pub(super) fn read_log(
             return Err(gap(next, first));
         }
         let is_last = nth + 1 == segments.len();
-        bytes.clear();
-        let read = disk.read(&segment_name(first)).and_then(|mut source| source.read_to_end(&mut bytes));
-        read.map_err(|error| WalError::Io { file: segment_name(first), error })?;
+        read_segment(disk, first, &mut bytes).map_err(|error| WalError::Io { file: segment_name(first), error })?;
         let Some(mut batches) = Batches::new(&bytes, first) else {
             if is_last && parts.is_none() && !was_durable(&bytes, 0, 0) {
                 // Before there was a manifest, a segment had its name before it had its head.

@@ -17,8 +17,8 @@
 //! rise; they differ from node to node. A batch that changes the members of the cluster has no records: its body lists
 //! the members.
 //!
-//! A single server writes the same bytes as the versions before there were clusters, so those can still open its log.
-//! Each change that they could misread needs a new version of the segment's magic.
+//! A single server writes the same bytes as the versions before there were clusters, so those can still open its log,
+//! unless its snapshot has padding. Each change that they could misread needs a new version of the segment's magic.
 
 use crate::journal::raft::changes_members;
 use crate::journal::{Effects, Entry};

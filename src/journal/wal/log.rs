@@ -3,12 +3,13 @@
 
 mod segment;
 
-use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
+use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space, refuses_new_files};
 use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
-use super::reserve::{Reserve, has_reserve, remove_at_quota};
+use super::reserve::{LockedReserve, Reserve, has_reserve, remove_at_quota};
+use super::reuse::{REUSED_SEGMENT, ReusedSegment, erase_file};
 use segment::Segment;
 use std::io;
 use std::sync::Arc;
@@ -155,7 +156,7 @@ impl Log {
         if self.disk.free_bytes().is_some_and(|free| free < end - start + spare_bytes) {
             return Err(nix::errno::Errno::ENOSPC.into());
         }
-        segment.extend(start, end)?;
+        segment.file.write_zeros(start, end)?;
         log_warning(&format!("Cannot begin a new file of the log, so {} grows: {error}", segment_name(segment.first)));
         self.finish_background_sync().and_then(|()| self.segment.file.sync()).map_err(without_retry)?;
         // The log may be unable to rename the prepared file, so that file must not count as space for releases.
@@ -359,15 +360,32 @@ impl Log {
 
     /// Whether the log has space for one segment only. A compaction frees a segment only after the next one has begun.
     pub(super) fn lacks_second_segment(&self) -> bool {
-        self.prepared.is_none() && Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1)
+        self.prepared.is_none()
+            && Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1)
+            && self.disk.len(REUSED_SEGMENT).is_err()
+    }
+
+    /// Makes `reused` the file for the next segment, if it is ready.
+    pub(super) fn prepare_reused_segment(&mut self, reused: &ReusedSegment) {
+        if let Some(prepared) = reused.take(&*self.disk, self.prepared_bytes()) {
+            self.prepared = Some(prepared);
+        }
     }
 
     /// Prepares a second segment before it is needed, so that no other program takes its space. Ignores errors.
-    pub(super) fn prepare_second_segment(&mut self) {
+    pub(super) fn prepare_second_segment_early(&mut self, reserve: &LockedReserve<'_>) {
+        if reserve.wants_second_segment() && self.prepare_second_segment().is_err_and(|error| lacks_space(&error)) {
+            reserve.shrink_under_quota();
+        }
+    }
+
+    /// Prepares a segment of half the usual length, if the log has only one and the disk reports enough space.
+    pub(super) fn prepare_second_segment(&mut self) -> io::Result<()> {
         let bytes = self.segment_bytes / 2;
         if !self.is_rotating && self.disk.free_bytes() > Some(bytes) && self.lacks_second_segment() {
-            self.prepared = create_largest(&*self.disk, NEXT, bytes, bytes).ok();
+            self.prepared = Some(create_largest(&*self.disk, NEXT, bytes, bytes)?);
         }
+        Ok(())
     }
 
     /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full.
@@ -482,13 +500,17 @@ impl Log {
     }
 }
 
-/// The file that an earlier process has prepared. On a full disk the log may not get its space a second time. Refuses a
-/// file with data: after a power loss during its renaming, it can be the newest segment under a second name.
+/// The file that an earlier process has prepared, or has begun to erase. On a full disk the log may not get its space a
+/// second time. After a power loss during its renaming, a file with data can be a segment under a second name.
 fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
     let bytes = disk.read_at(NEXT, 0, segment_bytes as usize + 1)?;
-    let len = bytes.len() as u64;
-    if !(segment_bytes / 16..=segment_bytes).contains(&len) || !trim_zeros(&bytes).is_empty() {
+    let (mut len, has_data) = (bytes.len() as u64, !trim_zeros(&bytes).is_empty());
+    let needs_erasing = has_data || len > segment_bytes;
+    if len < segment_bytes / 16 || needs_erasing && !(disk.has_one_name(NEXT) && disk.overwrites_in_place()) {
         return Err(io::ErrorKind::InvalidData.into());
+    }
+    if needs_erasing {
+        (_, len) = erase_file(disk, NEXT, segment_bytes)?;
     }
     let mut file = disk.open(NEXT)?;
     file.allocate(0)?;

@@ -18,7 +18,7 @@
 
 use super::WalError;
 use super::disk::{Disk, DiskFile, is_full};
-use super::files::{Files, PART, segment_name, snapshot_name};
+use super::files::{Files, PADDING_MARK, PART, segment_name, snapshot_name};
 use super::frame::{Batches, SEGMENT_HEAD};
 use crate::time::ClockAnchor;
 use parking_lot::Mutex;
@@ -285,6 +285,9 @@ impl Manifest {
             _ => {}
         }
         if let Some((index, length)) = state.expected_snapshot.filter(|(index, _)| state.parts.snapshot == Some(*index))
+            && self.disk.len(&snapshot_name(index)).ok()? != length
+            && self.disk.read_at(&snapshot_name(index), length, PADDING_MARK.len()).ok()? != PADDING_MARK
+            // The log may have removed the padding meanwhile.
             && self.disk.len(&snapshot_name(index)).ok()? != length
         {
             return Some(snapshot_name(index));

@@ -20,7 +20,7 @@
 //! space for it, that half is the reserve, which only releases and renewals of locks may use ([`WriteClass`]), and the
 //! writer asks for space every 50 ms. Compaction has a reserve of its own, so it can free space on a full disk. A start
 //! continues in the newest segment, whose space is reserved already. The log takes no more data than it can compact
-//! (`data_size.rs`).
+//! (`data_size.rs`). On a nearly full disk, a single server reuses its old files (`reuse.rs`).
 //!
 //! The engine refuses a request whose entry would not fit, but it can only estimate the size. If a batch does not fit,
 //! the log discards it and all later records, and reports [`Progress::Lost`]: no reply has depended on them, and
@@ -50,6 +50,7 @@ mod queue;
 mod reader;
 mod repair;
 mod reserve;
+mod reuse;
 mod shared;
 mod snapshot;
 mod writer;
@@ -236,9 +237,9 @@ impl Wal {
         let End { mut last, mut tail, last_batches, .. } = end;
         let resumes = tail.is_some() && !options.other_data;
         if resumes && membership.is_none() {
-            reserve::reuse_unfinished_snapshot(&*disk, &mut contents.files, options.segment_bytes);
+            reserve::reuse_unfinished_files(&*disk, &mut contents.files, options.segment_bytes);
         }
-        contents.prepare_files(&*disk, resumes)?;
+        contents.prepare_files(&*disk, resumes, membership.is_some())?;
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
         let is_new = last == 0 && contents.snapshot.is_none();

@@ -3,15 +3,14 @@
 
 use super::data_size::DataSize;
 use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space};
-use super::files::{Files, NEXT, PART, is_snapshot, remove_unfinished, snapshot_name};
+use super::files::{Files, NEXT, RESERVE, is_unfinished_snapshot, remove_unfinished, snapshot_name};
 use super::log_warning;
+use super::reuse::{REUSED_SEGMENT, ReusedSegment, SECOND_RESERVE, SnapshotFiles};
 use super::snapshot::complete_len;
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
-pub(super) const RESERVE: &str = "holdfast.reserve";
 
 /// Creates and enlarges the file [`RESERVE`], and passes it to a snapshot. The log's thread and the thread of a
 /// snapshot share it.
@@ -25,6 +24,7 @@ pub(super) struct Reserve {
     taken_bytes: Mutex<Option<u64>>,
     /// Whether that snapshot frees space which the next reserve needs.
     is_freeing: AtomicBool,
+    pub(super) reused_segment: ReusedSegment,
 }
 
 /// A [`Reserve`] that no other thread changes.
@@ -51,6 +51,7 @@ impl Reserve {
             grows: AtomicBool::new(!is_cluster),
             taken_bytes: Mutex::new(None),
             is_freeing: AtomicBool::new(false),
+            reused_segment: ReusedSegment::default(),
         }
     }
 
@@ -91,6 +92,7 @@ impl LockedReserve<'_> {
             return;
         }
         let (disk, segment_bytes) = (self.disk, self.reserve.segment_bytes);
+        self.snapshot_files().use_second_reserve();
         // In a copy of the log, the file can be a hole that is too large for the disk. That must not count as space.
         if disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes)
             && self.allocate(0).is_err_and(|error| lacks_space(&error))
@@ -126,6 +128,24 @@ impl LockedReserve<'_> {
 
     /// Adds space for the data that are newer than the last snapshot, as far as the disk has unused space.
     pub(super) fn grow(&self) {
+        self.grow_first();
+        if self.reserve.grows.load(Relaxed) && self.grow_second().is_err_and(|error| lacks_space(&error)) {
+            self.shrink_under_quota();
+        }
+    }
+
+    fn grow_second(&self) -> io::Result<()> {
+        let (files, size) = (self.snapshot_files(), &self.reserve.data_size);
+        // The estimate can be far too high. The reserve has no space for more growth either.
+        let bytes = size.likely_bytes().min(self.snapshot_bytes + 2 * self.reserve.segment_bytes);
+        // If the reserve has not grown, the file system may be unable to extend reused files.
+        if self.disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes) {
+            files.create_second_reserve(bytes)?;
+        }
+        files.resize_second_reserve(bytes, size.estimated_bytes())
+    }
+
+    fn grow_first(&self) {
         let (disk, Ok(len)) = (self.disk, self.disk.len(RESERVE)) else { return };
         let unused_bytes = disk.free_bytes().map_or(u64::MAX, |free| free.saturating_sub(self.free_bytes_min));
         let bytes = self.grown_bytes.min(len.saturating_add(unused_bytes));
@@ -142,14 +162,29 @@ impl LockedReserve<'_> {
         Ok(())
     }
 
+    pub(super) fn snapshot_files(&self) -> SnapshotFiles<'_> {
+        self.reserve.data_size.snapshot_files(self.disk)
+    }
+
+    /// See [`SnapshotFiles::reuse_or_remove`].
+    pub(super) fn reuse_or_remove(&self, name: &str) -> io::Result<()> {
+        self.snapshot_files().reuse_or_remove(name, &self.reserve.reused_segment)
+    }
+
+    /// Whether the log should prepare a second segment before it needs one. Two segments can be reused for ever. And on
+    /// a small disk a compaction removes all old segments, which the log could otherwise free later.
+    pub(super) fn wants_second_segment(&self) -> bool {
+        self.disk.len(SECOND_RESERVE).is_ok() || self.snapshot_bytes > 0 && self.is_disk_small()
+    }
+
     /// Whether a snapshot is being written into the file.
     pub(super) fn is_taken(&self) -> bool {
         self.taken_bytes.is_some()
     }
 
     /// Must be called when the log got no space. If the disk reports space, there is a quota of unknown size.
-    /// The file then shrinks to `wanted_bytes` and stops growing. Returns whether that freed space. On btrfs the file
-    /// can be missing afterwards, until the writer calls [`LockedReserve::restore`].
+    /// The file then shrinks to `wanted_bytes` and stops growing, and the log removes the second reserve. Returns
+    /// whether that freed space. On btrfs the file can be missing until the writer calls [`LockedReserve::restore`].
     pub(super) fn shrink_under_quota(&self) -> bool {
         if self.disk.free_bytes().is_some_and(|free| free < 4 * self.reserve.segment_bytes) {
             return false;
@@ -157,8 +192,9 @@ impl LockedReserve<'_> {
         self.reserve.grows.store(false, Relaxed);
         let disk = self.disk;
         let replace = |error| remove_at_quota(disk, error).map(|()| drop(disk.create(RESERVE, self.wanted_bytes)));
-        disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes)
-            && disk.truncate(RESERVE, self.wanted_bytes).or_else(replace).is_ok()
+        let had_second = disk.remove(SECOND_RESERVE).is_ok();
+        let has_grown = disk.len(RESERVE).is_ok_and(|len| len > self.wanted_bytes);
+        has_grown && disk.truncate(RESERVE, self.wanted_bytes).or_else(replace).is_ok() || had_second
     }
 
     /// Frees `bytes` of the reserve if the rest has space for a snapshot like the last. Returns whether it did.
@@ -169,7 +205,8 @@ impl LockedReserve<'_> {
 
     /// The space that the reserve must leave: a compaction frees a segment only after the next one has begun.
     fn second_segment_bytes(&self) -> u64 {
-        let has_second = self.disk.len(NEXT).is_ok() || Files::list(self.disk).is_ok_and(|it| it.segments.len() > 1);
+        let has_second = [REUSED_SEGMENT, NEXT].iter().any(|name| self.disk.len(name).is_ok())
+            || Files::list(self.disk).is_ok_and(|it| it.segments.len() > 1);
         if has_second { 0 } else { self.reserve.segment_bytes / 2 }
     }
 
@@ -187,6 +224,10 @@ impl LockedReserve<'_> {
         for old in disk.list()?.iter().filter(|name| is_unfinished_snapshot(name)) {
             remove_unfinished(disk, old)?;
         }
+        if self.snapshot_files().padded_bytes().is_some() {
+            // The file may be an old snapshot. After a power loss, it must not have that name and new contents.
+            disk.sync_directory()?;
+        }
         // Opened first, so that the file keeps its name after an error.
         let renamed = disk
             .open(RESERVE)
@@ -202,13 +243,12 @@ impl LockedReserve<'_> {
         self.reserve.is_freeing.store(!self.reserve.is_cluster, Relaxed);
     }
 
-    /// Must be called when the snapshot has ended. An `unfinished` file becomes the reserve again, so that no other
-    /// program gets its space.
-    pub(super) fn give_back(&mut self, unfinished: Option<&str>) {
+    /// Must be called when the snapshot has ended. If the file `part` still exists, it becomes the reserve again, so
+    /// that no other program gets its space.
+    pub(super) fn give_back(&mut self, part: &str) {
         self.reserve.is_freeing.store(false, Relaxed);
         let kept_bytes = self.taken_bytes.take().unwrap_or(0).clamp(self.wanted_bytes, self.grown_bytes);
-        let (disk, Some(part)) = (self.disk, unfinished) else { return };
-        let Ok(len) = disk.len(part) else { return };
+        let (disk, Ok(len)) = (self.disk, self.disk.len(part)) else { return };
         let fits = len <= kept_bytes || disk.truncate(part, kept_bytes).is_ok();
         if !fits || len < disk.len(RESERVE).unwrap_or(0) || disk.rename(part, RESERVE).is_err() {
             // The file is still open, so its removal alone would free no space. After an error, the next snapshot or
@@ -235,14 +275,23 @@ pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<(
     Ok(())
 }
 
-/// Must be called at the start of a single server. If a crash has interrupted a snapshot, its file becomes the reserve
-/// again: a new reserve would have no space for the data that are newer than the last snapshot. Ignores errors.
-pub(super) fn reuse_unfinished_snapshot(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
+/// Must be called at the start of a single server. Keeps the space of the files that a crash during a compaction has
+/// left. Ignores errors.
+pub(super) fn reuse_unfinished_files(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
+    let is_longer = disk.len(REUSED_SEGMENT).ok() > disk.len(NEXT).ok();
+    if is_longer && disk.has_one_name(REUSED_SEGMENT) && disk.rename(REUSED_SEGMENT, NEXT).is_ok() {
+        files.parts.retain(|part| part != REUSED_SEGMENT);
+    }
+    reuse_unfinished_snapshot(disk, files, segment_bytes);
+}
+
+/// The file of an interrupted snapshot becomes the reserve again: a new reserve would have no space for the data that
+/// are newer than the last snapshot.
+fn reuse_unfinished_snapshot(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
     // After a power loss during its renaming, the file can be a finished snapshot under a second name.
-    let is_missing = |name: &str| disk.len(name).is_err_and(|error| is_gone(&error));
-    let is_reusable = |part: &String| is_unfinished_snapshot(part) && is_missing(part.trim_end_matches(PART));
+    let is_reusable = |part: &String| is_unfinished_snapshot(part) && disk.has_one_name(part);
     let Some(at) = files.parts.iter().position(is_reusable) else { return };
-    if !is_missing(RESERVE) || disk.rename(&files.parts[at], RESERVE).is_err() {
+    if !disk.len(RESERVE).is_err_and(|error| is_gone(&error)) || disk.rename(&files.parts[at], RESERVE).is_err() {
         return;
     }
     files.parts.remove(at);
@@ -257,10 +306,6 @@ pub(super) fn reuse_unfinished_snapshot(disk: &dyn Disk, files: &mut Files, segm
         }
         disk.update_free_bytes(added_bytes);
     }
-}
-
-fn is_unfinished_snapshot(name: &str) -> bool {
-    name.strip_suffix(PART).is_some_and(is_snapshot)
 }
 
 /// Renames a file. A longer name can need another block for the directory, for example on XFS. If the disk has none,

@@ -24,6 +24,7 @@ struct Content {
 enum Renaming {
     Put(String, usize),
     Take(String),
+    Exchange(String, String),
 }
 
 #[derive(Default)]
@@ -48,6 +49,8 @@ struct Inner {
     /// A sync does not begin while this is locked.
     sync_lock: Arc<Mutex<()>>,
     capacity: Option<usize>,
+    /// Files cannot get any more space, not even after others have freed some.
+    stays_full: bool,
 }
 
 /// Clones are the same disk.
@@ -103,6 +106,10 @@ impl Inner {
         self.names.values().map(|content| self.contents[*content].now.len()).sum()
     }
 
+    fn capacity(&self) -> Option<usize> {
+        if self.stays_full { Some(self.used()) } else { self.capacity }
+    }
+
     fn content(&self, name: &str) -> io::Result<usize> {
         self.names.get(name).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
@@ -116,6 +123,10 @@ impl Renaming {
             }
             Self::Take(name) => {
                 names.remove(&name);
+            }
+            Self::Exchange(first, second) => {
+                let (first_content, second_content) = (names[&first], names[&second]);
+                names.extend([(first, second_content), (second, first_content)]);
             }
         }
     }
@@ -166,6 +177,10 @@ impl Simulated {
     /// Room for so many bytes in all.
     pub(crate) fn set_capacity(&self, bytes: Option<usize>) {
         self.0.lock().capacity = bytes;
+    }
+
+    pub(super) fn set_stays_full(&self, stays_full: bool) {
+        self.0.lock().stays_full = stays_full;
     }
 
     /// Like [`Simulated::set_capacity`], but the disk reports no limit.
@@ -243,7 +258,7 @@ impl Disk for Simulated {
         inner.check_writable()?;
         inner.operate()?;
         let used = inner.used() - inner.content(name).map_or(0, |old| inner.contents[old].now.len());
-        if inner.capacity.is_some_and(|capacity| used + len as usize > capacity) {
+        if inner.capacity().is_some_and(|capacity| used + len as usize > capacity) {
             // Like the real disk.
             inner.rename(Renaming::Take(name.to_owned()));
             return Err(full());
@@ -316,6 +331,20 @@ impl Disk for Simulated {
         Ok(())
     }
 
+    fn exchange(&self, first: &str, second: &str) -> io::Result<()> {
+        let mut inner = self.0.lock();
+        inner.check_writable()?;
+        inner.content(first).and(inner.content(second))?;
+        inner.operate()?;
+        inner.rename(Renaming::Exchange(first.to_owned(), second.to_owned()));
+        Ok(())
+    }
+
+    fn has_one_name(&self, name: &str) -> bool {
+        let inner = self.0.lock();
+        inner.content(name).is_ok_and(|content| inner.names.values().filter(|it| **it == content).count() == 1)
+    }
+
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut inner = self.0.lock();
         inner.operate()?;
@@ -335,7 +364,7 @@ impl Disk for Simulated {
 
     fn free_bytes(&self) -> Option<u64> {
         let inner = self.0.lock();
-        inner.capacity.filter(|_| !inner.has_quota).map(|capacity| capacity.saturating_sub(inner.used()) as u64)
+        inner.capacity().filter(|_| !inner.has_quota).map(|capacity| capacity.saturating_sub(inner.used()) as u64)
     }
 }
 
@@ -352,7 +381,7 @@ impl DiskFile for Opened {
             Some(_) => bytes.len() / 2,
         };
         let more = (at + written).saturating_sub(inner.contents[self.content].now.len());
-        if inner.capacity.is_some_and(|capacity| inner.used() + more > capacity) {
+        if inner.capacity().is_some_and(|capacity| inner.used() + more > capacity) {
             return Err(full());
         }
         let content = &mut inner.contents[self.content];

@@ -7,14 +7,16 @@
 //! frame   bytes 4, CRC32C of the one before and these bytes 4, then the bytes: a record as in the log
 //! end     all ones 4, CRC32C 4, number of frames 8
 //!         in a cluster whose members have changed: bytes 4, CRC32C of these 4, then the list of the members
+//!         with padding (see `reuse.rs`): all ones 4, then any bytes
 //! ```
 
 use super::data_size::Totals;
 use super::disk::{Disk, DiskFile, is_full};
-use super::files::{Files, PART, keep_snapshots, snapshot_name};
+use super::files::{Discard, Files, PADDING_MARK, PART, keep_snapshots, snapshot_name};
 use super::frame::{push_record, split_record};
 use super::manifest::{Manifest, Parts};
 use super::reserve::LockedReserve;
+use super::reuse::SECOND_RESERVE;
 use super::shared::Shared;
 use super::{WalError, log_warning};
 use crate::journal::raft::{EntryId, Members};
@@ -60,6 +62,7 @@ pub(super) struct SoundSnapshot {
     /// In a cluster, the last Raft entry that it covers.
     pub(super) last: EntryId,
     pub(super) time: Millis,
+    /// Its length without padding.
     pub(super) bytes: u64,
     /// The members of the cluster as of this entry; `None` if they never changed.
     pub(super) members: Option<Members>,
@@ -90,6 +93,7 @@ pub(super) struct SnapshotWriter {
     synced: u64,
     sum: u32,
     frames: u64,
+    has_padding: bool,
     finished: bool,
     /// Prevents other processes from using the log.
     pub(super) lock: Option<Arc<dyn Send + Sync>>,
@@ -126,6 +130,7 @@ impl SnapshotWriter {
             synced: 0,
             sum: 0,
             frames: 0,
+            has_padding: false,
             finished: false,
         }
     }
@@ -169,21 +174,34 @@ pub(super) fn complete_len(disk: &dyn Disk, name: &str) -> Option<u64> {
     (disk.read_at(name, len.checked_sub(END_BYTES)?, 4).ok()? == END.to_le_bytes()).then_some(len)
 }
 
-/// Removes all but the newest snapshot and the log since then, if that snapshot is sound.
+/// Frees all space that a recovery does not need, because a new snapshot does not fit otherwise.
 pub(super) fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result<()> {
-    let newest = Files::list(disk)?.snapshots.first().copied();
-    if newest.is_some_and(|index| check_snapshot(disk, index).is_ok()) {
-        keep_snapshots(disk, 1)?;
-        shared.set_has_spare_files(false);
-    }
-    Ok(())
+    // Often there is none.
+    let _ = disk.remove(SECOND_RESERVE);
+    let Some(newest) = keep_newest_snapshot(disk, shared, &|name| disk.remove(name))? else { return Ok(()) };
+    let name = snapshot_name(newest.index);
+    if disk.len(&name)? > newest.bytes { disk.truncate(&name, newest.bytes) } else { Ok(()) }
 }
 
-/// Restores the reserve. On a small or full disk, first removes the files that only a damaged snapshot would need.
+/// Discards all but the newest snapshot and the log since then, if that snapshot is sound. Returns it then.
+fn keep_newest_snapshot(disk: &dyn Disk, shared: &Shared, discard: Discard<'_>) -> io::Result<Option<SoundSnapshot>> {
+    let newest = Files::list(disk)?.snapshots.first().and_then(|index| check_snapshot(disk, *index).ok());
+    if newest.is_some() {
+        keep_snapshots(disk, 1, discard)?;
+        shared.set_has_spare_files(false);
+    }
+    Ok(newest)
+}
+
+/// Restores the reserve. On a small or full disk, first discards the files that only a damaged snapshot would need.
 pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared, reserve: &LockedReserve<'_>) {
     // A node of a cluster removes them only on a full disk, because Raft waits while the removal reads the snapshot.
-    if shared.has_spare_files() && (shared.refuses_writes() || !shared.is_cluster() && reserve.is_disk_small()) {
-        remove_spare_files(disk, shared).unwrap_or_else(warn_of_old_files);
+    let is_disk_small = || !shared.is_cluster() && (reserve.is_disk_small() || reserve.snapshot_files().are_reused());
+    if shared.has_spare_files()
+        && (shared.refuses_writes() || is_disk_small())
+        && let Err(error) = keep_newest_snapshot(disk, shared, &|name| reserve.reuse_or_remove(name))
+    {
+        warn_of_old_files(error);
     }
     reserve.restore();
 }
@@ -245,7 +263,19 @@ impl SnapshotWriter {
         self.bytes.extend_from_slice(&self.frames.to_le_bytes());
         self.flush()?;
         self.lock_reserve().begin_freeing();
-        self.disk.truncate(&self.part_name(), self.written)
+        let padded_bytes = self.add_padding();
+        self.has_padding = padded_bytes.is_some();
+        self.disk.truncate(&self.part_name(), padded_bytes.unwrap_or(self.written))
+    }
+
+    /// If the log reuses its files, marks the rest of this one as padding. Returns the length that it must get then.
+    fn add_padding(&mut self) -> Option<u64> {
+        let len = self.disk.len(&self.part_name()).ok().filter(|_| !self.shared.is_cluster())?;
+        let bytes = self.written + PADDING_MARK.len() as u64;
+        let padded_bytes = self.shared.data_size.snapshot_files(&*self.disk).new_padded_bytes(bytes, len)?.max(bytes);
+        let file = self.file.as_mut()?;
+        file.write_at(&PADDING_MARK, self.written).ok()?;
+        Some(if file.allocate(padded_bytes).is_ok() { padded_bytes } else { len.clamp(bytes, padded_bytes) })
     }
 
     /// Publishes the snapshot of a Raft node, whose State consists of the entries up to `last`. They are committed.
@@ -276,7 +306,12 @@ impl SnapshotWriter {
     fn publish(&mut self, change: impl FnOnce(&mut Parts)) -> io::Result<()> {
         // The new file may replace a snapshot of the same records, which has another length.
         self.manifest.expect_snapshot(None);
-        self.disk.rename(&self.part_name(), &snapshot_name(self.index))?;
+        let (disk, part, name) = (&self.disk, self.part_name(), snapshot_name(self.index));
+        // If files are reused, the replaced snapshot must become the reserve, as an unfinished file does.
+        let keeps_old = self.has_padding && disk.len(SECOND_RESERVE).is_err() && disk.has_one_name(&name);
+        if !keeps_old || disk.exchange(&part, &name).is_err() {
+            disk.rename(&part, &name)?;
+        }
         self.manifest.expect_snapshot(Some((self.index, self.written)));
         self.disk.sync_directory()?;
         self.manifest.update(|parts| {
@@ -306,9 +341,9 @@ impl Drop for SnapshotWriter {
         if self.file.is_some() {
             // While writes are refused, this lock prevents that a segment takes the space of the removed files.
             let mut reserve = self.lock_reserve();
-            reserve.give_back((!self.finished).then(|| self.part_name()).as_deref());
+            reserve.give_back(&self.part_name());
             if self.finished {
-                keep_snapshots(&*self.disk, 2).unwrap_or_else(warn_of_old_files);
+                keep_snapshots(&*self.disk, 2, &|name| reserve.reuse_or_remove(name)).unwrap_or_else(warn_of_old_files);
                 self.shared.set_has_spare_files(true);
             }
             restore_reserve(&*self.disk, &self.shared, &reserve);
@@ -358,7 +393,13 @@ fn read_file(
         if length == END {
             let count = reader.bytes(8)?;
             let sound = crc32c::crc32c_append(sum, &count) == expected && count == frames.to_le_bytes();
-            let members = if sound && !reader.is_at_end()? { Some(reader.members()?) } else { None };
+            let bytes = reader.at;
+            let members = match (sound && !reader.is_at_end()?).then(|| reader.number()).transpose()? {
+                Some(number) if number.to_le_bytes() == PADDING_MARK => {
+                    return Ok(SoundSnapshot { index, last, time, bytes, members: None });
+                }
+                length => length.map(|length| reader.members(bytes, length)).transpose()?,
+            };
             return match (sound, reader.is_at_end()?) {
                 (true, true) => Ok(SoundSnapshot { index, last, time, bytes: reader.at, members }),
                 _ => Err(reader.corrupt(start, "its end is damaged")),
@@ -414,8 +455,9 @@ impl<R: Read> Frames<R> {
         Ok(u32::from_le_bytes(self.bytes(4)?.try_into().expect("four bytes")))
     }
 
-    fn members(&mut self) -> Result<Members, WalError> {
-        let (start, length, sum) = (self.at, self.number()?, self.number()?);
+    /// Reads the list of members after its `length`, which was at the offset `start`.
+    fn members(&mut self, start: u64, length: u32) -> Result<Members, WalError> {
+        let sum = self.number()?;
         let list = self.bytes(length as usize)?;
         let members = Members::from_body(&list).filter(|_| crc32c::crc32c(&list) == sum);
         members.ok_or_else(|| self.corrupt(start, "the list of members is damaged"))

@@ -279,20 +279,19 @@ impl Writer {
         }
         let deleted_file = self.log.deleted_file().filter(|_| self.shared.counts());
         if deleted_file.is_none() {
-            self.try_lock_reserve().inspect(LockedReserve::grow);
-            if self.has_compacted_small_disk() {
-                self.log.prepare_second_segment();
-            }
+            self.grow_reserves();
         }
         self.measure_disk();
         self.shared.set_deleted_file(deleted_file);
         Ok(())
     }
 
-    /// On a small disk a compaction removes all old segments, which the log could otherwise free later.
-    fn has_compacted_small_disk(&self) -> bool {
-        self.shared.data_size.snapshot_bytes() > 0
-            && self.try_lock_reserve().is_some_and(|reserve| reserve.is_disk_small())
+    /// Adapts the reserves to the data. Returns false while the thread of a snapshot changes them.
+    fn grow_reserves(&mut self) -> bool {
+        let disk = self.log.shared_disk();
+        let Some(reserve) = self.shared.reserve.try_lock(&*disk).inspect(LockedReserve::grow) else { return false };
+        self.log.prepare_second_segment_early(&reserve);
+        true
     }
 
     /// Updates the limit for the size of the data, and logs when the data reach it.
@@ -489,6 +488,7 @@ impl Writer {
     /// Reserves space for later records, if little is left. Refuses writes if it gets none. After an error the log must
     /// fail.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
+        self.log.prepare_reused_segment(&self.shared.reserve.reused_segment);
         self.shared.data_size.set_newest_segment(self.log.newest_segment(), self.log.prepared_bytes());
         self.enlarge_reserve();
         let refuses = self.shared.refuses_writes();
@@ -510,7 +510,7 @@ impl Writer {
             // length, and the reserve needs a quarter of that length more than the data.
             let needed_bytes = shared.segment_bytes() / 4 * 3 + shared.data_size.likely_bytes();
             if self.member.is_none() && disk.free_bytes() > Some(needed_bytes) {
-                self.log.prepare_second_segment();
+                let _ = self.log.prepare_second_segment();
             }
             // The next attempt comes sooner, because another compaction may follow at once.
             self.last_full_us -= RETRY_US - POLL_US;
@@ -571,7 +571,7 @@ impl Writer {
         let bytes = self.shared.data_size.estimated_bytes();
         let is_due =
             self.member.is_none() && bytes.abs_diff(self.last_estimate_bytes) >= self.shared.segment_bytes() / 32;
-        if is_due && self.try_lock_reserve().inspect(LockedReserve::grow).is_some() {
+        if is_due && self.grow_reserves() {
             self.last_estimate_bytes = bytes;
             // If another program has filled the disk, the data must not outgrow the reserve before the next check.
             self.measure_disk();

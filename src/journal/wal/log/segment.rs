@@ -11,8 +11,6 @@ use std::io;
 /// the journal of the file system, which has to note that the space is in use now. That doubles the time of a sync.
 const FILLED_BYTES: u64 = 256 << 10;
 
-static ZEROS: [u8; FILLED_BYTES as usize] = [0; FILLED_BYTES as usize];
-
 /// The newest segment.
 pub(super) struct Segment {
     /// Index of its first record.
@@ -52,7 +50,8 @@ impl Segment {
     ) -> io::Result<Self> {
         let (mut file, reserved) = prepared.take().expect("the caller has reserved the space");
         let filled = FILLED_BYTES.min(reserved);
-        let renamed = write_zeros(&mut *file, 0, filled)
+        let renamed = file
+            .write_zeros(0, filled)
             .and_then(|()| file.write_at(&segment_head(format, next), 0))
             .and_then(|()| file.sync())
             .and_then(|()| rename_on_full_disk(disk, NEXT, &segment_name(next), segment_bytes));
@@ -114,27 +113,15 @@ impl Segment {
         self.reserved.saturating_sub(self.at)
     }
 
-    /// Appends zeros to the file, from `start` to `end`.
-    pub(super) fn extend(&mut self, start: u64, end: u64) -> io::Result<()> {
-        write_zeros(&mut *self.file, start, end)
-    }
-
     pub(super) fn fill(&mut self) -> io::Result<()> {
         self.filled = self.filled.max(self.at);
         let end = (self.filled + FILLED_BYTES).min(self.reserved);
         if self.at + FILLED_BYTES / 2 > self.filled && self.filled < end {
-            write_zeros(&mut *self.file, self.filled, end)?;
+            self.file.write_zeros(self.filled, end)?;
             self.filled = end;
         }
         Ok(())
     }
-}
-
-/// Writes forwards, so that an error leaves no hole, which the next start would have to fill.
-fn write_zeros(file: &mut dyn DiskFile, start: u64, end: u64) -> io::Result<()> {
-    (start..end)
-        .step_by(ZEROS.len())
-        .try_for_each(|at| file.write_at(&ZEROS[..FILLED_BYTES.min(end - at) as usize], at))
 }
 
 /// Writes zeros from `at` to `end`, backwards. So after a crash the head of an unfinished batch still shows which bytes
@@ -144,7 +131,7 @@ fn erase(file: &mut dyn DiskFile, at: u64, mut end: u64) -> io::Result<()> {
     const PAGE_BYTES: u64 = 4096;
     while at < end {
         let start = at.max((end - 1) / PAGE_BYTES * PAGE_BYTES);
-        write_zeros(file, start, end)?;
+        file.write_zeros(start, end)?;
         end = start;
     }
     Ok(())

@@ -188,7 +188,7 @@ impl Member {
         tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
         self.send_all(vec![self.core.confirm_entries(from, last.number)]);
         // If the engine still reads older files, it gets an error and begins again.
-        keep_snapshots(log.disk(), 1)
+        keep_snapshots(log.disk(), 1, &|name| log.disk().remove(name))
     }
 
     /// Makes the snapshot of all records up to `index` the beginning of the log.

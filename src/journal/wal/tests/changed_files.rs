@@ -130,7 +130,7 @@ fn start_names_a_snapshot_that_a_crash_left_unnamed() {
     wal.manifest.update(|parts| parts.snapshot = None).expect("a sound disk");
     drop(wal);
     let wal = open(&disk).expect("a sound log");
-    crate::journal::wal::files::keep_snapshots(&disk, 1).expect("a sound disk");
+    crate::journal::wal::files::keep_snapshots(&disk, 1, &|name| disk.remove(name)).expect("a sound disk");
     assert_eq!(wal.manifest.deleted_file(), None);
 }
 

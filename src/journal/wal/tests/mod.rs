@@ -6,6 +6,7 @@ mod full_disk;
 mod random_volumes;
 mod refused_files;
 mod reserve;
+mod reuse;
 
 use super::contents::Contents;
 use super::disk::Disk;
@@ -434,7 +435,7 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
     for first in &segments[1..] {
         let last = first - 1;
         disk.create(&snapshot_name(last), 0).expect("there is room");
-        keep_snapshots(&disk, 1).expect("a sound disk");
+        keep_snapshots(&disk, 1, &|name| disk.remove(name)).expect("a sound disk");
         let mut numbers = Vec::new();
         let mut take = |batch: &Batch<'_>| {
             numbers.push(batch.head.place.number);

@@ -1,10 +1,10 @@
-//! Random writes on volumes of random sizes, with crashes, and with another program that fills the disk once. The log
-//! must admit a renewal at any time.
+//! Random writes on volumes of random sizes, with crashes, and with another program that fills the disk. The log must
+//! admit a renewal at any time.
 
 use super::full_disk::{LARGE, entry_of, wait_until};
 use super::options;
 use crate::journal::wal::disk::Disk;
-use crate::journal::wal::reserve::RESERVE;
+use crate::journal::wal::files::RESERVE;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::writer::{Next, Task, Writer};
 use crate::journal::wal::{Wal, WalOptions};
@@ -88,9 +88,10 @@ impl Server {
     }
 }
 
-fn run(seed: u64) {
+/// With `stays_full`, the other program also takes all space that the log frees.
+fn run(seed: u64, stays_full: bool) {
     let (mut random, mut disk) = (SmallRng::seed_from_u64(seed), Simulated::default());
-    let volume_mb = 64 + random.random_range(0..=1000) / random.random_range(1..=5);
+    let volume_mb = if stays_full { 6000 } else { 64 } + random.random_range(0..=1000) / random.random_range(1..=5);
     // The manifest has 8 kB, whatever the size of a segment is.
     disk.set_capacity(Some((volume_mb * MB) as usize + 8192));
     let (fill_step, growth_chance) = (random.random_range(0..600), random.random_range(0.0..1.0));
@@ -106,6 +107,7 @@ fn run(seed: u64) {
                 server.compact().expect("the disk has space");
             }
             disk.set_capacity(Some(disk.used() + random.random_range(0..=1) * random.random_range(0..LARGE as usize)));
+            disk.set_stays_full(stays_full);
             if lacks_reserve {
                 server.writer.perform(Task::Check);
             }
@@ -132,7 +134,8 @@ fn run(seed: u64) {
         server.write(WRITE_BYTES);
         if server.is_compaction_due() && random.random_bool(0.5) {
             let data_bytes = server.data_bytes;
-            disk = server.crash_in_compaction(&disk, random.random_range(0..12));
+            disk = server.crash_in_compaction(&disk, random.random_range(0..24));
+            disk.set_stays_full(stays_full && step >= fill_step);
             server = Server::start(&disk, data_bytes);
         }
         if server.is_compaction_due() {
@@ -181,5 +184,10 @@ fn crash_during_a_compaction_keeps_the_reserve_for_grown_data() {
 
 #[test]
 fn renewals_continue_on_random_volumes() {
-    (0..80).for_each(run);
+    (0..80).for_each(|seed| run(seed, false));
+}
+
+#[test]
+fn renewals_continue_on_random_volumes_that_stay_full() {
+    (0..40).for_each(|seed| run(seed, true));
 }

@@ -4,9 +4,9 @@ use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_unti
 use super::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::wal::Wal;
 use crate::journal::wal::disk::Disk;
+use crate::journal::wal::files::RESERVE;
 use crate::journal::wal::files::{Files, NEXT, snapshot_name};
 use crate::journal::wal::manifest::Parts;
-use crate::journal::wal::reserve::RESERVE;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::{Journal, WriteClass};
 use std::sync::Arc;
@@ -39,6 +39,8 @@ fn write_and_compact(wal: &mut Wal, class: WriteClass, snapshot_bytes: u64) {
 fn failed_snapshot_keeps_its_reserve_and_no_more() {
     let disk = Simulated::default();
     let mut wal = open_on_full_disk(&disk, 3 << 20);
+    // The log now knows the size of the disk, and creates its other files.
+    wal.check_files();
     let (reserve, used) = (disk.open(RESERVE).expect("a file"), disk.used());
     let mut snapshot = wal.begin_snapshot().expect("none is running");
     while snapshot.push(&entry_of(1 << 20)).is_ok() {}

@@ -1,0 +1,193 @@
+//! On a nearly full disk, a single server reuses its files instead of removing them and creating new ones.
+//!
+//! The log may never get freed space back: another program can keep writing, and ext4 first refills the blocks that it
+//! keeps for root. Two segments and two files for snapshots let the log continue without any new space.
+//!
+//! 1. While the disk has much space, the log keeps [`SECOND_RESERVE`] and a second segment.
+//! 2. On a nearly full disk, a new snapshot keeps *padding*: unused space after its end. The second reserve becomes the
+//!    reserve.
+//! 3. After each later compaction the old snapshot becomes the reserve, and an old segment becomes the next one.
+//!
+//! If the data do not fit into these files, the log frees them, as it does on a volume that never had space for them.
+
+use super::disk::{Disk, DiskFile, lacks_space};
+use super::files::{NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
+use parking_lot::Mutex;
+use std::io;
+
+/// Holds space for the snapshot after the next one.
+pub(super) const SECOND_RESERVE: &str = "holdfast.reserve2";
+
+/// An old segment that will become [`NEXT`].
+pub(super) const REUSED_SEGMENT: &str = "holdfast.reused.part";
+
+/// The two files that a single server has for its next two snapshots. The first is the reserve. The second is the
+/// second reserve, or else the newest snapshot if that has padding.
+pub(super) struct SnapshotFiles<'a> {
+    pub(super) disk: &'a dyn Disk,
+    pub(super) segment_bytes: u64,
+    /// The index of the newest snapshot, and its length without padding.
+    pub(super) newest: (u64, u64),
+}
+
+impl SnapshotFiles<'_> {
+    /// Whether the log reuses its files now.
+    pub(super) fn are_reused(&self) -> bool {
+        self.reused_second_bytes().is_some()
+    }
+
+    /// The length of the second file; `None` if there is none, or the disk has much space.
+    fn reused_second_bytes(&self) -> Option<u64> {
+        match self.disk.len(SECOND_RESERVE) {
+            Ok(len) => self.is_nearly_full(len).then_some(len),
+            Err(_) => self.padded_bytes().filter(|len| !self.has_much_space(*len)),
+        }
+    }
+
+    /// The length of the newest snapshot with its padding; `None` without padding.
+    pub(super) fn padded_bytes(&self) -> Option<u64> {
+        let (index, bytes) = self.newest;
+        self.disk.len(&snapshot_name(index)).ok().filter(|len| *len > bytes && self.disk.overwrites_in_place())
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.disk.free_bytes().unwrap_or(u64::MAX)
+    }
+
+    /// Whether the log could lack space for new segments, and for new snapshots of `file_bytes`.
+    fn is_nearly_full(&self, file_bytes: u64) -> bool {
+        self.free_bytes() < 2 * self.segment_bytes + 2 * file_bytes
+    }
+
+    /// Whether a second reserve of `file_bytes` and the usual segments would not make the disk nearly full.
+    fn has_much_space(&self, file_bytes: u64) -> bool {
+        self.free_bytes() >= 6 * self.segment_bytes + 3 * file_bytes
+    }
+
+    /// The length of a file in which data of `bytes` can grow until the log refuses new data, and then by their margin.
+    fn file_bytes_for(&self, bytes: u64) -> u64 {
+        bytes + self.segment_bytes / 2
+    }
+
+    /// The size of the data that fit into both files; `None` unless the files are reused.
+    pub(super) fn capacity_bytes(&self) -> Option<u64> {
+        let second_bytes = self.reused_second_bytes()?;
+        let first = self.disk.list().ok()?.into_iter().find(|name| name == RESERVE || is_unfinished_snapshot(name))?;
+        Some(self.disk.len(&first).ok()?.min(second_bytes) + self.free_bytes() / 2)
+    }
+
+    /// The length with padding for a new snapshot of `bytes`, whose file has `len` bytes. `None` if it gets no padding.
+    pub(super) fn new_padded_bytes(&self, bytes: u64, len: u64) -> Option<u64> {
+        let capacity_bytes = self.reused_second_bytes()?.min(len) + self.free_bytes() / 2;
+        (bytes <= capacity_bytes).then(|| self.file_bytes_for(bytes).min(len + self.free_bytes() / 2))
+    }
+
+    /// Creates the second reserve for data of `bytes`, if it is missing and the disk has much space.
+    pub(super) fn create_second_reserve(&self, bytes: u64) -> io::Result<()> {
+        let (disk, file_bytes) = (self.disk, self.file_bytes_for(bytes));
+        let is_useful = || disk.free_bytes().is_some() && disk.overwrites_in_place();
+        if disk.len(SECOND_RESERVE).is_err() && self.has_much_space(file_bytes) && is_useful() {
+            disk.create(SECOND_RESERVE, file_bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Adapts the second reserve to data of probably `likely_bytes`, and of at most `bytes_max`.
+    pub(super) fn resize_second_reserve(&self, likely_bytes: u64, bytes_max: u64) -> io::Result<()> {
+        let (disk, file_bytes) = (self.disk, self.file_bytes_for(likely_bytes));
+        match disk.len(SECOND_RESERVE) {
+            Ok(len) if len < file_bytes && !self.is_nearly_full(file_bytes) => {
+                disk.open(SECOND_RESERVE)?.allocate(file_bytes)
+            }
+            Ok(len) if len > 2 * self.file_bytes_for(bytes_max) => {
+                disk.truncate(SECOND_RESERVE, self.file_bytes_for(bytes_max))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes the second reserve the reserve, if that is missing and the disk is nearly full. Ignores errors.
+    pub(super) fn use_second_reserve(&self) {
+        if self.disk.len(RESERVE).is_err() && self.are_reused() {
+            let _ = self.disk.rename(SECOND_RESERVE, RESERVE);
+        }
+    }
+
+    /// Removes a snapshot or segment that no recovery needs, unless the log can reuse it. The caller must have locked
+    /// the reserve, and no snapshot may be in progress.
+    pub(super) fn reuse_or_remove(&self, name: &str, segment: &ReusedSegment) -> io::Result<()> {
+        let disk = self.disk;
+        let (len, reserve_bytes) = (disk.len(name).unwrap_or(0), disk.len(RESERVE).ok());
+        // After a snapshot that did not fit into the second file, the next reserve needs all space that can be freed.
+        let may_keep = self.are_reused() && (reserve_bytes.is_some() || self.padded_bytes().is_some());
+        if !may_keep || !disk.has_one_name(name) {
+            return disk.remove(name);
+        }
+        let is_kept = if is_snapshot(name) {
+            disk.len(SECOND_RESERVE).is_err() && Some(len) > reserve_bytes && disk.rename(name, RESERVE).is_ok()
+        } else {
+            let bytes_min = self.segment_bytes / 2;
+            len >= bytes_min && disk.len(NEXT).unwrap_or(0) < bytes_min && segment.keep(disk, name, self.segment_bytes)
+        };
+        if is_kept { Ok(()) } else { disk.remove(name) }
+    }
+}
+
+/// Must be called at the start. Removes a second reserve that holds no space: in a copy of the log it can be a hole, or
+/// be on btrfs. Also removes it for a node of a cluster. Ignores errors.
+pub(super) fn remove_useless_second_reserve(disk: &dyn Disk, is_cluster: bool) {
+    let Ok(mut file) = disk.open(SECOND_RESERVE) else { return };
+    if is_cluster || !disk.overwrites_in_place() || file.allocate(0).is_err_and(|error| lacks_space(&error)) {
+        let _ = disk.remove(SECOND_RESERVE);
+    }
+}
+
+/// Passes the file [`REUSED_SEGMENT`] and its length from the thread of a snapshot to the log's thread, once the file
+/// has only zeros. So no reply waits while the zeros are written.
+#[derive(Default)]
+pub(super) struct ReusedSegment(Mutex<Option<(Box<dyn DiskFile>, u64)>>);
+
+impl ReusedSegment {
+    /// Renames and erases the old segment `name`. Returns false if the file still has its name.
+    fn keep(&self, disk: &dyn Disk, name: &str, bytes_max: u64) -> bool {
+        if self.0.lock().is_some() || disk.rename(name, REUSED_SEGMENT).is_err() {
+            return false;
+        }
+        match erase_file(disk, REUSED_SEGMENT, bytes_max) {
+            Ok(erased) => *self.0.lock() = Some(erased),
+            Err(_) => drop(disk.remove(REUSED_SEGMENT)),
+        }
+        true
+    }
+
+    /// Makes the file [`NEXT`], and returns it. Removes it instead if it is not longer than `prepared_bytes`.
+    pub(super) fn take(&self, disk: &dyn Disk, prepared_bytes: u64) -> Option<(Box<dyn DiskFile>, u64)> {
+        // Locked until the file has lost its name, so that no other segment gets this name earlier.
+        let mut erased = self.0.lock();
+        let (file, len) = erased.as_ref()?;
+        if *len > prepared_bytes && disk.has(REUSED_SEGMENT, &**file).ok()? {
+            disk.rename(REUSED_SEGMENT, NEXT).ok()?;
+            return erased.take();
+        }
+        let _ = disk.remove(REUSED_SEGMENT);
+        *erased = None;
+        None
+    }
+}
+
+/// Shortens a file to `bytes_max`, and replaces its contents by durable zeros. Returns the file and its length.
+pub(super) fn erase_file(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<(Box<dyn DiskFile>, u64)> {
+    /// A sync of the log can wait for so many bytes.
+    const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
+    // Otherwise the zeros could have the file's previous name after a power loss.
+    disk.sync_directory()?;
+    if disk.len(name)? > bytes_max {
+        disk.truncate(name, bytes_max)?;
+    }
+    let (mut file, len) = (disk.open(name)?, disk.len(name)?);
+    for start in (0..len).step_by(UNSYNCED_BYTES_MAX as usize) {
+        file.write_zeros(start, len.min(start + UNSYNCED_BYTES_MAX))?;
+        file.sync()?;
+    }
+    Ok((file, len))
+}
