@@ -13,6 +13,11 @@ pub fn is(arg: &[u8], word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())
 }
 
+/// Whether one of `words` is one of the keywords `names`, ignoring case.
+pub fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
+    words.iter().any(|word| names.iter().any(|name| is(word, name)))
+}
+
 /// A 64-bit integer.
 ///
 /// # Errors

@@ -379,13 +379,12 @@ impl Spec {
     /// full, they are still allowed.
     pub fn may_grow(&self, argv: &[&[u8]]) -> bool {
         const WITH_OPERAND: &[&str] = &["EX", "PX", "EXAT", "PXAT", "IFEQ", "IFNE"];
-        let is_one_of = |word: &[u8], list: &[&str]| list.iter().any(|one| word.eq_ignore_ascii_case(one.as_bytes()));
         let mut words = argv.iter().skip(self.arity.unsigned_abs() as usize);
         while let Some(option) = words.next().filter(|_| !self.replaces_with.is_empty()) {
-            if is_one_of(option, self.replaces_with) {
+            if super::args::has_option(&[option], self.replaces_with) {
                 return false;
             }
-            if is_one_of(option, WITH_OPERAND) {
+            if super::args::has_option(&[option], WITH_OPERAND) {
                 words.next();
             }
         }

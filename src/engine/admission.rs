@@ -4,11 +4,13 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
-use super::data_limit::{EXPIRE_COMMANDS, has_option, split_zadd_options};
+use super::data_limit::{EXPIRE_COMMANDS, split_zadd_options};
 use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
+use super::transaction::{queue, queued_requests};
 use super::{Engine, ServerContext};
 use crate::acl::{Origin, Users};
+use crate::command::args::has_option;
 use crate::command::{CLIPPED_MAX, CommandError, Flags, Group, args, clip_word, keys_with_access};
 use crate::journal::{Effects, WriteClass};
 use crate::reply::{Sink, quoting};
@@ -141,21 +143,17 @@ impl Engine {
     /// The class of the request. For EXEC, the class among its requests that a full disk refuses first.
     #[cold]
     fn write_class(&mut self, client: &Client, row: &Row, argv: Argv<'_>) -> WriteClass {
-        let commands = self.local.commands;
-        let mut classify = |row: &Row, argv: Argv<'_>| {
+        let mut class = WriteClass::Deletion;
+        self.for_each_request(client, row, argv, |engine, db, row, argv| {
             // LOCK renews or waits for a lock that exists.
             let takes_lock = row.spec.name == "lock" && !has_option(&argv[3..], &["xx"]);
-            if row.spec.may_grow(argv) || (takes_lock && !self.all_keys_exist(client.db, row, argv)) {
-                WriteClass::Growth
-            } else if ["del", "unlink", "flushdb", "flushall"].contains(&row.spec.name) {
-                WriteClass::Deletion
-            } else {
-                self.script_write_class(client.db, row, argv, None)
+            if row.spec.may_grow(argv) || (takes_lock && !engine.all_keys_exist(db, row, argv)) {
+                class = WriteClass::Growth;
+            } else if !["del", "unlink", "flushdb", "flushall"].contains(&row.spec.name) {
+                class = class.min(engine.script_write_class(db, row, argv, None));
             }
-        };
-        let own = classify(row, argv);
-        let queued = queued_requests(client, row).map(Owned::argv);
-        queued.filter_map(|argv| Some(classify(commands.lookup(&argv).ok()?, &argv))).fold(own, WriteClass::min)
+        });
+        class
     }
 
     /// The class of a script whose first write is this request. `first_key` is `KEYS[1]` of the script. If that is a
@@ -213,18 +211,18 @@ impl Engine {
             let is_short = bytes <= SHORT_BYTES;
             let is_allowed = match row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
                 true => is_short || bytes <= LONG_BYTES && !self.is_far_above_maxmemory(0),
-                false => is_short && !transaction.queue.is_empty(),
+                false => is_short && (!transaction.queue.is_empty() || row.spec.name == "select"),
             };
             if !is_allowed {
                 return true;
             }
         }
-        let commands = self.local.commands;
-        let mut adds_data = |row: &Row, argv: Argv<'_>| {
-            self.request_flags(row, argv).contains(Flags::DENYOOM) && !self.changes_lock(client.db, row, argv)
-        };
-        let mut queued = queued_requests(client, row).map(Owned::argv);
-        adds_data(row, argv) || queued.any(|argv| commands.lookup(&argv).is_ok_and(|row| adds_data(row, &argv)))
+        let mut adds_data = false;
+        self.for_each_request(client, row, argv, |engine, db, row, argv| {
+            adds_data = adds_data
+                || engine.request_flags(row, argv).contains(Flags::DENYOOM) && !engine.changes_lock(db, row, argv);
+        });
+        adds_data
     }
 
     /// Whether the request renews a lock, or changes how often an owner holds it or how many permits a semaphore has.
@@ -531,12 +529,6 @@ fn check_arity(row: &'static Row, argv: Argv<'_>) -> Result<&'static Row, Comman
     if row.spec.accepts(argv.len()) { Ok(row) } else { Err(CommandError::Arity(row.full_name)) }
 }
 
-/// The queued requests if the command is EXEC; otherwise none.
-fn queued_requests<'a>(client: &'a Client, row: &Row) -> impl Iterator<Item = &'a Owned> {
-    let transaction = client.transaction.as_ref().filter(|_| row.is(Flags::RUNS_QUEUE));
-    transaction.into_iter().flat_map(|transaction| &transaction.queue)
-}
-
 /// Refuses clients that must log in first, and commands that are not allowed inside a transaction.
 pub(super) fn check_connection(client: &Client, row: &Row, users: &Users) -> Result<(), CommandError> {
     if !client.authenticated && !row.is(Flags::NO_AUTH) && users.asks_for_password() {
@@ -558,21 +550,6 @@ pub(super) fn check_subscribed(client: &Client, row: &Row) -> Result<(), Command
          context",
         row.full_name
     )))
-}
-
-/// Whether a transaction queues this command. The others run at once.
-#[inline]
-pub(super) fn is_queued_in_transaction(row: &Row) -> bool {
-    !row.is(Flags::ENDS_TRANSACTION | Flags::NOT_QUEUED)
-}
-
-/// Queues the request if the client has started a transaction. Returns false if the command must run at once instead.
-#[inline]
-pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dyn Sink) -> bool {
-    let Some(transaction) = client.transaction.as_mut().filter(|_| is_queued_in_transaction(row)) else { return false };
-    transaction.push(argv);
-    out.status("QUEUED");
-    true
 }
 
 /// The error for an unknown command. As in Redis 7.0.15, it quotes up to 128 bytes of the arguments.

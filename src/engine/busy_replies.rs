@@ -1,12 +1,13 @@
 //! Executes requests while a slow script holds the engine, as redis-server 7.0.15 does.
 
-use super::admission::{check_connection, check_subscribed, is_queued_in_transaction, queue, refuse_http};
+use super::admission::{check_connection, check_subscribed, refuse_http};
 use super::busy_handler::{BusyHandler, RunningScript};
 use super::commands::{Context, Flow, Function, Row, ServerFunction};
 use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
 use super::deferred::Deferred;
 use super::memory::request_bytes;
 use super::rights::{self, Denial};
+use super::transaction::{is_queued_in_transaction, queue};
 use crate::command::CommandError;
 use crate::reply::Sink;
 use crate::request::Argv;

@@ -7,6 +7,7 @@
 use super::Engine;
 use super::commands::Row;
 use super::memory::request_bytes;
+use crate::command::args::has_option;
 use crate::command::lock::{Holder, holder};
 use crate::command::{CommandError, Flags, args, data_bytes, would_set};
 use crate::journal::Full;
@@ -162,10 +163,6 @@ fn has_no_effect(database: &mut DbHandle<'_>, row: &Row, argv: Argv<'_>) -> bool
         "copy" | "smove" | "lmove" | "rpoplpush" | "lpushx" | "rpushx" => !exists,
         _ => false,
     }
-}
-
-pub(super) fn has_option(words: &[&[u8]], names: &[&str]) -> bool {
-    words.iter().any(|word| names.iter().any(|name| args::is(word, name)))
 }
 
 /// Splits the words after the key of ZADD into options, and pairs of a score and a member.

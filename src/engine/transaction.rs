@@ -4,15 +4,16 @@
 //! A failed SET NX is no change. A key whose deadline had already passed at the time of WATCH counts as missing, so its
 //! deletion is no change either (Redis 7.0).
 
-use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
+use super::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::connection_command::ConnectionContext;
 use super::deferred::Deferred;
 use super::{Engine, rights};
 use crate::acl::Origin;
-use crate::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec};
+use crate::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec, args};
 use crate::journal::WriteClass;
 use crate::keyspace::ExpiredKeys;
 use crate::reply::Sink;
+use crate::request::{Argv, Owned};
 use crate::session::{Client, Session, SessionFlags, Transaction, WatchedKey, WatchedKeys};
 use std::sync::Arc;
 
@@ -219,6 +220,55 @@ impl Engine {
             }
         }
         session.clear_flags(SessionFlags::WATCH_BROKEN);
+    }
+}
+
+/// Whether a transaction queues this command. The others run at once.
+#[inline]
+pub(super) fn is_queued_in_transaction(row: &Row) -> bool {
+    !row.is(Flags::ENDS_TRANSACTION | Flags::NOT_QUEUED)
+}
+
+/// Queues the request if the client has started a transaction. Returns false if the command must run at once instead.
+#[inline]
+pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dyn Sink) -> bool {
+    let Some(transaction) = client.transaction.as_mut().filter(|_| is_queued_in_transaction(row)) else { return false };
+    transaction.selected_db = selected_db(row, argv).or(transaction.selected_db);
+    transaction.push(argv);
+    out.status("QUEUED");
+    true
+}
+
+/// The queued requests if the command is EXEC; otherwise none.
+#[inline]
+pub(super) fn queued_requests<'a>(client: &'a Client, row: &Row) -> impl Iterator<Item = &'a Owned> {
+    let transaction = client.transaction.as_ref().filter(|_| row.is(Flags::RUNS_QUEUE));
+    transaction.into_iter().flat_map(|transaction| &transaction.queue)
+}
+
+/// The index that the request names, if it is SELECT.
+fn selected_db(row: &Row, argv: Argv<'_>) -> Option<usize> {
+    if row.spec.name == "select" { args::count(argv[1]).ok() } else { None }
+}
+
+impl Engine {
+    /// Calls `visit` for the request, and if it is EXEC for all queued requests. Also passes the database in which each
+    /// one will run.
+    pub(super) fn for_each_request(
+        &mut self,
+        client: &Client,
+        row: &Row,
+        argv: Argv<'_>,
+        mut visit: impl FnMut(&mut Self, usize, &Row, Argv<'_>),
+    ) {
+        let (mut db, databases) = (client.db, self.replica.state.databases());
+        let exists = |db: &usize| *db < databases;
+        visit(self, client.transaction.as_ref().and_then(|it| it.selected_db).filter(exists).unwrap_or(db), row, argv);
+        for argv in queued_requests(client, row).map(Owned::argv) {
+            let Ok(row) = self.lookup(&argv) else { continue };
+            visit(self, db, row, &argv);
+            db = selected_db(row, &argv).filter(exists).unwrap_or(db);
+        }
     }
 }
 

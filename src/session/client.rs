@@ -27,6 +27,8 @@ pub struct Transaction {
     pub queue: Vec<Owned>,
     /// The memory that they take.
     pub bytes: usize,
+    /// The index that the last SELECT among them names. It can be too high.
+    pub selected_db: Option<usize>,
     /// The server refused to queue a request, so EXEC replies EXECABORT.
     pub aborted: bool,
 }

@@ -118,6 +118,25 @@ fn full_disk_allows_transactions_that_only_release() {
 }
 
 #[test]
+fn transaction_renews_a_lock_in_the_database_that_it_selects() {
+    let mut fixture = Fixture::new();
+    fixture.play(&[("SELECT 1", "+OK"), ("LOCK a me PX 1000", ":*"), ("SET b me PX 1000", "+OK"), ("SELECT 0", "+OK")]);
+    let renew = |fixture: &mut Fixture, request| {
+        fixture.play(&[("MULTI", "+OK")]);
+        for queued in ["SELECT 1", request, "SELECT 99", "PEXPIRE missing 1", "SELECT 0"] {
+            fixture.play(&[(queued, "+QUEUED")]);
+        }
+        fixture.play(&[("EXEC", "[+OK, *")]);
+    };
+    fixture.journal.refuse(&[WriteClass::Growth]);
+    renew(&mut fixture, "LOCK a me PX 5000");
+    fixture.journal.refuse(&[]);
+    fixture.play(&[("CONFIG SET maxmemory 1", "+OK")]);
+    renew(&mut fixture, "PSETEX b 5000 me");
+    fixture.play(&[("SELECT 1", "+OK"), ("PTTL a", ":5000"), ("PTTL b", ":5000")]);
+}
+
+#[test]
 fn full_disk_allows_scripts_that_release_or_renew() {
     let mut fixture = Fixture::new();
     let acquire = include_str!("../../../lua/reentrant_acquire.lua");
