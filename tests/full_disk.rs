@@ -216,10 +216,14 @@ fn full_xfs_is_compacted_before_the_reserve_runs_out() {
     let key = "k".repeat(1000);
     let renew = format!("EVAL \"for n = 1, 200 do redis.call('pexpire', KEYS[1], 600000 + n) end\" 1 {key}");
     assert_eq!(client.ask(&format!("SET {key} token")), "+OK");
+    let directory_blocks = disk.0.path().join("appendonlydir").metadata().expect("a log").blocks();
+    assert!(directory_blocks > 0, "a program that keeps filling the disk would leave no block");
     // Fills the first segment, and begins the second one.
     (0..200).for_each(|_| assert_eq!(client.ask(&renew), "nil"));
     // Otherwise a compaction could free the first segment, and the filler would take its space.
     send_signal(server.pid(), Signal::SIGSTOP);
+    // A server that starts on a full disk cannot create these files.
+    disk.run("rm appendonlydir/holdfast.placeholder*");
     disk.fill();
     send_signal(server.pid(), Signal::SIGCONT);
     while client.ask("SET new token") != FULL && !client.ask("INFO persistence").contains("aof_rewrites:1") {

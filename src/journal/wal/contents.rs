@@ -80,7 +80,7 @@ impl Contents {
     /// Removes the unfinished files ([`Files::remove_parts`]). Then turns off copy-on-write for the files that the log
     /// must be able to write on a full disk.
     pub(super) fn prepare_files(&self, disk: &dyn Disk, resumes: bool, is_cluster: bool) -> Result<(), WalError> {
-        self.files.remove_parts(disk, resumes)?;
+        self.files.remove_parts(disk)?;
         remove_useless_second_reserve(disk, is_cluster);
         let newest = self.files.segments.last().copied().filter(|_| resumes).map(segment_name);
         let mut names = newest.as_deref().into_iter().chain([MANIFEST, NEXT, RESERVE]);

@@ -141,8 +141,8 @@ impl DataSize {
     }
 
     pub(super) fn snapshot_files<'a>(&self, disk: &'a dyn Disk) -> SnapshotFiles<'a> {
-        let newest = (self.snapshot_index.load(Relaxed), self.snapshot_bytes());
-        SnapshotFiles { disk, segment_bytes: self.segment_bytes, newest }
+        let (newest_index, newest_bytes) = (self.snapshot_index.load(Relaxed), self.snapshot_bytes());
+        SnapshotFiles { disk, segment_bytes: self.segment_bytes, newest_index, newest_bytes }
     }
 
     pub(super) fn set_newest_segment(&self, (first_index, bytes): (u64, u64), prepared_bytes: u64) {
@@ -203,7 +203,7 @@ impl DataSize {
         let volume_capacity = if self.is_cluster { u64::MAX } else { self.capacity_of(disk, volume_bytes) };
         // The data must also fit into reused files, because these may be unable to get the rest of the volume.
         let reused_bytes = self.snapshot_files(disk).capacity_bytes().unwrap_or(u64::MAX);
-        let capacity = volume_capacity.min(reused_bytes.saturating_sub(self.segment_bytes / 24));
+        let capacity = volume_capacity.min(reused_bytes.saturating_sub(self.tolerance_bytes()));
         // If the data are already too large for that, the next compaction frees these files.
         self.capacity_bytes.store(if self.likely_bytes() > reused_bytes { volume_capacity } else { capacity }, Relaxed);
         // With few data, a compaction is so fast that half segments are enough.
@@ -221,9 +221,12 @@ impl DataSize {
         let (half_bytes, short_bytes) = (self.segment_bytes / 2, self.segment_bytes / 12);
         let least_next_bytes = if disk.free_bytes() >= Some(half_bytes) { half_bytes } else { short_bytes };
         let segments_bytes = self.newest_segment_bytes.load(Relaxed) + disk.len(NEXT).unwrap_or(least_next_bytes);
-        // The rest is for the file system, and for errors of the estimate.
-        let kept_bytes = segments_bytes.max(half_bytes) + self.segment_bytes / 24;
-        volume_bytes.saturating_sub(kept_bytes) / 2
+        volume_bytes.saturating_sub(segments_bytes.max(half_bytes) + self.tolerance_bytes()) / 2
+    }
+
+    /// The space for the file system, and for errors of the estimate.
+    fn tolerance_bytes(&self) -> u64 {
+        self.segment_bytes / 24
     }
 
     /// Fails if the disk has no space for two snapshots of `bytes`.

@@ -7,7 +7,7 @@ use super::manifest::MANIFEST;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
+use nix::sys::statfs::{BTRFS_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
 use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
 use rustix::fs::{CWD, IFlags, RenameFlags, ioctl_getflags, ioctl_setflags, renameat_with};
@@ -138,6 +138,17 @@ impl Directory {
         Ok(directory)
     }
 
+    /// XFS keeps up to 336 bytes of names in the inode of a directory, and needs a new block for more. So a renaming
+    /// could fail on a full disk. With these empty files, the directory always has that block. Ignores errors.
+    fn reserve_directory_block(&self) {
+        if fstatfs(&self.handle).is_ok_and(|found| found.filesystem_type() == XFS_SUPER_MAGIC) {
+            for nth in 1..=6 {
+                let name = format!("holdfast.placeholder{nth}-for-the-directory-block-of-xfs");
+                let _ = self.path(&name).and_then(File::create_new);
+            }
+        }
+    }
+
     /// Creates the missing [`SPARE_FILES`]. Ignores errors, because the next call tries again.
     fn reserve_inodes(&self) {
         // A start refuses a directory that has these files but no manifest.
@@ -147,6 +158,7 @@ impl Directory {
         for name in SPARE_FILES {
             let _ = self.path(name).and_then(File::create_new);
         }
+        self.reserve_directory_block();
     }
 
     /// Removes one of the [`SPARE_FILES`]. Returns whether there was one.

@@ -72,9 +72,9 @@ impl Files {
         Ok(files)
     }
 
-    /// Removes the unfinished files. A log that `resumes` its newest segment keeps the file for the next one.
-    pub(super) fn remove_parts(&self, disk: &dyn Disk, resumes: bool) -> Result<(), WalError> {
-        let mut parts = self.parts.iter().filter(|part| !resumes || *part != NEXT);
+    /// Removes the unfinished files, except the one for the next segment.
+    pub(super) fn remove_parts(&self, disk: &dyn Disk) -> Result<(), WalError> {
+        let mut parts = self.parts.iter().filter(|part| *part != NEXT);
         parts.try_for_each(|part| remove_unfinished(disk, part).map_err(WalError::io(part)))
     }
 }

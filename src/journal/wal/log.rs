@@ -68,7 +68,12 @@ impl Log {
         segment_bytes: u64,
         next: u64,
     ) -> io::Result<Self> {
-        let mut prepared = Some(create_first(&*disk, segment_bytes)?);
+        let keeps_prepared = disk.len(NEXT).is_ok_and(|len| len >= segment_bytes / 2)
+            && disk.free_bytes().is_some_and(|free| free < segment_bytes);
+        let mut prepared = match keeps_prepared.then(|| open_prepared(&*disk, segment_bytes)) {
+            Some(Ok(prepared)) => Some(prepared),
+            _ => Some(create_first(&*disk, segment_bytes)?),
+        };
         let segment = Segment::begin(&*disk, &mut prepared, segment_bytes, next, Format::SingleServer)?;
         disk.sync_directory()?;
         manifest.name_segment(next, segment.reserved, next - 1)?;

@@ -26,8 +26,9 @@ pub(super) const REUSED_SEGMENT: &str = "holdfast.reused.part";
 pub(super) struct SnapshotFiles<'a> {
     pub(super) disk: &'a dyn Disk,
     pub(super) segment_bytes: u64,
-    /// The index of the newest snapshot, and its length without padding.
-    pub(super) newest: (u64, u64),
+    pub(super) newest_index: u64,
+    /// The length of the newest snapshot without its padding.
+    pub(super) newest_bytes: u64,
 }
 
 impl SnapshotFiles<'_> {
@@ -46,8 +47,8 @@ impl SnapshotFiles<'_> {
 
     /// The length of the newest snapshot with its padding; `None` without padding.
     pub(super) fn padded_bytes(&self) -> Option<u64> {
-        let (index, bytes) = self.newest;
-        self.disk.len(&snapshot_name(index)).ok().filter(|len| *len > bytes && self.disk.overwrites_in_place())
+        let len = self.disk.len(&snapshot_name(self.newest_index)).ok()?;
+        (len > self.newest_bytes && self.disk.overwrites_in_place()).then_some(len)
     }
 
     fn free_bytes(&self) -> u64 {
@@ -123,44 +124,48 @@ impl SnapshotFiles<'_> {
         if !may_keep || !disk.has_one_name(name) {
             return disk.remove(name);
         }
-        let is_kept = if is_snapshot(name) {
-            disk.len(SECOND_RESERVE).is_err() && Some(len) > reserve_bytes && disk.rename(name, RESERVE).is_ok()
-        } else {
-            let bytes_min = self.segment_bytes / 2;
-            len >= bytes_min && disk.len(NEXT).unwrap_or(0) < bytes_min && segment.keep(disk, name, self.segment_bytes)
-        };
-        if is_kept { Ok(()) } else { disk.remove(name) }
+        let bytes_min = self.segment_bytes / 2;
+        match is_snapshot(name) {
+            true if disk.len(SECOND_RESERVE).is_err() && Some(len) > reserve_bytes => {
+                disk.rename(name, RESERVE).or_else(|_| disk.remove(name))
+            }
+            false if len >= bytes_min && disk.len(NEXT).unwrap_or(0) < bytes_min => {
+                segment.erase_or_remove(disk, name, self.segment_bytes)
+            }
+            _ => disk.remove(name),
+        }
     }
 }
 
-/// Must be called at the start. Removes a second reserve that holds no space: in a copy of the log it can be a hole, or
-/// be on btrfs. Also removes it for a node of a cluster. Ignores errors.
+/// Must be called at the start. Removes the second reserve of a node of a cluster, and one that holds no space of its
+/// own. Ignores errors.
 pub(super) fn remove_useless_second_reserve(disk: &dyn Disk, is_cluster: bool) {
     let Ok(mut file) = disk.open(SECOND_RESERVE) else { return };
-    if is_cluster || !disk.overwrites_in_place() || file.allocate(0).is_err_and(|error| lacks_space(&error)) {
+    // If its other name is that of the reserve, a snapshot would overwrite the previous one.
+    let is_usable = !is_cluster && disk.overwrites_in_place() && disk.has_one_name(SECOND_RESERVE);
+    // In a copy of the log, the file can be a hole.
+    if !is_usable || file.allocate(0).is_err_and(|error| lacks_space(&error)) {
         let _ = disk.remove(SECOND_RESERVE);
     }
 }
 
 /// Passes the file [`REUSED_SEGMENT`] and its length from the thread of a snapshot to the log's thread, once the file
-/// has only zeros. So no reply waits while the zeros are written.
+/// has only zeros. So the log's thread does not have to write them.
 #[derive(Default)]
 pub(super) struct ReusedSegment(Mutex<Option<(Box<dyn DiskFile>, u64)>>);
 
 impl ReusedSegment {
-    /// Renames and erases the old segment `name`. Returns false if the file still has its name.
-    fn keep(&self, disk: &dyn Disk, name: &str, bytes_max: u64) -> bool {
+    /// Renames and erases the old segment `name`. Removes it if that fails, or if an erased segment is still waiting.
+    fn erase_or_remove(&self, disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<()> {
         if self.0.lock().is_some() || disk.rename(name, REUSED_SEGMENT).is_err() {
-            return false;
+            return disk.remove(name);
         }
-        match erase_file(disk, REUSED_SEGMENT, bytes_max) {
-            Ok(erased) => *self.0.lock() = Some(erased),
-            Err(_) => drop(disk.remove(REUSED_SEGMENT)),
-        }
-        true
+        let Ok(erased) = erase_file(disk, REUSED_SEGMENT, bytes_max) else { return disk.remove(REUSED_SEGMENT) };
+        *self.0.lock() = Some(erased);
+        Ok(())
     }
 
-    /// Makes the file [`NEXT`], and returns it. Removes it instead if it is not longer than `prepared_bytes`.
+    /// Renames the file to [`NEXT`], and returns it. Removes it instead if it is not longer than `prepared_bytes`.
     pub(super) fn take(&self, disk: &dyn Disk, prepared_bytes: u64) -> Option<(Box<dyn DiskFile>, u64)> {
         // Locked until the file has lost its name, so that no other segment gets this name earlier.
         let mut erased = self.0.lock();

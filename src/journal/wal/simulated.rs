@@ -325,7 +325,7 @@ impl Disk for Simulated {
         inner.check_writable()?;
         inner.operate()?;
         let content = inner.content(from)?;
-        // Both or none, as the journal of a file system does it.
+        // A power failure between these two leaves both names, as on a file system without a journal.
         inner.rename(Renaming::Put(to.to_owned(), content));
         inner.rename(Renaming::Take(from.to_owned()));
         Ok(())

@@ -196,9 +196,9 @@ fn keep_newest_snapshot(disk: &dyn Disk, shared: &Shared, discard: Discard<'_>) 
 /// Restores the reserve. On a small or full disk, first discards the files that only a damaged snapshot would need.
 pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared, reserve: &LockedReserve<'_>) {
     // A node of a cluster removes them only on a full disk, because Raft waits while the removal reads the snapshot.
-    let is_disk_small = || !shared.is_cluster() && (reserve.is_disk_small() || reserve.snapshot_files().are_reused());
+    let needs_space = || !shared.is_cluster() && (reserve.is_disk_small() || reserve.snapshot_files().are_reused());
     if shared.has_spare_files()
-        && (shared.refuses_writes() || is_disk_small())
+        && (shared.refuses_writes() || needs_space())
         && let Err(error) = keep_newest_snapshot(disk, shared, &|name| reserve.reuse_or_remove(name))
     {
         warn_of_old_files(error);
@@ -393,13 +393,14 @@ fn read_file(
         if length == END {
             let count = reader.bytes(8)?;
             let sound = crc32c::crc32c_append(sum, &count) == expected && count == frames.to_le_bytes();
-            let bytes = reader.at;
-            let members = match (sound && !reader.is_at_end()?).then(|| reader.number()).transpose()? {
-                Some(number) if number.to_le_bytes() == PADDING_MARK => {
-                    return Ok(SoundSnapshot { index, last, time, bytes, members: None });
+            let (bytes, mut members) = (reader.at, None);
+            if sound && !reader.is_at_end()? {
+                let length = reader.number()?;
+                if length.to_le_bytes() == PADDING_MARK {
+                    return Ok(SoundSnapshot { index, last, time, bytes, members });
                 }
-                length => length.map(|length| reader.members(bytes, length)).transpose()?,
-            };
+                members = Some(reader.members(bytes, length)?);
+            }
             return match (sound, reader.is_at_end()?) {
                 (true, true) => Ok(SoundSnapshot { index, last, time, bytes: reader.at, members }),
                 _ => Err(reader.corrupt(start, "its end is damaged")),

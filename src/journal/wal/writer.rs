@@ -242,6 +242,7 @@ impl Writer {
 
     /// Does the next task. Returns false when the log is closed or has failed.
     pub(super) fn perform(&mut self, task: Task) -> bool {
+        self.log.prepare_reused_segment(&self.shared.reserve.reused_segment);
         let done = match task {
             Task::Write { sync } => self.write(sync),
             Task::Step => self.step(),
@@ -488,7 +489,6 @@ impl Writer {
     /// Reserves space for later records, if little is left. Refuses writes if it gets none. After an error the log must
     /// fail.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
-        self.log.prepare_reused_segment(&self.shared.reserve.reused_segment);
         self.shared.data_size.set_newest_segment(self.log.newest_segment(), self.log.prepared_bytes());
         self.enlarge_reserve();
         let refuses = self.shared.refuses_writes();

@@ -1,23 +1,33 @@
 //! A single server on a disk that never gives freed space back.
 
-use super::full_disk::{LARGE, open_large};
-use super::{entries, entry, recovered, take_snapshot, try_snapshot, write};
-use crate::journal::wal::Wal;
-use crate::journal::wal::disk::Disk;
-use crate::journal::wal::files::{Files, snapshot_name};
+use super::full_disk::{LARGE, entry_of, open_large, wait_until};
+use super::{entries, entry, options, recovered, take_snapshot, try_snapshot, write};
+use crate::journal::wal::disk::{Directory, Disk};
+use crate::journal::wal::files::{Files, NEXT, RESERVE, read_log, segment_name, snapshot_name};
+use crate::journal::wal::frame::{Format, segment_head};
 use crate::journal::wal::reuse::SECOND_RESERVE;
 use crate::journal::wal::simulated::Simulated;
-use crate::journal::{Entry, Journal, WriteClass};
+use crate::journal::wal::{Wal, WalOptions};
+use crate::journal::{Journal, WriteClass};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use std::io::Write;
+use std::sync::Arc;
 
 /// A log with the entries 1 to 3 on a large disk, which has become full.
 fn open_and_fill(disk: &Simulated) -> Wal {
     disk.set_capacity(Some(100 * LARGE as usize));
     let mut wal = open_large(disk).expect("an empty directory");
     write(&mut wal, 1, 3);
-    disk.set_stays_full(true);
+    wal.shared.wait_until_idle();
+    fill(disk);
     wal
+}
+
+/// Syncs first, because a real file system makes new files durable within seconds.
+fn fill(disk: &Simulated) {
+    disk.sync_directory().expect("a sound disk");
+    disk.set_stays_full(true);
 }
 
 /// Writes an entry, and compacts the log if it asks for that. A snapshot contains only the newest entry.
@@ -38,19 +48,64 @@ fn renew(wal: &mut Wal) -> std::io::Result<()> {
 fn power_failure_while_files_are_reused_loses_no_entry() {
     let (mut disk, random) = (Simulated::default(), &mut SmallRng::seed_from_u64(0));
     let mut wal = open_and_fill(&disk);
-    for operations in (0..1000).map(|round| round % 97) {
-        disk.fail_after(operations);
-        while wal.check_space(WriteClass::Release).is_ok() && renew(&mut wal).is_ok() {}
+    for round in 0..1000 {
+        disk.fail_after(round % 97);
+        while renew(&mut wal).is_ok() {
+            assert!(wal.check_space(WriteClass::Release).is_ok() || disk.has_failed(), "round {round}");
+        }
         let durable = wal.shared.durable();
         drop(wal);
         disk = disk.after_power_failure(random, 0.5);
-        // The start replaces a file that has got two names, which needs space.
         disk.set_capacity(Some(100 * LARGE as usize));
+        // The start needs space to replace a file that has got two names.
+        disk.set_stays_full(disk.list().expect("a directory").iter().all(|name| disk.has_one_name(name)));
         wal = open_large(&disk).expect("a sound log");
-        let (found, last): (Vec<Entry>, _) = (recovered(&mut wal), wal.last().index);
-        assert!(last >= durable && found == entries(last + 1 - found.len() as u64..=last), "record {last}");
-        disk.set_stays_full(true);
+        let (found, last) = (recovered(&mut wal), wal.last().index);
+        assert!(last >= durable && found == entries(last + 1 - found.len().max(1) as u64..=last), "round {round}");
+        fill(&disk);
     }
+    assert!(wal.last().index > 5000, "it has filled many segments");
+}
+
+#[test]
+fn both_reserves_are_never_the_same_file_after_a_power_failure() {
+    let disk = Simulated::default();
+    drop(open_and_fill(&disk));
+    disk.rename(SECOND_RESERVE, RESERVE).expect("a sound disk");
+    for seed in 0..20 {
+        let disk = disk.after_power_failure(&mut SmallRng::seed_from_u64(seed), 1.0);
+        drop(open_large(&disk).expect("a sound log"));
+        assert!(disk.has_one_name(RESERVE));
+    }
+}
+
+#[test]
+fn log_with_other_data_reuses_the_files_of_the_old_one() {
+    let disk = Simulated::default();
+    drop(open_and_fill(&disk));
+    let options = WalOptions { segment_bytes: LARGE, other_data: true, ..options() };
+    let mut wal = Wal::on_disk(Arc::new(disk), &options, 0, None).expect("it has a prepared segment");
+    take_snapshot(&mut wal);
+    for _ in 0..1000 {
+        assert!(wal.check_space(WriteClass::Release).is_ok() && renew(&mut wal).is_ok());
+    }
+}
+
+#[test]
+fn batch_that_waits_for_space_gets_the_reused_segment() {
+    let disk = Simulated::default();
+    let mut wal = open_and_fill(&disk);
+    let append = |wal: &mut Wal| {
+        let position = wal.append(&entry_of(0));
+        wal.shared.wait_unless_full(position)
+    };
+    while disk.len(NEXT).is_ok() {
+        assert!(append(&mut wal));
+    }
+    let snapshot = wal.begin_snapshot().expect("none is running");
+    while append(&mut wal) {}
+    snapshot.finish().expect("the reserve has space");
+    wait_until(|| wal.shared.durable() == wal.last().index);
 }
 
 #[test]
@@ -76,4 +131,19 @@ fn snapshot_that_does_not_fit_gets_the_space_of_the_padding() {
     write(&mut wal, 4, 200);
     assert!(try_snapshot(&mut wal).is_ok() && wal.shared.status().snapshot_bytes > LARGE / 8 * 5);
     assert_eq!(Files::list(&disk).expect("a directory").snapshots, [200]);
+}
+
+/// Otherwise `export-aof` would take the zeros for the end of the log.
+#[test]
+fn reader_notices_that_its_segment_is_being_erased() {
+    let dir = crate::transcript::Scratch::new();
+    let (disk, path) = (Directory::open(dir.path()).expect("a directory"), dir.path().join(segment_name(1)));
+    // The reader of a pipe waits until this test closes it.
+    nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).expect("a directory");
+    let reader = std::thread::spawn(move || read_log(&disk, &[1], None, 0, &mut |_| Ok(())));
+    let mut pipe = std::fs::File::create(&path).expect("a pipe");
+    pipe.write_all(&segment_head(Format::SingleServer, 1)).expect("a pipe");
+    std::fs::rename(&path, dir.path().join(NEXT)).expect("a directory");
+    drop(pipe);
+    assert!(reader.join().expect("no panic").is_err());
 }
