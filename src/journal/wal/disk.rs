@@ -394,7 +394,13 @@ fn free_bytes(file: &File) -> Option<u64> {
     // On btrfs these blocks are for metadata, so no file can get them.
     let has_root_blocks = *MAY_USE_RESERVED_BLOCKS && !is_on_btrfs(file);
     let blocks = system.blocks_available().max(if has_root_blocks { root_blocks } else { 0 });
-    (system.blocks() > 0).then(|| blocks * system.fragment_size())
+    (system.blocks() > 0).then(|| bytes_of_free_blocks(blocks, system.fragment_size()))
+}
+
+/// A full XFS reports a negative number of `blocks` while another program asks for space.
+fn bytes_of_free_blocks(blocks: u64, block_bytes: u64) -> u64 {
+    // Callers add the lengths of files to the result.
+    if blocks.cast_signed() < 0 { 0 } else { blocks.saturating_mul(block_bytes).min(u64::MAX / 2) }
 }
 
 /// Whether the `uid_map` of a user namespace says that its root is the root of the machine. In a rootless container it
@@ -490,6 +496,11 @@ mod tests {
         let mut file = disk.create("file", 0).expect("a file");
         file.write_at(b"abcde", 0).and_then(|()| file.punch_hole(2, 3)).expect("a sound disk");
         assert_eq!(disk.read_at("file", 0, 9).expect("a file"), b"ab\0\0\0");
+    }
+
+    #[test]
+    fn negative_number_of_free_blocks_means_a_full_disk() {
+        assert_eq!([-32, 0, 2].map(|blocks: i64| bytes_of_free_blocks(blocks.cast_unsigned(), 4096)), [0, 0, 8192]);
     }
 
     #[test]
