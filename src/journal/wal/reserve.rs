@@ -174,7 +174,9 @@ impl LockedReserve<'_> {
     /// Whether the log should prepare a second segment before it needs one. Two segments can be reused for ever. And on
     /// a small disk a compaction removes all old segments, which the log could otherwise free later.
     pub(super) fn wants_second_segment(&self) -> bool {
-        self.disk.len(SECOND_RESERVE).is_ok() || self.snapshot_bytes > 0 && self.is_disk_small()
+        self.disk.len(SECOND_RESERVE).is_ok()
+            || self.snapshot_files().are_reused()
+            || self.snapshot_bytes > 0 && self.is_disk_small()
     }
 
     /// Whether a snapshot is being written into the file.
@@ -247,7 +249,8 @@ impl LockedReserve<'_> {
     /// that no other program gets its space.
     pub(super) fn give_back(&mut self, part: &str) {
         self.reserve.is_freeing.store(false, Relaxed);
-        let kept_bytes = self.taken_bytes.take().unwrap_or(0).clamp(self.wanted_bytes, self.grown_bytes);
+        let bytes_max = if self.snapshot_files().are_reused() { u64::MAX } else { self.grown_bytes };
+        let kept_bytes = self.taken_bytes.take().unwrap_or(0).clamp(self.wanted_bytes, bytes_max);
         let (disk, Ok(len)) = (self.disk, self.disk.len(part)) else { return };
         let fits = len <= kept_bytes || disk.truncate(part, kept_bytes).is_ok();
         if !fits || len < disk.len(RESERVE).unwrap_or(0) || disk.rename(part, RESERVE).is_err() {

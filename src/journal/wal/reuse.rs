@@ -10,7 +10,7 @@
 //!
 //! If the data do not fit into these files, the log frees them, as it does on a volume that never had space for them.
 
-use super::disk::{Disk, DiskFile, lacks_space};
+use super::disk::{Disk, DiskFile, file_size_limit, lacks_space};
 use super::files::{NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
 use parking_lot::Mutex;
 use std::io;
@@ -41,7 +41,8 @@ impl SnapshotFiles<'_> {
     fn reused_second_bytes(&self) -> Option<u64> {
         match self.disk.len(SECOND_RESERVE) {
             Ok(len) => self.is_nearly_full(len).then_some(len),
-            Err(_) => self.padded_bytes().filter(|len| !self.has_much_space(*len)),
+            // Usually the padding ends earlier, because the log creates a second reserve.
+            Err(_) => self.padded_bytes().filter(|len| !self.has_much_space(2 * (len + self.segment_bytes))),
         }
     }
 
@@ -67,7 +68,7 @@ impl SnapshotFiles<'_> {
 
     /// The length of a file in which data of `bytes` can grow until the log refuses new data, and then by their margin.
     fn file_bytes_for(&self, bytes: u64) -> u64 {
-        bytes + self.segment_bytes / 2
+        (bytes + self.segment_bytes / 2).min(file_size_limit())
     }
 
     /// The size of the data that fit into both files; `None` unless the files are reused.
@@ -107,9 +108,10 @@ impl SnapshotFiles<'_> {
         }
     }
 
-    /// Makes the second reserve the reserve, if that is missing and the disk is nearly full. Ignores errors.
+    /// Makes the second reserve the reserve, if that is missing, unless the log still needs both. Ignores errors.
     pub(super) fn use_second_reserve(&self) {
-        if self.disk.len(RESERVE).is_err() && self.are_reused() {
+        let (Err(_), Ok(len)) = (self.disk.len(RESERVE), self.disk.len(SECOND_RESERVE)) else { return };
+        if self.padded_bytes().is_some() || self.is_nearly_full(len) || len < self.newest_bytes {
             let _ = self.disk.rename(SECOND_RESERVE, RESERVE);
         }
     }

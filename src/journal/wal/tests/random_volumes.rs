@@ -183,6 +183,22 @@ fn crash_during_a_compaction_keeps_the_reserve_for_grown_data() {
 }
 
 #[test]
+fn volume_of_the_documented_size_takes_all_data() {
+    for volume_mb in (150..1000).step_by(61) {
+        let disk = Simulated::default();
+        disk.set_capacity(Some((volume_mb * MB) as usize + 8192));
+        let mut server = Server::start(&disk, 0);
+        for _ in 0..volume_mb {
+            server.add(WriteClass::Growth, MB / 4, MB / 4);
+            if server.is_compaction_due() {
+                server.compact().expect("the disk has space");
+            }
+        }
+        assert!(90 + 3 * server.data_bytes / MB >= volume_mb, "{volume_mb} MB");
+    }
+}
+
+#[test]
 fn renewals_continue_on_random_volumes() {
     (0..80).for_each(|seed| run(seed, false));
 }
