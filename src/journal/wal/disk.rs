@@ -1,30 +1,27 @@
 //! The operations of the file system that the log needs. They are a trait, so that tests can simulate a disk that
 //! fails.
 
-use super::files::trim_zeros;
-use super::log_warning;
+mod btrfs;
+
 use super::manifest::MANIFEST;
+use btrfs::{is_on_btrfs, split_allocation};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::statfs::{BTRFS_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
+use nix::sys::statfs::{XFS_SUPER_MAGIC, fstatfs};
 use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
 use rustix::fs::{CWD, IFlags, RenameFlags, ioctl_getflags, ioctl_setflags, renameat_with};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt, fchown};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{LazyLock, mpsc};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::thread::JoinHandle;
 
 /// Empty files that keep inodes for a snapshot and a second segment, which a new log lacks.
 pub(super) const SPARE_FILES: [&str; 2] = ["holdfast.spare1", "holdfast.spare2"];
-
-/// The length of an allocation on btrfs. The log frees no smaller part of its reserve.
-const BTRFS_PIECE_BYTES: usize = 256 << 10;
 
 /// Whether this process may use the blocks that a file system reserves for root.
 static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {
@@ -166,31 +163,6 @@ impl Directory {
         SPARE_FILES.iter().any(|name| self.path(name).and_then(fs::remove_file).is_ok())
     }
 
-    /// Copies `source` to a new, durable file without copy-on-write.
-    fn copy_file(&self, source: &File, name: &str) -> io::Result<()> {
-        let found = source.metadata()?;
-        let len = found.len();
-        let (mut copy, mut buffer) = (self.create(name, len)?, vec![0; BTRFS_PIECE_BYTES]);
-        let created = File::open(self.path(name)?)?;
-        if copies_on_write(&created) {
-            return Err(io::Error::other("btrfs refuses the flag NOCOW, for example in a compressed directory"));
-        }
-        // After a start by root, the usual user must still be able to write the file.
-        if nix::unistd::geteuid().is_root() {
-            fchown(&created, Some(found.uid()), Some(found.gid()))?;
-        }
-        created.set_permissions(found.permissions())?;
-        // With `io::copy`, both files could share their blocks.
-        for at in (0..len).step_by(BTRFS_PIECE_BYTES) {
-            buffer.truncate((len - at) as usize);
-            source.read_exact_at(&mut buffer, at)?;
-            if !trim_zeros(&buffer).is_empty() {
-                copy.write_at(&buffer, at)?;
-            }
-        }
-        copy.sync()
-    }
-
     /// The path of a file. Fails if another directory has replaced this one, because another server may use that one.
     fn path(&self, name: &str) -> io::Result<PathBuf> {
         let found = fs::metadata(&self.path)?;
@@ -303,44 +275,11 @@ impl Disk for Directory {
     }
 
     fn disable_copy_on_write(&self, name: &str) -> io::Result<()> {
-        const COPY: &str = "holdfast.copy.part";
-        let Some(source) = File::open(self.path(name)?).ok().filter(copies_on_write) else { return Ok(()) };
-        if let Err(error) = self.copy_file(&source, COPY).and_then(|()| self.rename(COPY, name)) {
-            log_warning(&format!("Cannot turn off copy-on-write for {name}, so a full disk stops renewals: {error}"));
-            // If this fails too, the next start removes the file.
-            let _ = self.remove(COPY);
-            return Ok(());
-        }
-        drop(source);
-        self.changed_bytes.fetch_add(self.len(name)?, Relaxed);
-        self.sync_directory()
+        self.replace_if_copied_on_write(name)
     }
 
-    /// btrfs reports allocated and freed space only after a commit of the whole file system, by default every 30
-    /// seconds. A sync of one file is not enough.
     fn update_free_bytes(&self, changed_bytes: u64) {
-        /// With more free space, the log does not need an exact number.
-        const FREE_BYTES_MAX: u64 = 4 << 30;
-        /// The sync also writes the data of other programs, and not even SIGKILL ends this process during the sync.
-        const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
-        /// Replies and heartbeats wait meanwhile.
-        const WAIT_MAX: Duration = Duration::from_millis(50);
-        let changed_bytes = self.changed_bytes.fetch_add(changed_bytes, Relaxed) + changed_bytes;
-        if !is_on_btrfs(&self.handle) || self.free_bytes() >= Some(FREE_BYTES_MAX.min(32 * changed_bytes)) {
-            return;
-        }
-        let mut slow_sync = self.slow_sync.lock();
-        if slow_sync.as_ref().is_none_or(JoinHandle::is_finished)
-            && unwritten_btrfs_bytes() <= UNWRITTEN_BYTES_MAX
-            && let Ok(handle) = self.handle.try_clone()
-        {
-            self.changed_bytes.store(0, Relaxed);
-            let (sender, receiver) = mpsc::channel();
-            // The log's own syncs still get each error that concerns its files.
-            let sync = move || _ = sender.send(nix::unistd::syncfs(handle));
-            let thread = thread::Builder::new().name("btrfs sync".to_owned()).spawn(sync);
-            *slow_sync = thread.ok().filter(|_| receiver.recv_timeout(WAIT_MAX).is_err());
-        }
+        self.sync_volume_if_due(changed_bytes);
     }
 }
 
@@ -355,35 +294,10 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
     Ok(split_allocation(file, 0, len).try_for_each(|(offset, len)| posix_fallocate(file, offset, len))?)
 }
 
-/// The offset and the length of each allocation from `start` to `end`. btrfs frees an allocation only as a whole, so
-/// the truncation of a file with a single one would free no space.
-fn split_allocation(file: &File, start: u64, end: u64) -> impl Iterator<Item = (i64, i64)> {
-    let piece_bytes = if is_on_btrfs(file) { BTRFS_PIECE_BYTES } else { usize::MAX };
-    (start..end)
-        .step_by(piece_bytes)
-        .map(move |at| (at.cast_signed(), (end - at).min(piece_bytes as u64).cast_signed()))
-}
-
-/// Whether btrfs needs new space for each write to the file.
-fn copies_on_write(file: &File) -> bool {
-    is_on_btrfs(file) && ioctl_getflags(file).is_ok_and(|flags| !flags.contains(IFlags::NOCOW))
-}
-
 /// Whether the file system of `file` reports less than `bytes` free bytes. Checked before space is reserved, because
 /// ext4 allocates all free space before it reports that this is too little. Other programs would find the disk full.
 fn is_known_to_lack(file: &File, bytes: u64) -> bool {
     free_bytes(file).is_some_and(|free| free < bytes)
-}
-
-/// The data that all btrfs volumes of this machine have only in memory; 0 if this is unknown.
-fn unwritten_btrfs_bytes() -> u64 {
-    let volumes = fs::read_dir("/sys/fs/btrfs").into_iter().flatten().flatten();
-    let texts = volumes.flat_map(|volume| fs::read_to_string(volume.path().join("allocation/data/bytes_may_use")));
-    texts.flat_map(|text| text.trim().parse::<u64>()).sum()
-}
-
-fn is_on_btrfs(file: &File) -> bool {
-    fstatfs(file).is_ok_and(|found| found.filesystem_type() == BTRFS_SUPER_MAGIC)
 }
 
 /// Free bytes of the file system of `file`; `None` if it does not report them.
