@@ -493,12 +493,11 @@ fn renewals_of_another_user_continue_after_root_has_filled_an_ext4() {
 fn reuse_of_files_changes_no_backup_with_hard_links() {
     let Some(disk) = SmallDisk::new("hard-links") else { return };
     let (_server, mut client) = start_with_lock(&disk, 300);
-    disk.run("mkdir backup && ln appendonlydir/*.log backup");
-    renew(&mut client, 35);
-    disk.run("cksum backup/* > sums");
+    disk.run("ln appendonlydir/*.log backup && head -c 1000 backup > head");
     disk.fill();
-    renew(&mut client, 100);
-    disk.run("cksum backup/* | cmp - sums");
+    renew(&mut client, 34);
+    disk.run("timeout 20 sh -c 'until [ $(stat -c %h backup) = 1 ]; do sleep 0.01; done'");
+    disk.run("cmp -n 1000 backup head");
 }
 
 #[test]

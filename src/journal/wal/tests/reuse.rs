@@ -20,14 +20,10 @@ fn open_and_fill(disk: &Simulated) -> Wal {
     let mut wal = open_large(disk).expect("an empty directory");
     write(&mut wal, 1, 3);
     wal.shared.wait_until_idle();
-    fill(disk);
-    wal
-}
-
-/// Syncs first, because a real file system makes new files durable within seconds.
-fn fill(disk: &Simulated) {
+    // A real file system makes new files durable within seconds.
     disk.sync_directory().expect("a sound disk");
     disk.set_stays_full(true);
+    wal
 }
 
 /// Writes an entry, and compacts the log if it asks for that. A snapshot contains only the newest entry.
@@ -56,13 +52,10 @@ fn power_failure_while_files_are_reused_loses_no_entry() {
         let durable = wal.shared.durable();
         drop(wal);
         disk = disk.after_power_failure(random, 0.5);
-        disk.set_capacity(Some(100 * LARGE as usize));
-        // The start needs space to replace a file that has got two names.
-        disk.set_stays_full(disk.list().expect("a directory").iter().all(|name| disk.has_one_name(name)));
+        disk.set_stays_full(true);
         wal = open_large(&disk).expect("a sound log");
         let (found, last) = (recovered(&mut wal), wal.last().index);
         assert!(last >= durable && found == entries(last + 1 - found.len().max(1) as u64..=last), "round {round}");
-        fill(&disk);
     }
     assert!(wal.last().index > 5000, "it has filled many segments");
 }
