@@ -358,9 +358,15 @@ impl Log {
         Ok(())
     }
 
-    /// Forgets the prepared file if someone has emptied it to free space. A start would take it for a damaged segment.
-    pub(super) fn forget_truncated_file(&mut self) {
-        self.prepared.take_if(|(_, bytes)| self.disk.len(NEXT).is_ok_and(|len| len < *bytes));
+    /// Forgets the prepared file if someone has emptied, deleted or replaced it. It must not count as space, and a
+    /// start would take an emptied one for a damaged segment.
+    pub(super) fn forget_damaged_prepared_file(&mut self) {
+        let Some((file, bytes)) = &self.prepared else { return };
+        // If the whole log is deleted, the engine must still admit renewals: the newest segment then grows instead.
+        let is_deleted = self.disk.has(NEXT, &**file).is_ok_and(|has| !has) && self.deleted_segment().is_none();
+        if is_deleted || self.disk.len(NEXT).is_ok_and(|len| len < *bytes) {
+            self.prepared = None;
+        }
     }
 
     /// Whether the log has space for one segment only. A compaction frees a segment only after the next one has begun.
@@ -413,7 +419,7 @@ impl Log {
     fn rotate(&mut self, needed: u64, format: Format) -> io::Result<()> {
         self.sync().map_err(without_retry)?;
         let needed = needed + SEGMENT_HEAD as u64;
-        self.forget_truncated_file();
+        self.forget_damaged_prepared_file();
         if self.prepared_bytes() < needed {
             self.prepared = None;
             if format >= Format::Cluster && !has_reserve(&*self.disk, self.segment_bytes) {
@@ -436,7 +442,7 @@ impl Log {
 
     /// Reserves the space that [`Log::continue_after_snapshot`] needs. After an error the log can continue as before.
     pub(super) fn prepare_continuation(&mut self) -> io::Result<()> {
-        self.forget_truncated_file();
+        self.forget_damaged_prepared_file();
         if self.prepared.is_none() {
             self.prepared = Some(create_first(&*self.disk, self.segment_bytes)?);
         }

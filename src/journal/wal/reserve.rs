@@ -126,8 +126,18 @@ impl LockedReserve<'_> {
         self.grow();
     }
 
+    /// Like [`LockedReserve::grow`], but first creates the file again if someone has deleted it.
+    pub(super) fn restore_or_grow(&self) {
+        // At a quota of btrfs, the log has removed the file itself.
+        if self.reserve.grows.load(Relaxed) && !self.is_taken() && self.disk.len(RESERVE).is_err() {
+            self.restore();
+        } else {
+            self.grow();
+        }
+    }
+
     /// Adds space for the data that are newer than the last snapshot, as far as the disk has unused space.
-    pub(super) fn grow(&self) {
+    fn grow(&self) {
         self.grow_first();
         if self.reserve.grows.load(Relaxed) && self.grow_second().is_err_and(|error| lacks_space(&error)) {
             self.shrink_under_quota();

@@ -269,7 +269,7 @@ impl Writer {
     }
 
     fn check(&mut self) -> io::Result<()> {
-        self.log.forget_truncated_file();
+        self.log.forget_damaged_prepared_file();
         if self.member.is_some() {
             self.measure_disk();
             self.last_check_us = self.clock.now_us();
@@ -290,7 +290,8 @@ impl Writer {
     /// Adapts the reserves to the data. Returns false while the thread of a snapshot changes them.
     fn grow_reserves(&mut self) -> bool {
         let disk = self.log.shared_disk();
-        let Some(reserve) = self.shared.reserve.try_lock(&*disk).inspect(LockedReserve::grow) else { return false };
+        let Some(reserve) = self.shared.reserve.try_lock(&*disk) else { return false };
+        reserve.restore_or_grow();
         self.log.prepare_second_segment_early(&reserve);
         true
     }

@@ -30,6 +30,7 @@ fn open_and_fill(disk: &Simulated) -> Wal {
 fn renew(wal: &mut Wal) -> std::io::Result<()> {
     let newest = entry(wal.last().index + 1);
     wal.append(&newest);
+    assert!(wal.shared.wait_unless_full(wal.last()), "the entry waits for space");
     wal.shared.wait_until_durable(wal.last())?;
     wal.shared.wait_until_idle();
     // The second snapshot has the name of the first.
@@ -79,8 +80,26 @@ fn log_with_other_data_reuses_the_files_of_the_old_one() {
     let options = WalOptions { segment_bytes: LARGE, other_data: true, ..options() };
     let mut wal = Wal::on_disk(Arc::new(disk), &options, 0, None).expect("it has a prepared segment");
     take_snapshot(&mut wal);
+    assert_renewals_continue(&mut wal);
+}
+
+fn assert_renewals_continue(wal: &mut Wal) {
     for _ in 0..1000 {
-        assert!(wal.check_space(WriteClass::Release).is_ok() && renew(&mut wal).is_ok());
+        assert!(wal.check_space(WriteClass::Release).is_ok() && renew(wal).is_ok());
+    }
+}
+
+#[test]
+fn deleted_or_emptied_reserves_are_restored_while_the_disk_has_space() {
+    for (name, is_deleted) in [NEXT, RESERVE, SECOND_RESERVE].into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let disk = Simulated::default();
+        let mut wal = open_and_fill(&disk);
+        disk.set_stays_full(false);
+        if is_deleted { disk.remove(name) } else { disk.truncate(name, 0) }.expect("a file");
+        wal.check_files();
+        assert!(disk.file_len(name) > 0, "{name}");
+        disk.set_stays_full(true);
+        assert_renewals_continue(&mut wal);
     }
 }
 
