@@ -4,7 +4,7 @@ use super::disk::{Disk, SPARE_FILES, unless_full};
 use super::files::{End, Files, NEXT, RESERVE, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::{Batch, Format, SEGMENT_HEAD, segment_head};
 use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
-use super::reuse::remove_useless_second_reserve;
+use super::reuse::{REUSED_SEGMENT, keep_reused_segment, remove_useless_second_reserve};
 use super::snapshot::{SoundSnapshot, check_snapshot, read_snapshot};
 use super::{WalError, WalOptions, log_warning};
 use crate::journal::Entry;
@@ -79,7 +79,8 @@ impl Contents {
 
     /// Removes the unfinished files ([`Files::remove_parts`]). Then turns off copy-on-write for the files that the log
     /// must be able to write on a full disk.
-    pub(super) fn prepare_files(&self, disk: &dyn Disk, resumes: bool, is_cluster: bool) -> Result<(), WalError> {
+    pub(super) fn prepare_files(&mut self, disk: &dyn Disk, resumes: bool, is_cluster: bool) -> Result<(), WalError> {
+        keep_reused_segment(disk, &mut self.files);
         self.files.remove_parts(disk)?;
         remove_useless_second_reserve(disk, is_cluster);
         let newest = self.files.segments.last().copied().filter(|_| resumes).map(segment_name);
@@ -181,8 +182,8 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }
     let needed = options.segment_bytes / 2;
-    let has_space =
-        disk.free_bytes().is_none_or(|free| free >= needed) || disk.len(NEXT).is_ok_and(|len| len >= needed);
+    let has_space = disk.free_bytes().is_none_or(|free| free >= needed)
+        || [NEXT, REUSED_SEGMENT].iter().any(|name| disk.len(name).is_ok_and(|len| len >= needed));
     if !options.replaces_deleted && !has_space {
         // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
         return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));

@@ -3,7 +3,7 @@
 
 mod segment;
 
-use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space, refuses_new_files};
+use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
@@ -385,8 +385,10 @@ impl Log {
 
     /// Prepares a second segment before it is needed, so that no other program takes its space. Ignores errors.
     pub(super) fn prepare_second_segment_early(&mut self, reserve: &LockedReserve<'_>) {
-        if reserve.wants_second_segment() && self.prepare_second_segment().is_err_and(|error| lacks_space(&error)) {
-            reserve.shrink_under_quota();
+        if reserve.wants_second_segment()
+            && let Err(error) = self.prepare_second_segment()
+        {
+            reserve.shrink_under_quota(&error);
         }
     }
 

@@ -237,7 +237,7 @@ impl Wal {
         let End { mut last, mut tail, last_batches, .. } = end;
         let resumes = tail.is_some() && !options.other_data;
         if resumes && membership.is_none() {
-            reserve::reuse_unfinished_files(&*disk, &mut contents.files, options.segment_bytes);
+            reserve::reuse_unfinished_snapshot(&*disk, &mut contents.files, options.segment_bytes);
         }
         contents.prepare_files(&*disk, resumes, membership.is_some())?;
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };

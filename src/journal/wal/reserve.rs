@@ -20,6 +20,8 @@ pub(super) struct Reserve {
     data_size: Arc<DataSize>,
     /// Whether the file grows with the data since the newest snapshot.
     grows: AtomicBool,
+    /// Whether the file has shrunk because the disk seemed to have a quota.
+    has_shrunk: AtomicBool,
     /// While a snapshot is being written into the file: the length that the file had before.
     taken_bytes: Mutex<Option<u64>>,
     /// Whether that snapshot frees space which the next reserve needs.
@@ -49,6 +51,7 @@ impl Reserve {
             is_cluster,
             data_size,
             grows: AtomicBool::new(!is_cluster),
+            has_shrunk: AtomicBool::new(false),
             taken_bytes: Mutex::new(None),
             is_freeing: AtomicBool::new(false),
             reused_segment: ReusedSegment::default(),
@@ -139,8 +142,10 @@ impl LockedReserve<'_> {
     /// Adds space for the data that are newer than the last snapshot, as far as the disk has unused space.
     fn grow(&self) {
         self.grow_first();
-        if self.reserve.grows.load(Relaxed) && self.grow_second().is_err_and(|error| lacks_space(&error)) {
-            self.shrink_under_quota();
+        if self.reserve.grows.load(Relaxed)
+            && let Err(error) = self.grow_second()
+        {
+            self.shrink_under_quota(&error);
         }
     }
 
@@ -159,9 +164,12 @@ impl LockedReserve<'_> {
         let (disk, Ok(len)) = (self.disk, self.disk.len(RESERVE)) else { return };
         let unused_bytes = disk.free_bytes().map_or(u64::MAX, |free| free.saturating_sub(self.free_bytes_min));
         let bytes = self.grown_bytes.min(len.saturating_add(unused_bytes));
-        if bytes > len.max(self.wanted_bytes) && self.allocate(bytes).is_err_and(|error| lacks_space(&error)) {
+        if bytes > len.max(self.wanted_bytes)
+            && let Err(error) = self.allocate(bytes)
+            && lacks_space(&error)
+        {
             let _ = disk.truncate(RESERVE, len);
-            self.shrink_under_quota();
+            self.shrink_under_quota(&error);
         }
     }
 
@@ -194,14 +202,20 @@ impl LockedReserve<'_> {
         self.taken_bytes.is_some()
     }
 
-    /// Must be called when the log got no space. If the disk reports space, there is a quota of unknown size.
+    /// If `error` says that the log got no space, but the disk reports some, there is a quota of unknown size.
     /// The file then shrinks to `wanted_bytes` and stops growing, and the log removes the second reserve. Returns
     /// whether that freed space. On btrfs the file can be missing until the writer calls [`LockedReserve::restore`].
-    pub(super) fn shrink_under_quota(&self) -> bool {
-        if self.disk.free_bytes().is_some_and(|free| free < 4 * self.reserve.segment_bytes) {
+    pub(super) fn shrink_under_quota(&self, error: &io::Error) -> bool {
+        if !lacks_space(error) || self.disk.free_bytes().is_some_and(|free| free < 4 * self.reserve.segment_bytes) {
             return false;
         }
-        self.reserve.grows.store(false, Relaxed);
+        // Another program may have filled the disk only for a moment.
+        let may_be_temporary = error.kind() == io::ErrorKind::StorageFull
+            && self.disk.overwrites_in_place()
+            && !self.reserve.has_shrunk.swap(true, Relaxed);
+        if !may_be_temporary && self.reserve.grows.swap(false, Relaxed) {
+            log_warning(&format!("The disk seems to have a quota: {error}. The reserve stays small until a restart"));
+        }
         let disk = self.disk;
         let replace = |error| remove_at_quota(disk, error).map(|()| drop(disk.create(RESERVE, self.wanted_bytes)));
         let had_second = disk.remove(SECOND_RESERVE).is_ok();
@@ -288,19 +302,9 @@ pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<(
     Ok(())
 }
 
-/// Must be called at the start of a single server. Keeps the space of the files that a crash during a compaction has
-/// left. Ignores errors.
-pub(super) fn reuse_unfinished_files(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
-    let is_longer = disk.len(REUSED_SEGMENT).ok() > disk.len(NEXT).ok();
-    if is_longer && disk.has_one_name(REUSED_SEGMENT) && disk.rename(REUSED_SEGMENT, NEXT).is_ok() {
-        files.parts.retain(|part| part != REUSED_SEGMENT);
-    }
-    reuse_unfinished_snapshot(disk, files, segment_bytes);
-}
-
-/// The file of an interrupted snapshot becomes the reserve again: a new reserve would have no space for the data that
-/// are newer than the last snapshot.
-fn reuse_unfinished_snapshot(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
+/// Must be called at the start of a single server. If a crash has interrupted a snapshot, its file becomes the reserve
+/// again: a new reserve would have no space for the data that are newer than the last snapshot. Ignores errors.
+pub(super) fn reuse_unfinished_snapshot(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
     // After a power loss during its renaming, the file can be a finished snapshot under a second name.
     let is_reusable = |part: &String| is_unfinished_snapshot(part) && disk.has_one_name(part);
     let Some(at) = files.parts.iter().position(is_reusable) else { return };

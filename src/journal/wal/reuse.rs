@@ -11,7 +11,7 @@
 //! If the data do not fit into these files, the log frees them, as it does on a volume that never had space for them.
 
 use super::disk::{Disk, DiskFile, file_size_limit, lacks_space};
-use super::files::{NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
+use super::files::{Files, NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
 use parking_lot::Mutex;
 use std::io;
 
@@ -148,6 +148,15 @@ pub(super) fn remove_useless_second_reserve(disk: &dyn Disk, is_cluster: bool) {
     // In a copy of the log, the file can be a hole.
     if !is_usable || file.allocate(0).is_err_and(|error| lacks_space(&error)) {
         let _ = disk.remove(SECOND_RESERVE);
+    }
+}
+
+/// Must be called at the start. Renames [`REUSED_SEGMENT`] to [`NEXT`], which the log erases before it uses it. Ignores
+/// errors.
+pub(super) fn keep_reused_segment(disk: &dyn Disk, files: &mut Files) {
+    let is_longer = disk.len(REUSED_SEGMENT).ok() > disk.len(NEXT).ok();
+    if is_longer && disk.has_one_name(REUSED_SEGMENT) && disk.rename(REUSED_SEGMENT, NEXT).is_ok() {
+        files.parts.retain(|part| part != REUSED_SEGMENT);
     }
 }
 

@@ -376,10 +376,8 @@ impl Writer {
         match written {
             Err(error) if can_wait(&error) && !self.shared.queue().is_closing => {
                 // At its quota, btrfs refuses even writes into reserved space.
-                if lacks_space(&error)
-                    && let Some(reserve) = self.try_lock_reserve()
-                {
-                    reserve.shrink_under_quota();
+                if let Some(reserve) = self.try_lock_reserve() {
+                    reserve.shrink_under_quota(&error);
                 }
                 self.last_full_us = self.clock.now_us();
                 self.shared.refuse_writes(error_text(&error), 0);
@@ -522,7 +520,7 @@ impl Writer {
             Err(nix::errno::Errno::ENOSPC.into())
         } else {
             self.log.prepare().or_else(|error| {
-                let has_freed = lacks_space(&error) && reserve.as_ref().is_some_and(LockedReserve::shrink_under_quota);
+                let has_freed = reserve.as_ref().is_some_and(|reserve| reserve.shrink_under_quota(&error));
                 if has_freed { self.log.prepare() } else { Err(error) }
             })
         };

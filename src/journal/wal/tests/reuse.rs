@@ -5,7 +5,7 @@ use super::{entries, entry, options, recovered, take_snapshot, try_snapshot, wri
 use crate::journal::wal::disk::{Directory, Disk};
 use crate::journal::wal::files::{Files, NEXT, RESERVE, read_log, segment_name, snapshot_name};
 use crate::journal::wal::frame::{Format, segment_head};
-use crate::journal::wal::reuse::SECOND_RESERVE;
+use crate::journal::wal::reuse::{REUSED_SEGMENT, SECOND_RESERVE};
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::{Wal, WalOptions};
 use crate::journal::{Journal, WriteClass};
@@ -77,6 +77,8 @@ fn both_reserves_are_never_the_same_file_after_a_power_failure() {
 fn log_with_other_data_reuses_the_files_of_the_old_one() {
     let disk = Simulated::default();
     drop(open_and_fill(&disk));
+    // As if the old log had ended before it took this file.
+    disk.rename(NEXT, REUSED_SEGMENT).expect("a file");
     let options = WalOptions { segment_bytes: LARGE, other_data: true, ..options() };
     let mut wal = Wal::on_disk(Arc::new(disk), &options, 0, None).expect("it has a prepared segment");
     take_snapshot(&mut wal);
@@ -101,6 +103,19 @@ fn deleted_or_emptied_reserves_are_restored_while_the_disk_has_space() {
         disk.set_stays_full(true);
         assert_renewals_continue(&mut wal);
     }
+}
+
+#[test]
+fn disk_that_was_full_for_a_moment_does_not_count_as_a_quota() {
+    let disk = Simulated::default();
+    let wal = open_and_fill(&disk);
+    disk.set_stays_full(false);
+    disk.remove(SECOND_RESERVE).expect("a file");
+    for operations in [Some(0), None] {
+        disk.full_after(operations);
+        wal.shared.reserve.lock(&disk).restore_or_grow();
+    }
+    assert!(disk.len(SECOND_RESERVE).is_ok());
 }
 
 #[test]
