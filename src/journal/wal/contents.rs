@@ -4,7 +4,7 @@ use super::disk::{Disk, SPARE_FILES, unless_full};
 use super::files::{End, Files, NEXT, RESERVE, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::{Batch, Format, SEGMENT_HEAD, segment_head};
 use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
-use super::reuse::{REUSED_SEGMENT, keep_reused_segment, remove_useless_reserves};
+use super::reuse::{REUSED_SEGMENT, keep_reused_segment, remove_useless_second_reserve};
 use super::snapshot::{SoundSnapshot, check_snapshot, read_snapshot};
 use super::{WalError, WalOptions, log_warning};
 use crate::journal::Entry;
@@ -82,7 +82,7 @@ impl Contents {
     pub(super) fn prepare_files(&mut self, disk: &dyn Disk, resumes: bool, is_cluster: bool) -> Result<(), WalError> {
         keep_reused_segment(disk, &mut self.files);
         self.files.remove_parts(disk)?;
-        remove_useless_reserves(disk, is_cluster);
+        remove_useless_second_reserve(disk, is_cluster);
         let newest = self.files.segments.last().copied().filter(|_| resumes).map(segment_name);
         let mut names = newest.as_deref().into_iter().chain([MANIFEST, NEXT, RESERVE]);
         names.try_for_each(|name| disk.disable_copy_on_write(name).map_err(WalError::io(name)))

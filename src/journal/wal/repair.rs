@@ -2,7 +2,7 @@
 
 use super::contents::Contents;
 use super::disk::Disk;
-use super::files::{Files, NEXT, PART, RESERVE, is_snapshot, segment_name, snapshot_name};
+use super::files::{Files, is_snapshot, segment_name, snapshot_name};
 use super::manifest::{MANIFEST, Manifest, Parts};
 use super::{WalError, log_warning};
 use std::io;
@@ -19,19 +19,9 @@ pub(super) fn remove_unfinished_start(disk: &Arc<dyn Disk>) -> Result<(), WalErr
     let Some(mut parts) = parts else { return Ok(()) };
     let mut files = Files::list(&**disk).map_err(io)?;
     parts.leave_out_newer(&mut files);
-    files.parts.iter().try_for_each(|name| keep_space_or_remove(&**disk, name)).map_err(io)?;
-    disk.sync_directory().map_err(io)?;
+    files.parts.iter().try_for_each(|name| disk.remove(name)).and_then(|()| disk.sync_directory()).map_err(io)?;
     parts.ends = None;
     Manifest::open(Arc::clone(disk), parts)?.update(|old| *old = parts).map_err(io)
-}
-
-/// Makes a file of an unfinished start the reserve or the next segment, if that is missing: a full disk may not give
-/// its space back. Otherwise removes the file.
-fn keep_space_or_remove(disk: &dyn Disk, name: &str) -> io::Result<()> {
-    let new_name = if is_snapshot(name.trim_end_matches(PART)) { RESERVE } else { NEXT };
-    let is_kept =
-        name == NEXT || disk.len(new_name).is_err() && disk.has_one_name(name) && disk.rename(name, new_name).is_ok();
-    if is_kept { Ok(()) } else { disk.remove(name) }
 }
 
 /// Cuts the log off before the first damage, again and again until it is sound. What follows the damage is kept

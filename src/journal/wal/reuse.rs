@@ -139,14 +139,9 @@ impl SnapshotFiles<'_> {
     }
 }
 
-/// Must be called at the start. Removes the reserves that this server cannot use. Ignores errors.
-pub(super) fn remove_useless_reserves(disk: &dyn Disk, is_cluster: bool) {
-    for name in [RESERVE, SECOND_RESERVE] {
-        // For example after a start by root.
-        if disk.open(name).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
-            let _ = disk.remove(name);
-        }
-    }
+/// Must be called at the start. Removes the second reserve of a node of a cluster, and one that holds no space of its
+/// own. Ignores errors.
+pub(super) fn remove_useless_second_reserve(disk: &dyn Disk, is_cluster: bool) {
     let Ok(mut file) = disk.open(SECOND_RESERVE) else { return };
     // If its other name is that of the reserve, a snapshot would overwrite the previous one.
     let is_usable = !is_cluster && disk.overwrites_in_place() && disk.has_one_name(SECOND_RESERVE);
