@@ -189,13 +189,8 @@ impl Engine {
     /// The flags of the request, and if it is EXEC those of all queued requests. A script has the flags that it
     /// declares.
     fn declared_flags(&mut self, client: &Client, row: &'static Row, argv: Argv<'_>) -> Flags {
-        let mut flags = self.request_flags(row, argv);
-        for request in queued_requests(client, row) {
-            let argv = request.argv();
-            if let Ok(row) = self.lookup(&argv) {
-                flags |= self.request_flags(row, &argv);
-            }
-        }
+        let mut flags = Flags::empty();
+        self.for_each_request(client, row, argv, |engine, _, row, argv| flags |= engine.request_flags(row, argv));
         flags
     }
 
