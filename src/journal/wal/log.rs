@@ -3,7 +3,7 @@
 
 mod segment;
 
-use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, refuses_new_files};
+use super::disk::{Disk, DiskFile, Reserved, file_size_limit, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
@@ -55,9 +55,6 @@ struct BackgroundSync {
     at: u64,
     last: u64,
 }
-
-/// A file for a segment, and the bytes reserved for it.
-type Reserved = (Box<dyn DiskFile>, u64);
 
 impl Log {
     /// Begins a segment with record `next`; all records before it are durable. On a nearly full disk the segment is
@@ -517,13 +514,13 @@ impl Log {
 /// second time. After a power loss during its renaming, a file with data can be a segment under a second name.
 fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
     let bytes = disk.read_at(NEXT, 0, segment_bytes as usize + 1)?;
-    let (mut len, has_data) = (bytes.len() as u64, !trim_zeros(&bytes).is_empty());
+    let (len, has_data) = (bytes.len() as u64, !trim_zeros(&bytes).is_empty());
     let needs_erasing = has_data || len > segment_bytes;
     if len < segment_bytes / 16 || needs_erasing && !(disk.has_one_name(NEXT) && disk.overwrites_in_place()) {
         return Err(io::ErrorKind::InvalidData.into());
     }
     if needs_erasing {
-        (_, len) = erase_file(disk, NEXT, segment_bytes)?;
+        return erase_file(disk, NEXT, segment_bytes);
     }
     let mut file = disk.open(NEXT)?;
     file.allocate(0)?;

@@ -10,7 +10,7 @@
 //!
 //! If the data do not fit into these files, the log frees them, as it does on a volume that never had space for them.
 
-use super::disk::{Disk, DiskFile, file_size_limit, lacks_space};
+use super::disk::{Disk, Reserved, SYNC_INTERVAL_BYTES, file_size_limit, lacks_space};
 use super::files::{Files, NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
 use parking_lot::Mutex;
 use std::io;
@@ -163,7 +163,7 @@ pub(super) fn keep_reused_segment(disk: &dyn Disk, files: &mut Files) {
 /// Passes the file [`REUSED_SEGMENT`] and its length from the thread of a snapshot to the log's thread, once the file
 /// has only zeros. So the log's thread does not have to write them.
 #[derive(Default)]
-pub(super) struct ReusedSegment(Mutex<Option<(Box<dyn DiskFile>, u64)>>);
+pub(super) struct ReusedSegment(Mutex<Option<Reserved>>);
 
 impl ReusedSegment {
     /// Renames and erases the old segment `name`. Removes it if that fails, or if an erased segment is still waiting.
@@ -177,7 +177,7 @@ impl ReusedSegment {
     }
 
     /// Renames the file to [`NEXT`], and returns it. Removes it instead if it is not longer than `prepared_bytes`.
-    pub(super) fn take(&self, disk: &dyn Disk, prepared_bytes: u64) -> Option<(Box<dyn DiskFile>, u64)> {
+    pub(super) fn take(&self, disk: &dyn Disk, prepared_bytes: u64) -> Option<Reserved> {
         // Locked until the file has lost its name, so that no other segment gets this name earlier.
         let mut erased = self.0.lock();
         let (file, len) = erased.as_ref()?;
@@ -192,17 +192,15 @@ impl ReusedSegment {
 }
 
 /// Shortens a file to `bytes_max`, and replaces its contents by durable zeros. Returns the file and its length.
-pub(super) fn erase_file(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<(Box<dyn DiskFile>, u64)> {
-    /// A sync of the log can wait for so many bytes.
-    const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
+pub(super) fn erase_file(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<Reserved> {
     // Otherwise the zeros could have the file's previous name after a power loss.
     disk.sync_directory()?;
     if disk.len(name)? > bytes_max {
         disk.truncate(name, bytes_max)?;
     }
     let (mut file, len) = (disk.open(name)?, disk.len(name)?);
-    for start in (0..len).step_by(UNSYNCED_BYTES_MAX as usize) {
-        file.write_zeros(start, len.min(start + UNSYNCED_BYTES_MAX))?;
+    for start in (0..len).step_by(SYNC_INTERVAL_BYTES as usize) {
+        file.write_zeros(start, len.min(start + SYNC_INTERVAL_BYTES))?;
         file.sync()?;
     }
     Ok((file, len))

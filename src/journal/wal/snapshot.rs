@@ -11,7 +11,7 @@
 //! ```
 
 use super::data_size::Totals;
-use super::disk::{Disk, DiskFile, is_full};
+use super::disk::{Disk, DiskFile, SYNC_INTERVAL_BYTES, is_full};
 use super::files::{Discard, Files, PADDING_MARK, PART, keep_snapshots, snapshot_name};
 use super::frame::{push_record, split_record};
 use super::manifest::{Manifest, Parts};
@@ -32,8 +32,6 @@ const CLUSTER_HEAD: usize = 40;
 const END: u32 = u32::MAX;
 /// Size of the buffer.
 const CHUNK: usize = 1 << 20;
-/// Number of bytes after which the file is synced. So a sync of the log never waits for all of a large snapshot.
-const UNSYNCED: u64 = 8 << 20;
 
 /// The head of a snapshot of records up to `index`. In a cluster, `last` is the last Raft entry that it covers.
 pub(super) fn head(index: u64, last: Option<EntryId>) -> Vec<u8> {
@@ -158,7 +156,7 @@ impl SnapshotWriter {
         }
         self.written += self.bytes.len() as u64;
         self.bytes.clear();
-        if self.written - self.synced > UNSYNCED {
+        if self.written - self.synced > SYNC_INTERVAL_BYTES {
             file.sync()?;
             self.disk.update_free_bytes(self.written - self.synced);
             self.synced = self.written;
