@@ -1,6 +1,7 @@
 //! A server with a full disk: it releases locks, restarts, and recovers when there is space.
 
 use crate::harness::{Connection, Scratch, Server, free_port, send_signal};
+use crate::saving::wait_for;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 use std::io::Write;
@@ -476,10 +477,18 @@ fn renewals_of_another_user_continue_after_root_has_filled_an_ext4() {
         let (port, mut command) = (free_port(), Command::new("setpriv"));
         // The capability lets this user reach the binary and the directory. It gives no right to reserved blocks.
         command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]);
-        command.args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override", env!("CARGO_BIN_EXE_holdfast")]);
+        command.args([
+            "--inh-caps=+dac_read_search",
+            "--ambient-caps=+dac_read_search",
+            env!("CARGO_BIN_EXE_holdfast"),
+        ]);
         command.args(["--port", &port.to_string(), "--dir", disk.0.text(), "--appendonly", "yes"]);
         Server::spawn(port, command.stdout(Stdio::null()).stderr(Stdio::null()))
     };
+    disk.run("chmod 777 .");
+    assert_eq!(start().connect().ask("PING"), "+PONG");
+    // As after a start by root.
+    disk.run("chown 0:0 appendonlydir/holdfast.reserve* && chmod 644 appendonlydir/holdfast.reserve*");
     assert_eq!(start().connect().ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");
     disk.run("! fallocate -l 700M filler");
     disk.fill();
@@ -528,6 +537,25 @@ fn reserve_has_no_hole_on_a_file_system_without_fallocate() {
     assert_eq!(server.connect().ask("PING"), "+PONG");
     let reserve = disk.0.path().join("appendonlydir/holdfast.reserve").metadata().expect("a file");
     assert!(reserve.blocks() * 512 >= reserve.len(), "{reserve:?}");
+}
+
+/// Replies wait while the server creates the file, and ext3 writes each of its blocks.
+#[test]
+fn deleted_large_reserve_gets_its_full_length_only_with_fallocate() {
+    for (mkfs, is_full_length) in [("mkfs.ext3 -q", false), ("mkfs.ext4 -q", true)] {
+        let Some(disk) = SmallDisk::in_file(mkfs, 610) else { return };
+        let server = Server::start(&["--dir", disk.0.text()]);
+        let mut client = server.connect();
+        assert_eq!(client.ask("SETRANGE large 70000000 x"), ":70000001");
+        assert_eq!(client.ask("CONFIG SET appendonly yes"), "+OK");
+        let reserve = disk.0.path().join("appendonlydir/holdfast.reserve");
+        let len = || reserve.metadata().map_or(0, |found| found.len());
+        wait_for("the reserve exists", || len() > 70_000_000);
+        std::fs::remove_file(&reserve).expect("a file");
+        wait_for("the reserve exists again", || len() > 0);
+        assert_eq!(client.ask("SET lock token"), "+OK");
+        assert_eq!(len() > 70_000_000, is_full_length, "{mkfs}");
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn signal(server: &Server, signal: Signal) {
 }
 
 /// Waits until `done`.
-fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
+pub(crate) fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + SOON;
     while !done() {
         assert!(Instant::now() < deadline, "{what}");

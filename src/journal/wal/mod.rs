@@ -215,15 +215,7 @@ impl Wal {
         membership: Option<Membership>,
     ) -> Result<(Self, Writer), WalError> {
         let io = WalError::io;
-        check_usable(&*disk, options, membership.is_some())?;
-        repair::remove_unfinished_start(&disk)?;
-        drop_cached_tail(&*disk).map_err(io("the newest segment"))?;
-        if options.repair || options.replaces_deleted {
-            repair::repair(&disk, options.replaces_deleted)?;
-        }
-        if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = &membership {
-            founding::found_cluster(&disk, options, *node, *former)?;
-        }
+        prepare_directory(&disk, options, membership.as_ref())?;
         let (mut contents, clock) = (Contents::find(&*disk, None)?, Arc::new(clock));
         let mut found = FoundEntries::after(contents.snapshot.clone());
         let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
@@ -267,6 +259,7 @@ impl Wal {
         let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
         shared.set_has_spare_files(!contents.files.snapshots.is_empty());
         let cluster = member.as_ref().map(Member::cluster);
+        reserve::remove_unwritable_reserves(&*disk);
         restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk));
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
         writer.prepare().map_err(io("the newest segment"))?;
@@ -567,6 +560,20 @@ impl Drop for Wal {
         // The thread has logged an error.
         let _ = self.close();
     }
+}
+
+/// Checks, repairs and converts the files of a log, as far as this must happen before the log is read.
+fn prepare_directory(disk: &Arc<dyn Disk>, options: &WalOptions, member: Option<&Membership>) -> Result<(), WalError> {
+    check_usable(&**disk, options, member.is_some())?;
+    repair::remove_unfinished_start(disk, options.segment_bytes)?;
+    drop_cached_tail(&**disk).map_err(WalError::io("the newest segment"))?;
+    if options.repair || options.replaces_deleted {
+        repair::repair(disk, options.replaces_deleted)?;
+    }
+    if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = member {
+        founding::found_cluster(disk, options, *node, *former)?;
+    }
+    Ok(())
 }
 
 /// Writes a line to the server's log.

@@ -129,14 +129,23 @@ impl LockedReserve<'_> {
         self.grow();
     }
 
-    /// Like [`LockedReserve::grow`], but first creates the file again if someone has deleted it.
+    /// Like [`LockedReserve::grow`], but first restores the file if someone has deleted or emptied it.
     pub(super) fn restore_or_grow(&self) {
+        let (disk, segment_bytes) = (self.disk, self.reserve.segment_bytes);
         // At a quota of btrfs, the log has removed the file itself.
-        if self.reserve.grows.load(Relaxed) && !self.is_taken() && self.disk.len(RESERVE).is_err() {
-            self.restore();
-        } else {
-            self.grow();
+        if !self.reserve.grows.load(Relaxed) || self.is_taken() || disk.len(RESERVE).is_ok_and(|len| len > 0) {
+            return self.grow();
         }
+        // Without `fallocate`, only a new file can get another length.
+        if disk.len(RESERVE).is_ok() {
+            let _ = disk.remove(RESERVE);
+        }
+        self.snapshot_files().use_second_reserve();
+        // Such a file system writes each block of a new file, and replies wait for this thread. So it gets a short one.
+        if self.wanted_bytes > 2 * segment_bytes && disk.len(RESERVE).is_err_and(|error| is_gone(&error)) {
+            let _ = disk.create(RESERVE, segment_bytes / 4);
+        }
+        self.restore();
     }
 
     /// Adds space for the data that are newer than the last snapshot, as far as the disk has unused space.
@@ -300,6 +309,17 @@ pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<(
     }
     log_warning(&format!("The quota is used up. {RESERVE} is removed, and created again if there is space for it"));
     Ok(())
+}
+
+/// Removes the reserves that this user may not write, for example after a start by root. They must not count as space.
+/// Must be called after the log has opened, so that a start by the wrong user removes nothing. Ignores errors.
+pub(super) fn remove_unwritable_reserves(disk: &dyn Disk) {
+    for name in [RESERVE, SECOND_RESERVE] {
+        if disk.open(name).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+            log_warning(&format!("This user may not write {name}. The server tries to replace it"));
+            let _ = disk.remove(name);
+        }
+    }
 }
 
 /// Must be called at the start of a single server. If a crash has interrupted a snapshot, its file becomes the reserve

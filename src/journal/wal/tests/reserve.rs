@@ -4,8 +4,7 @@ use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_unti
 use super::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::wal::Wal;
 use crate::journal::wal::disk::Disk;
-use crate::journal::wal::files::RESERVE;
-use crate::journal::wal::files::{Files, NEXT, snapshot_name};
+use crate::journal::wal::files::{Files, NEXT, RESERVE, snapshot_name};
 use crate::journal::wal::manifest::Parts;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::{Journal, WriteClass};
@@ -49,6 +48,18 @@ fn failed_snapshot_keeps_its_reserve_and_no_more() {
     assert_eq!(disk.used(), used);
     take_small_snapshot(&mut wal);
     assert_eq!(recovered(&mut wal), entries(1..=1));
+}
+
+#[test]
+fn emptied_reserve_is_restored_on_a_small_disk() {
+    let disk = Simulated::default();
+    disk.set_capacity(Some(4 * LARGE as usize));
+    let mut wal = open_large(&disk).expect("an empty directory");
+    write_snapshot(&mut wal, LARGE / 2).expect("there is space");
+    wal.check_files();
+    disk.truncate(RESERVE, 0).expect("a file");
+    wal.check_files();
+    assert!(disk.file_len(RESERVE) as u64 > LARGE / 2);
 }
 
 #[test]

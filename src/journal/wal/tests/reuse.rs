@@ -7,7 +7,7 @@ use crate::journal::wal::files::{Files, NEXT, RESERVE, read_log, segment_name, s
 use crate::journal::wal::frame::{Format, segment_head};
 use crate::journal::wal::reuse::{REUSED_SEGMENT, SECOND_RESERVE};
 use crate::journal::wal::simulated::Simulated;
-use crate::journal::wal::{Wal, WalOptions};
+use crate::journal::wal::{Wal, WalError, WalOptions};
 use crate::journal::{Journal, WriteClass};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -79,10 +79,42 @@ fn log_with_other_data_reuses_the_files_of_the_old_one() {
     drop(open_and_fill(&disk));
     // As if the old log had ended before it took this file.
     disk.rename(NEXT, REUSED_SEGMENT).expect("a file");
-    let options = WalOptions { segment_bytes: LARGE, other_data: true, ..options() };
-    let mut wal = Wal::on_disk(Arc::new(disk), &options, 0, None).expect("it has a prepared segment");
+    let mut wal = open_with_other_data(&disk).expect("it has a prepared segment");
     take_snapshot(&mut wal);
     assert_renewals_continue(&mut wal);
+}
+
+#[test]
+fn crash_during_the_start_with_other_data_keeps_the_reused_files() {
+    for (operations, has_padding) in (0..40).flat_map(|operations| [(operations, false), (operations, true)]) {
+        let disk = Simulated::default();
+        let mut wal = open_and_fill(&disk);
+        if has_padding {
+            take_snapshot(&mut wal);
+        }
+        drop(wal);
+        disk.fail_after(operations);
+        let _ = open_with_other_data(&disk).map(|mut wal| try_snapshot(&mut wal));
+        let disk = disk.copy();
+        disk.set_stays_full(true);
+        let mut wal = open_large(&disk).expect("a sound log");
+        assert!(recovered(&mut wal).starts_with(&entries(1..=3)), "{operations} operations");
+        assert_renewals_continue(&mut wal);
+    }
+}
+
+#[test]
+fn start_with_other_data_succeeds_after_a_cancelled_one() {
+    let disk = Simulated::default();
+    drop(open_and_fill(&disk));
+    drop(open_with_other_data(&disk).expect("it has a prepared segment"));
+    let mut wal = open_with_other_data(&disk).expect("it has the segment of the cancelled start");
+    take_snapshot(&mut wal);
+    assert_renewals_continue(&mut wal);
+}
+
+fn open_with_other_data(disk: &Simulated) -> Result<Wal, WalError> {
+    Wal::on_disk(Arc::new(disk.clone()), &WalOptions { segment_bytes: LARGE, other_data: true, ..options() }, 0, None)
 }
 
 fn assert_renewals_continue(wal: &mut Wal) {
