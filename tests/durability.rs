@@ -22,7 +22,7 @@ fn number(connection: &mut Connection, request: &str) -> i64 {
     reply.trim_start_matches(':').parse().unwrap_or_else(|_| panic!("{request}: {reply}"))
 }
 
-fn info(connection: &mut Connection, field: &str) -> String {
+pub(crate) fn info(connection: &mut Connection, field: &str) -> String {
     let info = connection.ask("INFO");
     let found = info.split("\\r\\n").find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(str::to_owned));
     found.unwrap_or_else(|| panic!("{field} in {info}"))

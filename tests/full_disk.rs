@@ -1,5 +1,6 @@
 //! A server with a full disk: it releases locks, restarts, and recovers when there is space.
 
+use crate::durability::info;
 use crate::harness::{Connection, Scratch, Server, free_port, send_signal};
 use crate::saving::wait_for;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -539,10 +540,10 @@ fn reserve_has_no_hole_on_a_file_system_without_fallocate() {
     assert!(reserve.blocks() * 512 >= reserve.len(), "{reserve:?}");
 }
 
-/// Replies wait while the server creates the file, and ext3 writes each of its blocks.
+/// ext3 writes each block of a new file. Replies would wait for that if the log's thread created the file.
 #[test]
-fn deleted_large_reserve_gets_its_full_length_only_with_fallocate() {
-    for (mkfs, is_full_length) in [("mkfs.ext3 -q", false), ("mkfs.ext4 -q", true)] {
+fn compaction_restores_a_large_reserve_on_a_file_system_without_fallocate() {
+    for (mkfs, compacts) in [("mkfs.ext3 -q", true), ("mkfs.ext4 -q", false)] {
         let Some(disk) = SmallDisk::in_file(mkfs, 610) else { return };
         let server = Server::start(&["--dir", disk.0.text()]);
         let mut client = server.connect();
@@ -551,10 +552,10 @@ fn deleted_large_reserve_gets_its_full_length_only_with_fallocate() {
         let reserve = disk.0.path().join("appendonlydir/holdfast.reserve");
         let len = || reserve.metadata().map_or(0, |found| found.len());
         wait_for("the reserve exists", || len() > 70_000_000);
+        let before = info(&mut client, "aof_rewrites");
         std::fs::remove_file(&reserve).expect("a file");
-        wait_for("the reserve exists again", || len() > 0);
-        assert_eq!(client.ask("SET lock token"), "+OK");
-        assert_eq!(len() > 70_000_000, is_full_length, "{mkfs}");
+        wait_for("the reserve exists again", || len() > 70_000_000);
+        assert_eq!(info(&mut client, "aof_rewrites") != before, compacts, "{mkfs}");
     }
 }
 

@@ -182,12 +182,12 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }
     let needed = options.segment_bytes / 2;
-    // The segment of an unfinished start counts, too.
+    // The new log can also use the space of a segment that an unfinished start has left.
     let mut files = Files { segments: Files::list(disk).unwrap_or_default().segments, ..Files::default() };
     parts.leave_out_newer(&mut files);
-    let mut unused = files.parts.iter().map(String::as_str).chain([NEXT, REUSED_SEGMENT]);
+    let mut unused_segments = files.parts.iter().map(String::as_str).chain([NEXT, REUSED_SEGMENT]);
     let has_space = disk.free_bytes().is_none_or(|free| free >= needed)
-        || unused.any(|name| disk.len(name).is_ok_and(|len| len >= needed));
+        || unused_segments.any(|name| disk.len(name).is_ok_and(|len| len >= needed));
     if !options.replaces_deleted && !has_space {
         // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
         return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));

@@ -48,8 +48,8 @@ pub(super) struct DataSize {
     update_base_bytes: AtomicU64,
     /// The size at which two snapshots and the present segments fill the volume. Not even updates may exceed it.
     capacity_bytes: AtomicU64,
-    /// Whether a large entry was refused only because of the records since the newest snapshot.
-    has_refused_entry: AtomicBool,
+    /// Whether a refused entry or a short reserve needs a new snapshot.
+    is_snapshot_requested: AtomicBool,
 }
 
 impl DataSize {
@@ -72,7 +72,7 @@ impl DataSize {
             limit_bytes: AtomicU64::new(u64::MAX),
             update_base_bytes: AtomicU64::new(u64::MAX),
             capacity_bytes: AtomicU64::new(u64::MAX),
-            has_refused_entry: AtomicBool::new(false),
+            is_snapshot_requested: AtomicBool::new(false),
         }
     }
 
@@ -137,7 +137,7 @@ impl DataSize {
         self.unlogged_bytes_at_snapshot.store(totals.unlogged_bytes, Relaxed);
         self.least_memory_bytes.store(totals.memory_bytes, Relaxed);
         self.snapshot_bytes.store(bytes, Relaxed);
-        self.has_refused_entry.store(false, Relaxed);
+        self.is_snapshot_requested.store(false, Relaxed);
     }
 
     pub(super) fn snapshot_files<'a>(&self, disk: &'a dyn Disk) -> SnapshotFiles<'a> {
@@ -268,7 +268,7 @@ impl DataSize {
         let bytes = if bytes > self.segment_bytes / 2 { 2 * bytes } else { bytes };
         let fits = bytes <= self.growth_bytes_max();
         if !fits && self.snapshot_bytes() + bytes <= self.update_limit_bytes().min(self.capacity_bytes.load(Relaxed)) {
-            self.has_refused_entry.store(true, Relaxed);
+            self.request_snapshot();
         }
         fits
     }
@@ -278,14 +278,18 @@ impl DataSize {
         self.snapshot_bytes() + self.segment_bytes / 64 > self.limit_bytes()
     }
 
-    /// Whether the records have used half of the space below the limit, or a refused entry needs their space. Clients
+    pub(super) fn request_snapshot(&self) {
+        self.is_snapshot_requested.store(true, Relaxed);
+    }
+
+    /// Whether the records have used half of the space below the limit, or the log has requested a snapshot. Clients
     /// can use the other half while a compaction runs.
     pub(super) fn wants_snapshot(&self) -> bool {
         let space_bytes = self.limit_bytes().saturating_sub(self.snapshot_bytes());
         // At the limit, a compaction only makes space for updates.
         let due_bytes =
             if self.has_reached_limit() { self.margin_bytes(self.limit_bytes()) / 4 } else { space_bytes / 2 };
-        self.added_bytes() >= due_bytes.max(self.segment_bytes / 128) || self.has_refused_entry.load(Relaxed)
+        self.added_bytes() >= due_bytes.max(self.segment_bytes / 128) || self.is_snapshot_requested.load(Relaxed)
     }
 }
 

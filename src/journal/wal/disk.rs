@@ -23,11 +23,11 @@ use std::thread::JoinHandle;
 /// Empty files that keep inodes for a snapshot and a second segment, which a new log lacks.
 pub(super) const SPARE_FILES: [&str; 2] = ["holdfast.spare1", "holdfast.spare2"];
 
-/// A large file is synced after each piece of this size. So a sync of the log never waits for all of it.
+/// A thread that writes a large file syncs it after so many bytes. So a sync of the log never waits for all of it.
 pub(super) const SYNC_INTERVAL_BYTES: u64 = 8 << 20;
 
 /// A file for a segment, and the bytes reserved for it.
-pub(super) type Reserved = (Box<dyn DiskFile>, u64);
+pub(super) type PreparedSegment = (Box<dyn DiskFile>, u64);
 
 /// Whether this process may use the blocks that a file system reserves for root.
 static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {

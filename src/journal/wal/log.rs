@@ -3,7 +3,7 @@
 
 mod segment;
 
-use super::disk::{Disk, DiskFile, Reserved, file_size_limit, is_full, is_gone, refuses_new_files};
+use super::disk::{Disk, DiskFile, PreparedSegment, file_size_limit, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
@@ -40,7 +40,7 @@ pub(super) struct Log {
     durable: u64,
     /// Whether something was written since the last sync.
     dirty: bool,
-    prepared: Option<Reserved>,
+    prepared: Option<PreparedSegment>,
     /// The next segment has its name, but an error has interrupted [`Log::rotate`]. `segment` must get no more records.
     is_rotating: bool,
     background_sync: Option<BackgroundSync>,
@@ -512,7 +512,7 @@ impl Log {
 
 /// The file that an earlier process has prepared, or has begun to erase. On a full disk the log may not get its space a
 /// second time. After a power loss during its renaming, a file with data can be a segment under a second name.
-fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
+fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<PreparedSegment> {
     let bytes = disk.read_at(NEXT, 0, segment_bytes as usize + 1)?;
     let (len, has_data) = (bytes.len() as u64, !trim_zeros(&bytes).is_empty());
     let needs_erasing = has_data || len > segment_bytes;
@@ -533,13 +533,13 @@ fn without_retry(error: io::Error) -> io::Error {
 }
 
 /// Makes the file for the first segment of a log, or for the first one after a snapshot of the leader.
-fn create_first(disk: &dyn Disk, segment_bytes: u64) -> io::Result<Reserved> {
+fn create_first(disk: &dyn Disk, segment_bytes: u64) -> io::Result<PreparedSegment> {
     create_largest(disk, NEXT, segment_bytes, LEAST_BYTES.min(segment_bytes))
 }
 
 /// Makes a file with `wanted` reserved bytes; if the disk has less space, with half of that and so on, down to
 /// `needed`.
-fn create_largest(disk: &dyn Disk, name: &str, wanted: u64, needed: u64) -> io::Result<Reserved> {
+fn create_largest(disk: &dyn Disk, name: &str, wanted: u64, needed: u64) -> io::Result<PreparedSegment> {
     // An old file is not used again: it can be a segment under a second name, and the log may be unable to rename it.
     disk.remove(name).or_else(|error| if is_gone(&error) { Ok(()) } else { Err(error) })?;
     let mut reserved = wanted.max(needed);

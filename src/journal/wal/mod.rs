@@ -228,7 +228,7 @@ impl Wal {
         let logged_time = contents.logged_time(&end);
         let End { mut last, mut tail, last_batches, .. } = end;
         let resumes = tail.is_some() && !options.other_data;
-        if resumes && membership.is_none() {
+        if tail.is_some() && !options.replaces_deleted && membership.is_none() {
             reserve::reuse_unfinished_snapshot(&*disk, &mut contents.files, options.segment_bytes);
         }
         contents.prepare_files(&*disk, resumes, membership.is_some())?;
@@ -562,15 +562,19 @@ impl Drop for Wal {
     }
 }
 
-/// Checks, repairs and converts the files of a log, as far as this must happen before the log is read.
-fn prepare_directory(disk: &Arc<dyn Disk>, options: &WalOptions, member: Option<&Membership>) -> Result<(), WalError> {
-    check_usable(&**disk, options, member.is_some())?;
-    repair::remove_unfinished_start(disk, options.segment_bytes)?;
+/// The steps of a start before the log is read: checks, repairs, and the founding of a cluster.
+fn prepare_directory(
+    disk: &Arc<dyn Disk>,
+    options: &WalOptions,
+    membership: Option<&Membership>,
+) -> Result<(), WalError> {
+    check_usable(&**disk, options, membership.is_some())?;
+    repair::undo_unfinished_start(disk, options.segment_bytes)?;
     drop_cached_tail(&**disk).map_err(WalError::io("the newest segment"))?;
     if options.repair || options.replaces_deleted {
         repair::repair(disk, options.replaces_deleted)?;
     }
-    if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = member {
+    if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = membership {
         founding::found_cluster(disk, options, *node, *former)?;
     }
     Ok(())

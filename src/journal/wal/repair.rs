@@ -14,34 +14,35 @@ use std::sync::Arc;
 const LOST: &str = ".lost";
 
 /// Removes or reuses the files of a log that was being started with other data when the server ended.
-pub(super) fn remove_unfinished_start(disk: &Arc<dyn Disk>, segment_bytes: u64) -> Result<(), WalError> {
+pub(super) fn undo_unfinished_start(disk: &Arc<dyn Disk>, segment_bytes: u64) -> Result<(), WalError> {
     let io = |error| WalError::Io { file: "the directory of the log".to_owned(), error };
     // A damaged manifest is reported, or repaired, by what follows.
     let parts = Parts::read(&**disk).ok().flatten().filter(|parts| parts.ends.is_some());
     let Some(mut parts) = parts else { return Ok(()) };
     let mut files = Files::list(&**disk).map_err(io)?;
     parts.leave_out_newer(&mut files);
-    keep_unfinished_start(&**disk, &mut files, segment_bytes);
+    keep_reusable_files(&**disk, &mut files, segment_bytes);
     files.parts.iter().try_for_each(|name| disk.remove(name)).and_then(|()| disk.sync_directory()).map_err(io)?;
     parts.ends = None;
     Manifest::open(Arc::clone(disk), parts)?.update(|old| *old = parts).map_err(io)
 }
 
-/// `files.parts` must name the files of an unfinished start with other data. If the log reuses its files, renames the
-/// useful ones as if a crash had interrupted a compaction, and takes them out of `files.parts`. Ignores errors.
-fn keep_unfinished_start(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
+/// If the log reuses its files, keeps the snapshot and the longest segment of an unfinished start, which `files.parts`
+/// names. Renames them as if a crash had interrupted a compaction, and takes them out of `files.parts`. Ignores errors.
+fn keep_reusable_files(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
     let newest_index = files.snapshots.first().copied().unwrap_or(0);
-    // A snapshot with padding does not end like a snapshot.
+    // The length of a snapshot with padding is unknown here. With 0, the whole file counts as padding.
     let newest_bytes = complete_len(disk, &snapshot_name(newest_index)).unwrap_or(0);
     if !(SnapshotFiles { disk, segment_bytes, newest_index, newest_bytes }).are_reused() {
         return;
     }
     let try_keep = |name: &str| {
-        if is_snapshot(name) {
-            return disk.rename(name, &format!("{name}{PART}")).is_ok();
+        if is_snapshot(name.trim_end_matches(PART)) {
+            let fits_old_data = disk.len(name).is_ok_and(|len| len >= newest_bytes);
+            return fits_old_data && (name.ends_with(PART) || disk.rename(name, &format!("{name}{PART}")).is_ok());
         }
-        let is_longest = disk.len(name).ok() > disk.len(NEXT).ok();
-        name.ends_with(PART) || is_longest && disk.rename(name, NEXT).is_ok()
+        let is_longer_than_next = disk.len(name).ok() > disk.len(NEXT).ok();
+        name.ends_with(PART) || is_longer_than_next && disk.rename(name, NEXT).is_ok()
     };
     files.parts.retain(|name| !(disk.has_one_name(name) && try_keep(name)));
 }

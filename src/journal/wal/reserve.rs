@@ -136,16 +136,22 @@ impl LockedReserve<'_> {
         if !self.reserve.grows.load(Relaxed) || self.is_taken() || disk.len(RESERVE).is_ok_and(|len| len > 0) {
             return self.grow();
         }
+        let has_space = |bytes| disk.free_bytes().is_none_or(|free| free > bytes);
+        let (short_bytes, is_large) = (segment_bytes / 4, self.wanted_bytes > 2 * segment_bytes);
         // Without `fallocate`, only a new file can get another length.
-        if disk.len(RESERVE).is_ok() {
+        if disk.len(RESERVE).is_ok() && has_space(short_bytes) {
             let _ = disk.remove(RESERVE);
         }
         self.snapshot_files().use_second_reserve();
-        // Such a file system writes each block of a new file, and replies wait for this thread. So it gets a short one.
-        if self.wanted_bytes > 2 * segment_bytes && disk.len(RESERVE).is_err_and(|error| is_gone(&error)) {
-            let _ = disk.create(RESERVE, segment_bytes / 4);
-        }
+        // Without `fallocate`, creating a file writes each of its blocks, and replies wait for this thread. So a large
+        // reserve begins as a short file. If that file cannot grow, the thread of a snapshot replaces it.
+        let began_short = is_large
+            && disk.len(RESERVE).is_err_and(|error| is_gone(&error))
+            && disk.create(RESERVE, short_bytes).is_ok();
         self.restore();
+        if began_short && disk.len(RESERVE).is_ok_and(|len| len == short_bytes) && has_space(self.snapshot_bytes) {
+            self.reserve.data_size.request_snapshot();
+        }
     }
 
     /// Adds space for the data that are newer than the last snapshot, as far as the disk has unused space.
@@ -311,13 +317,13 @@ pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<(
     Ok(())
 }
 
-/// Removes the reserves that this user may not write, for example after a start by root. They must not count as space.
-/// Must be called after the log has opened, so that a start by the wrong user removes nothing. Ignores errors.
+/// Removes the reserves that this user may not write, for example after a start by root, if the disk has space for new
+/// ones. Must be called after the log has opened, so that a failed start removes nothing.
 pub(super) fn remove_unwritable_reserves(disk: &dyn Disk) {
     for name in [RESERVE, SECOND_RESERVE] {
-        if disk.open(name).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
-            log_warning(&format!("This user may not write {name}. The server tries to replace it"));
-            let _ = disk.remove(name);
+        let is_denied = disk.open(name).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
+        if is_denied && (disk.free_bytes() < disk.len(name).ok() || disk.remove(name).is_err()) {
+            log_warning(&format!("This user may not write {name}. Change its owner: renewals need it on a full disk"));
         }
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! If the data do not fit into these files, the log frees them, as it does on a volume that never had space for them.
 
-use super::disk::{Disk, Reserved, SYNC_INTERVAL_BYTES, file_size_limit, lacks_space};
+use super::disk::{Disk, PreparedSegment, SYNC_INTERVAL_BYTES, file_size_limit, lacks_space};
 use super::files::{Files, NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
 use parking_lot::Mutex;
 use std::io;
@@ -163,7 +163,7 @@ pub(super) fn keep_reused_segment(disk: &dyn Disk, files: &mut Files) {
 /// Passes the file [`REUSED_SEGMENT`] and its length from the thread of a snapshot to the log's thread, once the file
 /// has only zeros. So the log's thread does not have to write them.
 #[derive(Default)]
-pub(super) struct ReusedSegment(Mutex<Option<Reserved>>);
+pub(super) struct ReusedSegment(Mutex<Option<PreparedSegment>>);
 
 impl ReusedSegment {
     /// Renames and erases the old segment `name`. Removes it if that fails, or if an erased segment is still waiting.
@@ -177,7 +177,7 @@ impl ReusedSegment {
     }
 
     /// Renames the file to [`NEXT`], and returns it. Removes it instead if it is not longer than `prepared_bytes`.
-    pub(super) fn take(&self, disk: &dyn Disk, prepared_bytes: u64) -> Option<Reserved> {
+    pub(super) fn take(&self, disk: &dyn Disk, prepared_bytes: u64) -> Option<PreparedSegment> {
         // Locked until the file has lost its name, so that no other segment gets this name earlier.
         let mut erased = self.0.lock();
         let (file, len) = erased.as_ref()?;
@@ -192,7 +192,7 @@ impl ReusedSegment {
 }
 
 /// Shortens a file to `bytes_max`, and replaces its contents by durable zeros. Returns the file and its length.
-pub(super) fn erase_file(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<Reserved> {
+pub(super) fn erase_file(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<PreparedSegment> {
     // Otherwise the zeros could have the file's previous name after a power loss.
     disk.sync_directory()?;
     if disk.len(name)? > bytes_max {

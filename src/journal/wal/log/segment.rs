@@ -1,6 +1,6 @@
 //! The file of the newest segment, and the space that is reserved in it.
 
-use super::{Reserved, without_retry};
+use super::{PreparedSegment, without_retry};
 use crate::journal::wal::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone};
 use crate::journal::wal::files::{BatchStart, NEXT, Tail, segment_name};
 use crate::journal::wal::frame::{Format, SEGMENT_HEAD, segment_head};
@@ -43,7 +43,7 @@ impl Segment {
     /// someone has deleted it: on a full disk, the next attempt has no other space.
     pub(super) fn begin(
         disk: &dyn Disk,
-        prepared: &mut Option<Reserved>,
+        prepared: &mut Option<PreparedSegment>,
         segment_bytes: u64,
         next: u64,
         format: Format,

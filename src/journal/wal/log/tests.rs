@@ -1,4 +1,4 @@
-//! Reserved space of the log on a simulated disk.
+//! PreparedSegment space of the log on a simulated disk.
 
 use super::*;
 use crate::journal::wal::disk::Directory;

@@ -5,6 +5,7 @@ use super::{entries, entry, options, recovered, take_snapshot, try_snapshot, wri
 use crate::journal::wal::disk::{Directory, Disk};
 use crate::journal::wal::files::{Files, NEXT, RESERVE, read_log, segment_name, snapshot_name};
 use crate::journal::wal::frame::{Format, segment_head};
+use crate::journal::wal::manifest::Parts;
 use crate::journal::wal::reuse::{REUSED_SEGMENT, SECOND_RESERVE};
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::{Wal, WalError, WalOptions};
@@ -95,11 +96,20 @@ fn crash_during_the_start_with_other_data_keeps_the_reused_files() {
         drop(wal);
         disk.fail_after(operations);
         let _ = open_with_other_data(&disk).map(|mut wal| try_snapshot(&mut wal));
-        let disk = disk.copy();
-        disk.set_stays_full(true);
-        let mut wal = open_large(&disk).expect("a sound log");
+        let copy_full_disk = || {
+            let disk = disk.copy();
+            disk.set_stays_full(true);
+            disk
+        };
+        let mut wal = open_large(&copy_full_disk()).expect("a sound log");
         assert!(recovered(&mut wal).starts_with(&entries(1..=3)), "{operations} operations");
         assert_renewals_continue(&mut wal);
+        // If the start has not finished, the operator may repeat it instead.
+        if Parts::read(&disk.copy()).expect("a manifest").is_some_and(|parts| parts.ends.is_some()) {
+            let mut wal = open_with_other_data(&copy_full_disk()).expect("the files of the first attempt");
+            take_snapshot(&mut wal);
+            assert_renewals_continue(&mut wal);
+        }
     }
 }
 
@@ -108,7 +118,7 @@ fn start_with_other_data_succeeds_after_a_cancelled_one() {
     let disk = Simulated::default();
     drop(open_and_fill(&disk));
     drop(open_with_other_data(&disk).expect("it has a prepared segment"));
-    let mut wal = open_with_other_data(&disk).expect("it has the segment of the cancelled start");
+    let mut wal = open_with_other_data(&disk).expect("the segment of the cancelled start");
     take_snapshot(&mut wal);
     assert_renewals_continue(&mut wal);
 }
