@@ -1,11 +1,10 @@
 //! `--repair`: a damaged log is made sound again, without what was lost.
 
-use super::contents::Contents;
+use super::contents::{Contents, reused_snapshot_files};
 use super::disk::Disk;
 use super::files::{Files, NEXT, PART, is_snapshot, segment_name, snapshot_name};
 use super::manifest::{MANIFEST, Manifest, Parts};
 use super::reuse::SnapshotFiles;
-use super::snapshot::complete_len;
 use super::{WalError, log_warning};
 use std::io;
 use std::sync::Arc;
@@ -30,12 +29,7 @@ pub(super) fn undo_unfinished_start(disk: &Arc<dyn Disk>, segment_bytes: u64) ->
 /// If the log reuses its files, keeps the snapshot and the longest segment of an unfinished start, which `files.parts`
 /// names. Renames them as if a crash had interrupted a compaction, and takes them out of `files.parts`. Ignores errors.
 fn keep_reusable_files(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
-    let newest_index = files.snapshots.first().copied().unwrap_or(0);
-    // The length of a snapshot with padding is unknown here. With 0, the whole file counts as padding.
-    let newest_bytes = complete_len(disk, &snapshot_name(newest_index)).unwrap_or(0);
-    if !(SnapshotFiles { disk, segment_bytes, newest_index, newest_bytes }).are_reused() {
-        return;
-    }
+    let Some(SnapshotFiles { newest_bytes, .. }) = reused_snapshot_files(disk, files, segment_bytes) else { return };
     let try_keep = |name: &str| {
         if is_snapshot(name.trim_end_matches(PART)) {
             let fits_old_data = disk.len(name).is_ok_and(|len| len >= newest_bytes);

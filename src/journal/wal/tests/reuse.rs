@@ -123,6 +123,21 @@ fn start_with_other_data_succeeds_after_a_cancelled_one() {
     assert_renewals_continue(&mut wal);
 }
 
+#[test]
+fn start_with_other_data_is_refused_after_a_failed_one_has_freed_the_second_reserve() {
+    let disk = Simulated::default();
+    drop(open_and_fill(&disk));
+    let mut wal = open_with_other_data(&disk).expect("a prepared segment");
+    let mut snapshot = wal.begin_snapshot().expect("none is running");
+    assert!(snapshot.push(&entry_of(10 * LARGE)).and_then(|()| snapshot.finish()).is_err());
+    drop(wal);
+    assert!(disk.len(SECOND_RESERVE).is_err());
+    // The log would get back only half of the space of its segment.
+    disk.set_stays_full(false);
+    disk.set_capacity(Some(disk.used() - LARGE as usize / 4));
+    assert!(open_with_other_data(&disk).is_err(), "the log would soon refuse renewals");
+}
+
 fn open_with_other_data(disk: &Simulated) -> Result<Wal, WalError> {
     Wal::on_disk(Arc::new(disk.clone()), &WalOptions { segment_bytes: LARGE, other_data: true, ..options() }, 0, None)
 }
