@@ -1,4 +1,4 @@
-//! PreparedSegment space of the log on a simulated disk.
+//! Reserved space of the log on a simulated disk.
 
 use super::*;
 use crate::journal::wal::disk::Directory;
