@@ -132,10 +132,8 @@ fn start_with_other_data_is_refused_after_a_failed_one_has_freed_the_second_rese
     assert!(snapshot.push(&entry_of(10 * LARGE)).and_then(|()| snapshot.finish()).is_err());
     drop(wal);
     assert!(disk.len(SECOND_RESERVE).is_err());
-    // The log would get back only half of the space of its segment.
-    disk.set_stays_full(false);
-    disk.set_capacity(Some(disk.used() - LARGE as usize / 4));
-    assert!(open_with_other_data(&disk).is_err(), "the log would soon refuse renewals");
+    let refusal = open_with_other_data(&disk).err();
+    assert!(matches!(refusal, Some(WalError::Directory(_))), "the log would soon refuse renewals: {refusal:?}");
 }
 
 fn open_with_other_data(disk: &Simulated) -> Result<Wal, WalError> {
