@@ -1,6 +1,6 @@
 //! Acknowledged writes survive a shutdown and SIGKILL.
 
-use crate::harness::{Connection, Scratch, Server, send_signal};
+use crate::harness::{Connection, Scratch, Server, info, send_signal};
 use nix::sys::signal::Signal;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -20,12 +20,6 @@ fn crash(mut server: Server) {
 fn number(connection: &mut Connection, request: &str) -> i64 {
     let reply = connection.ask(request);
     reply.trim_start_matches(':').parse().unwrap_or_else(|_| panic!("{request}: {reply}"))
-}
-
-pub(crate) fn info(connection: &mut Connection, field: &str) -> String {
-    let info = connection.ask("INFO");
-    let found = info.split("\\r\\n").find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(str::to_owned));
-    found.unwrap_or_else(|| panic!("{field} in {info}"))
 }
 
 #[test]

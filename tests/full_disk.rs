@@ -1,8 +1,6 @@
 //! A server with a full disk: it releases locks, restarts, and recovers when there is space.
 
-use crate::durability::info;
-use crate::harness::{Connection, Scratch, Server, free_port, send_signal};
-use crate::saving::wait_for;
+use crate::harness::{Connection, Scratch, Server, free_port, info, send_signal, wait_for};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 use std::io::Write;
@@ -47,9 +45,9 @@ impl SmallDisk {
         made.status.success().then_some(Self(place))
     }
 
-    /// Changes the `options` of a file system in memory, such as its size.
-    fn remount(&self, options: &str) {
-        mount(None::<&str>, self.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some(options)).expect("it is mounted");
+    /// Changes the `options` of a file system in memory, such as its size. Fails if its files would no longer fit.
+    fn remount(&self, options: &str) -> nix::Result<()> {
+        mount(None::<&str>, self.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some(options))
     }
 
     /// Runs a shell script in the top directory.
@@ -132,11 +130,18 @@ fn full_disk_allows_releases_but_no_new_locks() {
 
 /// Starts a server with more data than its log can compact, in the key `filler`.
 fn start_with_too_much_data(disk: &SmallDisk) -> (Server, Connection) {
-    let (server, mut client) = start_with_lock(disk, 400);
-    assert_eq!(client.ask("EVAL \"for n = 1, 5000 do redis.call('set', n, 1) end\" 0"), "nil");
-    assert_eq!(client.ask("SETRANGE filler 60000000 x"), ":60000001");
-    disk.remount("size=96m");
-    (server, client)
+    for _ in 0..20 {
+        let (server, mut client) = start_with_lock(disk, 400);
+        assert_eq!(client.ask("EVAL \"for n = 1, 5000 do redis.call('set', n, 1) end\" 0"), "nil");
+        assert_eq!(client.ask("SETRANGE filler 60000000 x"), ":60000001");
+        // Fails if the server has already reserved space for the new data.
+        if disk.remount("size=96m").is_ok() {
+            return (server, client);
+        }
+        drop(server);
+        disk.run("rm -r appendonlydir");
+    }
+    panic!("the server always reserves space before the disk shrinks");
 }
 
 fn write_until_compaction_fails(client: &mut Connection) {
@@ -184,7 +189,7 @@ fn copy_of_a_log_with_holes_gets_its_reserve_again() {
 #[test]
 fn disk_without_free_inodes_refuses_large_values_and_allows_renewals() {
     let Some(disk) = SmallDisk::new("inodes") else { return };
-    disk.remount("nr_inodes=32");
+    disk.remount("nr_inodes=32").expect("an empty disk");
     let (server, mut client) = start_with_lock(&disk, 400);
     assert_eq!(client.ask("SET lock token PX 600000"), "+OK");
     drop(server);
@@ -356,7 +361,7 @@ pub(crate) fn renew(client: &mut Connection, megabytes: usize) {
 
 /// A server on a disk of `megabytes`, and a client that holds the lock of [`renew`].
 pub(crate) fn start_with_lock(disk: &SmallDisk, megabytes: usize) -> (Server, Connection) {
-    disk.remount(&format!("size={megabytes}m"));
+    disk.remount(&format!("size={megabytes}m")).expect("an empty disk");
     let server = disk.start();
     let mut client = server.connect();
     assert_eq!(client.ask(&format!("SET {} token PX 600000", "k".repeat(1000))), "+OK");

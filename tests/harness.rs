@@ -255,3 +255,19 @@ pub(crate) fn process_status(pid: u32, name: &str) -> u64 {
     let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.split_whitespace().next());
     value.and_then(|value| value.parse().ok()).expect("a line with this name and a number")
 }
+
+/// The value of a field of INFO.
+pub(crate) fn info(connection: &mut Connection, field: &str) -> String {
+    let info = connection.ask("INFO");
+    let found = info.split("\\r\\n").find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(str::to_owned));
+    found.unwrap_or_else(|| panic!("{field} in {info}"))
+}
+
+/// Waits until `done`. Fails with the text `what` after 20 seconds.
+pub(crate) fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while !done() {
+        assert!(Instant::now() < deadline, "{what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}

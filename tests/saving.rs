@@ -1,22 +1,13 @@
 //! Saving `dump.rdb` by SHUTDOWN, signals and BGSAVE.
 
-use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal};
+use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal, wait_for};
 use nix::sys::signal::Signal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(20);
 
 fn signal(server: &Server, signal: Signal) {
     send_signal(server.pid(), signal);
-}
-
-/// Waits until `done`.
-pub(crate) fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + SOON;
-    while !done() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 /// Files of the directory but for its lock, sorted.
