@@ -23,6 +23,7 @@ mod shared;
 mod signals;
 mod stream;
 mod supervisor;
+mod tcp_io;
 mod timer;
 mod title;
 mod tls;

@@ -2,6 +2,7 @@
 //! all threads can write.
 
 use super::cluster::PeerStream;
+use super::tcp_io;
 use super::tls::{self, ServerConfig, TlsReader, TlsWriter};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -98,21 +99,22 @@ impl Reader {
         if let Self::Tls(reader) = self { reader.buffered_bytes } else { 0 }
     }
 
-    /// Reads available bytes, at most `bytes_max` from the socket; 0 at the end of the stream. Uses tokio's `poll_read`
-    /// because, unlike `try_read`, it makes no second system call after a read that did not fill the buffer.
+    /// Reads available bytes, at most `bytes_max` from the socket; 0 at the end of the stream. Makes no second system
+    /// call after a read that did not fill the buffer.
     pub(super) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
         buf: &mut [u8],
         bytes_max: usize,
     ) -> Poll<io::Result<usize>> {
-        let mut part = ReadBuf::new(&mut buf[..bytes_max]);
-        let done = match self {
-            Self::Tcp(half) => Pin::new(half).poll_read(cx, &mut part),
-            Self::Unix(half) => Pin::new(half).poll_read(cx, &mut part),
-            Self::Tls(half) => return half.poll_read(cx, buf, bytes_max),
-        };
-        done.map_ok(|()| part.filled().len())
+        match self {
+            Self::Tcp(half) => tcp_io::poll_read(half.as_ref(), cx, &mut buf[..bytes_max]),
+            Self::Unix(half) => {
+                let mut part = ReadBuf::new(&mut buf[..bytes_max]);
+                Pin::new(half).poll_read(cx, &mut part).map_ok(|()| part.filled().len())
+            }
+            Self::Tls(half) => half.poll_read(cx, buf, bytes_max),
+        }
     }
 
     /// Ready when more can be written.
@@ -129,7 +131,7 @@ impl Writer {
     /// Writes as much as the socket accepts without waiting.
     pub(super) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Self::Tcp(half) => half.try_write(bytes),
+            Self::Tcp(half) => tcp_io::try_write(half.as_ref(), bytes),
             Self::Unix(half) => half.try_write(bytes),
             Self::Tls(half) => half.try_write(bytes),
         }

@@ -5,15 +5,14 @@
 //! in the session and count as written. The next write, from any thread, starts with them.
 
 use super::ServerConfig;
+use crate::server::tcp_io;
 use parking_lot::Mutex;
 use rustls::ServerConnection;
-use socket2::SockRef;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice, Read, Write};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::Interest;
 use tokio::net::{TcpStream, tcp};
 
 /// The greatest size of a TLS record: 16 KiB of plaintext, plus encryption and header.
@@ -88,7 +87,7 @@ impl TlsReader {
         while !self.ended {
             let mut has_more = false;
             let count = CIPHERTEXT.with_borrow_mut(|bytes| {
-                let count = ready!(self.poll_receive(cx, &mut bytes[..room]))?;
+                let count = ready!(tcp_io::poll_read(self.half.as_ref(), cx, &mut bytes[..room]))?;
                 (self.ended, has_more) = (count == 0, count == room);
                 self.buffered_bytes = MAX_HANDSHAKE_BYTES.min(self.buffered_bytes + count);
                 Poll::Ready(self.decrypt(&bytes[..count], out))
@@ -111,28 +110,6 @@ impl TlsReader {
     /// Ready when more can be written.
     pub(in crate::server) fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.half.as_ref().poll_write_ready(cx)
-    }
-
-    /// Receives available bytes without decrypting them. Like tokio's `poll_read`, it assumes that the socket is empty
-    /// after a read that did not fill the buffer. It does not call `poll_read`, because with a second caller the
-    /// compiler would no longer inline that function for connections without TLS.
-    fn poll_receive(&mut self, cx: &mut Context<'_>, bytes: &mut [u8]) -> Poll<io::Result<usize>> {
-        let socket: &TcpStream = self.half.as_ref();
-        loop {
-            ready!(socket.poll_read_ready(cx))?;
-            let mut received = None;
-            let emptied = socket.try_io(Interest::READABLE, || {
-                let count = (&*SockRef::from(socket)).read(bytes)?;
-                received = Some(count);
-                let more = count == 0 || count == bytes.len();
-                if more { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
-            });
-            match (received, emptied) {
-                (Some(count), _) => return Poll::Ready(Ok(count)),
-                (None, Err(error)) if error.kind() != io::ErrorKind::WouldBlock => return Poll::Ready(Err(error)),
-                _ => {}
-            }
-        }
     }
 
     /// Decrypts `bytes`, together with an incomplete record before them, into `out`. Returns the length of the
