@@ -178,7 +178,7 @@ impl Connection {
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         loop {
             self.link.full.store(false, Ordering::Relaxed);
-            match self.link.flush(&self.shared) {
+            match self.flush() {
                 Flushed::Closed => return Poll::Ready(false),
                 Flushed::Full if self.reader.poll_write_ready(cx).is_ready() => continue,
                 Flushed::Full | Flushed::Done => {}
@@ -195,11 +195,15 @@ impl Connection {
         }
     }
 
+    fn flush(&self) -> Flushed {
+        self.link.flush(&self.shared, self.shared.clock.now())
+    }
+
     /// Closes the connection and removes it from the server.
     pub(super) fn close(&mut self) {
         tracing::debug!("Closed the connection from {}", self.session().info.lock().addr);
         if self.session().has(SessionFlags::CLOSE_AFTER_REPLY) || self.closing {
-            self.link.flush(&self.shared);
+            self.flush();
         }
         // The socket reports an error only once. A flush on another thread may have got it, so wait for that flush.
         drop(self.session().outbox.lock());
@@ -318,9 +322,7 @@ impl Connection {
     /// for space in the socket. The connection of a blocked client closes at once. The client may have ended, and would
     /// lose the element or lock that it gets.
     fn has_delayed_replies(&self) -> bool {
-        !self.session().has(SessionFlags::BLOCKED)
-            && self.link.flush(&self.shared) != Flushed::Closed
-            && self.link.has_output()
+        !self.session().has(SessionFlags::BLOCKED) && self.flush() != Flushed::Closed && self.link.has_output()
     }
 
     fn consume(&mut self, count: usize) {

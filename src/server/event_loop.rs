@@ -373,7 +373,8 @@ impl EventLoop {
         let messages: Vec<Arc<Session>> = queues.messages.drain(..count).collect();
         drop(queues);
         shared.send_scheduled(&messages);
-        replies.drain(..).for_each(|link| shared.send(&link));
+        let now = shared.clock.now();
+        replies.drain(..).for_each(|link| shared.send(&link, now));
         let mut queues = self.queues.lock();
         if queues.replies.is_empty() {
             // Keeps the allocated buffer for the next round.

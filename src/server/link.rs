@@ -3,6 +3,7 @@
 use super::shared::{ClientPermit, Shared};
 use super::stream::{Writer, has_left};
 use crate::session::{Session, SessionFlags};
+use crate::time::Millis;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -45,7 +46,7 @@ impl Link {
 
     /// Sends the output that does not wait for the journal, as far as the socket accepts it. Schedules another flush
     /// for the output that does.
-    pub(super) fn flush(&self, shared: &Shared) -> Flushed {
+    pub(super) fn flush(&self, shared: &Shared, now: Millis) -> Flushed {
         let mut outbox = self.session.outbox.lock();
         if self.session.has(SessionFlags::KILLED) {
             // The journal may have lost entries. A client must not take the next reply for one that is missing.
@@ -72,7 +73,7 @@ impl Link {
                     shared.count_output(count);
                     outbox.advance(count);
                     // A client that receives a long reply is not idle.
-                    self.session.activity.touch(shared.clock.now());
+                    self.session.activity.touch(now);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.full.store(true, Ordering::Relaxed);

@@ -167,7 +167,9 @@ impl Shared {
         if work.appended {
             self.event_loop(own.thread).note_append(self.clock.now_us());
         }
-        self.flush_ready(work.ready);
+        if !work.ready.is_empty() {
+            self.flush_ready(work.ready);
+        }
     }
 
     /// Starts writing appended entries.
@@ -250,19 +252,20 @@ impl Shared {
 
     /// [Sends](Self::send) the output of sessions that were taken out of a list of sessions to flush.
     pub(super) fn send_scheduled(&self, sessions: &[Arc<Session>]) {
+        let mut now = None;
         for session in sessions {
             // Cleared first, so that a message which arrives during the flush schedules another one.
             session.outbox.lock().flush_scheduled = false;
             if let Some(link) = self.link(session.id) {
-                self.send(&link);
+                self.send(&link, *now.get_or_insert_with(|| self.clock.now()));
             }
         }
     }
 
     /// Sends as much output as the socket accepts. Wakes the connection if it must send the rest, close, or continue
     /// after a wait.
-    pub(super) fn send(&self, link: &Link) {
-        let flushed = link.flush(self);
+    pub(super) fn send(&self, link: &Link, now: Millis) {
+        let flushed = link.flush(self, now);
         let needs_connection = SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::WOKEN;
         if flushed != Flushed::Done || link.session.has(needs_connection) {
             link.session.clear_flags(SessionFlags::WOKEN);
@@ -514,7 +517,6 @@ mod tests {
     use crate::config::Config;
     use crate::journal::Memory;
     use crate::session::ClientInfo;
-    use crate::time::Millis;
     use crate::transcript::Stage;
     use std::pin::pin;
     use std::task::{Context, Waker};
