@@ -59,8 +59,8 @@ impl Buckets {
         self.first.wrapping_add(hash as usize & (self.buckets as usize - 1))
     }
 
-    /// Looks for a string in the bucket of `hash`. Returns null if it is not there, and the number of strings that
-    /// were compared.
+    /// Looks for a string that has this `hash`. Returns null if it is not there, and the number of strings that were
+    /// compared.
     ///
     /// # Safety
     /// The table is that of a live VM.
@@ -70,7 +70,7 @@ impl Buckets {
         unsafe {
             let mut entry = *self.bucket(hash);
             while !entry.is_null() {
-                if (*entry).len == text.len() && slice::from_raw_parts(entry.add(1).cast::<u8>(), text.len()) == text {
+                if (*entry).hash == hash && slice::from_raw_parts(entry.add(1).cast::<u8>(), (*entry).len) == text {
                     break;
                 }
                 entry = (*entry).next;
