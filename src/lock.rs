@@ -63,8 +63,8 @@ fn contains(key: &[u8], text: &[u8]) -> bool {
     if key.len() > SHORT_KEY_BYTES {
         return memmem::find(key, text).is_some();
     }
-    let Some((first, rest)) = text.split_first() else { return true };
-    key.iter().enumerate().any(|(at, byte)| byte == first && key[at + 1..].starts_with(rest))
+    let Some(&first) = text.first() else { return true };
+    key.windows(text.len()).any(|part| part[0] == first && part == text)
 }
 
 impl LockNames {

@@ -97,7 +97,7 @@ impl Engine {
         check_connection(client, row, &self.local.rights.users)?;
         let origin = if client.transaction.is_some() { Origin::Multi } else { Origin::TopLevel };
         self.check_rights(client, row, argv, origin).map_err(|denied| rights::client_refusal(denied, row))?;
-        let all = row.spec.flags | self.queued_flags(client, row);
+        let all = row.flags | self.queued_flags(client, row);
         if self.out_of_memory() && self.needs_memory(client, row, argv) {
             return Err(OUT_OF_MEMORY.into());
         }
@@ -501,7 +501,7 @@ impl ServerContext<'_> {
 /// Closes the connection without a reply if the request is a line of HTTP, and logs that, as Redis 7.0.15 does. A web
 /// page can make a browser send an HTTP request to any address. The page chooses the body, and the server would run
 /// each line of it as a command.
-#[inline]
+#[inline(always)]
 pub(crate) fn refuse_http(client: &Client, argv: Argv<'_>) -> Option<Flow> {
     let is_http = argv[0].eq_ignore_ascii_case(b"POST") || argv[0].eq_ignore_ascii_case(b"Host:");
     is_http.then(|| close_http_client(client))

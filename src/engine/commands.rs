@@ -105,7 +105,7 @@ pub(crate) enum Function {
 pub(crate) struct Row {
     pub(crate) spec: &'static Spec,
     /// A copy of the flags of `spec`, because each call checks them many times.
-    flags: command::Flags,
+    pub(super) flags: command::Flags,
     pub(crate) function: Function,
     /// The index of the command in statistics and in the ACL catalog.
     pub(crate) id: usize,

@@ -230,7 +230,7 @@ pub(super) fn is_queued_in_transaction(row: &Row) -> bool {
 }
 
 /// Queues the request if the client has started a transaction. Returns false if the command must run at once instead.
-#[inline]
+#[inline(always)]
 pub(super) fn queue(client: &mut Client, row: &Row, argv: Argv<'_>, out: &mut dyn Sink) -> bool {
     let Some(transaction) = client.transaction.as_mut().filter(|_| is_queued_in_transaction(row)) else { return false };
     transaction.selected_db = selected_db(row, argv).or(transaction.selected_db);
