@@ -46,7 +46,7 @@ impl SmallDisk {
     }
 
     /// Changes the `options` of a file system in memory, such as its size. Fails if its files would no longer fit.
-    fn remount(&self, options: &str) -> nix::Result<()> {
+    pub(crate) fn remount(&self, options: &str) -> nix::Result<()> {
         mount(None::<&str>, self.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some(options))
     }
 
@@ -89,11 +89,7 @@ fn write_until_full(client: &mut Connection, keys: usize) {
 }
 
 pub(crate) fn wait_until_lock_is_granted(client: &mut Connection) {
-    let started = Instant::now();
-    while client.ask("SET new token NX PX 60000") == FULL {
-        assert!(started.elapsed() < Duration::from_secs(20), "it does not recover");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_for("it does not recover", || client.ask("SET new token NX PX 60000") != FULL);
 }
 
 #[test]
@@ -207,10 +203,7 @@ fn disk_without_free_inodes_refuses_large_values_and_allows_renewals() {
     renew(&mut client, 70);
     let reserve = disk.0.path().join("appendonlydir/holdfast.reserve");
     // The file is missing during a compaction.
-    assert!((0..2000).any(|_| {
-        std::thread::sleep(Duration::from_millis(10));
-        reserve.metadata().is_ok_and(|file| file.len() >= 8 << 20)
-    }));
+    wait_for("the reserve stays short", || reserve.metadata().is_ok_and(|file| file.len() >= 8 << 20));
 }
 
 /// XFS keeps a small directory in its inode, so a rename to a longer name can need a new block.
@@ -456,12 +449,8 @@ fn renewals_outlast_the_only_segment_after_another_program_has_filled_the_disk()
     disk.fill();
     let renew = format!("EVAL \"for n = 1, 100 do redis.call('pexpire', KEYS[1], 600000) end\" 1 {}", "k".repeat(1000));
     for nth in 0..800 {
-        let started = Instant::now();
         // At this rate, the short segment can be full before the compaction has ended.
-        while client.ask(&renew) != "nil" {
-            assert!(started.elapsed() < Duration::from_secs(20), "after {} MB", nth / 10);
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_for(&format!("no renewal after {} MB", nth / 10), || client.ask(&renew) == "nil");
     }
 }
 

@@ -3,7 +3,6 @@
 use crate::cluster::{Cluster, SOON};
 use crate::full_disk::SmallDisk;
 use crate::harness::{Connection, Server, process_status, send_signal};
-use nix::mount::{MsFlags, mount};
 use nix::sys::signal::Signal;
 use std::time::{Duration, Instant};
 
@@ -147,7 +146,7 @@ fn long_setting_is_not_sent_to_full_followers() {
 #[test]
 fn full_follower_does_not_keep_new_entries_in_memory() {
     let Some((cluster, [full, other])) = with_full_followers("full-follower") else { return };
-    mount(None::<&str>, other.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some("size=2g")).expect("more space");
+    other.remount("size=2g").expect("more space");
     let mut client = cluster.connect_to_leader();
     let (mut written_mb, start) = (0, Instant::now());
     while written_mb < 240 {
