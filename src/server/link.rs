@@ -45,7 +45,7 @@ impl Link {
     }
 
     /// Sends the output that does not wait for the journal, as far as the socket accepts it. Schedules another flush
-    /// for the output that does.
+    /// for the output that does. If it sends anything, the idle time of the client counts from `now`.
     pub(super) fn flush(&self, shared: &Shared, now: Millis) -> Flushed {
         let mut outbox = self.session.outbox.lock();
         if self.session.has(SessionFlags::KILLED) {

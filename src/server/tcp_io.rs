@@ -1,7 +1,7 @@
 //! Reads and writes on the TCP socket of a client.
 //!
-//! A request without a pipeline needs one call of each. They bypass the C library, whose `recv` and `send` each take
-//! two atomic operations to support the cancellation of threads.
+//! These functions bypass the C library, whose `recv` and `send` each take two atomic operations to support the
+//! cancellation of threads.
 
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 use std::io;
@@ -16,13 +16,14 @@ pub(super) fn poll_read(socket: &TcpStream, cx: &mut Context<'_>, buffer: &mut [
     loop {
         ready!(socket.poll_read_ready(cx))?;
         let mut received = None;
-        let emptied = socket.try_io(Interest::READABLE, || {
+        let result = socket.try_io(Interest::READABLE, || {
             let (count, _) = recv(socket, &mut *buffer, RecvFlags::empty())?;
             received = Some(count);
             let stays_readable = count == 0 || count == buffer.len();
+            // After `WouldBlock`, tokio waits for new input. That saves a system call which would find none.
             if stays_readable { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
         });
-        match (received, emptied) {
+        match (received, result) {
             (Some(count), _) => return Poll::Ready(Ok(count)),
             (None, Err(error)) if error.kind() != io::ErrorKind::WouldBlock => return Poll::Ready(Err(error)),
             _ => {}

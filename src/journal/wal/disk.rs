@@ -23,7 +23,7 @@ use std::thread::JoinHandle;
 /// Empty files that keep inodes for a snapshot and a second segment, which a new log lacks.
 pub(super) const SPARE_FILES: [&str; 2] = ["holdfast.spare1", "holdfast.spare2"];
 
-/// A thread that writes a large file syncs it after so many bytes. So a sync of the log never waits for all of it.
+/// A thread that writes a large file syncs it after this many bytes. So a sync of the log never waits for all of it.
 pub(super) const SYNC_INTERVAL_BYTES: u64 = 8 << 20;
 
 /// A file for a segment, and the bytes reserved for it.
