@@ -131,7 +131,7 @@ impl BusyHandler {
     /// Checks whether the settings allow a protected command (DEBUG, MODULE) on this connection.
     pub(super) fn check_protected(&self, client: &Client, row: &Row) -> Result<(), CommandError> {
         let (permission, command, option) = match row.spec.name {
-            _ if !row.spec.flags.contains(Flags::PROTECTED) => return Ok(()),
+            _ if !row.is(Flags::PROTECTED) => return Ok(()),
             "debug" => (self.enable_debug_command, "DEBUG", "enable-debug-command"),
             _ => (Permission::No, "MODULE", "enable-module-command"),
         };
