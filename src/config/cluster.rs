@@ -153,6 +153,9 @@ impl Config {
                     .to_owned(),
             ));
         }
+        if self.sentinel_uses_tls() && self.port != 0 && self.tls.port == 0 {
+            return Err(ConfigError::Other("`tls-sentinel yes` needs `tls-port`: clients continue there".to_owned()));
+        }
         for (name, value) in REQUIRED {
             self.replace(name, value);
         }

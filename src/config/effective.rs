@@ -1,6 +1,7 @@
 //! Settings that have an effect. Ranges, defaults and flags are those of Redis 7.0.15, except the defaults of `save`
 //! (never), `appendfsync` (`always`) and `supervised` (`auto`).
 
+use super::discovery::master_name;
 use super::inert::appenddirname;
 use super::settings::{ClientCerts, ClientShare, Fsync, LogLevel, Permission, SavePoint, Settings, ShutdownOptions};
 use super::table::{I32, I64, Row, U32, checked, int, memory, one_of, row, text, yes_no};
@@ -126,6 +127,10 @@ pub(super) static EFFECTIVE: &[Row] = &[
     int("sentinel-port", "-1", -1, 65535)
         .immutable()
         .effect(|s, v| s.cluster.sentinel_port = u16::try_from(v.int()).ok()),
+    // `discovery.rs` reads the values of these three.
+    checked("sentinel-master-name", "mymaster", master_name).immutable().effect(|_, _| ()),
+    yes_no("tls-sentinel", "no").immutable().effect(|_, _| ()),
+    yes_no("cluster-always-master", "no").immutable().effect(|_, _| ()),
     text("cluster-announce-ip", "")
         .effect(|s, v| s.cluster.announce_ip = String::from_utf8_lossy(v.text()).into_owned()),
     int("cluster-announce-port", "0", 0, 65535).effect(|s, v| s.cluster.announce_port = v.int() as u16),

@@ -10,6 +10,7 @@
 
 mod cluster;
 mod command_line;
+mod discovery;
 mod effective;
 mod error;
 mod inert;

@@ -3,6 +3,7 @@
 
 use super::commands::{Flow, ServerResult};
 use super::connection_command::ConnectionContext;
+use super::connection_command::Runner;
 use super::deferred::Deferred;
 use super::rights::Denial;
 use crate::REDIS_VERSION;
@@ -102,7 +103,8 @@ impl<'a> Handshake<'a> {
 
     /// Writes the reply of HELLO in the protocol version that HELLO has set. On the Sentinel port the server has no
     /// role.
-    pub(crate) fn write_hello_reply(client: &Client, is_sentinel: bool, out: &mut dyn Sink) {
+    pub(crate) fn write_hello_reply(client: &Client, role: Option<&str>, out: &mut dyn Sink) {
+        let is_sentinel = role.is_none();
         out.speak_resp3(client.resp3);
         out.map(if is_sentinel { 6 } else { 7 });
         out.bulk(b"server");
@@ -115,9 +117,9 @@ impl<'a> Handshake<'a> {
         out.int(client.session.id as i64);
         out.bulk(b"mode");
         out.bulk(if is_sentinel { b"sentinel" } else { b"standalone" });
-        if !is_sentinel {
+        if let Some(role) = role {
             out.bulk(b"role");
-            out.bulk(if client.session.forwarded_to().is_some() { b"replica" } else { b"master" });
+            out.bulk(role.as_bytes());
         }
         out.bulk(b"modules");
         out.array(0);
@@ -125,6 +127,15 @@ impl<'a> Handshake<'a> {
 }
 
 impl ConnectionContext<'_> {
+    /// The role that HELLO shows to this client.
+    pub(crate) fn shown_role(&self) -> &'static str {
+        let atomics = match &self.runner {
+            Runner::Engine(engine) => &engine.local.atomics,
+            Runner::BusyHandler(handler, _) => &handler.atomics,
+        };
+        if atomics.shown_master(&self.client.session).is_some() { "replica" } else { "master" }
+    }
+
     /// Applies a handshake, and logs a wrong password.
     pub(crate) fn authenticate(&mut self, handshake: Handshake<'_>) -> Result<(), CommandError> {
         let username = handshake.username().map(<[u8]>::to_vec);

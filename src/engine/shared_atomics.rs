@@ -1,6 +1,8 @@
 //! Settings and counters that I/O threads use without the engine's lock.
 
 use crate::config::{ClientShare, Config, ShutdownOptions};
+use crate::session::Session;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 /// Settings and counters that I/O threads use without the engine's lock.
@@ -37,6 +39,8 @@ pub struct SharedAtomics {
     pub has_password: AtomicBool,
     /// Whether a new connection must log in first.
     pub auth_required: AtomicBool,
+    /// `cluster-always-master`.
+    always_says_master: AtomicBool,
 }
 
 impl SharedAtomics {
@@ -56,10 +60,16 @@ impl SharedAtomics {
         }
         self.reset_measurement_threshold();
         self.protected_mode.store(config.protected_mode, Ordering::Relaxed);
+        self.always_says_master.store(config.always_says_master(), Ordering::Relaxed);
         for (signal, options) in [config.shutdown_on_sigint, config.shutdown_on_sigterm].into_iter().enumerate() {
             self.saves_on_shutdown[signal].store(super::shutdown::wants_save(config, options), Ordering::Relaxed);
             self.ends_at_once[signal].store(options.contains(ShutdownOptions::NOW), Ordering::Relaxed);
         }
+    }
+
+    /// The address of the master that ROLE, INFO and HELLO show to this client; `None` if its node says `master`.
+    pub(crate) fn shown_master(&self, session: &Session) -> Option<IpAddr> {
+        session.forwarded_to().filter(|_| !self.always_says_master.load(Ordering::Relaxed))
     }
 
     /// Must be called regularly, because the memory usage of connections may have fallen since the last measurement.

@@ -124,8 +124,7 @@ fn tls_config(config: &Config) -> Result<Option<Arc<ServerConfig>>, String> {
 impl ListenAddress {
     /// One port for each protocol. Each may be 0, which means none.
     fn all(config: &Config) -> [Self; 5] {
-        // A client uses TLS either for both or for none: the Sentinel port, and the port to which it leads.
-        let sentinel = Protocol::Sentinel { is_tls: config.port == 0 };
+        let sentinel = Protocol::Sentinel { is_tls: config.sentinel_uses_tls() };
         let of =
             |port, protocol, bind: &[String]| Self { port, protocol, bind: bind.to_vec(), backlog: config.tcp_backlog };
         [

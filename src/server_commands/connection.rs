@@ -70,7 +70,7 @@ const HELLO: ServerCommand = ServerCommand::connection(
 
 fn hello(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.authenticate(Handshake::parse_hello(cx.args)?)?;
-    Handshake::write_hello_reply(cx.client, false, out);
+    Handshake::write_hello_reply(cx.client, Some(cx.shown_role()), out);
     Ok(Flow::Next)
 }
 

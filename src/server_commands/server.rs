@@ -47,7 +47,7 @@ const ROLE: ServerCommand = ServerCommand::engine(
 /// The role of the node that the client is connected to.
 fn role(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let offset = cx.engine.journal_offset() as i64;
-    if let Some(leader) = cx.client.session.forwarded_to() {
+    if let Some(leader) = cx.engine.local.atomics.shown_master(&cx.client.session) {
         out.array(5);
         out.bulk(b"slave");
         out.bulk(leader.to_string().as_bytes());

@@ -354,7 +354,7 @@ fn after(shared: &Shared, limit: Duration) -> Millis {
 
 /// SENTINEL FAILOVER. Users of Redis Sentinel know this form.
 pub(super) fn sentinel_failover(request: Request<'_>) -> Running<'_> {
-    if request.args != [super::sentinel::MASTER_NAME.as_bytes()] {
+    if request.args != [request.cluster.sentinel.options.name.as_bytes()] {
         return Box::pin(async { Err(super::sentinel::NO_SUCH_MASTER) });
     }
     failover(Request { args: &[], ..request })

@@ -60,7 +60,7 @@ use parking_lot::Mutex;
 use peers::Queues;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use sentinel::NamedLeader;
+use sentinel::{NamedLeader, Sentinel};
 use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -138,8 +138,7 @@ pub(in crate::server) struct Cluster {
     leadership: watch::Sender<Leadership>,
     /// For clients of the Sentinel port.
     named_leader: watch::Sender<NamedLeader>,
-    /// The Sentinel port of each node minus its port.
-    sentinel_offset: i32,
+    sentinel: Sentinel,
     handshakes: Handshakes,
     known_addresses: KnownAddresses,
     transfer: Transfer,
@@ -206,7 +205,7 @@ impl Cluster {
             removal: Notify::new(),
             leadership: watch::Sender::default(),
             named_leader: watch::Sender::default(),
-            sentinel_offset: i32::from(config.sentinel_port()) - i32::from(config.main_port()),
+            sentinel: Sentinel::new(config),
             handshakes: Handshakes::default(),
             known_addresses: KnownAddresses::default(),
             transfer: Transfer::default(),

@@ -11,6 +11,7 @@ use super::leader_transfer::{failover, sentinel_failover};
 use super::member_operations::{forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
 use super::restored_users::restore_users;
+use super::sentinel::silent_nodes;
 use super::stopping::note_stop;
 use super::{Cluster, PeerStream, Purpose};
 use crate::command::CommandError;
@@ -55,7 +56,15 @@ const OPERATIONS: &[Operation] = &[
 ];
 
 /// Another node sends these, on a connection that proves that it belongs to the cluster. No administrator can.
-const NODE_OPERATIONS: [&Operation; 2] = [RESTORE_USERS, NODE_STOPS];
+const NODE_OPERATIONS: [&Operation; 3] = [SILENT_NODES, RESTORE_USERS, NODE_STOPS];
+
+pub(super) const SILENT_NODES: &Operation = &Operation {
+    name: &["NODE", "SILENT"],
+    args: 0..=0,
+    right: "cluster|nodes",
+    place: Place::Leader,
+    run: silent_nodes,
+};
 
 pub(super) const NODE_STOPS: &Operation =
     &Operation { name: &["NODE", "STOPS"], args: 1..=1, right: "shutdown", place: Place::Leader, run: note_stop };

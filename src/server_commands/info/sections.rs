@@ -205,7 +205,7 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
 
 pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
     let client = engine.local.sessions.get(&engine.local.running);
-    let leader = client.and_then(|session| session.forwarded_to());
+    let leader = client.and_then(|session| engine.local.atomics.shown_master(&session));
     page.line("role", if leader.is_some() { "slave" } else { "master" });
     if let Some(leader) = leader {
         // The client is connected to another node.

@@ -4,22 +4,26 @@
 //! Clients must find a leader that serves them, or none. So a node names a leader only after that one has committed an
 //! entry of its own term, and a question for the leader waits up to 800 ms for one.
 
+mod health;
 mod requests;
 mod view;
 
-pub(super) use requests::{MASTER_NAME, NO_SUCH_MASTER};
+pub(super) use health::silent_nodes;
+pub(super) use requests::NO_SUCH_MASTER;
 pub(super) use view::NamedLeader;
 
 use super::Cluster;
 use super::forwarding::{LEADER_TIMEOUT, Stream, open, session_timeout};
 use super::operations::encode_error;
+use crate::config::Config;
 use crate::engine::{Flow, UNAUTHENTICATED_OUTPUT_MAX};
 use crate::journal::{NodeHandle, NodeId};
 use crate::resp::{Limits, Parsed, Parser};
 use crate::server::acceptor::{Acceptor, NewClient};
 use crate::server::shared::Shared;
 use crate::session::{Client, Session};
-use requests::{Subscriber, asks_for_leader};
+use health::{DownNodes, Health};
+use requests::{Subscriber, asks_for_leader, lists_nodes};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,8 +31,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::select;
 use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
-use view::View;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use view::{Options, View};
 
 /// No request has more or longer arguments. An inline request has the limit of one argument.
 const ARGS_MAX: usize = 100;
@@ -37,6 +41,21 @@ const ARG_BYTES_MAX: usize = 4096;
 /// How long the leader waits before it names itself. go-redis asks all nodes at once and stays connected to the one
 /// that replies first. If that is the leader, go-redis needs three seconds to ask another node after the leader's loss.
 const OWN_NAME_DELAY: Duration = Duration::from_millis(20);
+
+/// How often a subscriber learns of followers that have failed or returned.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What all clients of the Sentinel port share.
+pub(super) struct Sentinel {
+    pub(super) options: Options,
+    health: tokio::sync::Mutex<Health>,
+}
+
+impl Sentinel {
+    pub(super) fn new(config: &Config) -> Self {
+        Self { options: Options::new(config), health: tokio::sync::Mutex::default() }
+    }
+}
 
 /// Serves a client of the Sentinel port.
 pub(in crate::server) async fn serve(
@@ -72,6 +91,8 @@ async fn serve_requests(
     let mut closes = cluster.closes_clients.subscribe();
     let (mut parser, mut input, mut buffer) = (Parser::new(), Vec::new(), [0; 1024]);
     let mut bytes_without_login = 0;
+    let (mut health_checks, mut last_down) = (interval(HEALTH_INTERVAL), None);
+    health_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let mut reply = Vec::new();
         select! {
@@ -79,7 +100,14 @@ async fn serve_requests(
                 0 => return Ok(()),
                 count => input.extend_from_slice(&buffer[..count]),
             },
-            _ = closes.wait_for(|closes| *closes) => return Ok(()),
+            _ = async { closes.wait_for(|closes| *closes).await.is_ok() } => return Ok(()),
+            _ = health_checks.tick(), if client.follows_health() => {
+                let view = View { down: cluster.down_nodes(shared).await, ..cluster.view() };
+                if view.leader().is_some() {
+                    client.announce(&view.health_events(last_down.as_ref().unwrap_or(&view.down)), &mut reply);
+                    last_down = Some(view.down);
+                }
+            }
             // This ends only with the server.
             _ = named.changed() => {
                 let leader = *named.borrow_and_update();
@@ -87,7 +115,7 @@ async fn serve_requests(
                     if let (Some(old), Some(new)) = (cluster.address(last.node), cluster.address(leader.node))
                         && last.node != leader.node
                     {
-                        client.announce(&old, &new, &mut reply);
+                        client.announce(&cluster.view().switch_events(&old, &new), &mut reply);
                     }
                     last = leader;
                 }
@@ -104,13 +132,15 @@ async fn serve_requests(
                     if client.is_authenticated() && asks_for_leader(&argv) {
                         cluster.wait_for_leader().await;
                     }
+                    let needs_health = client.is_authenticated() && lists_nodes(&argv);
+                    let down = if needs_health { cluster.down_nodes(shared).await } else { DownNodes::new() };
+                    let view = || View { down: down.clone(), ..cluster.view() };
                     if let Some(operation) = client.operation(&argv, &shared.busy_handler) {
                         match operation {
                             Ok(operation) => reply.extend(operation.run(&argv, cluster, shared).await),
                             Err(error) => reply.extend(encode_error(&error)),
                         }
-                    } else if client.execute(&argv, || cluster.view(), &shared.busy_handler, &mut reply) == Flow::Close
-                    {
+                    } else if client.execute(&argv, view, &shared.busy_handler, &mut reply) == Flow::Close {
                         return stream.write_all(&reply).await;
                     }
                     used += consumed;
@@ -158,8 +188,8 @@ impl Cluster {
 
     fn view(&self) -> View {
         let members = self.known_nodes();
-        let (leader, sentinel_offset) = (*self.named_leader.borrow(), self.sentinel_offset);
+        let (leader, options) = (*self.named_leader.borrow(), self.sentinel.options.clone());
         let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
-        View { own: self.node, members, leader, sentinel_offset, peers }
+        View { own: self.node, members, leader, options, down: DownNodes::new(), peers }
     }
 }

@@ -1,9 +1,9 @@
 //! The requests of clients that look for the leader, and the replies. Fields and their order are those that clients
 //! read.
 
-use super::view::View;
+use super::view::{Event, View};
 use crate::REDIS_VERSION;
-use crate::command::CommandError;
+use crate::command::{CommandError, args};
 use crate::config::NodeAddress;
 use crate::engine::{BusyHandler, Flow, Handshake, ServerResult, refuse_http};
 use crate::glob;
@@ -16,8 +16,6 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// The name by which clients ask for the leader.
-pub(in crate::server::cluster) const MASTER_NAME: &str = "mymaster";
 /// Channels and patterns of one client.
 const SUBSCRIPTIONS_MAX: usize = 100;
 
@@ -33,10 +31,17 @@ pub(super) struct Subscriber {
 
 /// Whether the reply names the leader, so that the request waits for one.
 pub(super) fn asks_for_leader(argv: &[&[u8]]) -> bool {
-    let is = |at: usize, words: &[&str]| {
-        argv.get(at).is_some_and(|arg| words.iter().any(|word| arg.eq_ignore_ascii_case(word.as_bytes())))
-    };
-    is(0, &["SENTINEL"]) && is(1, &["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS"])
+    is_subcommand(argv, &["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS"])
+}
+
+/// Whether the reply says which nodes are down.
+pub(super) fn lists_nodes(argv: &[&[u8]]) -> bool {
+    is_subcommand(argv, &["SENTINELS", "REPLICAS", "SLAVES"])
+}
+
+/// Whether the request is one of these subcommands of SENTINEL.
+fn is_subcommand(argv: &[&[u8]], words: &[&str]) -> bool {
+    matches!(argv, [name, word, ..] if args::is(name, "SENTINEL") && words.iter().any(|known| args::is(word, known)))
 }
 
 impl Subscriber {
@@ -98,7 +103,7 @@ impl Subscriber {
             }
             (b"HELLO", _) => {
                 self.authenticate(Handshake::parse_hello(argv)?, handler)?;
-                Handshake::write_hello_reply(&self.client, true, out);
+                Handshake::write_hello_reply(&self.client, None, out);
             }
             (b"CLIENT", [word, ..]) => match &*word.to_ascii_uppercase() {
                 b"SETINFO" | b"SETNAME" | b"TRACKING" => out.status("OK"),
@@ -109,7 +114,7 @@ impl Subscriber {
                 out.array(2);
                 out.bulk(b"sentinel");
                 out.array(1);
-                out.bulk(MASTER_NAME.as_bytes());
+                out.bulk(view().options.name.as_bytes());
             }
             (b"INFO", _) => out.verbatim(b"txt", info(&view()).as_bytes()),
             (b"SENTINEL", [word, names @ ..]) => sentinel(word, names, &view(), out)?,
@@ -189,14 +194,17 @@ impl Subscriber {
         Ok(())
     }
 
-    /// Writes the messages about a new leader that the client has subscribed to.
-    pub(super) fn announce(&self, old: &NodeAddress, new: &NodeAddress, reply: &mut Vec<u8>) {
-        let ([old_host, host], [old_port, port]) = ([&old.host, &new.host], [old.port, new.port]);
-        let switch = format!("{MASTER_NAME} {old_host} {old_port} {host} {port}");
-        // node-redis subscribes to `switch-master` without the plus sign, but also to this.
-        let slave = format!("slave {old_host}:{old_port} {old_host} {old_port} @ {MASTER_NAME} {host} {port}");
+    /// Whether the client has subscribed to messages about nodes that fail or return.
+    pub(super) fn follows_health(&self) -> bool {
+        [b"+sdown".as_slice(), b"-sdown"].into_iter().any(|channel| {
+            self.channels.contains(channel) || self.patterns.iter().any(|pattern| glob::matches(pattern, channel))
+        })
+    }
+
+    /// Writes the messages that the client has subscribed to.
+    pub(super) fn announce(&self, events: &[Event], reply: &mut Vec<u8>) {
         let out = &mut Encoder::new(reply, self.client.resp3);
-        for (channel, message) in [("+switch-master", switch), ("+slave", slave)] {
+        for (channel, message) in events {
             let mut write = |parts: &[&[u8]]| {
                 out.push(parts.len());
                 parts.iter().for_each(|part| out.bulk(part));
@@ -215,14 +223,19 @@ impl Subscriber {
 /// SENTINEL. `names` are the arguments after the subcommand.
 fn sentinel(word: &[u8], names: &[&[u8]], view: &View, out: &mut dyn Sink) -> Result<(), CommandError> {
     let subcommand = word.to_ascii_uppercase();
-    let is_known = names == [MASTER_NAME.as_bytes()];
+    let is_known = names == [view.options.name.as_bytes()];
+    if !is_known && subcommand == b"GET-MASTER-ADDR-BY-NAME" {
+        // The reply cannot say this.
+        let name = &view.options.name;
+        tracing::warn!(limited = true, "A client has asked for an unknown master. `sentinel-master-name` is {name}");
+    }
     match &*subcommand {
         b"GET-MASTER-ADDR-BY-NAME" => match view.leader().filter(|_| is_known) {
             None => out.nil_array(),
             Some((_, address)) => {
                 out.array(2);
                 out.bulk(address.host.as_bytes());
-                out.bulk(address.port.to_string().as_bytes());
+                out.bulk(view.data_port(address).to_string().as_bytes());
             }
         },
         b"MASTERS" => {
@@ -242,7 +255,7 @@ fn sentinel(word: &[u8], names: &[&[u8]], view: &View, out: &mut dyn Sink) -> Re
             out.array(view.others().count());
             for (node, address) in view.others() {
                 let port = view.sentinel_port(address);
-                let (name, flags) = (id(node), "sentinel".to_owned());
+                let (name, flags) = (id(node), view.flags(node, "sentinel"));
                 let address = [("ip", address.host.clone()), ("port", port.to_string())];
                 write_fields(
                     &[&[("name", name.clone())], &address[..], &[("runid", name), ("flags", flags)]].concat(),
@@ -250,8 +263,10 @@ fn sentinel(word: &[u8], names: &[&[u8]], view: &View, out: &mut dyn Sink) -> Re
                 );
             }
         }
-        // Clients would read from followers, which forward each request to the leader anyway.
-        b"REPLICAS" | b"SLAVES" => out.array(0),
+        b"REPLICAS" | b"SLAVES" => {
+            out.array(view.replicas().count());
+            view.replicas().for_each(|(node, address)| write_replica(node, address, view, out));
+        }
         b"CKQUORUM" if view.leader().is_none() => {
             return Err(CommandError::Text("NOQUORUM No node leads the cluster"));
         }
@@ -269,18 +284,37 @@ fn write_master(node: NodeId, address: &NodeAddress, view: &View, out: &mut dyn 
     let others = view.others().count();
     write_fields(
         &[
-            ("name", MASTER_NAME.to_owned()),
+            ("name", view.options.name.clone()),
             ("ip", address.host.clone()),
-            ("port", address.port.to_string()),
+            ("port", view.data_port(address).to_string()),
             ("runid", id(node)),
             ("flags", "master".to_owned()),
             ("config-epoch", view.leader.term.to_string()),
-            ("num-slaves", "0".to_owned()),
+            ("num-slaves", view.replicas().count().to_string()),
             ("num-other-sentinels", others.to_string()),
             ("quorum", (view.members.len() / 2 + 1).to_string()),
         ],
         out,
     );
+}
+
+fn write_replica(node: NodeId, address: &NodeAddress, view: &View, out: &mut dyn Sink) {
+    // During an election this is the last leader. Otherwise clients would close their connections to all followers.
+    let master = view.members.get(&view.leader.node);
+    let (port, down_ms) = (view.data_port(address), view.down.get(&node));
+    let mut fields = vec![
+        ("name", format!("{}:{port}", address.host)),
+        ("ip", address.host.clone()),
+        ("port", port.to_string()),
+        ("runid", id(node)),
+        ("flags", view.flags(node, "slave")),
+        ("master-link-status", if master.is_some() && down_ms.is_none() { "ok" } else { "err" }.to_owned()),
+        ("master-host", master.map_or("?", |master| &master.host).to_owned()),
+        ("master-port", master.map_or(0, |master| view.data_port(master)).to_string()),
+    ];
+    // rueidis looks for this field, and not at the flags.
+    fields.extend(down_ms.map(|ms| ("s-down-time", ms.to_string())));
+    write_fields(&fields, out);
 }
 
 fn write_fields(fields: &[(&str, String)], out: &mut dyn Sink) {
@@ -292,14 +326,14 @@ fn write_fields(fields: &[(&str, String)], out: &mut dyn Sink) {
 }
 
 fn info(view: &View) -> String {
-    let nodes = view.members.len();
+    let (name, nodes, replicas) = (&view.options.name, view.members.len(), view.replicas().count());
     let (status, address) = match view.leader() {
-        Some((_, NodeAddress { host, port, .. })) => ("ok", format!("{host}:{port}")),
+        Some((_, leader)) => ("ok", format!("{}:{}", leader.host, view.data_port(leader))),
         None => ("odown", String::new()),
     };
     let mut text = format!(
         "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n\
-         master0:name={MASTER_NAME},status={status},address={address},slaves=0,sentinels={nodes}\r\n\r\n# Cluster\r\n\
+         master0:name={name},status={status},address={address},slaves={replicas},sentinels={nodes}\r\n\r\n# Cluster\r\n\
          cluster_node:{}\r\ncluster_term:{}\r\ncluster_leader:{}\r\n",
         id(view.own),
         view.leader.term,
@@ -316,7 +350,7 @@ fn info(view: &View) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::view::NamedLeader;
+    use super::super::view::{NamedLeader, Options};
     use super::*;
     use crate::session::{ClientInfo, Session};
     use crate::time::Millis;
@@ -326,11 +360,13 @@ mod tests {
         NodeAddress::parse(&format!("10.0.0.{node}"), 6379, None).expect("an address")
     }
 
-    /// Node 1 of three, while this node leads.
+    /// Node 1 of three, while this node leads. Node 3 is down.
     fn view(leader: NodeId) -> View {
         let members = [1, 2, 3].map(|node| (node, address(node))).into();
         let leader = NamedLeader { node: leader, term: 7, is_current: leader > 0, is_suspected: false };
-        View { own: 1, members, leader, sentinel_offset: 20_000, peers: Vec::new() }
+        let options =
+            Options { name: "mymaster".to_owned(), sentinel_offset: 20_000, data_offset: 0, lists_followers: true };
+        View { own: 1, members, leader, options, down: [(3, 1500)].into(), peers: Vec::new() }
     }
 
     fn subscriber() -> Subscriber {
@@ -387,11 +423,14 @@ mod tests {
         ];
         let replies = [
             "*2 10.0.0.2 6379",
-            "*1 *18 name mymaster ip 10.0.0.2 port 6379 runid 0000000000000002 flags master config-epoch 7 num-slaves 0 \
+            "*1 *18 name mymaster ip 10.0.0.2 port 6379 runid 0000000000000002 flags master config-epoch 7 num-slaves 2 \
              num-other-sentinels 2 quorum 2",
             "*2 *10 name 0000000000000002 ip 10.0.0.2 port 26379 runid 0000000000000002 flags sentinel \
-             *10 name 0000000000000003 ip 10.0.0.3 port 26379 runid 0000000000000003 flags sentinel",
-            "*0",
+             *10 name 0000000000000003 ip 10.0.0.3 port 26379 runid 0000000000000003 flags s_down,sentinel,disconnected",
+            "*2 *16 name 10.0.0.1:6379 ip 10.0.0.1 port 6379 runid 0000000000000001 flags slave \
+             master-link-status ok master-host 10.0.0.2 master-port 6379 \
+             *18 name 10.0.0.3:6379 ip 10.0.0.3 port 6379 runid 0000000000000003 flags s_down,slave,disconnected \
+             master-link-status err master-host 10.0.0.2 master-port 6379 s-down-time 1500",
             "-ERR No such master with that name",
             "*2 sentinel *1 mymaster",
             "-ERR unknown subcommand 'SLOTS'. The Sentinel port has CLUSTER INFO, NODES, MEET, FORGET and RESET",
@@ -424,7 +463,7 @@ mod tests {
         ];
         assert_eq!(ask(&mut client, &view(1), &requests), replies);
         let mut messages = Vec::new();
-        client.announce(&address(1), &address(2), &mut messages);
+        client.announce(&view(2).switch_events(&address(1), &address(2)), &mut messages);
         assert_eq!(
             text(&messages),
             "*3 message +switch-master mymaster 10.0.0.1 6379 10.0.0.2 6379 \

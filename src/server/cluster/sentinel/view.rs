@@ -1,6 +1,7 @@
 //! What a node tells clients that look for the leader.
 
-use crate::config::NodeAddress;
+use super::health::DownNodes;
+use crate::config::{Config, NodeAddress};
 use crate::journal::{Leader, NodeId, PeerStatus};
 use std::collections::BTreeMap;
 
@@ -45,6 +46,35 @@ impl NamedLeader {
     }
 }
 
+/// The settings of the Sentinel port.
+#[derive(Debug, Clone, Default)]
+pub(in crate::server::cluster) struct Options {
+    /// The name by which clients ask for the leader.
+    pub(in crate::server::cluster) name: String,
+    /// The Sentinel port of each node minus its port.
+    pub(super) sentinel_offset: i32,
+    /// The port of each node that clients of the Sentinel port must use, minus its port.
+    pub(super) data_offset: i32,
+    /// Whether followers serve these clients.
+    pub(super) lists_followers: bool,
+}
+
+impl Options {
+    pub(super) fn new(config: &Config) -> Self {
+        let offset = |port: u16| i32::from(port) - i32::from(config.main_port());
+        let is_tls = config.sentinel_uses_tls();
+        Self {
+            name: config.sentinel_master_name(),
+            sentinel_offset: offset(config.sentinel_port()),
+            data_offset: if is_tls { offset(config.tls.port) } else { 0 },
+            lists_followers: !is_tls || config.cluster.tls,
+        }
+    }
+}
+
+/// The channel and the text of a message for subscribers.
+pub(super) type Event = (&'static str, String);
+
 /// The cluster as this node knows it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
@@ -52,8 +82,9 @@ pub(super) struct View {
     /// Empty until the cluster is founded.
     pub(super) members: BTreeMap<NodeId, NodeAddress>,
     pub(super) leader: NamedLeader,
-    /// The Sentinel port of each node minus its port.
-    pub(super) sentinel_offset: i32,
+    pub(super) options: Options,
+    /// Empty unless the request lists nodes.
+    pub(super) down: DownNodes,
     /// The other nodes, if this one leads.
     pub(super) peers: Vec<PeerStatus>,
 }
@@ -70,7 +101,48 @@ impl View {
     }
 
     pub(super) fn sentinel_port(&self, node: &NodeAddress) -> i32 {
-        i32::from(node.port) + self.sentinel_offset
+        i32::from(node.port) + self.options.sentinel_offset
+    }
+
+    pub(super) fn data_port(&self, node: &NodeAddress) -> i32 {
+        i32::from(node.port) + self.options.data_offset
+    }
+
+    /// The followers. They forward each request to the leader, so a client gains nothing from them. But without
+    /// replicas, Redisson 3.19 to 3.23 can lose its only node for reads: after a change it first adds the new master to
+    /// its replicas, and then removes it, because it finds a replica.
+    pub(super) fn replicas(&self) -> impl Iterator<Item = (NodeId, &NodeAddress)> {
+        let members = self.members.iter().map(|(node, address)| (*node, address));
+        members.filter(|(node, _)| self.options.lists_followers && *node != self.leader.node)
+    }
+
+    /// The field `flags` of a node that has this role.
+    pub(super) fn flags(&self, node: NodeId, role: &str) -> String {
+        if self.down.contains_key(&node) { format!("s_down,{role},disconnected") } else { role.to_owned() }
+    }
+
+    /// The messages about a change of the leader.
+    pub(super) fn switch_events(&self, old: &NodeAddress, new: &NodeAddress) -> Vec<Event> {
+        let switch = format!("{} {} {}", self.describe_master(old), new.host, self.data_port(new));
+        // node-redis subscribes to `switch-master` without the plus sign, but also to `+slave`.
+        vec![("+switch-master", switch), ("+slave", self.describe_replica(old, new))]
+    }
+
+    /// The messages about followers that have failed or returned.
+    pub(super) fn health_events(&self, before: &DownNodes) -> Vec<Event> {
+        let Some((_, leader)) = self.leader() else { return Vec::new() };
+        let changed = self.replicas().filter(|(node, _)| before.contains_key(node) != self.down.contains_key(node));
+        let channel = |node| if self.down.contains_key(&node) { "+sdown" } else { "-sdown" };
+        changed.map(|(node, address)| (channel(node), self.describe_replica(address, leader))).collect()
+    }
+
+    fn describe_master(&self, master: &NodeAddress) -> String {
+        format!("{} {} {}", self.options.name, master.host, self.data_port(master))
+    }
+
+    fn describe_replica(&self, replica: &NodeAddress, master: &NodeAddress) -> String {
+        let (host, port) = (&replica.host, self.data_port(replica));
+        format!("slave {host}:{port} {host} {port} @ {}", self.describe_master(master))
     }
 }
 

@@ -1,0 +1,32 @@
+//! Settings that determine what a node tells clients that look for the leader.
+
+use super::value::Value;
+use super::{Config, table};
+
+impl Config {
+    /// The name by which clients ask the Sentinel port for the leader.
+    pub(crate) fn sentinel_master_name(&self) -> String {
+        String::from_utf8_lossy(self.current("sentinel-master-name").text()).into_owned()
+    }
+
+    /// Whether the Sentinel port uses TLS. It then names the TLS ports of the nodes, because a client uses TLS either
+    /// for both connections or for none.
+    pub(crate) fn sentinel_uses_tls(&self) -> bool {
+        self.port == 0 || self.current("tls-sentinel").bool()
+    }
+
+    /// Whether ROLE, INFO and HELLO say `master` also to the clients of a follower.
+    pub(crate) fn always_says_master(&self) -> bool {
+        self.current("cluster-always-master").bool()
+    }
+
+    fn current(&self, name: &str) -> &Value {
+        &self.values[table::find(name.as_bytes()).expect("a setting").0]
+    }
+}
+
+/// Checks `sentinel-master-name`. Clients split the messages that contain it at spaces, and INFO at commas.
+pub(super) fn master_name(name: &[u8]) -> Result<(), &'static str> {
+    let is_valid = !name.is_empty() && name.iter().all(|byte| byte.is_ascii_graphic() && *byte != b',');
+    if is_valid { Ok(()) } else { Err("the name must be one word of ASCII characters, without commas") }
+}
