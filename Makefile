@@ -27,6 +27,7 @@ test:
 
 check:
 	cargo fmt --check
+	.ci/lint/run
 	cargo clippy --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --document-private-items
 
