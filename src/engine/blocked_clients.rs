@@ -2,6 +2,7 @@
 //!
 //! This file only stores them. `serve_blocked.rs` serves them.
 
+use super::acknowledgements::DiskWait;
 use super::lock::{LockQueue, LockTimers};
 use crate::command::{CommandError, DataContext};
 use crate::journal::Position;
@@ -69,7 +70,7 @@ pub(crate) struct BlockedClients {
     pub(crate) signalled: VecDeque<(usize, Box<[u8]>)>,
     /// The greatest [`BlockedClient::order`] so far.
     pub(crate) last_order: u64,
-    /// The clients that wait in WAITAOF.
+    /// The clients that wait in WAIT or WAITAOF.
     pub(crate) disk_waits: Vec<DiskWait>,
     /// The number of clients that wait in LOCK.
     pub(super) lock_calls: usize,
@@ -80,16 +81,6 @@ pub(crate) struct BlockedClients {
     pub(super) published: BTreeSet<Box<[u8]>>,
     /// Free locks that no client can get now, because the disk is full or clients are paused.
     pub(super) postponed_locks: BTreeSet<(usize, Box<[u8]>)>,
-}
-
-/// A client that waits in WAITAOF until an entry is on disk.
-pub(crate) struct DiskWait {
-    pub(crate) client: ClientId,
-    /// [`BlockedClient::order`] of this wait. The client may have started another one since.
-    pub(crate) order: u64,
-    pub(crate) target: Position,
-    /// Whether the client waits only for the disk, and not for replicas too.
-    pub(crate) disk_only: bool,
 }
 
 /// The blocked client that the engine is serving, and the messages that it must get before and after its reply.

@@ -4,13 +4,11 @@
 //! blocked, and the engine tries again after each change of a key (`serve_blocked.rs`). The journal gets the variant
 //! without blocking.
 
-use super::Engine;
+use super::acknowledgements::{self, Demand, NO_LOG};
 use super::blocked_clients::{Attempt, Wait};
-use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use super::serve_blocked::NO_LOG;
+use super::commands::{Context, ServerCommand, ServerContext, ServerResult};
 use crate::command::list::{self, End, MultiPop};
 use crate::command::{Access, Categories, CommandError, DataContext, Flags, Group, KeySpec, Spec, args};
-use crate::journal::Position;
 use crate::number::{self, TimeoutError};
 use crate::reply::{Reply, Sink};
 use crate::value::IntBuffer;
@@ -178,8 +176,7 @@ const WAIT: ServerCommand = ServerCommand::engine(
     |cx, out| {
         let replicas = args::int(cx.args[1])?;
         let ttl_ms = timeout_ms(cx.args[2])?;
-        let safe = cx.engine.safe_replicas();
-        block_until_timeout(cx, replicas > safe, ttl_ms, Reply::Int(safe), out)
+        acknowledgements::wait(cx, Demand { local: None, replicas }, ttl_ms, out)
     },
 );
 
@@ -205,29 +202,8 @@ fn waitaof(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if local > 0 && !cx.engine.local.config.appendonly {
         return Err(CommandError::Text(NO_LOG));
     }
-    let target = match cx.engine.journal.last() {
-        last if cx.engine.journal.records() => last,
-        // A log that is being started has the next term. All its entries are after this position.
-        Position { term, .. } => Position { term: term + 1, index: 0 },
-    };
-    let is_durable = cx.engine.durable_position() >= target;
-    let safe = cx.engine.safe_replicas();
-    let lacks_replicas = i64::try_from(replicas).unwrap_or(i64::MAX) > safe;
-    let counts = Reply::Array(vec![Reply::Int(is_durable.into()), Reply::Int(safe)]);
-    let flow = block_until_timeout(cx, lacks_replicas || (local > 0 && !is_durable), ttl_ms, counts, out)?;
-    if flow == Flow::Blocked && local > 0 && !is_durable {
-        cx.engine.wait_for_disk(cx.client.session.id, target, !lacks_replicas);
-    }
-    Ok(flow)
-}
-
-impl Engine {
-    /// How many other nodes have each change on disk before its client gets the reply.
-    pub(super) fn safe_replicas(&self) -> i64 {
-        let Some(status) = self.journal.status() else { return self.local.config.safe_replicas() };
-        let voters = 1 + status.peers.iter().filter(|peer| peer.votes).count();
-        (voters / 2) as i64
-    }
+    let demand = Demand { local: Some(local > 0), replicas: i64::try_from(replicas).unwrap_or(i64::MAX) };
+    acknowledgements::wait(cx, demand, ttl_ms, out)
 }
 
 /// Parses a timeout in milliseconds; `None` if the client waits without a limit.
@@ -237,22 +213,6 @@ pub(super) fn timeout_ms(arg: &[u8]) -> Result<Option<i64>, CommandError> {
         Some(..0) => Err(NEGATIVE),
         Some(ms) => Ok((ms > 0).then_some(ms)),
     }
-}
-
-/// Sends `reply` after the timeout if `must_wait`, and at once otherwise.
-fn block_until_timeout(
-    cx: &mut ServerContext<'_>,
-    must_wait: bool,
-    ttl_ms: Option<i64>,
-    reply: Reply,
-    out: &mut dyn Sink,
-) -> ServerResult {
-    if !must_wait {
-        reply.replay(out);
-        return Ok(Flow::Next);
-    }
-    let wait = Wait { keys: Vec::new(), attempt: None, wanted_type: "", ttl_ms, on_timeout: reply };
-    cx.serve_or_wait(wait, out)
 }
 
 #[cfg(test)]

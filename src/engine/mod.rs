@@ -37,6 +37,7 @@
 //!   `scripting/replicated.rs` (settings, users and scripts that all nodes share), `lost_messages.rs` (messages that
 //!   clients of Redisson have missed).
 
+mod acknowledgements;
 mod admission;
 mod backpressure;
 mod blocked_clients;

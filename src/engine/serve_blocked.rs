@@ -5,7 +5,7 @@
 //! first. As in Redis 7.0, the key that changed first serves the client, not the first one in the request. Serving one
 //! client costs O(log n) for n blocked clients.
 
-use super::blocked_clients::{Attempt, BlockedClient, DiskWait, Served, Wait};
+use super::blocked_clients::{Attempt, BlockedClient, Served, Wait};
 use super::commands::{Context, Flow, ServerContext};
 use super::{Engine, ServerResult};
 use crate::command::CommandError;
@@ -17,9 +17,6 @@ use crate::session::{Session, SessionFlags};
 use crate::time::Millis;
 use crate::value::Value;
 use std::sync::Arc;
-
-/// The error of WAITAOF with `appendonly no`.
-pub(super) const NO_LOG: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 impl ServerContext<'_> {
     /// Tries each key in order. If none can serve the request, blocks the client. Inside a script or transaction, which
@@ -238,45 +235,6 @@ impl Engine {
         }
         if self.local.pause.until().is_some_and(|until| until <= self.replica.now) {
             self.end_pause();
-        }
-    }
-
-    /// Ends the wait of `client` when the entry at `target` is on disk. Unless `disk_only`, the client also waits for
-    /// replicas; then the entry only changes the reply after the timeout.
-    pub(crate) fn wait_for_disk(&mut self, client: ClientId, target: Position, disk_only: bool) {
-        let order = self.local.blocked_clients.last_order;
-        self.local.blocked_clients.disk_waits.push(DiskWait { client, order, target, disk_only });
-        self.journal.sync_soon();
-    }
-
-    /// Ends the waits for entries that are on disk now: those of WAITAOF, of throttled clients and of the cleanup. Must
-    /// be called after each progress of the journal.
-    pub fn serve_disk_waits(&mut self) {
-        self.resume_throttled();
-        if self.local.blocked_clients.disk_waits.is_empty() || self.local.pause.is_transferring() {
-            return;
-        }
-        if !self.local.config.appendonly {
-            for DiskWait { client, order, .. } in std::mem::take(&mut self.local.blocked_clients.disk_waits) {
-                self.reply_to_blocked_client(client, order, &Reply::Error(NO_LOG.to_owned()));
-            }
-        }
-        let (durable, safe) = (self.durable_position(), self.safe_replicas());
-        let (done, waiting) = std::mem::take(&mut self.local.blocked_clients.disk_waits)
-            .into_iter()
-            .partition(|wait: &DiskWait| wait.target <= durable);
-        self.local.blocked_clients.disk_waits = waiting;
-        for DiskWait { client, order, disk_only, .. } in done {
-            let Some(blocked) =
-                self.local.blocked_clients.by_client.get_mut(&client).filter(|blocked| blocked.order == order)
-            else {
-                // The wait has timed out.
-                continue;
-            };
-            blocked.on_timeout = Reply::Array(vec![Reply::Int(1), Reply::Int(safe)]);
-            if disk_only {
-                self.end_wait_with(client, |blocked, out| blocked.on_timeout.replay(out));
-            }
         }
     }
 

@@ -264,6 +264,10 @@ pub trait Journal: Send {
     }
     /// Sets when entries are synced. Does nothing without a disk.
     fn set_fsync(&mut self, _policy: FsyncPolicy) {}
+    /// How many followers answer and have all entries up to `position` on disk. 0 until that is committed.
+    fn followers_with(&self, _position: Position) -> usize {
+        0
+    }
     /// Statistics of the log; `None` without a disk.
     fn status(&self) -> Option<WalStatus> {
         None

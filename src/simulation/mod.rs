@@ -8,6 +8,7 @@
 //!
 //! `cargo test simulation` plays a few seeds. `seeds.rs` says how to choose others.
 
+mod acknowledgements;
 mod founding;
 mod leases;
 mod members;

@@ -453,13 +453,13 @@ impl Core {
         self.node.raft.raft_log.last_index()
     }
 
-    /// For each other node: how many entries it has not confirmed, and whether it has answered lately. Correct on the
-    /// leader only.
-    pub(in crate::journal) fn peers(&self) -> impl Iterator<Item = (NodeId, u64, bool)> {
+    /// For each other node: the numbers from its last confirmed entry to the last one of this node, and whether it has
+    /// answered lately. Correct on the leader only.
+    pub(in crate::journal) fn peers(&self) -> impl Iterator<Item = (NodeId, Range<u64>, bool)> {
         let (raft, own) = (&self.node.raft, self.options.node);
         let last = raft.raft_log.last_index();
         let peers = raft.prs().iter().filter(move |(node, _)| **node != own);
-        peers.map(move |(node, progress)| (*node, last.saturating_sub(progress.matched), progress.recent_active))
+        peers.map(move |(node, progress)| (*node, progress.matched..last, progress.recent_active))
     }
 
     /// How many bytes a majority of the members can still write, minus the uncommitted entries. Correct on the leader

@@ -7,6 +7,7 @@ use crate::journal::raft::{EntryId, Members, RaftEntry, Status, changes_members}
 use crate::journal::{Entry, Leader, NodeId, Position, Ticket};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -74,6 +75,8 @@ struct State {
     /// The term of positions. Rises with each recovery, so that later positions are greater than lost ones.
     term: u32,
     committed: Committed,
+    /// The newest committed entries, oldest first.
+    recent_commits: VecDeque<Committed>,
     /// Index of the last record that replies may depend on. Stands still while the journal is lost: what is committed
     /// then is not what this node executed.
     revealed: u64,
@@ -109,7 +112,12 @@ pub struct PeerStatus {
     pub has_answered: bool,
     /// Ticks since its last answer, or since this node began to lead.
     silent_ticks: u32,
+    /// The number of the last entry that it has on disk.
+    stored: u64,
 }
+
+/// A follower that lacks more committed entries than this does not count for WAIT.
+const RECENT_COMMITS_MAX: usize = 1024;
 
 /// A node that has not answered for so many ticks is offline.
 const OFFLINE_TICKS: u32 = 100;
@@ -190,18 +198,20 @@ impl Cluster {
         self.is_lost.store(!is_made(Mistake::KeepState), Ordering::Release);
     }
 
-    /// Called with each tick, which counts as progress: for each other node its lag, and whether it has answered since.
-    pub(super) fn set_peers(&self, peers: impl Iterator<Item = (NodeId, u64, bool)>) {
+    /// Called with each tick, which counts as progress: for each other node the numbers from its last entry to that of
+    /// this node, and whether it has answered since.
+    pub(super) fn set_peers(&self, peers: impl Iterator<Item = (NodeId, Range<u64>, bool)>) {
         let state = &mut *self.state.lock();
         let (before, leads) = (std::mem::take(&mut state.peers), state.status.leads);
         state.has_progressed = true;
         state.ticks_behind = state.ticks_behind.map(|ticks| ticks.saturating_add(1));
-        state.peers.extend(peers.map(|(node, lag, answers)| {
+        state.peers.extend(peers.map(|(node, gap, answers)| {
             let known = before.iter().find(|peer| peer.node == node && leads);
             let silent_ticks = known.map_or(0, |peer| peer.silent_ticks.saturating_add(1));
             PeerStatus {
                 node,
-                lag,
+                lag: gap.end.saturating_sub(gap.start),
+                stored: gap.start,
                 votes: state.members.voters.contains_key(&node),
                 has_answered: answers || known.is_some_and(|peer| peer.has_answered),
                 silent_ticks: if answers { 0 } else { silent_ticks },
@@ -219,7 +229,12 @@ impl Cluster {
         let mut state = self.state.lock();
         assert_eq!(entry.number, state.committed.number + 1, "entries are committed in order");
         assert!(index >= state.committed.index, "indices of records rise");
-        state.committed = Committed { term: entry.term, number: entry.number, index };
+        let committed = Committed { term: entry.term, number: entry.number, index };
+        state.committed = committed;
+        if state.recent_commits.len() == RECENT_COMMITS_MAX {
+            state.recent_commits.pop_front();
+        }
+        state.recent_commits.push_back(committed);
         // A follower applies what is committed with each tick.
         state.has_progressed |= state.leads_in.is_some();
         #[cfg(test)]
@@ -334,6 +349,13 @@ impl Cluster {
     pub(super) fn peers(&self) -> Vec<PeerStatus> {
         let state = self.state.lock();
         if state.status.leads { state.peers.clone() } else { Vec::new() }
+    }
+
+    /// How many other nodes answer and have the committed record with this index, as of the last tick.
+    pub(super) fn followers_with(&self, index: u64) -> usize {
+        let State { recent_commits, peers, .. } = &*self.state.lock();
+        let entry = recent_commits.get(recent_commits.partition_point(|entry| entry.index < index));
+        entry.map_or(0, |entry| peers.iter().filter(|peer| peer.is_online() && peer.stored >= entry.number).count())
     }
 
     /// The members as of the last committed entry.

@@ -549,6 +549,10 @@ impl Journal for Wal {
         self.shared.set_policy(policy);
     }
 
+    fn followers_with(&self, position: Position) -> usize {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.followers_with(position.index))
+    }
+
     fn status(&self) -> Option<WalStatus> {
         let peers = self.cluster.as_ref().map_or(Vec::new(), |cluster| cluster.peers());
         Some(WalStatus { peers, ..self.shared.status() })
