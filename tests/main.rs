@@ -7,6 +7,7 @@ mod certificates;
 mod cluster;
 mod data_limit;
 mod directory;
+mod discovery;
 mod durability;
 mod exchange;
 mod export;

@@ -76,6 +76,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     }
     // First, because binding removes the Unix socket of a server that runs in the same directory.
     let (locks, guard) = process::lock_directories(&config)?;
+    cluster::check_directory(&config).map_err(StartError::Other)?;
     let listeners = BoundListeners::bind(&config)?;
     let early_clients = listeners.accept_early_clients(&config)?;
     // After the ports are bound, because the file may belong to a server that uses them.

@@ -118,7 +118,11 @@ impl Cluster {
         for address in std::iter::once(known).chain(moved).chain(others) {
             if self.is_at(statement.node, &address).await {
                 let address = self.public_address(statement, &address).await;
-                self.set_address(statement.node, address);
+                if statement.announced.host.is_empty() {
+                    self.note_address(statement.node, address);
+                } else {
+                    self.set_address(statement.node, address);
+                }
                 return true;
             }
         }
@@ -133,7 +137,7 @@ impl Cluster {
         sleep(SEARCH_PAUSE).await;
         // By now the others may have found this node, because it has connected to them.
         if !is_found && let Some(address) = self.ask_for_address(self.node).await {
-            self.set_address(self.node, address);
+            self.note_address(self.node, address);
         }
         let is_missing = |node: &NodeId| *node != self.node && !self.queues.is_connected(*node);
         while self.known_nodes().keys().any(is_missing) {
@@ -155,6 +159,15 @@ impl Cluster {
 
     /// Stores the address of a member.
     pub(super) fn set_address(self: &Arc<Self>, node: NodeId, address: NodeAddress) {
+        self.store_address(node, address, None);
+    }
+
+    /// Stores the address of a member, and its `name` if that does not lead there yet.
+    pub(super) fn store_address(self: &Arc<Self>, node: NodeId, address: NodeAddress, name: Option<String>) {
+        let name_before = match &name {
+            Some(name) => self.lagging_names.lock().insert(node, name.clone()),
+            None => self.lagging_names.lock().remove(&node),
+        };
         let before = match &mut self.statement.lock().membership {
             Some(membership) => match membership.nodes.get_mut(&node) {
                 Some(known) => std::mem::replace(known, address.clone()),
@@ -162,8 +175,11 @@ impl Cluster {
             },
             None => return,
         };
-        if before != address {
-            tracing::info!("Node {node:016x} has moved from {before} to {address}");
+        if before != address || name_before != name {
+            match name {
+                Some(name) => tracing::info!("Node {node:016x} is reached at {address} until {name} leads there"),
+                None => tracing::info!("Node {node:016x} has moved from {before} to {address}"),
+            }
             self.save_members();
             self.publish_addresses();
         }
@@ -179,6 +195,7 @@ impl Cluster {
             // After CLUSTER RESET the file belongs to another cluster.
             if file.node == cluster.node && membership.as_ref().is_some_and(|it| it.nodes.contains_key(&cluster.node)) {
                 file.membership = membership;
+                file.lagging_names = cluster.lagging_names.lock().clone();
                 if let Err(error) = file.save() {
                     tracing::warn!("{error}");
                 }
@@ -190,7 +207,7 @@ impl Cluster {
     pub(super) fn publish_addresses(&self) {
         let Some(log) = self.log.get().filter(|_| *self.leadership.borrow() == Leadership::Own) else { return };
         let members = log.members();
-        for (node, address) in self.known_nodes() {
+        for (node, address) in self.named_nodes() {
             let change = MemberChange::Move { node, address: address.to_string() };
             if members.with(&change) != *members {
                 log.change_members(change);

@@ -3,6 +3,7 @@
 use super::founding::{Answer, Statement, read_id};
 use super::members::REPLY_TIME;
 use super::operations::{OK, Operation, Request, Running};
+use super::resolver::refresh;
 use super::{Cluster, Leadership};
 use crate::command::{CommandError, args};
 use crate::config::NodeAddress;
@@ -67,8 +68,7 @@ pub(super) fn meet(request: Request<'_>) -> Running<'_> {
         if cluster.listed.len() == 1 && cluster.address(node).is_none() {
             return Err(ONLY_OWN_ADDRESS);
         }
-        let member = cluster.find_member(&address.host, address.cluster_port, |member| member.cluster_port).await;
-        let replaces = member.filter(|member| *member != node);
+        let replaces = cluster.find_replaced(&address).await.filter(|member| *member != node);
         // If it is a member already, it has another address now.
         cluster.set_address(node, address.clone());
         let change = MemberChange::Add { node, address: address.to_string(), replaces };
@@ -150,6 +150,8 @@ impl Cluster {
     /// The id of the node at `address`, and where others reach it, if it can become a member.
     async fn find_new_node(&self, address: &NodeAddress) -> Result<(NodeId, NodeAddress), CommandError> {
         let refuse = |why: &str| Err(CommandError::Owned(format!("ERR {address} {why}")));
+        // The name may have changed just now. If DNS is slow, the last known addresses are used.
+        let _ = timeout(ANSWER_TIME, refresh(&address.host)).await;
         let statement = match self.ask(address).await {
             Answer::Own => return refuse("is the leader, which belongs to the cluster already"),
             Answer::Missing(why) => return refuse(&format!("cannot be reached: {why}")),
@@ -258,7 +260,7 @@ impl Cluster {
         let leader = *self.named_leader.borrow();
         let leader_id = if leader.is_current { leader.node } else { 0 };
         let mut text = String::new();
-        for (node, address) in self.known_nodes() {
+        for (node, address) in self.named_nodes() {
             let mut flags = if node == self.node { "myself,".to_owned() } else { String::new() };
             flags.push_str(if node == leader_id { "master" } else { "slave" });
             if !members.voters.contains_key(&node) {

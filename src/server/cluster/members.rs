@@ -41,6 +41,9 @@ impl Cluster {
             for (node, text) in members.iter() {
                 let Some(address) = NodeAddress::parse(text, 0, None) else { continue };
                 let is_news = before.address(node).is_some_and(|before| before != text);
+                if is_news {
+                    self.lagging_names.lock().retain(|named, name| *named != node || *name == address.host);
+                }
                 // This node may reach a member at another address than the leader does.
                 if is_news && !self.queues.is_connected(node) {
                     has_moved |= membership.nodes.insert(node, address.clone()) != Some(address);
@@ -169,11 +172,9 @@ impl Cluster {
 
     /// The members at the beginning, for the log.
     pub(super) fn founders(&self) -> Members {
+        let nodes = self.named_nodes();
+        let address = |node| (node, nodes.get(&node).map(NodeAddress::to_string).unwrap_or_default());
         let statement = self.statement.lock();
-        let address = |node| {
-            let address = statement.membership.as_ref().and_then(|membership| membership.nodes.get(&node));
-            (node, address.map(NodeAddress::to_string).unwrap_or_default())
-        };
         let founders = statement.membership.iter().flat_map(|membership| &membership.founders);
         Members { voters: founders.copied().map(address).collect(), ..Members::default() }
     }

@@ -5,7 +5,7 @@
 //! - `handshake.rs` lets two nodes prove that they know the shared secret; `stream.rs` does this on a socket.
 //! - `admission.rs` accepts the connections of other nodes.
 //! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved. `resolver.rs` looks up
-//!   their host names.
+//!   their host names, and `names.rs` keeps these while DNS lags.
 //! - `members.rs` follows the members of the cluster, which can change while it runs. `member_operations.rs` changes
 //!   them for an administrator.
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
@@ -30,6 +30,7 @@ mod handshake;
 mod leader_transfer;
 mod member_operations;
 mod members;
+mod names;
 mod node_file;
 mod operations;
 mod peers;
@@ -41,11 +42,12 @@ mod stream;
 
 pub(in crate::server) use certificates::follow_certificates;
 pub(in crate::server) use leader_transfer::leave_full_disks;
+pub(in crate::server) use node_file::check_directory;
 pub(in crate::server) use stream::PeerStream;
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
-use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal, WalReader};
+use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal};
 use crate::server::export::load_data;
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;
@@ -126,6 +128,7 @@ pub(in crate::server) struct Cluster {
     /// What this node tells others that ask.
     statement: Mutex<Statement>,
     file: Mutex<NodeFile>,
+    lagging_names: Mutex<names::LaggingNames>,
     /// Set once this node belongs to a cluster and its log is open.
     log: OnceLock<NodeHandle>,
     /// See [`Cluster::check_disk`].
@@ -197,6 +200,7 @@ impl Cluster {
             listed: config.cluster_nodes(),
             restores_users: config.restore_users,
             statement: Mutex::new(formation::first_statement(config, &file)),
+            lagging_names: Mutex::new(file.lagging_names.clone()),
             file: Mutex::new(file),
             log: OnceLock::new(),
             silent_seconds: AtomicU32::default(),
@@ -278,9 +282,7 @@ impl Cluster {
         guard: &DirectoryGuard,
     ) -> Result<(Box<dyn Journal>, LoggedTime), String> {
         if self.statement.lock().membership.is_none() {
-            if Wal::exists(&config.log_dir())
-                && WalReader::open(&config.log_dir()).is_ok_and(|log| log.belongs_to_node())
-            {
+            if node_file::has_node_log(config) {
                 return Err(format!(
                     "The log in {} belongs to a node, but {} is not the file of that node. Restore the file. Or empty \
                      `dir`, start the node, and send the command CLUSTER MEET that it logs",
@@ -330,6 +332,7 @@ impl Cluster {
         assert!(self.log.set(node).is_ok(), "the log is opened once");
         drop(file);
         self.follow_members();
+        self.runtime.spawn(Arc::clone(self).return_to_names());
         Ok(log)
     }
 

@@ -1,8 +1,9 @@
 //! The file that contains the id of this node and the membership of its cluster: `nodes.conf` in `dir`.
 
 use super::founding::{Membership, read_id, value};
+use super::names::LaggingNames;
 use crate::config::{Config, NodeAddress, replace_file};
-use crate::journal::NodeId;
+use crate::journal::{NodeId, Wal, WalReader};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::fmt::Write;
@@ -27,6 +28,34 @@ pub(super) struct NodeFile {
     pub(super) former: Option<NodeId>,
     /// The value of `cluster-nodes` when the cluster was founded.
     pub(super) listed: String,
+    pub(super) lagging_names: LaggingNames,
+}
+
+/// Refuses to start a single server in the directory of a member. It would grant locks that the cluster has granted to
+/// other owners. A node that has never joined a cluster may become a single server.
+///
+/// # Errors
+/// The directory belongs to a cluster, and `cluster-nodes` is empty. The text is complete.
+pub(in crate::server) fn check_directory(config: &Config) -> Result<(), String> {
+    if config.is_clustered() {
+        return Ok(());
+    }
+    let text = std::fs::read_to_string(config.dir.join(&config.cluster.config_file)).unwrap_or_default();
+    let listed = value(&text, "listed");
+    if listed.is_none() && !has_node_log(config) {
+        return Ok(());
+    }
+    Err(format!(
+        "{} belongs to a node of a cluster, but `cluster-nodes` is empty. A single server would grant locks that are \
+         held in the cluster. Set `cluster-nodes`{}, or choose another `dir`",
+        config.dir.display(),
+        listed.map(|listed| format!(" (the node has joined with {})", listed.replace(' ', ","))).unwrap_or_default()
+    ))
+}
+
+/// Whether a node of a cluster has written the log in `dir`.
+pub(super) fn has_node_log(config: &Config) -> bool {
+    Wal::exists(&config.log_dir()) && WalReader::open(&config.log_dir()).is_ok_and(|log| log.belongs_to_node())
 }
 
 /// A random id for a node.
@@ -58,7 +87,16 @@ impl NodeFile {
     }
 
     fn new(path: PathBuf, node: NodeId) -> Self {
-        Self { path, node, membership: None, has_log: false, is_removed: false, former: None, listed: String::new() }
+        Self {
+            path,
+            node,
+            membership: None,
+            has_log: false,
+            is_removed: false,
+            former: None,
+            listed: String::new(),
+            lagging_names: LaggingNames::new(),
+        }
     }
 
     /// The file of a new cluster whose only member is this node, with its data and a new id.
@@ -91,6 +129,9 @@ impl NodeFile {
             if let Some(former) = self.former {
                 let _ = writeln!(text, "former {former:016x}");
             }
+            for (node, name) in self.lagging_names.iter().filter(|(node, _)| membership.nodes.contains_key(node)) {
+                let _ = writeln!(text, "name {node:016x} {name}");
+            }
             membership.write(&mut text);
             text.push_str("end\n");
         }
@@ -107,7 +148,9 @@ impl NodeFile {
         let (has_log, listed) = (has_log.parse().ok()?, value(text, "listed")?.to_owned());
         let is_removed = value(text, "removed").is_some();
         let former = value(text, "former").map(read_id).map_or(Some(None), |former| former.map(Some))?;
-        Some(Self { path, node, membership: Some(membership), has_log, is_removed, former, listed })
+        let names = text.lines().filter_map(|line| line.strip_prefix("name ")?.split_once(' '));
+        let lagging_names = names.map(|(node, name)| Some((read_id(node)?, name.to_owned()))).collect::<Option<_>>()?;
+        Some(Self { path, node, membership: Some(membership), has_log, is_removed, former, listed, lagging_names })
     }
 }
 
@@ -134,6 +177,7 @@ mod tests {
         let nodes = [(file.node, address(1)), (8, address(2))].into();
         file.membership = Some(Membership { nodes, founders: [file.node, 7].into(), seed: 7, databases: 4 });
         file.former = Some(9);
+        file.lagging_names.insert(8, "node-8".to_owned());
         (file.has_log, file.is_removed, file.listed) = (true, true, "host:1@10001 host:2@10002".to_owned());
         file.save().expect("a disk with space");
         assert_eq!(NodeFile::open(&config(&dir)).as_ref(), Ok(&file));

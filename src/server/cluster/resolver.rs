@@ -43,6 +43,13 @@ pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
     socket_addresses(host, 0).await.into_iter().flatten().map(|address| address.ip().to_canonical()).collect()
 }
 
+/// Looks up `host` again, and waits for the result.
+pub(super) async fn refresh(host: &str) {
+    resolve(host).await;
+    // Fails only if the resolver has forgotten the name.
+    let _ = RESOLVER.host(host).subscribe().wait_for(|host| !host.has_running_lookup).await;
+}
+
 impl Resolver {
     /// Starts `look_up` unless a lookup of `name` runs. Waits for it only if no address is known. The lookup
     /// continues if the caller stops waiting.
