@@ -1,5 +1,7 @@
-"""Redisson while the leader fails: clients that wait go on although nobody notifies them, and others get new locks."""
+"""Redisson while the leader fails: clients that wait go on although nobody notifies them, and others get new locks.
+Clients with default settings can read after each change, and while a node is down."""
 
+import select
 import subprocess
 import threading
 import time
@@ -14,14 +16,18 @@ WAITERS = {"lock", "fair-lock", "reader-1", "reader-2", "semaphore-1", "semaphor
 HELD = ("lock", "fair-lock", "read-write-lock", "latch")
 START_S = 90
 ROUNDS = 3
+VERSIONS = ("3.20.0", "4.7.0")
+# Redisson asks a Sentinel port each second, and then opens its connections.
+SCAN_S = 3
 
 
-def java():
+def java(version=VERSIONS[-1]):
     """The command that runs a program with Redisson, which Maven downloads."""
     project = HERE.parent / "redisson"
-    file = project / "target" / "cluster-classpath"
+    file = project / "target" / f"cluster-classpath-{version}"
     subprocess.run(["mvn", "-B", "-q", "-f", project / "pom.xml", "dependency:build-classpath",
-                    f"-Dmdep.outputFile={file}"], check=True, timeout=300, stdout=subprocess.DEVNULL)
+                    f"-Dredisson.version={version}", f"-Dmdep.outputFile={file}"],
+                   check=True, timeout=300, stdout=subprocess.DEVNULL)
     return ["java", "-Xmx256m", "-cp", file.read_text().strip()]
 
 
@@ -44,6 +50,62 @@ class Waiters:
                     self.awake[name] = int(time_ms) / 1000
 
 
+class Steps:
+    """Clients that run one step at a time. Use it with `with`."""
+
+    def __init__(self, version, nodes, **properties):
+        command = ["setpriv", "--pdeathsig", "KILL", *java(version),
+                   *(f"-D{name}={value}" for name, value in properties.items()), HERE / "programs" / "Steps.java",
+                   *(str(node.sentinel_port) for node in nodes)]
+        self.version = version
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+
+    def run(self, step, when="at the start"):
+        print(step, file=self.process.stdin, flush=True)
+        has_ended = select.select([self.process.stdout], [], [], START_S)[0]
+        result = self.process.stdout.readline() if has_ended else "it hangs"
+        assert result == "ok\n", f"Redisson {self.version} {when}: {result}"
+
+
+def changes(cluster):
+    """Makes one change after another, and yields its description."""
+    for _ in range(ROUNDS):
+        cluster.leader().connect_to_sentinel().ask("FAILOVER")
+        yield "after FAILOVER"
+    for role, choose in (("the leader", cluster.leader), ("a follower", lambda: cluster.followers()[0])):
+        node = choose()
+        node.kill()
+        cluster.leader()
+        yield f"after the loss of {role}"
+        cluster.leader().connect_to_sentinel().ask("FAILOVER")
+        yield "after FAILOVER between two nodes"
+        node.start(cluster.nodes)
+        cluster.wait_for_followers()
+        yield "after a restart"
+    cluster.followers()[0].stop()
+    yield "while a follower is frozen"
+
+
+def reads(version):
+    """Locks, reads and subscriptions work after each change. Several clients, because a race in each one decides."""
+    with Cluster() as cluster, Steps(version, cluster.nodes, clients=3) as steps:
+        steps.run("use")
+        times = []
+        for change in changes(cluster):
+            # An earlier step would still use the connections from before the change.
+            time.sleep(SCAN_S)
+            start = time.monotonic()
+            steps.run("use", change)
+            times.append(f"{time.monotonic() - start:.1f}")
+    print(f"  Redisson {version} locked, read and waited after each change: {' '.join(times)} s", flush=True)
+
+
 def release_silently(leader):
     """Releases everything while no client is subscribed, so that all messages are lost."""
     connection = leader.connect()
@@ -54,6 +116,8 @@ def release_silently(leader):
 
 
 def redisson():
+    for version in VERSIONS:
+        reads(version)
     command = java()
     with Cluster() as cluster:
         waiters = Waiters(command, cluster.nodes)
