@@ -44,6 +44,8 @@ class Node:
         self.binary = os.environ["HOLDFAST_BIN"]
         # Further variables of the process.
         self.environment = {}
+        # Further arguments of the server.
+        self.options = []
         os.mkdir(directory)
 
     @property
@@ -59,7 +61,7 @@ class Node:
         command = [*self.wrapper, "setpriv", "--pdeathsig", "KILL", str(self.binary),
                    "--port", str(self.port), "--dir", self.directory, "--save", "", "--protected-mode", "no",
                    "--enable-debug-command", "yes",
-                   "--cluster-nodes", ",".join(node.address for node in nodes)]
+                   "--cluster-nodes", ",".join(node.address for node in nodes), *self.options]
         with open(os.path.join(self.directory, "log"), "ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**os.environ, **self.environment})
 
