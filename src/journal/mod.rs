@@ -9,6 +9,7 @@
 //! test double that loses entries on purpose.
 
 mod entry;
+mod feature_level;
 mod flaky;
 mod memory;
 pub(crate) mod mistake;
@@ -19,6 +20,7 @@ mod wal;
 mod conformance;
 
 pub use entry::{Effect, Effects, Entry};
+pub(crate) use feature_level::FeatureLevel;
 pub use flaky::Flaky;
 pub use memory::Memory;
 pub use raft::{Leader, MemberChange, Members, NodeId, Options as RaftOptions, carries_data};

@@ -27,6 +27,7 @@ const TOP: &[&str] = &[
     "Makefile",
     "README.md",
     "benches",
+    "docs",
     "lua",
     "redis-tests",
     "rustfmt.toml",

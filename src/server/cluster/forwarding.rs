@@ -101,9 +101,7 @@ async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Arc<Cluster>, r
     };
     match found {
         Some(Leader::Own) => acceptor.start(client),
-        Some(Leader::Peer(_, leader)) if is_tls && matches!(leader, PeerStream::Tcp(_)) => {
-            refuse(client.socket, TLS_REFUSED).await?
-        }
+        Some(Leader::Peer(_, leader)) if is_tls && !leader.is_tls() => refuse(client.socket, TLS_REFUSED).await?,
         Some(Leader::Peer(node, leader)) => {
             let silence = session_timeout(acceptor);
             close_after_silence(&leader, silence)?;

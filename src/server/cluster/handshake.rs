@@ -11,16 +11,21 @@
 //! roles differ, and a node never sends a proof to itself, so an attacker cannot use a node to answer the challenge of
 //! another one. The client proves the secret first: a stranger who connects learns nothing that depends on it.
 //!
+//! The nonce begins with a marker and the feature level that its sender supports. Nodes of level 0 accept no other
+//! version or length of a greeting. They send only random bytes there, and their proofs cover these bytes, too.
+//!
 //! This module has no sockets.
 
 use super::{ClientOrigin, Purpose};
-use crate::journal::NodeId;
+use crate::journal::{FeatureLevel, NodeId};
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
-/// The version of everything that nodes send to each other.
+/// The version of the handshake. Feature levels decide what follows it.
 const VERSION: u16 = 1;
 const MAGIC: &[u8; 8] = b"holdfast";
+/// Begins a nonce that contains a feature level.
+const LEVEL_MARKER: &[u8; 8] = b"features";
 const GREETING_BYTES: usize = 8 + 2 + 8 + 16 + 32;
 const PROOF_BYTES: usize = 32;
 /// No message of the handshake is longer.
@@ -53,11 +58,24 @@ pub(super) enum Refusal {
 pub(super) struct Greeting {
     pub(super) node: NodeId,
     pub(super) cluster: ClusterId,
-    /// Random, and new for each connection.
+    /// New for each connection.
     pub(super) nonce: Nonce,
 }
 
 impl Greeting {
+    /// The greeting of this program. The end of `nonce` must be random.
+    pub(super) fn new(node: NodeId, cluster: ClusterId, mut nonce: Nonce) -> Self {
+        let start = [&LEVEL_MARKER[..], &FeatureLevel::SUPPORTED.0.to_le_bytes()].concat();
+        nonce[..start.len()].copy_from_slice(&start);
+        Self { node, cluster, nonce }
+    }
+
+    /// The highest level that the program of the sender supports.
+    pub(super) fn level(&self) -> FeatureLevel {
+        let level = self.nonce.strip_prefix(LEVEL_MARKER).and_then(<[u8]>::first_chunk);
+        level.map_or(FeatureLevel::ZERO, |bytes| FeatureLevel(u16::from_le_bytes(*bytes)))
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let numbers = [&VERSION.to_le_bytes()[..], &self.node.to_le_bytes()];
         [&MAGIC[..], numbers[0], numbers[1], &self.cluster, &self.nonce].concat()
@@ -218,6 +236,12 @@ mod tests {
             let (found, answer) = server.accept(b"secret", &message).expect("a proof");
             assert_eq!((found, expected.check(&answer)), (purpose, Ok(())));
         }
+    }
+
+    #[test]
+    fn both_sides_learn_the_level_of_the_other() {
+        let (on_client, on_server) = greet(&Greeting::new(1, CLUSTER, [1; 32]), &greeting(2, 2));
+        assert_eq!((on_server.client.level(), on_client.server.level()), (FeatureLevel::SUPPORTED, FeatureLevel::ZERO));
     }
 
     #[test]

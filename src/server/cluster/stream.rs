@@ -4,7 +4,7 @@ use super::handshake::{Greeting, Greetings, MESSAGE_BYTES_MAX, Nonce, Refusal};
 use super::resolver::socket_addresses;
 use super::{ClusterId, Purpose};
 use crate::config::NodeAddress;
-use crate::journal::NodeId;
+use crate::journal::{FeatureLevel, NodeId};
 use crate::server::stream::{Reader, Writer, split_tcp};
 use crate::server::tls::{self, PeerTls};
 use rand::TryRngCore;
@@ -26,7 +26,12 @@ pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// An authenticated connection to another node.
-pub(in crate::server) enum PeerStream {
+pub(in crate::server) struct PeerStream {
+    transport: Transport,
+    peer_level: FeatureLevel,
+}
+
+enum Transport {
     Tcp(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
@@ -44,7 +49,7 @@ impl Identity<'_> {
     fn greeting(&self) -> io::Result<Greeting> {
         let mut nonce = Nonce::default();
         OsRng.try_fill_bytes(&mut nonce).map_err(|_| io::ErrorKind::Other)?;
-        Ok(Greeting { node: self.node, cluster: self.cluster, nonce })
+        Ok(Greeting::new(self.node, self.cluster, nonce))
     }
 }
 
@@ -59,10 +64,11 @@ impl PeerStream {
         let opened = timeout(HANDSHAKE_TIMEOUT, async {
             let socket = TcpStream::connect(&*socket_addresses(&address.host, address.cluster_port).await?).await?;
             set_options(&socket)?;
-            let mut stream = match &own.tls {
-                Some(tls) => Self::Tls(Box::new(tls.connect(socket).await?)),
-                None => Self::Tcp(socket),
+            let transport = match &own.tls {
+                Some(tls) => Transport::Tls(Box::new(tls.connect(socket).await?)),
+                None => Transport::Tcp(socket),
             };
+            let mut stream = Self { transport, peer_level: FeatureLevel::ZERO };
             let greeting = own.greeting()?;
             send(&mut stream, &greeting.encode()).await?;
             let received = receive(&mut stream).await?;
@@ -71,6 +77,7 @@ impl PeerStream {
             let (message, proof) = greetings.prove(own.secret, purpose).map_err(refused)?;
             send(&mut stream, &message).await?;
             proof.check(&receive(&mut stream).await?).map_err(refused)?;
+            stream.peer_level = greetings.server.level();
             Ok(stream)
         });
         opened.await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "it does not answer")))
@@ -79,10 +86,11 @@ impl PeerStream {
     /// Does the server's part of the handshake. Returns the other node, too.
     pub(super) async fn accept(own: Identity<'_>, socket: TcpStream) -> io::Result<(Self, NodeId, Purpose)> {
         set_options(&socket)?;
-        let mut stream = match &own.tls {
-            Some(tls) => Self::Tls(Box::new(tls.accept(socket).await?)),
-            None => Self::Tcp(socket),
+        let transport = match &own.tls {
+            Some(tls) => Transport::Tls(Box::new(tls.accept(socket).await?)),
+            None => Transport::Tcp(socket),
         };
+        let mut stream = Self { transport, peer_level: FeatureLevel::ZERO };
         let greeting = own.greeting()?;
         let received = receive(&mut stream).await?;
         send(&mut stream, &greeting.encode()).await?;
@@ -91,6 +99,7 @@ impl PeerStream {
         match greetings.accept(own.secret, &receive(&mut stream).await?) {
             Ok((purpose, proof)) => {
                 send(&mut stream, &proof).await?;
+                stream.peer_level = greetings.client.level();
                 Ok((stream, greetings.client.node, purpose))
             }
             Err(why) => {
@@ -101,19 +110,29 @@ impl PeerStream {
         }
     }
 
+    /// The highest level that the program of the other node supports. The level of the cluster may be lower.
+    pub(in crate::server) fn peer_level(&self) -> FeatureLevel {
+        self.peer_level
+    }
+
+    /// Whether the connection is encrypted.
+    pub(in crate::server) fn is_tls(&self) -> bool {
+        matches!(self.transport, Transport::Tls(_))
+    }
+
     fn session_key(&self) -> io::Result<[u8; 32]> {
-        match self {
-            Self::Tcp(_) => Ok([0; 32]),
-            Self::Tls(stream) => tls::session_key(stream),
+        match &self.transport {
+            Transport::Tcp(_) => Ok([0; 32]),
+            Transport::Tls(stream) => tls::session_key(stream),
         }
     }
 
     /// The halves that an I/O thread serves. Registers the socket with the reactor of the current tokio runtime.
     /// Only for a connection that this node has accepted.
     pub(in crate::server) fn split(self) -> io::Result<(Reader, Writer)> {
-        match self {
-            Self::Tcp(stream) => TcpStream::from_std(stream.into_std()?).map(split_tcp),
-            Self::Tls(stream) => {
+        match self.transport {
+            Transport::Tcp(stream) => TcpStream::from_std(stream.into_std()?).map(split_tcp),
+            Transport::Tls(stream) => {
                 let TlsStream::Server(stream) = *stream else { return Err(io::ErrorKind::InvalidInput.into()) };
                 // The session contains no request: the other node sends none during the handshake.
                 let (socket, session) = stream.into_inner();
@@ -126,9 +145,9 @@ impl PeerStream {
 
 impl AsFd for PeerStream {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        match self {
-            Self::Tcp(stream) => stream.as_fd(),
-            Self::Tls(stream) => stream.get_ref().0.as_fd(),
+        match &self.transport {
+            Transport::Tcp(stream) => stream.as_fd(),
+            Transport::Tls(stream) => stream.get_ref().0.as_fd(),
         }
     }
 }
@@ -171,32 +190,32 @@ async fn receive(stream: &mut PeerStream) -> io::Result<Vec<u8>> {
 
 impl AsyncRead for PeerStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
+        match &mut self.get_mut().transport {
+            Transport::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
+            Transport::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
         }
     }
 }
 
 impl AsyncWrite for PeerStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+        match &mut self.get_mut().transport {
+            Transport::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Transport::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
+        match &mut self.get_mut().transport {
+            Transport::Tcp(stream) => Pin::new(stream).poll_flush(cx),
+            Transport::Tls(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+        match &mut self.get_mut().transport {
+            Transport::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
+            Transport::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

@@ -1,0 +1,22 @@
+//! Feature levels: numbered sets of effects, settings and messages that the nodes of a cluster may exchange.
+
+use std::fmt::{self, Display, Formatter};
+
+/// Each level contains all lower ones. A release that adds something which earlier ones cannot read adds a level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) struct FeatureLevel(pub(crate) u16);
+
+impl FeatureLevel {
+    /// The versions up to 3058a88, which know no levels.
+    pub(crate) const ZERO: Self = Self(0);
+    /// The first version that knows levels.
+    pub(crate) const ONE: Self = Self(1);
+    /// The highest level that this program supports.
+    pub(crate) const SUPPORTED: Self = Self::ONE;
+}
+
+impl Display for FeatureLevel {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
