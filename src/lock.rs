@@ -8,6 +8,8 @@
 //!
 //! Only a key with a deadline can be a lock. The caller checks that: this module knows neither deadlines nor clients.
 
+pub(crate) mod channels;
+
 use crate::glob;
 use crate::value::{Hash, IntBuffer, StringValue, Value};
 use memchr::memmem;
@@ -15,6 +17,8 @@ use memchr::memmem;
 const MODE: &[u8] = b"mode";
 /// Redisson stores the result of a release under a key with this prefix.
 pub const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
+/// The prefix for [`redisson_name`] of the key in which Redisson counts the fencing tokens of a lock.
+pub(crate) const TOKEN_COUNTER_PREFIX: &str = "redisson_lock_token";
 
 /// The engine keeps events of locks until a command ends, and a script can cause thousands. It drops those of longer
 /// names: LOCKS does not show the failed attempts to take such a lock, and the server may not notify Redisson's clients
@@ -90,8 +94,13 @@ pub fn shorten_owner(owner: &[u8]) -> Vec<u8> {
 
 /// The name that Redisson gives to a channel or key that belongs to the lock `key`. Both have the same cluster slot.
 pub fn redisson_name(prefix: &str, key: &[u8]) -> Vec<u8> {
+    redisson_name_parts(prefix, key).concat()
+}
+
+/// [`redisson_name`] without an allocation.
+pub(crate) fn redisson_name_parts<'a>(prefix: &'a str, key: &'a [u8]) -> [&'a [u8]; 5] {
     let (open, close): (&[u8], &[u8]) = if key.contains(&b'{') { (b"", b"") } else { (b"{", b"}") };
-    [prefix.as_bytes(), b":", open, key, close].concat()
+    [prefix.as_bytes(), b":", open, key, close]
 }
 
 /// The keys for which [`redisson_name`] may have returned `channel`. The channel of a fair lock also ends with the

@@ -77,7 +77,7 @@ pub(crate) fn renew(keys: &mut DbHandle<'_>, key: &[u8], deadline: Deadline, ses
     keys.changed(key, Event::new(EventClasses::GENERIC, "expire"));
     log_words(&[b"PEXPIREAT", key], deadline, |words| keys.log(words));
     let old = keys.state.token(keys.db, key);
-    let number = old.map_or_else(|| keys.state.next_token(keys.now), |token| token.number);
+    let number = old.map_or_else(|| keys.next_lock_token(key), |token| token.number);
     let token = Token { number, session };
     if old != Some(token) {
         keys.set_token(key, token);

@@ -154,6 +154,7 @@ impl Engine {
         scripted: bool,
     ) -> DataContext<'a> {
         let Replica { state, recorder, limits, now, .. } = &mut self.replica;
+        recorder.is_scripted = scripted;
         let keys = state.db_handle(recorder, db, *now);
         DataContext { keys, args, random: &mut self.local.random, limits, reads_all, scripted }
     }

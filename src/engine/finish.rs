@@ -46,6 +46,9 @@ impl Engine {
         if !self.replica.recorder.locks.events.is_empty() {
             self.report_lock_events(None);
         }
+        if !self.replica.recorder.freed_registry_locks.is_empty() {
+            self.report_freed_registry_locks();
+        }
         if !self.local.own_invalidations.is_empty() {
             self.send_own_invalidations();
         }

@@ -107,6 +107,8 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.local.client_publishes(cx.args[1]);
+    // A registry publishes the key of a lock that it has released, so the server need not.
+    cx.engine.replica.recorder.freed_registry_locks.pop_if(|key| **key == *cx.args[2]);
     let receivers = cx.engine.local.publish(cx.args[1], cx.args[2]);
     cx.engine.publish_to_observers(cx.client.db, cx.args);
     out.int(receivers as i64);

@@ -10,6 +10,7 @@ use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use crate::wheel::{Timer, Timers, Wheel};
 use rand::rngs::SmallRng;
+use std::collections::BTreeSet;
 
 /// The deletion of a longer key may not fit into the space that the journal has reserved.
 pub(super) const LONG_KEY_BYTES: usize = 4 << 20;
@@ -71,6 +72,8 @@ pub struct Db {
     /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
     pub(super) lock_count: usize,
     pub(super) tokens: Tokens,
+    /// The handles of the locks that `registry_locks.rs` follows.
+    pub(super) registry_locks: BTreeSet<u32>,
     /// The progress of a snapshot scan that has not finished this database.
     pub(super) snapshot: Option<Box<SnapshotProgress>>,
 }
@@ -88,6 +91,7 @@ impl Db {
             long_expiring_key_bytes: 0,
             lock_count: 0,
             tokens: Tokens::default(),
+            registry_locks: BTreeSet::new(),
             snapshot: None,
         }
     }

@@ -80,6 +80,7 @@ impl DbHandle<'_> {
         let hash = self.state.hash(self.state.dbs[self.db].items[handle].key.as_bytes());
         self.capture_before_change(handle);
         self.end_hold(handle, HoldEnd::Expired);
+        self.free_registry_lock(handle);
         if let Some(deadline) = self.db_mut().deadline(handle) {
             assert!(deadline.passed(self.now), "a lock is held until its deadline has passed");
             // A key lives through the millisecond of its deadline.
@@ -229,6 +230,7 @@ impl DbHandle<'_> {
             db.lock_count += 1;
             locks.count_taken(self.db, item.key.as_bytes());
         }
+        self.note_registry_lock(handle);
     }
 
     /// Must be called before an item is deleted, loses its deadline or gets another owner. Counts the end of the hold
@@ -240,7 +242,11 @@ impl DbHandle<'_> {
             let lease = std::mem::take(&mut item.lease);
             db.lock_count -= 1;
             let held_ms = lease.age_ms(self.now);
+            let index = self.recorder.locks.events.len();
             self.recorder.locks.end_hold(self.db, item.key.as_bytes(), &item.value, lease.client(), held_ms, end);
+            if index < self.recorder.locks.events.len() && matches!(item.value, Value::String(_)) {
+                self.recorder.ended_strings.insert(index);
+            }
         }
     }
 
@@ -269,6 +275,7 @@ impl DbHandle<'_> {
         self.capture_before_change(handle);
         let deadline = self.db_mut().deadline(handle);
         self.end_hold(handle, HoldEnd::Released);
+        self.free_registry_lock(handle);
         let item = self.db_mut().remove(hash, handle);
         Some((item.value, deadline))
     }
@@ -291,6 +298,7 @@ impl DbHandle<'_> {
         };
         self.capture_before_change(handle);
         self.end_hold(handle, HoldEnd::Released);
+        self.free_registry_lock(handle);
         self.db_mut().remove(hash, handle);
         self.recorder.write(hash);
         self.recorder.record(self.db, key, Some(DELETED), ChangeKind::Modified);

@@ -16,12 +16,14 @@ mod libraries;
 mod lock_activity;
 mod lock_scan;
 mod recorder;
+mod registry_locks;
 mod scripts;
 mod slab;
 mod snapshot_progress;
 mod snapshot_scan;
 mod state;
 mod table;
+mod token_sharing;
 mod tokens;
 mod typed;
 

@@ -6,10 +6,12 @@
 
 use super::db::Garbage;
 use super::lock_activity::{Histogram, LockActivity};
+use super::token_sharing::TokenSharing;
 use crate::event::EventClasses;
 use crate::journal::{Effects, Position};
 use crate::time::Millis;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -168,6 +170,13 @@ pub struct Recorder {
     pub elapsed_ms: i64,
     /// What happened to locks.
     pub locks: LockActivity,
+    /// The indexes of those [`LockActivity::events`] that end the hold of a string: their owner is the value of a key.
+    pub(crate) ended_strings: BTreeSet<usize>,
+    /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
+    pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
+    /// Whether a script has called the last data command.
+    pub(crate) is_scripted: bool,
+    pub(crate) token_sharing: TokenSharing,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     pub(super) seen: Position,
     pub(super) written: SmallVec<[u16; 8]>,
@@ -217,6 +226,10 @@ impl Recorder {
             author: 0,
             elapsed_ms: 0,
             locks: LockActivity::default(),
+            ended_strings: BTreeSet::new(),
+            freed_registry_locks: Vec::new(),
+            is_scripted: false,
+            token_sharing: TokenSharing::default(),
             seen: Position::default(),
             written: SmallVec::new(),
             positions: recording.then(Positions::new),

@@ -6,6 +6,7 @@ use super::db::Db;
 use super::db_handle::DbHandle;
 use super::libraries::Libraries;
 use super::recorder::Recorder;
+use super::registry_locks::FreedLocks;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
 use super::tokens::Tokens;
@@ -27,6 +28,7 @@ pub struct State {
     pub(super) snapshot_scan: Option<Box<SnapshotScan>>,
     pub(super) libraries: Libraries,
     pub(super) library_bytes: usize,
+    pub(crate) freed_locks: FreedLocks,
     /// The scripts that the next leader of the cluster must know.
     pub scripts: Scripts,
     /// What CONFIG SET and ACL have changed for all nodes of the cluster.
@@ -47,6 +49,7 @@ impl State {
             snapshot_scan: None,
             libraries: Libraries::new(),
             library_bytes: 0,
+            freed_locks: FreedLocks::default(),
             scripts: Scripts::default(),
             cluster_settings: ClusterSettings::default(),
         }

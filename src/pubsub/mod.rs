@@ -12,6 +12,7 @@ use std::sync::Arc;
 use ahash::AHashMap as HashMap;
 
 use crate::glob;
+use crate::lock::channels::Awaited;
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use subscribers::{Subscribers, SubscriptionId};
@@ -290,7 +291,7 @@ impl<S> PubSub<S> {
 }
 
 fn names_lock(kind: Kind, name: &[u8]) -> bool {
-    kind != Kind::Pattern && (name.starts_with(b"redisson_lock__channel:") || name.starts_with(b"redisson_rwlock:"))
+    matches!(Awaited::of_subscription(name, kind == Kind::Pattern), Some((Awaited::Lock | Awaited::ReadWriteLock, _)))
 }
 
 impl<S> Patterns<S> {

@@ -23,7 +23,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("rdb", &["number", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),
-    ("pubsub", &["glob", "shrink", "request"]),
+    ("pubsub", &["glob", "shrink", "request", "lock"]),
     ("tracking", &["shrink", "reply", "request"]),
     ("journal", &["time"]),
     ("keyspace", &["event", "shrink", "time", "wheel", "value", "lock", "journal"]),

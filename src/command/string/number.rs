@@ -21,8 +21,25 @@ pub(super) const INCR: DataCommand = Command::new(
         counts_holds: true,
         ..Spec::new("incr", 2, Group::String, WRITE_FAST)
     },
-    |cx, out| increment(cx, out, 1),
+    |cx, out| if cx.keys.check_token_counter(cx.args[1]) { draw_token(cx, out) } else { increment(cx, out, 1) },
 );
+
+/// INCR of the counter of an `RFencedLock` with `lock-shared-tokens`. The entry contains the result, so it does not
+/// depend on the setting.
+fn draw_token(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    const TOO_LARGE: CommandError = CommandError::Text("ERR the counter is too large for lock-shared-tokens");
+    let key = cx.args[1];
+    let count = cx.keys.write_as::<StringValue>(key)?.map_or(Some(0), |count| count.as_int());
+    let token = cx.keys.token_after(count.ok_or(CommandError::NotInteger)?).ok_or(TOO_LARGE)?;
+    cx.keys.state.raise_last_token(token);
+    cx.keys.put(key, Value::String(StringValue::from(token as i64)), NewDeadline::Unchanged);
+    cx.keys.changed(key, INCREMENTED);
+    let text = token.to_string();
+    cx.keys.log(&[b"SET", key, text.as_bytes(), b"KEEPTTL"]);
+    cx.keys.log(&[b"TOKEN", text.as_bytes()]);
+    out.int(token as i64);
+    Ok(())
+}
 
 pub(super) const DECR: DataCommand = Command::new(
     Spec {

@@ -2,6 +2,7 @@
 
 use crate::engine::Engine;
 use crate::engine::local::Local;
+use crate::lock::channels::Awaited;
 use crate::lock::{NAME_BYTES_MAX, redisson_name};
 use crate::pubsub::Kind;
 use crate::value::{IntBuffer, Value};
@@ -9,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// The channel on which Redisson's clients wait for a plain lock.
 fn lock_channel(key: &[u8]) -> Vec<u8> {
-    redisson_name("redisson_lock__channel", key)
+    Awaited::Lock.redisson_channel(key)
 }
 
 impl Engine {
@@ -19,7 +20,7 @@ impl Engine {
         if !self.local.pubsub.has_lock_channels() {
             return Vec::new();
         }
-        let mut channels = vec![(lock_channel(key), &b"0"[..]), (redisson_name("redisson_rwlock", key), b"1")];
+        let mut channels = vec![(lock_channel(key), &b"0"[..]), (Awaited::ReadWriteLock.redisson_channel(key), b"1")];
         let queue = redisson_name("redisson_lock_queue", key);
         let keys = self.replica.db_handle(db);
         if let Some(Value::List(queue)) = keys.peek(&queue)
@@ -67,5 +68,5 @@ pub(super) fn notifies_of(published: &BTreeSet<Box<[u8]>>, key: &[u8]) -> bool {
     let plain = lock_channel(key);
     !published.is_empty()
         && (published.range(plain.clone().into_boxed_slice()..).next().is_some_and(|name| name.starts_with(&plain))
-            || published.contains(redisson_name("redisson_rwlock", key).as_slice()))
+            || published.contains(Awaited::ReadWriteLock.redisson_channel(key).as_slice()))
 }

@@ -5,6 +5,7 @@ use super::clients::ClientLabel;
 use super::monitor::LockMonitor;
 use crate::engine::Engine;
 use crate::keyspace::HeldLock;
+use crate::lock::channels::Awaited;
 use crate::lock::{self, LockKind};
 use crate::pubsub::Kind;
 use crate::reply::Reply;
@@ -83,10 +84,12 @@ impl<'a> LockView<'a> {
     /// The fencing token of the lock; `None` if it has none.
     fn token(self, lock: HeldLock<'_>, kind: LockKind) -> Option<i64> {
         match kind {
-            LockKind::Redisson => match self.value(lock.db, &lock::redisson_name("redisson_lock_token", lock.key))? {
-                Value::String(token) => token.as_int(),
-                _ => None,
-            },
+            LockKind::Redisson => {
+                match self.value(lock.db, &lock::redisson_name(lock::TOKEN_COUNTER_PREFIX, lock.key))? {
+                    Value::String(token) => token.as_int(),
+                    _ => None,
+                }
+            }
             LockKind::Lock => self.engine.replica.state.token(lock.db, lock.key).map(|token| token.number as i64),
             _ => None,
         }
@@ -107,8 +110,8 @@ impl<'a> LockView<'a> {
     /// Whether a client subscribes to a channel on which Redisson reports that the lock is free.
     fn has_subscribers(self, key: &[u8]) -> bool {
         let pubsub = &self.engine.local.pubsub;
-        ["redisson_lock__channel", "redisson_rwlock"].iter().any(|prefix| {
-            let channel = lock::redisson_name(prefix, key);
+        [Awaited::Lock, Awaited::ReadWriteLock].iter().any(|awaited| {
+            let channel = awaited.redisson_channel(key);
             [Kind::Channel, Kind::Shard].into_iter().any(|kind| pubsub.receivers(kind, &channel).next().is_some())
         })
     }
