@@ -1,6 +1,6 @@
 //! Saving `dump.rdb` by SHUTDOWN, signals and BGSAVE.
 
-use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal, wait_for};
+use crate::harness::{Connection, Scratch, Server, command, free_port, info, send_signal, wait_for};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ fn shutdown_and_sigterm_save_the_data() {
     signal(&server, Signal::SIGTERM);
     assert!(server.end_within(SOON).expect("it ends").success());
 
-    let mut server = start(&[]);
+    let mut server = start(&["--save", ""]);
     assert_eq!(server.connect().ask("MGET lock other"), "[\"owner\", \"1\"]");
     assert_eq!(server.connect().ask("SET other 2"), "+OK");
     signal(&server, Signal::SIGTERM);
@@ -111,4 +111,78 @@ fn server_starts_with_the_users_that_config_rewrite_has_saved() {
     assert_eq!(client.ask("CONFIG REWRITE"), "+OK");
     let show = r#"ACL GETUSER "o'neil""#;
     assert_eq!(start().connect().ask(show), client.ask(show));
+}
+
+/// An image as Redis writes it, without notes and without a checksum. The key `fence` has the value 100.
+const DUMP_OF_REDIS: &[u8] = b"REDIS0010\xfa\x09redis-ver\x067.0.15\xfe\0\0\x05fence\xc0\x64\xff\0\0\0\0\0\0\0\0";
+
+fn with_dump_of_redis(name: &str) -> Scratch {
+    let dir = Scratch::new(name);
+    std::fs::write(dir.path().join("dump.rdb"), DUMP_OF_REDIS).expect("written");
+    dir
+}
+
+fn terminate(mut server: Server) {
+    signal(&server, Signal::SIGTERM);
+    assert!(server.end_within(SOON).expect("it ends").success());
+}
+
+#[test]
+fn a_loaded_dump_is_saved_again_and_that_of_redis_is_kept() {
+    for request in ["PING", "BGSAVE"] {
+        let dir = with_dump_of_redis(&format!("implicit-{request}"));
+        for sum in [":150", ":200", ":250"] {
+            let server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
+            let mut client = server.connect();
+            assert_eq!(client.ask("CONFIG GET save"), r#"["save", "3600 1 300 100 60 10000"]"#);
+            assert_eq!(client.ask("INCRBY fence 50"), sum);
+            assert!(client.ask(request).starts_with('+'));
+            wait_for("it still saves", || info(&mut client, "rdb_bgsave_in_progress") == "0");
+            terminate(server);
+        }
+        let [_, copy, log] = &files(&dir)[..] else { panic!("{:?}", files(&dir)) };
+        assert_eq!(std::fs::read(dir.path().join(copy)).expect("a copy"), DUMP_OF_REDIS);
+        let log = std::fs::read_to_string(dir.path().join(log)).expect("a log");
+        assert!(log.contains("uses the save points of Redis") && log.contains(copy), "{log}");
+    }
+}
+
+#[test]
+fn failed_implicit_saves_stop_neither_writes_nor_a_shutdown() {
+    let dir = with_dump_of_redis("implicit-failure");
+    let server = Server::start(&["--dir", dir.text()]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("GET fence"), "\"100\"");
+    std::fs::remove_file(dir.path().join("dump.rdb")).expect("removed");
+    std::fs::create_dir(dir.path().join("dump.rdb")).expect("no file can replace it");
+    assert_eq!(client.ask("BGSAVE"), "+Background saving started");
+    wait_for("the save does not fail", || info(&mut client, "rdb_last_bgsave_status") == "err");
+    assert_eq!(client.ask("SET new 1"), "+OK");
+    assert!(client.ask("SHUTDOWN SAVE").starts_with("-ERR"));
+    terminate(server);
+}
+
+#[test]
+fn only_the_first_server_in_a_directory_with_a_dump_saves_implicitly() {
+    let (empty, dir) = (Scratch::new("implicit-empty"), with_dump_of_redis("implicit-shared"));
+    let servers = [&empty, &dir, &dir].map(|dir| {
+        let server = Server::start(&["--dir", dir.text()]);
+        (server.connect().ask("CONFIG GET save").contains("3600"), server)
+    });
+    assert_eq!(servers.map(|(saves, _)| saves), [false, true, false]);
+}
+
+#[test]
+fn config_rewrite_writes_only_save_points_that_were_given() {
+    let (dir, port) = (with_dump_of_redis("implicit-rewrite"), free_port());
+    let file = format!("{}/redis.conf", dir.text());
+    std::fs::write(&file, format!("port {port}\ndir {}\n", dir.text())).expect("written");
+    let server = Server::start_at(port, &[&file]);
+    let rewritten = || {
+        assert_eq!(server.connect().ask("CONFIG REWRITE"), "+OK");
+        std::fs::read_to_string(&file).expect("the file")
+    };
+    assert!(!rewritten().contains("\nsave "));
+    assert_eq!(server.connect().ask("CONFIG SET save ''"), "+OK");
+    assert!(rewritten().contains("\nsave \"\"\n"));
 }

@@ -13,6 +13,7 @@ mod command_line;
 mod discovery;
 mod effective;
 mod error;
+mod implicit_save;
 mod inert;
 mod replicated;
 mod rewrite;
@@ -33,6 +34,7 @@ use std::path::{Path, PathBuf};
 pub use cluster::{Cluster, NodeAddress};
 pub use command_line::Invocation;
 pub use error::{ConfigError, SourceLine};
+use implicit_save::SaveOrigin;
 pub use rewrite::replace_file;
 pub use settings::{
     ClientCerts, ClientShare, Fsync, LogLevel, OutputLimit, OutputLimits, Permission, Rename, SavePoint, Settings,
@@ -50,6 +52,7 @@ pub struct Config {
     values: Vec<Value>,
     /// The indexes of the settings that CONFIG SET has set.
     set_at_run_time: BTreeSet<usize>,
+    save_origin: SaveOrigin,
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
@@ -81,6 +84,7 @@ impl Default for Config {
             settings: settings_of(&values),
             values,
             set_at_run_time: BTreeSet::new(),
+            save_origin: SaveOrigin::Default,
             renames: Vec::new(),
             users: Vec::new(),
             file: None,
@@ -232,6 +236,9 @@ impl Config {
         }
         if let Some(effect) = row.effect {
             effect(&mut self.settings, &value);
+        }
+        if matches!(row.kind, Kind::Save) {
+            self.save_origin = SaveOrigin::Given;
         }
         self.values[index] = value;
         Ok(())

@@ -10,6 +10,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use super::error::reason;
+use super::implicit_save::SaveOrigin;
 use super::source::{quoted, split_words, trim};
 use super::table::{self, Row};
 use super::value::{Kind, Value};
@@ -96,7 +97,11 @@ impl Config {
         for (index, row) in table::rows().filter(|(index, _)| !is_final[*index]) {
             // No value of `replicaof` in a file means "no master".
             let write_default = all && row.name != "replicaof";
-            let is_default = row.kind.format(&self.values[index]) == row.default.as_bytes();
+            let is_default = match row.kind {
+                // No line allows implicit save points, and `save ""` prevents them.
+                Kind::Save => self.save_origin != SaveOrigin::Given,
+                kind => kind.format(&self.values[index]) == row.default.as_bytes(),
+            };
             let is_missing = !written[index] && (write_default || !is_default);
             if !(is_missing || has_includes && self.set_at_run_time.contains(&index)) {
                 continue;

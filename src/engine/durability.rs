@@ -254,6 +254,7 @@ impl Engine {
                 tracing::warn!("The log in {} is not loaded, because appendonly is no", log_dir.display());
             }
             self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
+            self.keep_image_current();
         } else if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();

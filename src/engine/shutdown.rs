@@ -95,7 +95,8 @@ impl Engine {
             if self.save_image().is_ok() {
                 is_saved = true;
             } else {
-                if !options.contains(ShutdownOptions::FORCE) {
+                let is_required = options.contains(ShutdownOptions::SAVE) || !self.local.config.saves_implicitly();
+                if is_required && !options.contains(ShutdownOptions::FORCE) {
                     tracing::warn!("Error trying to save the DB, can't exit.");
                     return false;
                 }

@@ -7,7 +7,8 @@ use crate::rdb::{ImageOptions, ImageWriter};
 use crate::time::{ClockAnchor, Deadline};
 use crate::value::Value;
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The number of bytes after which a file is synced. If a whole large file were synced at once, other writers to the
@@ -64,6 +65,38 @@ impl Drop for TemporaryFile {
         // If the file was renamed, there is nothing to remove.
         let _ = fs::remove_file(&self.temporary);
     }
+}
+
+/// Keeps the image at `path` under a second name, unless holdfast has written it or it is missing. The name ends with
+/// the Unix time of the image, so no copy replaces an earlier one.
+///
+/// # Errors
+/// Those of the operating system. The caller must not replace the image then.
+pub(crate) fn keep_foreign_image(path: &Path) -> io::Result<()> {
+    /// The note about the clock follows a few short fields.
+    const HEAD_BYTES: u64 = 256;
+    let image = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened?,
+    };
+    let (metadata, mut head) = (image.metadata()?, Vec::new());
+    (&image).take(HEAD_BYTES).read_to_end(&mut head)?;
+    let mut name = path.as_os_str().to_owned();
+    name.push(format!(".redis-{}", metadata.mtime()));
+    let copy = PathBuf::from(&name);
+    if memchr::memmem::find(&head, CLOCK_NOTE).is_some() || copy.is_file() {
+        return Ok(());
+    }
+    // Linux refuses a link to the file of another user.
+    if fs::hard_link(path, &copy).is_err() {
+        name.push(UNFINISHED_SUFFIX);
+        let mut file = TemporaryFile::create(&copy, name.into())?;
+        fs::set_permissions(&file.temporary, metadata.permissions())?;
+        io::copy(&mut head.as_slice().chain(image), &mut file)?;
+        file.sync_and_rename()?;
+    }
+    tracing::info!("The dump that Redis wrote is kept as {}", copy.display());
+    Ok(())
 }
 
 /// A file `dump.rdb` with the notes of holdfast. It is being written under a temporary name, or in memory.

@@ -10,6 +10,7 @@ mod libraries;
 mod translate;
 
 pub use aof::{Loaded, load_aof};
+pub(crate) use export::keep_foreign_image;
 pub use export::{ImageFile, export_aof};
 
 use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State, Token};
@@ -188,6 +189,7 @@ impl<'a> Import<'a> {
         let expires = self.expires && !is_session_lock;
         if expires && matches!(keep, NewDeadline::At(deadline) if deadline.passed(self.now)) {
             self.count.expired += 1;
+            self.state.freed_locks.add(db, &name, &value, self.now);
             return Ok(());
         }
         self.count.loaded += 1;

@@ -5,7 +5,7 @@ use crate::command::{Categories, CommandError, Flags, Group, Spec, args};
 use crate::config::Config;
 use crate::engine::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::engine::{Engine, Local};
-use crate::exchange::ImageFile;
+use crate::exchange::{ImageFile, keep_foreign_image};
 use crate::rdb::{ImageOptions, Strings};
 use crate::reply::Sink;
 use crate::time::{Clock, Millis};
@@ -237,6 +237,9 @@ impl Engine {
         let guard = self.local.directory_locks.lock(&self.local.config.dir)?;
         guard.lock_files()?;
         let (config, offset_ms) = (&self.local.config, self.replica.state.wall_offset_ms());
+        if config.saves_implicitly() {
+            keep_foreign_image(&image_path(config))?;
+        }
         let temporary = config.dir.join(unfinished_image());
         let mut image = ImageFile::create(&image_path(config), temporary, image_options(config), offset_ms)?;
         image.clock(self.replica.clock_anchor())?;
@@ -263,7 +266,11 @@ impl Engine {
         let (path, temporary, options) = (image_path(config), saves.temporary_file.clone(), image_options(config));
         let (is_cancelled, offset_ms) = (Arc::clone(&saves.is_cancelled), self.replica.state.wall_offset_ms());
         let (mut delay, clock, anchor) = (self.local.save_delay(), self.clock(), self.replica.clock_anchor());
+        let is_implicit = config.saves_implicitly();
         let write = move |stream: SnapshotStream| {
+            if is_implicit {
+                keep_foreign_image(&path)?;
+            }
             // Created on this thread, because the disk may hang.
             let mut image = ImageFile::create(&path, temporary, options, offset_ms)?;
             // After this check, `image_cancelled` removes the file. So the thread cannot rename it over a newer image.
@@ -361,10 +368,11 @@ impl Engine {
     /// Whether writes are allowed.
     ///
     /// # Errors
-    /// MISCONF if the last background save failed and `stop-writes-on-bgsave-error` is on.
+    /// MISCONF if the last background save failed and `stop-writes-on-bgsave-error` is on, except with implicit save
+    /// points.
     pub(crate) fn check_saves(&self) -> Result<(), CommandError> {
         let config = &self.local.config;
         let refuses = self.local.saves.failed && config.stop_writes_on_bgsave_error && !config.save.is_empty();
-        if refuses { Err(MISCONF) } else { Ok(()) }
+        if refuses && !config.saves_implicitly() { Err(MISCONF) } else { Ok(()) }
     }
 }

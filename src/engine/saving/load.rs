@@ -32,6 +32,26 @@ impl Engine {
         }
     }
 
+    /// Must be called after the server has started with [`Engine::load_image`]. If there is an image and `save` was not
+    /// given, uses the save points of Redis. Otherwise each restart would return to the data in that image.
+    pub(in crate::engine) fn keep_image_current(&mut self) {
+        let (path, before) = (image_path(&self.local.config), self.local.config.clone());
+        if !path.exists() {
+            return;
+        }
+        let Some(points) = self.local.config.imply_save_points() else { return };
+        let path = path.display();
+        if let Err(error) = self.lock_directories() {
+            self.local.config = before;
+            return tracing::warn!("This server has loaded {path}, but will not save its changes there: {error}");
+        }
+        self.apply_config();
+        tracing::warn!(
+            "This server has loaded {path}, so it uses the save points of Redis: `save {points}`. `save \"\"` turns \
+             them off. Only `appendonly yes` keeps all changes after a crash"
+        );
+    }
+
     /// DEBUG RELOAD: saves all data and loads them again, as a restart does. Sends no notifications about changed keys.
     ///
     /// # Errors
