@@ -147,7 +147,7 @@ async fn metrics(
     acceptor: &Arc<Acceptor>,
 ) -> Result<HttpResponse, HttpResponse> {
     // LOCKS SLOW shows more than the other metrics, so a user who may run it may read them all.
-    let request: &[&[u8]] = &[b"LOCKS", b"SLOW", b"COUNT", b"500"];
+    let request: &[&[u8]] = &[b"LOCKS", b"SLOW", b"COUNT", b"500", b"REDACT"];
     let mut leads = false;
     acceptor.with_engine(|engine| leads = engine.leads());
     let slow = if leads {

@@ -23,6 +23,8 @@ pub(super) struct Attempts {
     pub(super) first: Millis,
     last: Millis,
     retries: Retries,
+    /// Whether the owner is a value that the client tries to store in a string.
+    pub(super) owner_is_value: bool,
 }
 
 /// When an owner will try again to take a lock.
@@ -38,7 +40,7 @@ pub(super) enum Retries {
 
 impl Attempts {
     pub(super) fn new(db: usize, client: ClientId, now: Millis, retries: Retries) -> Self {
-        Self { db, client, first: now, last: now, retries }
+        Self { db, client, first: now, last: now, retries, owner_is_value: true }
     }
 
     /// Whether the owner still tries to take the lock; false if it waits in the queue of LOCK. `has_subscribers`: a

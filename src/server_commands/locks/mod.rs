@@ -3,6 +3,7 @@
 
 mod attempts;
 mod clients;
+mod digest;
 mod list;
 mod metrics;
 mod monitor;
@@ -65,9 +66,9 @@ const LOCKS: ServerCommand = Command {
             Spec {
                 since: "7.0.0",
                 summary: "Lists holds and waits that are longer than lock-log-slower-than. First come locks for which \
-                          others wait.",
+                          others wait. REDACT replaces the values of strings by the digests that the log shows.",
                 complexity: "O(N) where N is the number of entries returned",
-                syntax: "[COUNT count]",
+                syntax: "[COUNT count] [REDACT]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("slow", -2, Group::Server, ADMIN)
             },
@@ -148,14 +149,18 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let max_count = match cx.args {
-        [_, _] => DEFAULT_COUNT,
-        [_, _, word, value] if is(word, "count") => count(value)?,
-        _ => return Err(CommandError::Syntax),
-    };
+    let (mut max_count, mut redacts) = (DEFAULT_COUNT, false);
+    let mut options = cx.args[2..].iter();
+    while let Some(word) = options.next() {
+        match word {
+            _ if is(word, "count") => max_count = count(options.next().ok_or(CommandError::Syntax)?)?,
+            _ if is(word, "redact") => redacts = true,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
     cx.engine.replica.recorder.touch_all();
     let now = cx.engine.replica.now;
     let monitor = cx.engine.local.observer::<LockMonitor>();
-    monitor.slow.reply(max_count, now, &monitor.attempts).replay(out);
+    monitor.slow.reply(max_count, redacts, now, &monitor.attempts).replay(out);
     Ok(Flow::Next)
 }

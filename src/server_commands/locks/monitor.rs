@@ -4,12 +4,12 @@ use super::attempts::{Attempts, FailedAttempts, Retries};
 use super::clients::ClientLabels;
 use super::list::ListRequest;
 use super::report::LockView;
-use super::slow::{SlowEntry, SlowKind, SlowLockLog};
+use super::slow::{Owner, SlowEntry, SlowKind, SlowLockLog};
 use super::top_locks::{LockName, TopLocks};
 use crate::config::Config;
 use crate::engine::{Call, Engine, Observer};
 use crate::keyspace::{HeldLock, HoldEnd, LockCursor, LockEvent};
-use crate::lock::{self, LockNames};
+use crate::lock::{self, LockKind, LockNames};
 use crate::request::Argv;
 use crate::session::Session;
 use crate::time::Millis;
@@ -97,7 +97,8 @@ impl LockMonitor {
             }
             Some(_) => Retries::Soon,
         };
-        let attempts = Attempts::new(db, call.client.session.id, engine.replica.now, retries);
+        let mut attempts = Attempts::new(db, call.client.session.id, engine.replica.now, retries);
+        attempts.owner_is_value = retries == Retries::Soon && call.row.spec.name != "lock";
         self.attempts.add(key.into(), owner.into(), attempts);
     }
 
@@ -108,7 +109,7 @@ impl LockMonitor {
         engine.replica.recorder.locks.waits.record(waited_ms);
         if waited_ms >= engine.replica.recorder.locks.slow_ms {
             let client = self.clients.get(engine, attempts.client);
-            let (key, owner) = (key.into(), owner.to_vec());
+            let (key, owner) = (key.into(), Owner { name: owner.to_vec(), is_value: attempts.owner_is_value });
             let end = Some((engine.replica.now, "taken"));
             self.slow.add_ended(
                 SlowEntry { kind: SlowKind::Wait, db, key, owner, began: attempts.first, end, client },
@@ -169,7 +170,7 @@ impl LockMonitor {
             kind: SlowKind::Wait,
             db: attempts.db,
             key: key.into(),
-            owner: owner.to_vec(),
+            owner: Owner { name: owner.to_vec(), is_value: attempts.owner_is_value },
             began: attempts.first,
             end: None,
             client: self.clients.get(engine, attempts.client),
@@ -204,7 +205,7 @@ impl LockView<'_> {
             kind: SlowKind::Hold,
             db: lock.db,
             key: lock.key.into(),
-            owner: found.owner,
+            owner: Owner { name: found.owner, is_value: found.kind == LockKind::String },
             began,
             end: None,
             client,
@@ -214,7 +215,8 @@ impl LockView<'_> {
 
 impl Observer for LockMonitor {
     fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
-        for event in events {
+        let ended_strings = std::mem::take(&mut engine.replica.recorder.ended_strings);
+        for (index, event) in events.iter().enumerate() {
             match event {
                 LockEvent::Refused { db, key, owner } => {
                     if let Some(call) = call {
@@ -231,7 +233,8 @@ impl Observer for LockMonitor {
                 LockEvent::Ended { db, key, owner, client, held_ms, end } => {
                     let end = if *end == HoldEnd::Expired { "expired" } else { "released" };
                     let client = self.clients.find(engine, *client);
-                    let (db, key, owner, now) = (*db, key.clone(), owner.clone(), engine.replica.now);
+                    let owner = Owner { name: owner.clone(), is_value: ended_strings.contains(&index) };
+                    let (db, key, now) = (*db, key.clone(), engine.replica.now);
                     let began = Millis(now.0 - held_ms);
                     let slow = SlowEntry { kind: SlowKind::Hold, db, key, owner, began, end: Some((now, end)), client };
                     if *held_ms >= engine.replica.recorder.locks.slow_ms {

@@ -3,6 +3,7 @@
 
 use super::attempts::FailedAttempts;
 use super::clients::ClientLabel;
+use super::digest::digest;
 use super::report::{client_fields, text};
 use crate::reply::Reply;
 use crate::time::Millis;
@@ -18,13 +19,28 @@ pub(super) enum SlowKind {
     Wait,
 }
 
+/// The owner that holds a lock or waits for it.
+#[derive(Debug, Clone)]
+pub(super) struct Owner {
+    pub(super) name: Vec<u8>,
+    /// Whether the name is the value of a string key, or would be if the owner got the lock.
+    pub(super) is_value: bool,
+}
+
+impl Owner {
+    /// The name for the log and for metrics, which must not contain the value of a key.
+    fn redacted(&self) -> Vec<u8> {
+        if self.is_value { digest(&self.name).into_bytes() } else { self.name.clone() }
+    }
+}
+
 /// One long hold or wait.
 #[derive(Debug, Clone)]
 pub(super) struct SlowEntry {
     pub(super) kind: SlowKind,
     pub(super) db: usize,
     pub(super) key: Box<[u8]>,
-    pub(super) owner: Vec<u8>,
+    pub(super) owner: Owner,
     pub(super) began: Millis,
     /// When and how it ended; `None` if it has not ended.
     pub(super) end: Option<(Millis, &'static str)>,
@@ -34,7 +50,7 @@ pub(super) struct SlowEntry {
 impl SlowEntry {
     /// Whether both entries are about the same hold or wait.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        (self.kind, self.db, &self.key, &self.owner) == (other.kind, other.db, &other.key, &other.owner)
+        (self.kind, self.db, &self.key, &self.owner.name) == (other.kind, other.db, &other.key, &other.owner.name)
     }
 
     /// The duration so far.
@@ -50,7 +66,7 @@ impl SlowEntry {
         let client = self.client.as_ref();
         let client =
             client.map_or(String::new(), |client| format!(", client {} {}", client.addr, quoted(&client.name)));
-        (quoted(&self.key), quoted(&self.owner), client)
+        (quoted(&self.key), quoted(&self.owner.redacted()), client)
     }
 
     /// Logs that the lease of a lock expired although the hold was short.
@@ -72,13 +88,13 @@ impl SlowEntry {
         tracing::warn!(limited = true, "Lock {key} {what} {owner}{client}");
     }
 
-    fn reply(&self, now: Millis) -> Reply {
+    fn reply(&self, now: Millis, redacts: bool) -> Reply {
         let what = if self.kind == SlowKind::Hold { "hold" } else { "wait" };
         let fields = [
             ("what", text(what)),
             ("key", Reply::Bulk(self.key.to_vec())),
             ("db", Reply::Int(self.db as i64)),
-            ("owner", Reply::Bulk(self.owner.clone())),
+            ("owner", Reply::Bulk(if redacts { self.owner.redacted() } else { self.owner.name.clone() })),
             ("ms", Reply::Int(self.ms(now))),
             ("state", text(self.end.map_or("lasts", |(_, end)| end))),
         ];
@@ -118,13 +134,13 @@ impl SlowLockLog {
 
     /// The reply of LOCKS SLOW: at most `count` entries. First come those that have not ended: the holds for which
     /// others wait, then the waits, then other holds, which may last long on purpose.
-    pub(super) fn reply(&self, count: usize, now: Millis, attempts: &FailedAttempts) -> Reply {
+    pub(super) fn reply(&self, count: usize, redacts: bool, now: Millis, attempts: &FailedAttempts) -> Reply {
         let mut ongoing: Vec<_> = self.ongoing.iter().collect();
         ongoing.sort_by_key(|slow| match slow.kind {
             SlowKind::Hold if attempts.of(slow.db, &slow.key).next().is_some() => 0,
             SlowKind::Wait => 1,
             SlowKind::Hold => 2,
         });
-        Reply::Array(ongoing.into_iter().chain(&self.ended).take(count).map(|slow| slow.reply(now)).collect())
+        Reply::Array(ongoing.into_iter().chain(&self.ended).take(count).map(|slow| slow.reply(now, redacts)).collect())
     }
 }
