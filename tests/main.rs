@@ -15,6 +15,7 @@ mod forwarding;
 mod full_disk;
 mod harness;
 mod http;
+mod lock_warnings;
 mod locks;
 mod log;
 mod members;

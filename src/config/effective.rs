@@ -140,6 +140,7 @@ pub(super) static EFFECTIVE: &[Row] = &[
     yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()),
     // Locks
     int("lock-session-timeout", "10", 1, U32).replicated().effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000),
+    yes_no("lock-shared-tokens", "no").replicated().effect(|_, _| ()),
     // Scripts, events, tracking
     int("busy-reply-threshold", "5000", 0, i64::MAX)
         .alias("lua-time-limit")

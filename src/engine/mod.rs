@@ -31,11 +31,10 @@
 //!   that write faster than the disk).
 //! - Expiry of keys, timeouts and periodic tasks: `timers.rs`.
 //! - Clients: `sessions.rs`, `messages.rs`, `tracking/` (client-side caching), `pause.rs`, `client_eviction.rs`,
-//!   `rights.rs`, `handshake.rs`.
+//!   `rights.rs`, `handshake.rs`, `lost_messages.rs` (messages that clients which wait for a lock have missed).
 //! - Server commands with their own state: `observer.rs` notifies them of events.
 //! - In a cluster: `leader_transfer.rs` (planned changes of the leader), `cluster_settings.rs` and
-//!   `scripting/replicated.rs` (settings, users and scripts that all nodes share), `lost_messages.rs` (messages that
-//!   clients of Redisson have missed).
+//!   `scripting/replicated.rs` (settings, users and scripts that all nodes share).
 
 mod acknowledgements;
 mod admission;
@@ -198,6 +197,7 @@ impl Engine {
         self.replica.recorder.events = finish::published_events(config);
         self.replica.recorder.locks.names = LockNames::new(&config.lock_names);
         self.replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
+        self.replica.recorder.token_sharing.is_on = durability::setting(config, b"lock-shared-tokens") == "yes";
         self.replica.limits = local::encoding_limits(config);
         if let Some(vm) = &mut self.local.vm {
             vm.set_memory_limit(local::script_memory_limit(config));

@@ -105,6 +105,7 @@ mod table_rows {
             "tls-sentinel",
             "cluster-always-master",
             "lock-session-timeout",
+            "lock-shared-tokens",
             "lua-memory-limit",
             "lock-names",
             "lock-log-slower-than",

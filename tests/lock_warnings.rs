@@ -1,0 +1,59 @@
+//! What the log says about locks.
+
+use crate::harness::{Scratch, Server, wait_for};
+
+/// The text of the log, as soon as it contains `part` so many times.
+fn log_with(dir: &Scratch, part: &str, count: usize) -> String {
+    let read = || std::fs::read_to_string(dir.path().join("log")).unwrap_or_default();
+    wait_for(&format!("the log lacks '{part}'"), || read().matches(part).count() >= count);
+    read()
+}
+
+#[test]
+fn the_log_shows_a_keyed_digest_instead_of_the_value_of_a_string() {
+    let digests = ["digest-1", "digest-2"].map(|name| {
+        let dir = Scratch::new(name);
+        let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--lock-log-slower-than", "0"]);
+        let mut client = server.connect();
+        assert!(client.ask("LOCK lock:job worker-a PX 900000").starts_with(':'));
+        assert_eq!(client.ask("SET account:unlock-code:77 secret-1 EX 900"), "+OK");
+        log_with(&dir, "has been held", 2);
+        let take = "SET account:unlock-code:77 secret-2 NX EX 900";
+        wait_for("no wait is shown", || client.ask(take) == "nil" && client.ask("LOCKS SLOW").contains("secret-2"));
+        let redacted = client.ask("LOCKS SLOW REDACT");
+        assert_eq!(client.ask("DEL lock:job account:unlock-code:77"), ":2");
+        assert_eq!(client.ask(take), "+OK");
+        let log = log_with(&dir, "has been held", 3);
+        assert!(!log.contains("secret") && !redacted.contains("secret"), "{log}{redacted}");
+        assert_eq!(log.matches("by \"worker-a\"").count(), 2, "{log}");
+        let digest = log.split('"').find(|word| word.starts_with("digest:")).expect("a digest");
+        assert!(log.contains(&format!("(released) by \"{digest}\"")) && redacted.contains(digest), "{log}");
+        digest.to_owned()
+    });
+    assert_ne!(digests[0], digests[1]);
+}
+
+#[test]
+fn a_key_with_both_kinds_of_tokens_causes_one_warning() {
+    let dir = Scratch::new("mixed-tokens");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
+    let mut client = server.connect();
+    for request in [
+        "LOCK only-lock a PX 60000",
+        "INCR redisson_lock_token:{only-java}",
+        "CONFIG SET lock-shared-tokens yes",
+        "INCR redisson_lock_token:{shared}",
+        "LOCK shared a PX 60000",
+        "CONFIG SET lock-shared-tokens no",
+        "LOCK lock-first a PX 60000",
+        "UNLOCK lock-first a",
+        "INCR redisson_lock_token:{lock-first}",
+        "INCR redisson_lock_token:{lock-first}",
+        "INCR redisson_lock_token:{java-first}",
+        "LOCK java-first a PX 60000",
+    ] {
+        assert!(client.ask(request).starts_with([':', '+']), "{request}");
+    }
+    let log = log_with(&dir, "{java-first}", 1);
+    assert!(log.contains("{lock-first}") && log.matches("unrelated fencing tokens").count() == 2, "{log}");
+}
