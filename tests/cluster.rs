@@ -460,11 +460,8 @@ fn cluster_begins_with_the_data_of_a_single_server() {
     assert_eq!(cluster.connect_to_leader().ask("GET lock"), "\"a\"");
 }
 
-#[test]
-fn strangers_neither_join_nor_keep_nodes_out() {
-    let mut cluster = Cluster::start("cluster-strangers", Vec::new());
-    let leader = cluster.leader();
-    let before = cluster.nodes[leader].as_ref().expect("it runs").resident_bytes();
+/// Opens many connections to the cluster port of the leader, which must still serve clients.
+fn connect_strangers(cluster: &Cluster, leader: usize) -> Vec<TcpStream> {
     let greeting = [&[66, 0][..], b"holdfast", &[1, 0], &[7; 56]].concat();
     let attempts: [&[u8]; 5] = [b"", b"GET / HTTP/1.1\r\n\r\n", &[0xff; 4000], &greeting[..40], &greeting];
     let mut strangers = Vec::new();
@@ -474,10 +471,25 @@ fn strangers_neither_join_nor_keep_nodes_out() {
         let _ = stranger.write_all(attempts[at % attempts.len()]);
         strangers.push(stranger);
     }
-    // Measured before the leader steps down, because it then reads a whole segment of its log.
     assert_eq!(cluster.connect_to_leader().ask("GET lock"), "nil");
+    strangers
+}
+
+#[test]
+fn measured_strangers_take_little_memory() {
+    let cluster = Cluster::start("cluster-stranger-memory", Vec::new());
+    let leader = cluster.leader();
+    let before = cluster.nodes[leader].as_ref().expect("it runs").resident_bytes();
+    let _strangers = connect_strangers(&cluster, leader);
     let used = cluster.nodes[leader].as_ref().expect("it runs").resident_bytes().saturating_sub(before);
     assert!(used < 10 << 20, "strangers took {used} bytes");
+}
+
+#[test]
+fn strangers_neither_join_nor_keep_nodes_out() {
+    let mut cluster = Cluster::start("cluster-strangers", Vec::new());
+    let leader = cluster.leader();
+    let _strangers = connect_strangers(&cluster, leader);
     let follower = (leader + 1) % 3;
     cluster.kill(follower);
     let other = Scratch::new("cluster-secret");

@@ -163,10 +163,21 @@ fn peak_bytes() -> usize {
 }
 
 #[test]
-fn damaged_files_cause_no_panic_and_take_little_memory() {
+fn damaged_files_cause_no_panic() {
+    assert_damaged_files_are_refused(&Scratch::new("spoiled"));
+}
+
+#[test]
+fn measured_damaged_files_take_little_memory() {
     /// Far more than files of a few kilobytes need. Allocating one of the invalid lengths would exceed it.
     const MOST: usize = 1 << 30;
-    let dir = Scratch::new("spoiled");
+    let before = peak_bytes();
+    assert_damaged_files_are_refused(&Scratch::new("spoiled-memory"));
+    let claimed = peak_bytes() - before;
+    assert!(claimed < MOST, "{claimed} bytes were allocated");
+}
+
+fn assert_damaged_files_are_refused(dir: &Scratch) {
     let aof = dir.path();
     let mut state = State::new(DATABASES, now());
     let limits = EncodingLimits::default();
@@ -198,7 +209,7 @@ fn damaged_files_cause_no_panic_and_take_little_memory() {
     let files = ["appendonly.aof.manifest", "appendonly.aof.1.base.rdb", "one"].map(|name| aof.join(name));
     let sound = files.each_ref().map(|file| std::fs::read(file).expect("written"));
 
-    let (mut random, before) = (SmallRng::seed_from_u64(7), peak_bytes());
+    let mut random = SmallRng::seed_from_u64(7);
     let mut refused = 0;
     for _ in 0..4000 {
         let chosen = random.random_range(0..files.len());
@@ -213,6 +224,4 @@ fn damaged_files_cause_no_panic_and_take_little_memory() {
         std::fs::write(&files[chosen], &sound[chosen]).expect("written");
     }
     assert!(refused > 2000, "only {refused} of 4000 were found to be bad");
-    let claimed = peak_bytes() - before;
-    assert!(claimed < MOST, "{claimed} bytes were allocated");
 }

@@ -249,6 +249,16 @@ pub(crate) fn send_signal(pid: u32, signal: Signal) {
     kill(Pid::from_raw(i32::try_from(pid).expect("a pid")), signal).expect("it runs");
 }
 
+/// Sends SIGSTOP and waits until all threads of the process have stopped.
+pub(crate) fn suspend(pid: u32) {
+    send_signal(pid, Signal::SIGSTOP);
+    wait_for("a thread does not stop", || {
+        let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
+        let mut states = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+        states.all(|status| status.contains("State:\tT"))
+    });
+}
+
 /// The number in a line of `/proc/PID/status`. Memory is in kB.
 pub(crate) fn process_status(pid: u32, name: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");

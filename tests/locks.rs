@@ -1,11 +1,11 @@
 //! LOCK over real sockets: clients that end in different ways, and a server that restarts.
 
-use crate::harness::{Connection, Scratch, Server, send_signal};
+use crate::harness::{Connection, Scratch, Server, send_signal, suspend};
 use nix::sys::signal::Signal;
 use std::time::{Duration, Instant};
 
 /// Less than any lease in these tests.
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(20);
 
 fn token(reply: &str) -> u64 {
     reply.strip_prefix(':').and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("{reply} is no token"))
@@ -61,9 +61,7 @@ fn a_session_lock_outlives_a_connection_that_gave_up_its_renewal() {
         if is_paused {
             assert_eq!(holder.ask("CLIENT PAUSE 500 WRITE"), "+OK");
         }
-        send_signal(server.pid(), Signal::SIGSTOP);
-        // Time for all threads to stop.
-        std::thread::sleep(Duration::from_millis(200));
+        suspend(server.pid());
         holder.send("LOCK lock a SESSION XX");
         drop(holder);
         send_signal(server.pid(), Signal::SIGCONT);

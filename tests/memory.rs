@@ -199,9 +199,21 @@ fn memory_of_clients_is_limited_during_a_slow_script() {
     assert!(other.is_closed_within(Duration::from_secs(10)));
 }
 
+#[test]
+fn measured_unread_replies_take_limited_memory() {
+    let server = Server::start(&[]);
+    let [mut setter, mut reader] = [(); 2].map(|()| server.connect());
+    assert_eq!(setter.ask("SETRANGE k 999999 x"), ":1000000");
+    reader.send_raw(&b"GET k\r\n".repeat(500));
+    // Time to make too many replies.
+    std::thread::sleep(Duration::from_secs(1));
+    let resident = server.resident_bytes();
+    assert!(resident < 300_000_000, "the server uses {resident} bytes");
+}
+
 /// Each reply contains the arguments of the running function.
 #[test]
-fn replies_during_a_slow_script_wait_until_the_client_reads() {
+fn measured_replies_during_a_slow_script_wait_until_the_client_reads() {
     let server = Server::start(&["--busy-reply-threshold", "10"]);
     let [mut client, mut other, mut greedy] = [(); 3].map(|()| server.connect());
     let library = "#!lua name=l\nredis.register_function('f', function() while true do end end)";

@@ -32,19 +32,28 @@ fn migrated_key_keeps_its_ttl() {
 }
 
 #[test]
-fn only_writers_wait_for_a_migrate_target_that_does_not_reply() {
+fn readers_do_not_wait_for_a_migrate_target() {
+    let (server, silent) = (Server::start(&[]), TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let [mut sender, mut reader, mut writer] = [(); 3].map(|()| server.connect());
+    assert_eq!(reader.ask("SET k 1"), "+OK");
+    sender.send(&format!("MIGRATE 127.0.0.1 {} k 0 600000", silent.local_addr().expect("an address").port()));
+    let _accepted = silent.accept().expect("it connects");
+    writer.send("INCR k");
+    assert_eq!(reader.ask("GET k"), "\"1\"");
+}
+
+#[test]
+fn writers_wait_for_a_migrate_target_that_does_not_reply() {
     const TIMEOUT: Duration = Duration::from_secs(1);
     let server = Server::start(&[]);
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = silent.local_addr().expect("an address").port();
-    let (mut sender, mut reader, mut writer) = (server.connect(), server.connect(), server.connect());
-    assert_eq!(reader.ask("SET k 1"), "+OK");
+    let (mut sender, mut writer) = (server.connect(), server.connect());
+    assert_eq!(writer.ask("SET k 1"), "+OK");
     let start = Instant::now();
     sender.send(&format!("MIGRATE 127.0.0.1 {port} k 0 {}", TIMEOUT.as_millis()));
     let _accepted = silent.accept().expect("it connects");
     writer.send("INCR k");
-    assert_eq!(reader.ask("GET k"), "\"1\"");
-    assert!(start.elapsed() < TIMEOUT, "a reader waited");
     assert_eq!(sender.reply(), "-IOERR error or timeout reading to target instance");
     assert_eq!(writer.reply(), ":2");
     assert!(start.elapsed() >= TIMEOUT, "the writer did not wait");

@@ -46,6 +46,7 @@ fn export_of_a_node_has_the_newest_lock_with_its_lease_after_an_outage() {
     std::thread::sleep(Duration::from_secs(4));
     (0..3).for_each(|node| cluster.start_node(node));
     let leader = cluster.leader();
+    let start = Instant::now();
     assert_eq!(cluster.connect_to_leader().ask("SET lock a NX PX 600000"), "+OK");
     (0..3).for_each(|node| cluster.kill(node));
     let node_dir = format!("{}/{leader}", cluster.dir.text());
@@ -53,8 +54,8 @@ fn export_of_a_node_has_the_newest_lock_with_its_lease_after_an_outage() {
         crate::export::export(&cluster.dir, "appendonlydir", &["--appendonly", "yes", "--dir", &node_dir]);
     assert!(done, "{output}");
     let server = Server::start(&["--appendonly", "yes", "--dir", cluster.dir.text()]);
-    let ttl_ms: i64 = server.connect().ask("PTTL lock")[1..].parse().expect("a number");
-    assert!((596_000..=600_100).contains(&ttl_ms), "{ttl_ms}");
+    let ttl_ms: u128 = server.connect().ask("PTTL lock")[1..].parse().expect("a number");
+    assert!((599_000 - start.elapsed().as_millis()..=600_100).contains(&ttl_ms), "{ttl_ms}");
 }
 
 /// A script may use the space for releases, because it could release a lock.
@@ -144,7 +145,7 @@ fn long_setting_is_not_sent_to_full_followers() {
 }
 
 #[test]
-fn full_follower_does_not_keep_new_entries_in_memory() {
+fn measured_full_follower_does_not_keep_new_entries_in_memory() {
     let Some((cluster, [full, other])) = with_full_followers("full-follower") else { return };
     other.remount("size=2g").expect("more space");
     let mut client = cluster.connect_to_leader();

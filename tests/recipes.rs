@@ -62,10 +62,13 @@ fn first_message(server: &Server, channels: &[&str], act: impl FnOnce()) -> Opti
     let mut client = server.client();
     let mut listener = client.as_pubsub();
     channels.iter().for_each(|channel| listener.subscribe(*channel).expect("subscribed"));
+    listener.subscribe("end").expect("subscribed");
     act();
-    listener.set_read_timeout(Some(Duration::from_millis(300))).expect("an option");
-    let message = listener.get_message().ok()?;
-    Some((message.get_channel_name().to_owned(), message.get_payload().expect("text")))
+    assert_eq!(server.connect().ask("PUBLISH end now"), ":1");
+    listener.set_read_timeout(Some(Duration::from_secs(20))).expect("an option");
+    let message = listener.get_message().expect("a message");
+    let channel = message.get_channel_name();
+    (channel != "end").then(|| (channel.to_owned(), message.get_payload().expect("text")))
 }
 
 fn message_on(channel: &str, message: &str) -> Option<(String, String)> {
@@ -96,9 +99,9 @@ fn token_lock_is_extended_only_with_its_token() {
     let server = Server::start(&[]);
     let mut client = server.client();
     let extend = recipe!("compare_and_extend");
-    let _: () = ask(&mut client, &["SET", "lock", "mine", "NX", "PX", "1000"]);
+    let _: () = ask(&mut client, &["SET", "lock", "mine", "NX", "PX", "30000"]);
     assert_eq!(run::<i64>(&mut client, extend, &["lock"], &["other", "60000"]), 0);
-    assert!(ask::<i64>(&mut client, &["PTTL", "lock"]) <= 1000);
+    assert!(ask::<i64>(&mut client, &["PTTL", "lock"]) <= 30_000);
     assert_eq!(run::<i64>(&mut client, extend, &["lock"], &["mine", "60000"]), 1);
     assert!(ask::<i64>(&mut client, &["PTTL", "lock"]) > 50_000);
     assert_eq!(run::<i64>(&mut client, extend, &["lock"], &["mine", "20"]), 1);

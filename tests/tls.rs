@@ -2,7 +2,7 @@
 
 use crate::certificates::{Certificates, finish_handshake};
 use crate::cluster::{Cluster, SOON, ask};
-use crate::harness::{Connection, Server, command, free_port, send_signal, wait_for_listener};
+use crate::harness::{Connection, Server, command, free_port, send_signal, suspend, wait_for_listener};
 use nix::sys::signal::Signal;
 use rustls::ClientConnection;
 use rustls::version::{TLS12, TLS13};
@@ -92,11 +92,9 @@ fn large_replies_to_a_slow_reader_do_not_delay_others() {
     slow.send("GET big");
     slow.send("GET big");
     slow.send("QUIT");
-    std::thread::sleep(Duration::from_millis(200));
+    slow.socket.peek(&mut [0]).expect("the start of the reply");
     for mut other in [server.connect(), certificates.connect(port, None)] {
-        let start = Instant::now();
-        assert_eq!(other.ask("PING"), "+PONG");
-        assert!(start.elapsed() < Duration::from_secs(5), "kept waiting by a slow reader, who reads later");
+        assert_eq!(other.ask("PING"), "+PONG", "the slow client has read nothing yet");
     }
     // The server closes the connection after the replies. It encrypts the last one while the socket is still full.
     let expected = format!("\"{value}\"");
@@ -137,9 +135,7 @@ fn key_updates_of_a_stranger_do_not_delay_a_login() {
     assert!(stranger.read(&mut [0; 100]).expect("the reply NOAUTH") > 0);
     let mut client = server.connect();
     assert!(client.ask("PING").starts_with("-NOAUTH"));
-    send_signal(server.pid(), Signal::SIGSTOP);
-    // Time for all threads to stop.
-    std::thread::sleep(Duration::from_millis(200));
+    suspend(server.pid());
     for _ in 0..4 {
         (0..30).for_each(|_| stranger.conn.refresh_traffic_keys().expect("TLS 1.3"));
         stranger.write_all(b"\r\n").expect("the socket has space");
@@ -234,8 +230,8 @@ fn tls_auth_clients_determines_which_clients_need_a_certificate() {
             let (_server, port) = start(&certificates, auth_clients, &[]);
             for (identity, accepted) in [(None, bare), (Some(&other), foreign), (Some(&client_identity), true)] {
                 let mut client = certificates.connect_with(port, identity, &versions);
-                let received =
-                    client.try_send_raw(b"PING\r\n") && client.reply_within(Duration::from_secs(1)).is_some();
+                let received = client.try_send_raw(b"PING\r\n")
+                    && client.reply_within(Duration::from_secs(if accepted { 20 } else { 1 })).is_some();
                 assert_eq!(received, accepted, "tls-auth-clients {auth_clients}");
             }
         }

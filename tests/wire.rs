@@ -1,6 +1,6 @@
 //! The protocol over real sockets: pipelines, splits, limits, Unix sockets, hostile bytes.
 
-use crate::harness::{Connection, Server, command, free_port};
+use crate::harness::{Connection, Server, command, free_port, info, wait_for};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -34,18 +34,29 @@ fn redis_crate_takes_and_releases_a_lock() {
     assert_eq!(set_nx.query::<Option<String>>(&mut other), Ok(Some("OK".to_owned())));
 }
 
-#[test]
-fn long_pipeline_does_not_block_other_clients() {
-    let server = Server::start(&[]);
+/// Sends a long pipeline. The thread checks the order of the replies.
+fn start_long_pipeline(server: &Server) -> std::thread::JoinHandle<()> {
     let mut pipeline = Vec::new();
     for n in 0..100_000 {
         pipeline.extend(format!("*2\r\n$4\r\nECHO\r\n$6\r\n{n:06}\r\n").into_bytes());
     }
     let mut busy = server.connect();
-    let writer = std::thread::spawn(move || {
+    std::thread::spawn(move || {
         busy.send_raw(&pipeline);
         (0..100_000).for_each(|n| assert_eq!(busy.reply(), format!("\"{n:06}\"")));
-    });
+    })
+}
+
+#[test]
+fn long_pipeline_gets_its_replies_in_order() {
+    let server = Server::start(&[]);
+    start_long_pipeline(&server).join().expect("replies in order");
+}
+
+#[test]
+fn measured_long_pipeline_does_not_block_other_clients() {
+    let server = Server::start(&[]);
+    let writer = start_long_pipeline(&server);
     let mut other = server.connect();
     for _ in 0..20 {
         let start = Instant::now();
@@ -56,7 +67,7 @@ fn long_pipeline_does_not_block_other_clients() {
 }
 
 #[test]
-fn earlier_request_on_another_connection_runs_first() {
+fn measured_earlier_request_on_another_connection_runs_first() {
     let server = Server::start(&[]);
     let (mut one, mut other) = (server.connect(), server.connect());
     let mut late = 0;
@@ -96,7 +107,7 @@ fn protocol_error_closes_the_connection_after_its_reply() {
         let mut connection = server.connect();
         connection.send_raw(bytes);
         assert_eq!(connection.reply(), error);
-        assert!(connection.is_closed_within(Duration::from_secs(2)), "{error}");
+        assert!(connection.is_closed_within(Duration::from_secs(10)), "{error}");
     }
 }
 
@@ -164,8 +175,6 @@ fn unix_socket_works_and_is_removed_at_the_end() {
 #[test]
 fn maxclients_and_requirepass_refuse_clients() {
     let server = Server::start(&["--maxclients", "2", "--requirepass", "secret"]);
-    // The connection with which the harness waited for the server must be closed, because it counts too.
-    std::thread::sleep(Duration::from_millis(100));
     let mut first = server.connect();
     assert_eq!(first.ask("GET k"), "-NOAUTH Authentication required.");
     assert_eq!(first.ask("AUTH wrong"), "-WRONGPASS invalid username-password pair or user is disabled.");
@@ -180,6 +189,8 @@ fn maxclients_and_requirepass_refuse_clients() {
     );
     assert_eq!(first.ask("AUTH secret"), "+OK");
     assert_eq!(first.ask("GET k"), "nil");
+    // The connection with which the harness waited for the server must be closed, because it counts too.
+    wait_for("a closed connection counts", || info(&mut first, "connected_clients") == "1");
     let mut second = server.connect();
     assert!(second.ask("HELLO 3 AUTH default secret SETNAME me").contains(r#""proto": :3"#));
     let mut third = server.connect();

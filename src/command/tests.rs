@@ -51,7 +51,7 @@ fn fill(stage: &mut Stage, command: &str, key: &str, scored: bool) {
 }
 
 #[test]
-fn no_command_looks_at_more_elements_than_requested() {
+fn measured_no_command_looks_at_more_elements_than_requested() {
     let mut stage = Stage::new();
     fill(&mut stage, "RPUSH", "l", false);
     fill(&mut stage, "SADD", "s", false);

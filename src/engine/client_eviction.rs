@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_to_thousands_of_blocked_clients_take_linear_time() {
+    fn measured_replies_to_thousands_of_blocked_clients_take_linear_time() {
         let mut stage = Stage::with_options(&["--maxmemory-clients", "20mb"]);
         (0..5000).for_each(|nth| stage.send(&format!("W{nth}"), split("BLMOVE list list LEFT LEFT 0")));
         let clock = Clock::system();

@@ -253,6 +253,13 @@ mod tests {
     #[test]
     fn number_of_loaded_scripts_is_limited() {
         let mut scripts = Scripts::default();
+        (0..=LOADED_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
+        assert!(!scripts.contains(b"0") && scripts.contains(b"1"));
+    }
+
+    #[test]
+    fn measured_removal_of_the_oldest_script_takes_constant_time() {
+        let mut scripts = Scripts::default();
         let clock = crate::time::Clock::system();
         let start = clock.now();
         (0..=50_000 + LOADED_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));

@@ -3,7 +3,7 @@
 //! `SIMULATION_SEEDS=1000..2000` chooses the seeds. `SIMULATION_SEEDS=1000..` has no end, until the Unix time
 //! `SIMULATION_UNTIL`.
 //!
-//! `cargo test --config profile.dev.package.holdfast.opt-level=1` plays a seed in a fifth of the time.
+//! `cargo test --profile ci` plays a seed in a fifth of the time.
 
 use super::workload::play;
 use crate::time::Clock;

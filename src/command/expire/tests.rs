@@ -183,7 +183,7 @@ fn mass_expiry_does_not_delay_other_databases() {
 }
 
 #[test]
-fn expiry_of_a_key_does_not_visit_all_databases() {
+fn measured_expiry_of_a_key_does_not_visit_all_databases() {
     let mut stage = crate::transcript::Stage::with_options(&["--databases", "100000"]);
     stage.play("A: SELECT 99999\nA= +OK");
     stage.play("A: EVAL \"for n = 1, 10000 do redis.call('set', n, 1, 'px', 10) end\" 0\nA= nil");

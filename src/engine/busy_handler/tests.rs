@@ -353,7 +353,7 @@ fn transaction_does_not_grow_without_a_limit_during_a_slow_script() {
 }
 
 #[test]
-fn time_of_reset_does_not_depend_on_the_messages_of_others() {
+fn measured_time_of_reset_does_not_depend_on_the_messages_of_others() {
     let mut stage = Stage::new();
     stage.play("S: SUBSCRIBE c");
     (0..200_000).for_each(|_| assert_eq!(stage.engine.local.publish(b"c", b""), 1));

@@ -164,7 +164,7 @@ fn without_a_log_leases_follow_the_wall_clock_after_a_reboot() {
 
 /// Clients wait during a step, and a restart repeats each step in the log.
 #[test]
-fn a_step_of_the_wall_clock_visits_no_key() {
+fn measured_a_step_of_the_wall_clock_visits_no_key() {
     let mut stage = Stage::new();
     let script = "for n = 1, 50000 do redis.call('SET', n, 1, 'PXAT', '4000000000000') end return 1";
     stage.play(&format!("A: EVAL \"{script}\" 0\nA= :1"));

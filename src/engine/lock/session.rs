@@ -403,7 +403,7 @@ mod tests {
     use crate::time::Clock;
 
     #[test]
-    fn lock_of_many_sessions_is_released_in_linear_time() {
+    fn measured_lock_of_many_sessions_is_released_in_linear_time() {
         let (mut locks, clock) = (SessionLocks::default(), Clock::system());
         locks.add(1, SessionLock { sessions: Default::default(), db: 0, key: [].into(), extend_at: Millis(0) });
         for client in 0..100_000 {
