@@ -22,8 +22,9 @@ cluster:
 	done; \
 	wait
 
+# The same random cases in each run. redis-tests/rust runs the skipped tests, and other seeds.
 test:
-	cargo test --all-targets
+	PROPTEST_RNG_SEED=1 cargo test --profile ci --tests --no-fail-fast -- --skip ::measured_ --skip btrfs --skip xfs
 
 check:
 	cargo fmt --check

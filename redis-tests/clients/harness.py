@@ -314,21 +314,13 @@ class Client:
         elif not lines:
             self.record(f"{prefix}pytest finds tests", "failed", out[-1500:])
 
-    def tap(self, command, cwd, prefix="", env=None, limit_s=300, tries=1):
+    def tap(self, command, cwd, prefix="", env=None, limit_s=300):
         """Runs a program that prints its results in the Test Anything Protocol: `ok 1 - NAME`, `not ok 2 - NAME`, and
-        the number of tests, `1..N`. The lines after a failed test are its reason. If a test fails, the program runs
-        again, up to `tries` times in total, and the last run counts."""
-        for left in reversed(range(tries)):
-            checks = self._tap_once(command, cwd, {**os.environ, **(env or {})}, limit_s)
-            failed = [name for name, outcome, _ in checks if outcome == "failed"]
-            if not failed:
-                break
-            if left:
-                self.note(f"{prefix}run again, for {len(failed)} failed, first: {failed[0]}")
-        for name, outcome, why in checks:
+        the number of tests, `1..N`. The lines after a failed test are its reason."""
+        for name, outcome, why in self._tap_results(command, cwd, {**os.environ, **(env or {})}, limit_s):
             self.record(prefix + name, outcome, why)
 
-    def _tap_once(self, command, cwd, environment, limit_s):
+    def _tap_results(self, command, cwd, environment, limit_s):
         """Returns the results of one run: [(name, outcome, reason)]."""
         status, out = self.command(command, cwd, environment, limit_s)
         plan, checks = None, []

@@ -10,10 +10,10 @@ def run_mocha(client, source, *files, prefix="", only=None, without=None, **pack
     """Runs the tests in `files` of the unpacked package `source`. Installs `packages` first. `only` and `without` are
     patterns for the names of the tests.
 
-    These tests have time limits of 200 to 1000 ms, which a busy machine can exceed, so failed tests run again.
+    These tests have time limits of 200 to 1000 ms, which a busy machine can exceed.
     """
     modules = install(client, packages)
     command = ["node", modules / "mocha" / "bin" / "mocha.js", "--exit", "--timeout", "20000", "--reporter", "tap"]
     if only or without:
         command += ["--grep", only or without] + ["--invert"] * bool(without)
-    client.tap([*command, *files], source, prefix=prefix, env={"NODE_PATH": str(modules)}, tries=2)
+    client.tap([*command, *files], source, prefix=prefix, env={"NODE_PATH": str(modules)})

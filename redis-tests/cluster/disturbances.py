@@ -1,7 +1,6 @@
 """What happens to nodes while clients work."""
 
 import itertools
-import random
 import time
 import uuid
 
@@ -26,7 +25,7 @@ def time_to_lock(nodes):
 
 def choose_victim(cluster, chance):
     """Returns the leader or any node, its role, and the other nodes."""
-    victim = chance.choice([cluster.leader(), random.choice(cluster.nodes)])
+    victim = chance.choice([cluster.leader(), chance.choice(cluster.nodes)])
     return victim, "leader" if victim.leads() else "follower", [node for node in cluster.nodes if node is not victim]
 
 

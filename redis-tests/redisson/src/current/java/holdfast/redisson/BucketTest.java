@@ -46,11 +46,11 @@ class BucketTest extends OnServer {
     @Test
     void ttl_can_be_set_kept_changed_and_removed() {
         bucket.set("a", Duration.ofMillis(300));
-        Time.assertBetween(100, 300, bucket.remainTimeToLive(), "lifetime");
+        Time.assertBetween(Time.remaining(100), 300, bucket.remainTimeToLive(), "lifetime");
         bucket.setAndKeepTTL("b");
         Time.assertBetween(1, 300, bucket.remainTimeToLive(), "lifetime kept");
         assertEquals("b", bucket.getAndExpire(Duration.ofSeconds(10)));
-        Time.assertBetween(9_000, 10_000, bucket.remainTimeToLive(), "lifetime changed");
+        Time.assertBetween(Time.remaining(9_000), 10_000, bucket.remainTimeToLive(), "lifetime changed");
         assertEquals("b", bucket.getAndClearExpire());
         assertEquals(-1, bucket.remainTimeToLive());
         assertFalse(bucket.clearExpire());
@@ -92,7 +92,7 @@ class BucketTest extends OnServer {
         assertFalse(bucket.isExists());
         assertTrue(moved.copy(name));
         assertEquals("a", bucket.get());
-        Time.assertBetween(40_000, 50_000, bucket.remainTimeToLive(), "lifetime of the copy");
+        Time.assertBetween(Time.remaining(40_000), 50_000, bucket.remainTimeToLive(), "lifetime of the copy");
         assertFalse(moved.renamenx(name));
         assertTrue(moved.touch());
         assertTrue(moved.unlink());

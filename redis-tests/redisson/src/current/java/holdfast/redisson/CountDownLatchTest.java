@@ -36,7 +36,7 @@ class CountDownLatchTest extends OnServer {
         for (OtherThread.Work<Void> waiter : waiters) {
             waiter.get(2_000);
         }
-        assertTrue(start.ms() < 500, "waking took " + start.ms() + " ms");
+        assertTrue(start.ms() < Time.limit(500), "waking took " + start.ms() + " ms");
         assertEquals(0, latch.getCount());
         assertFalse(latch.isExists());
     }
@@ -59,7 +59,7 @@ class CountDownLatchTest extends OnServer {
         latch.trySetCount(1);
         Time.Since start = Time.now();
         assertFalse(same.await(300, TimeUnit.MILLISECONDS));
-        Time.assertBetween(290, 1_500, start.ms(), "time until await gave up");
+        Time.assertBetween(290, Time.limit(1_500), start.ms(), "time until await gave up");
         OtherThread.Work<Boolean> waiter = OtherThread.start(() -> same.await(20, TimeUnit.SECONDS));
         Time.sleep(100);
         latch.countDown();

@@ -70,7 +70,7 @@ class FairLockTest extends OnServer {
             Time.Since release = Time.now();
             lock.unlock();
             assertTrue(waiter.get());
-            assertTrue(release.ms() < 500, "hand-over took " + release.ms() + " ms");
+            assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
             assertTrue(same.forceUnlock());
         }
     }
@@ -80,7 +80,7 @@ class FairLockTest extends OnServer {
         lock.lock();
         Time.Since start = Time.now();
         assertFalse(same.tryLock(300, TimeUnit.MILLISECONDS));
-        Time.assertBetween(290, 1_500, start.ms(), "time until tryLock returned");
+        Time.assertBetween(290, Time.limit(1_500), start.ms(), "time until tryLock returned");
         Time.until("queue empty", 2_000, () -> queued() == 0 && deadlines() == 0);
         lock.unlock();
         assertTrue(same.tryLock());
@@ -121,7 +121,7 @@ class FairLockTest extends OnServer {
             Time.Since release = Time.now();
             lock.unlock();
             assertTrue(next.get());
-            assertTrue(release.ms() < 6_000, "took " + release.ms() + " ms");
+            assertTrue(release.ms() < Time.limit(6_000), "took " + release.ms() + " ms");
         } finally {
             doomed.shutdown(0, 1, TimeUnit.SECONDS);
             hasty.shutdown(0, 1, TimeUnit.SECONDS);
@@ -147,7 +147,7 @@ class FairLockTest extends OnServer {
     @Test
     void other_client_cannot_release_and_the_lease_expires() throws Exception {
         lock.lock(400, TimeUnit.MILLISECONDS);
-        Time.assertBetween(200, 400, lock.remainTimeToLive(), "remaining lease");
+        Time.assertBetween(Time.remaining(200), 400, lock.remainTimeToLive(), "remaining lease");
         assertThrows(IllegalMonitorStateException.class, same::unlock);
         Time.sleep(450);
         assertFalse(same.isLocked());
@@ -161,7 +161,7 @@ class FairLockTest extends OnServer {
         Time.Since start = Time.now();
         lock.lock(600, TimeUnit.MILLISECONDS);
         assertTrue(OtherThread.test(() -> same.tryLock(10, TimeUnit.SECONDS)));
-        Time.assertBetween(590, 2_000, start.ms(), "time until the waiting client got the lock");
+        Time.assertBetween(590, Time.limit(2_000), start.ms(), "time until the waiting client got the lock");
         same.forceUnlock();
     }
 

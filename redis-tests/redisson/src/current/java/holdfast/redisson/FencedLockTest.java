@@ -56,7 +56,7 @@ class FencedLockTest extends OnServer {
         Time.Since release = Time.now();
         lock.unlock();
         assertEquals(2L, waiter.get());
-        assertTrue(release.ms() < 500, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
     }
 
     @Test

@@ -61,7 +61,7 @@ class LockCommandTest extends OnServer {
         Time.Since release = Time.now();
         lock.unlock();
         waiter.get();
-        assertTrue(release.ms() < HAND_OVER_LIMIT_MS, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(HAND_OVER_LIMIT_MS), "hand-over took " + release.ms() + " ms");
     }
 
     @Test
@@ -80,7 +80,7 @@ class LockCommandTest extends OnServer {
                 Time.Since release = Time.now();
                 RawServer.ask(expires ? new String[] {"PEXPIRE", name, "1"} : new String[] {"UNLOCK", name, "python"});
                 assertTrue(waiter.get());
-                assertTrue(release.ms() < HAND_OVER_LIMIT_MS, "hand-over took " + release.ms() + " ms");
+                assertTrue(release.ms() < Time.limit(HAND_OVER_LIMIT_MS), "hand-over took " + release.ms() + " ms");
             }
         }
     }

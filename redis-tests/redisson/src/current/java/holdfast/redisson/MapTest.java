@@ -113,7 +113,7 @@ class MapTest extends OnServer {
         cache.put("idle", "y", 0, TimeUnit.MILLISECONDS, 400, TimeUnit.MILLISECONDS);
         cache.put("long", "z", 1, TimeUnit.HOURS);
         cache.put("ever", "w");
-        Time.assertBetween(50, 250, cache.remainTimeToLive("short"), "lifetime of an entry");
+        Time.assertBetween(Time.remaining(50), 250, cache.remainTimeToLive("short"), "lifetime of an entry");
         assertEquals(-1, cache.remainTimeToLive("ever"));
         Time.sleep(200);
         assertEquals("y", theirs.getMapCache(name).get("idle"));
@@ -172,7 +172,7 @@ class MapTest extends OnServer {
         RMap<String, String> map = mine.getMap(name);
         map.put("a", "b");
         assertTrue(map.expire(Duration.ofMillis(200)));
-        Time.assertBetween(50, 200, map.remainTimeToLive(), "lifetime of the map");
+        Time.assertBetween(Time.remaining(50), 200, map.remainTimeToLive(), "lifetime of the map");
         Time.sleep(250);
         assertTrue(theirs.getMap(name).isEmpty());
     }

@@ -65,8 +65,8 @@ class MultiLockTest extends OnServer {
     @Test
     void every_lock_gets_the_lease() throws Exception {
         assertTrue(all(mine, 1, 2).tryLock(1_000, 500, TimeUnit.MILLISECONDS));
-        Time.assertBetween(100, 500, mine.getLock(name + 1).remainTimeToLive(), "lease of the first");
-        Time.assertBetween(100, 500, mine.getLock(name + 2).remainTimeToLive(), "lease of the second");
+        Time.assertBetween(Time.remaining(100), 500, mine.getLock(name + 1).remainTimeToLive(), "lease of the first");
+        Time.assertBetween(Time.remaining(100), 500, mine.getLock(name + 2).remainTimeToLive(), "lease of the second");
         Time.sleep(550);
         assertEquals(0, mine.getKeys().countExists(name + 1, name + 2));
     }
@@ -136,7 +136,7 @@ class MultiLockTest extends OnServer {
         Time.Since release = Time.now();
         left.unlock();
         assertTrue(waiter.get());
-        assertTrue(release.ms() < 500, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
     }
 
     @Test

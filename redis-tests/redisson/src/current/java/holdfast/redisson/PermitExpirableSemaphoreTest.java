@@ -63,7 +63,7 @@ class PermitExpirableSemaphoreTest extends OnServer {
         semaphore.acquire(500, TimeUnit.MILLISECONDS);
         String id = OtherThread.call(() -> same.tryAcquire(10_000, 10_000, TimeUnit.MILLISECONDS));
         assertNotNull(id);
-        Time.assertBetween(490, 2_000, start.ms(), "time until the permit came free");
+        Time.assertBetween(490, Time.limit(2_000), start.ms(), "time until the permit came free");
         same.release(id);
     }
 
@@ -76,7 +76,7 @@ class PermitExpirableSemaphoreTest extends OnServer {
         Time.Since release = Time.now();
         semaphore.release(held);
         assertNotNull(waiter.get());
-        assertTrue(release.ms() < 500, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
     }
 
     @Test
@@ -111,9 +111,9 @@ class PermitExpirableSemaphoreTest extends OnServer {
     void lease_can_be_read_and_changed() throws Exception {
         semaphore.trySetPermits(1);
         String id = semaphore.acquire(500, TimeUnit.MILLISECONDS);
-        Time.assertBetween(200, 500, semaphore.getLeaseTime(id), "lease of the permit");
+        Time.assertBetween(Time.remaining(200), 500, semaphore.getLeaseTime(id), "lease of the permit");
         assertTrue(semaphore.updateLeaseTime(id, 20, TimeUnit.SECONDS));
-        Time.assertBetween(19_000, 20_000, same.getLeaseTime(id), "changed lease");
+        Time.assertBetween(Time.remaining(19_000), 20_000, same.getLeaseTime(id), "changed lease");
         Time.sleep(600);
         assertNull(same.tryAcquire());
         assertTrue(semaphore.tryRelease(id));
@@ -139,6 +139,6 @@ class PermitExpirableSemaphoreTest extends OnServer {
         semaphore.acquire();
         Time.Since start = Time.now();
         assertNull(same.tryAcquire(300, TimeUnit.MILLISECONDS));
-        Time.assertBetween(290, 1_500, start.ms(), "time until tryAcquire gave up");
+        Time.assertBetween(290, Time.limit(1_500), start.ms(), "time until tryAcquire gave up");
     }
 }

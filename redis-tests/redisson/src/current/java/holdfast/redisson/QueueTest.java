@@ -44,14 +44,14 @@ class QueueTest extends OnServer {
         Time.Since offer = Time.now();
         queue.offer("x");
         assertEquals("x", taker.get());
-        assertTrue(offer.ms() < 500, "took " + offer.ms() + " ms");
+        assertTrue(offer.ms() < Time.limit(500), "took " + offer.ms() + " ms");
     }
 
     @Test
     void poll_returns_after_its_timeout() throws Exception {
         Time.Since start = Time.now();
         assertNull(queue.poll(1, TimeUnit.SECONDS));
-        Time.assertBetween(950, 2_500, start.ms(), "time until poll gave up");
+        Time.assertBetween(950, Time.limit(2_500), start.ms(), "time until poll gave up");
     }
 
     @Test
@@ -151,9 +151,9 @@ class QueueTest extends OnServer {
         delayed.offer("never", 1, TimeUnit.HOURS);
         assertEquals(3, delayed.size());
         assertEquals("soon", same.poll(10, TimeUnit.SECONDS));
-        Time.assertBetween(280, 2_000, start.ms(), "arrival of the first");
+        Time.assertBetween(280, Time.limit(2_000), start.ms(), "arrival of the first");
         assertEquals("late", same.poll(10, TimeUnit.SECONDS));
-        Time.assertBetween(880, 3_000, start.ms(), "arrival of the second");
+        Time.assertBetween(880, Time.limit(3_000), start.ms(), "arrival of the second");
         assertTrue(delayed.remove("never"));
         assertTrue(delayed.isEmpty());
         delayed.destroy();

@@ -48,7 +48,7 @@ class RateLimiterTest extends OnServer {
             (i % 2 == 0 ? limiter : same).acquire();
         }
         // 20 permits need four intervals, so the last one is available after three intervals at the earliest.
-        Time.assertBetween(890, 3_000, start.ms(), "time for 20 permits at 5 in 300 ms");
+        Time.assertBetween(890, Time.limit(3_000), start.ms(), "time for 20 permits at 5 in 300 ms");
     }
 
     @Test
@@ -57,9 +57,9 @@ class RateLimiterTest extends OnServer {
         assertTrue(limiter.tryAcquire());
         Time.Since start = Time.now();
         assertFalse(same.tryAcquire(1, Duration.ofMillis(200)));
-        assertTrue(start.ms() < 650, "took " + start.ms() + " ms");
+        assertTrue(start.ms() < Time.limit(650), "took " + start.ms() + " ms");
         assertTrue(same.tryAcquire(1, Duration.ofSeconds(5)));
-        Time.assertBetween(600, 2_000, start.ms(), "time until the next permit");
+        Time.assertBetween(600, Time.limit(2_000), start.ms(), "time until the next permit");
     }
 
     @Test

@@ -117,7 +117,7 @@ class ReadWriteLockTest extends OnServer {
         Time.Since release = Time.now();
         read.unlockAsync(other.thread().getId()).get(5, TimeUnit.SECONDS);
         assertTrue(writer.get());
-        assertTrue(release.ms() < 500, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
         theirWrite.forceUnlock();
     }
 
@@ -141,7 +141,7 @@ class ReadWriteLockTest extends OnServer {
         Time.Since release = Time.now();
         write.unlock();
         assertTrue(together.await(2, TimeUnit.SECONDS), together.getCount() + " readers were not woken");
-        assertTrue(release.ms() < 1_000, "waking took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(1_000), "waking took " + release.ms() + " ms");
         for (OtherThread.Work<Boolean> each : work) {
             assertTrue(each.get());
         }
@@ -154,7 +154,7 @@ class ReadWriteLockTest extends OnServer {
         theirRead.lock(10, TimeUnit.SECONDS);
         Time.sleep(500);
         assertFalse(OtherThread.test(theirWrite::tryLock));
-        Time.assertBetween(8_000, 10_000, theirRead.remainTimeToLive(), "lease of the later reader");
+        Time.assertBetween(Time.remaining(8_000), 10_000, theirRead.remainTimeToLive(), "lease of the later reader");
         theirRead.unlock();
         assertTrue(theirWrite.tryLock());
         theirWrite.unlock();

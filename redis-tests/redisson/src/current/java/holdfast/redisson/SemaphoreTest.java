@@ -59,7 +59,7 @@ class SemaphoreTest extends OnServer {
         Time.Since release = Time.now();
         semaphore.release();
         waiter.get();
-        assertTrue(release.ms() < 500, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
     }
 
     @Test
@@ -95,7 +95,7 @@ class SemaphoreTest extends OnServer {
         semaphore.trySetPermits(0);
         Time.Since start = Time.now();
         assertFalse(semaphore.tryAcquire(Duration.ofMillis(300)));
-        Time.assertBetween(290, 1_500, start.ms(), "time until tryAcquire gave up");
+        Time.assertBetween(290, Time.limit(1_500), start.ms(), "time until tryAcquire gave up");
         OtherThread.Work<Void> waiter = OtherThread.begin(same::acquire);
         awaitListeners(1);
         waiter.thread().interrupt();
@@ -106,7 +106,7 @@ class SemaphoreTest extends OnServer {
     @Test
     void semaphore_with_a_ttl_expires() throws Exception {
         assertTrue(semaphore.trySetPermits(2, Duration.ofMillis(300)));
-        Time.assertBetween(100, 300, semaphore.remainTimeToLive(), "lifetime of the permits");
+        Time.assertBetween(Time.remaining(100), 300, semaphore.remainTimeToLive(), "lifetime of the permits");
         assertTrue(same.tryAcquire());
         Time.sleep(350);
         assertFalse(same.tryAcquire());

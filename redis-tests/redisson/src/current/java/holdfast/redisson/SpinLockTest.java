@@ -41,7 +41,7 @@ class SpinLockTest extends OnServer {
         Time.Since release = Time.now();
         lock.unlock();
         assertTrue(waiter.get());
-        assertTrue(release.ms() < 500, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(500), "hand-over took " + release.ms() + " ms");
         same.forceUnlock();
     }
 

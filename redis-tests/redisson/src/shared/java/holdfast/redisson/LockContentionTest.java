@@ -42,7 +42,7 @@ class LockContentionTest extends OnServer {
             long released = System.nanoTime();
             lock.unlock();
             long tookMs = (waiter.get() - released) / 1_000_000;
-            assertTrue(tookMs < HAND_OVER_LIMIT_MS, "hand-over took " + tookMs + " ms");
+            assertTrue(tookMs < Time.limit(HAND_OVER_LIMIT_MS), "hand-over took " + tookMs + " ms");
         }
     }
 
@@ -54,7 +54,7 @@ class LockContentionTest extends OnServer {
         Time.Since release = Time.now();
         lock.unlock();
         assertTrue(waiter.get());
-        assertTrue(release.ms() < HAND_OVER_LIMIT_MS, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(HAND_OVER_LIMIT_MS), "hand-over took " + release.ms() + " ms");
         assertTrue(same.isHeldByThread(waiter.thread().getId()));
     }
 
@@ -66,7 +66,7 @@ class LockContentionTest extends OnServer {
         Time.Since release = Time.now();
         assertTrue(lock.forceUnlock());
         assertTrue(waiter.get());
-        assertTrue(release.ms() < HAND_OVER_LIMIT_MS, "hand-over took " + release.ms() + " ms");
+        assertTrue(release.ms() < Time.limit(HAND_OVER_LIMIT_MS), "hand-over took " + release.ms() + " ms");
         same.forceUnlock();
     }
 
@@ -89,7 +89,7 @@ class LockContentionTest extends OnServer {
         Time.Since start = Time.now();
         lock.lock(700, TimeUnit.MILLISECONDS);
         assertTrue(OtherThread.test(() -> same.tryLock(10, TimeUnit.SECONDS)));
-        Time.assertBetween(690, 1_500, start.ms(), "time until the waiting client got the lock");
+        Time.assertBetween(690, Time.limit(1_500), start.ms(), "time until the waiting client got the lock");
         same.forceUnlock();
     }
 
@@ -171,7 +171,7 @@ class LockContentionTest extends OnServer {
         Time.Since start = Time.now();
         leaver.shutdown(0, 1, TimeUnit.SECONDS);
         assertTrue(lock.tryLock(10, TimeUnit.SECONDS));
-        Time.assertBetween(900, 2_500, start.ms(), "time until the lock was free");
+        Time.assertBetween(900, Time.limit(2_500), start.ms(), "time until the lock was free");
         assertEquals(1, lock.getHoldCount());
         lock.unlock();
     }

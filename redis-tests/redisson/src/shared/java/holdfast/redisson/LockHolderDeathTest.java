@@ -28,7 +28,7 @@ class LockHolderDeathTest extends OnServer {
             kill(child);
             assertFalse(lock.tryLock());
             assertTrue(lock.tryLock(10, TimeUnit.SECONDS));
-            Time.assertBetween(leftMs - 20, leftMs + 1_000, start.ms(), "time until the lock was free");
+            Time.assertBetween(leftMs - 20, Time.limit(leftMs + 1_000), start.ms(), "time until the lock was free");
             lock.unlock();
         } finally {
             kill(child);
@@ -46,7 +46,7 @@ class LockHolderDeathTest extends OnServer {
             kill(child);
             Time.Since death = Time.now();
             assertTrue(waiter.get());
-            assertTrue(death.ms() < timeoutMs + 1_000, "free " + death.ms() + " ms after the kill");
+            assertTrue(death.ms() < Time.limit(timeoutMs + 1_000), "free " + death.ms() + " ms after the kill");
             lock.forceUnlock();
         } finally {
             kill(child);

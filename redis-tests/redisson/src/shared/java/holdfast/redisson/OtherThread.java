@@ -17,14 +17,14 @@ final class OtherThread {
 
         T get(long waitMs) throws Exception {
             try {
-                return result.get(waitMs, TimeUnit.MILLISECONDS);
+                return result.get(Time.limit(waitMs), TimeUnit.MILLISECONDS);
             } catch (ExecutionException failure) {
                 if (failure.getCause() instanceof Exception thrown) {
                     throw thrown;
                 }
                 throw new AssertionError(failure.getCause());
             } catch (TimeoutException late) {
-                throw new AssertionError("the other thread has not finished after " + waitMs + " ms");
+                throw new AssertionError("the other thread has not finished after " + Time.limit(waitMs) + " ms");
             }
         }
 

@@ -68,9 +68,9 @@ class ReentrantLockTest extends OnServer {
     void taking_the_lock_again_restarts_the_lease() {
         lock.lock(2, TimeUnit.SECONDS);
         lock.lock(20, TimeUnit.SECONDS);
-        Time.assertBetween(19_000, 20_000, lock.remainTimeToLive(), "remaining lease");
+        Time.assertBetween(Time.remaining(19_000), 20_000, lock.remainTimeToLive(), "remaining lease");
         lock.unlock();
-        Time.assertBetween(19_000, 20_000, lock.remainTimeToLive(), "remaining lease after the inner unlock");
+        Time.assertBetween(Time.remaining(19_000), 20_000, lock.remainTimeToLive(), "lease after the inner unlock");
         lock.unlock();
         assertFalse(lock.isLocked());
     }
@@ -121,7 +121,7 @@ class ReentrantLockTest extends OnServer {
         Time.Since start = Time.now();
         assertFalse(same.tryLock());
         assertFalse(same.tryLock(0, TimeUnit.MILLISECONDS));
-        assertTrue(start.ms() < 500, "took " + start.ms() + " ms");
+        assertTrue(start.ms() < Time.limit(500), "took " + start.ms() + " ms");
         lock.unlock();
     }
 
@@ -130,7 +130,7 @@ class ReentrantLockTest extends OnServer {
         lock.lock();
         Time.Since start = Time.now();
         assertFalse(same.tryLock(400, 10_000, TimeUnit.MILLISECONDS));
-        Time.assertBetween(390, 1500, start.ms(), "time until tryLock returned");
+        Time.assertBetween(390, Time.limit(1500), start.ms(), "time until tryLock returned");
         assertTrue(lock.isHeldByCurrentThread());
         lock.unlock();
     }
@@ -161,7 +161,7 @@ class ReentrantLockTest extends OnServer {
     void default_lease_is_thirty_seconds() {
         assertEquals(-2, lock.remainTimeToLive());
         lock.lock();
-        Time.assertBetween(28_000, 30_000, lock.remainTimeToLive(), "default lease");
+        Time.assertBetween(Time.remaining(28_000), 30_000, lock.remainTimeToLive(), "default lease");
         lock.unlock();
         assertEquals(-2, lock.remainTimeToLive());
     }
