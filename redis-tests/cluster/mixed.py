@@ -1,5 +1,5 @@
-"""Two versions in one cluster: an earlier one and this one. Each leads once, while a client sends all commands that
-write. All nodes must have the same data, whichever version leads."""
+"""Two versions in one cluster: the last release and this one. Each leads once, while a client sends all commands that
+write. All nodes must have the same data, whichever version leads. Then a cluster is upgraded under load."""
 
 import contextlib
 import os
@@ -10,14 +10,13 @@ import time
 from pathlib import Path
 
 from nodes import Cluster
+from rolling import upgrade
 
 ROOT = Path(__file__).resolve().parents[2]
 PREVIOUS = ROOT / "target" / "previous"
 REQUESTS = ROOT / "src" / "replay" / "requests.txt"
-# Two versions compute the same digest if this file has not changed between them.
-DIGEST = "src/server_commands/debug/digest.rs"
-# Commits that are tested together, because they arrive together, span at most this time.
-SERIES_S = 3 * 3600
+# The last release. It must compute the same DEBUG DIGEST as this version.
+RELEASE = "3058a88"
 # How often each request is sent to each version, and after how many requests the nodes are compared.
 ROUNDS = 10
 BATCH = 10
@@ -43,23 +42,12 @@ def git(*words):
     return subprocess.run(["git", "-C", ROOT, *words], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
-def previous_commit():
-    """The newest commit before those that are tested together with this one, or the first that computes the same digest
-    as this one."""
-    if git("rev-parse", "--is-shallow-repository") == "true":
-        git("fetch", "--quiet", "--unshallow")
-    commits = [line.split() for line in git("log", "--first-parent", "--format=%H %ct").splitlines()]
-    digest_changed = git("log", "-1", "--format=%H", "--", DIGEST)
-    for commit, seconds in commits:
-        if commit == digest_changed or int(seconds) < int(commits[0][1]) - SERIES_S:
-            return commit
-    return commits[-1][0]
-
-
 def build(commit):
     """Builds an earlier version. Only holdfast itself is compiled, if this one was built for tests before."""
     source, binary = PREVIOUS / "source", PREVIOUS / f"holdfast-{commit[:12]}"
     if not binary.exists():
+        if git("rev-parse", "--is-shallow-repository") == "true":
+            git("fetch", "--quiet", "--unshallow")
         shutil.rmtree(PREVIOUS, ignore_errors=True)
         source.mkdir(parents=True)
         # With new times, so that cargo compiles changed files.
@@ -159,10 +147,7 @@ def replace_follower(cluster, node, chance):
 
 
 def mixed(chance):
-    commit = previous_commit()
-    start = time.monotonic()
-    earlier = build(commit)
-    print(f"  {git('log', '-1', '--format=%h of %cd', '--date=iso', commit)} built in {time.monotonic() - start:.0f} s")
+    earlier = os.environ.get("HOLDFAST_OLD_BIN") or build(RELEASE)
     with Cluster(binaries=[earlier, earlier]) as cluster:
         old, other, new = cluster.nodes
         for leader, follower, version in ((old, new, "earlier"), (new, other, "this")):
@@ -174,3 +159,4 @@ def mixed(chance):
             node.start(cluster.nodes)
             cluster.wait_for_followers()
         wait_for_equal_data(cluster, ["an upgrade"])
+    upgrade(earlier, new.binary, lead)

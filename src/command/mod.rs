@@ -12,6 +12,7 @@ mod expire;
 mod generic;
 mod growth;
 pub(crate) mod hash;
+mod levels;
 pub(crate) mod list;
 pub(crate) mod lock;
 mod scan;
@@ -26,6 +27,7 @@ mod tests;
 
 pub use error::{CLIPPED_MAX, CommandError, clip_word};
 pub use growth::data_bytes;
+pub(crate) use levels::{LEVEL_EFFECT, fits_level, own_effect_level};
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 pub(crate) use string::would_set;
@@ -108,6 +110,10 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
         if let [b"CLOCK", offset] = argv[..] {
             let offset_ms = crate::number::parse_int(offset).ok_or("CLOCK without a number")?;
             state.set_wall_offset(offset_ms);
+            continue;
+        }
+        if let [LEVEL_EFFECT, level] = argv[..] {
+            levels::apply_level(state, level)?;
             continue;
         }
         if state.apply_token(db, &argv) {

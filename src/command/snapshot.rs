@@ -1,9 +1,10 @@
 //! Converts a State to the journal entries that rebuild it. A snapshot in the log consists of such entries; there is no
 //! second format.
 
+use super::LEVEL_EFFECT;
 use super::args::log_words;
 use super::string::LONGEST;
-use crate::journal::{Effects, Entry};
+use crate::journal::{Effects, Entry, FeatureLevel};
 use crate::keyspace::{LibraryChange, ScriptChange, State, StoredScript, Token};
 use crate::number::format_double;
 use crate::time::{Deadline, Millis};
@@ -34,6 +35,9 @@ impl Packer {
     /// Adds the parts of `state` that are not keys.
     pub fn begin(state: &State, at: Millis) -> Self {
         let mut effects = Effects::default();
+        if state.feature_level > FeatureLevel::ZERO {
+            effects.push(0, &[LEVEL_EFFECT, state.feature_level.to_string().as_bytes()]);
+        }
         effects.push(0, &[b"CLOCK", state.wall_offset_ms().to_string().as_bytes()]);
         effects.push(0, &[b"TOKEN", state.last_token().to_string().as_bytes()]);
         for (name, code) in state.libraries() {

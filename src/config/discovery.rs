@@ -20,7 +20,7 @@ impl Config {
         self.current("cluster-always-master").bool()
     }
 
-    fn current(&self, name: &str) -> &Value {
+    pub(super) fn current(&self, name: &str) -> &Value {
         &self.values[table::find(name.as_bytes()).expect("a setting").0]
     }
 }

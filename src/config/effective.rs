@@ -138,9 +138,13 @@ pub(super) static EFFECTIVE: &[Row] = &[
     text("cluster-config-file", "nodes.conf").immutable().effect(|s, v| s.cluster.config_file = v.path()),
     text("masterauth", "").sensitive().effect(|s, v| s.cluster.secret = v.text().to_vec()),
     yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()),
+    // `transition.rs` reads the values of these three.
+    text("masterauth-alternate", "").sensitive().immutable().effect(|_, _| ()),
+    yes_no("tls-cluster-optional", "no").immutable().effect(|_, _| ()),
+    int("cluster-feature-level-max", "-1", -1, 65535).immutable().effect(|_, _| ()),
     // Locks
     int("lock-session-timeout", "10", 1, U32).replicated().effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000),
-    yes_no("lock-shared-tokens", "no").replicated().effect(|_, _| ()),
+    yes_no("lock-shared-tokens", "no").replicated().needs_level(1).effect(|_, _| ()),
     // Scripts, events, tracking
     int("busy-reply-threshold", "5000", 0, i64::MAX)
         .alias("lua-time-limit")

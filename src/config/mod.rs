@@ -23,6 +23,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod title;
+mod transition;
 mod value;
 
 use crate::reply::{before_nul, quoting};

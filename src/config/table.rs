@@ -27,6 +27,8 @@ pub(super) struct Row {
     pub(super) sensitive: bool,
     /// In a cluster, CONFIG SET changes it on all nodes. The others belong to one node: its machine, network and files.
     pub(super) replicated: bool,
+    /// The feature level that adds this replicated setting.
+    pub(super) level: u16,
     /// The value names a file. CONFIG SET reads the file again even if the name is the same.
     pub(super) names_file: bool,
 }
@@ -72,6 +74,11 @@ impl Row {
         self
     }
 
+    pub(super) const fn needs_level(mut self, level: u16) -> Self {
+        self.level = level;
+        self
+    }
+
     pub(super) const fn names_file(mut self) -> Self {
         self.names_file = true;
         self
@@ -101,6 +108,7 @@ pub(super) const fn row(name: &'static str, default: &'static str, kind: Kind) -
         hidden: false,
         sensitive: false,
         replicated: false,
+        level: 0,
         names_file: false,
     }
 }

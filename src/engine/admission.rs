@@ -97,6 +97,7 @@ impl Engine {
         check_connection(client, row, &self.local.rights.users)?;
         let origin = if client.transaction.is_some() { Origin::Multi } else { Origin::TopLevel };
         self.check_rights(client, row, argv, origin).map_err(|denied| rights::client_refusal(denied, row))?;
+        self.check_command_level(row)?;
         let all = row.flags | self.queued_flags(client, row);
         if self.out_of_memory() && self.needs_memory(client, row, argv) {
             return Err(OUT_OF_MEMORY.into());

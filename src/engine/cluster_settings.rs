@@ -20,11 +20,13 @@ pub(crate) struct NodeSettings {
     users: Arc<Users>,
     /// The [revision](crate::keyspace::ClusterSettings::revision) that this node uses; `None` after State was replaced.
     adopted: Option<u64>,
+    /// Why the feature level of the cluster does not rise.
+    pub(super) level_obstacle: String,
 }
 
 impl NodeSettings {
     pub(super) fn new(config: Config, users: Arc<Users>) -> Self {
-        Self { config, users, adopted: None }
+        Self { config, users, adopted: None, level_obstacle: "the leader has not asked all nodes yet".to_owned() }
     }
 
     pub(super) fn state_replaced(&mut self) {
@@ -46,10 +48,16 @@ impl Engine {
         self.check_entry_size(bytes())
     }
 
-    /// Like [`Engine::check_cluster_settings`], for [`Engine::set_users`] with these users.
+    /// Like [`Engine::check_cluster_settings`], for [`Engine::set_users`] with these users. Also checks that all
+    /// members can apply their rules.
     pub(crate) fn check_users(&self, users: &Users) -> Result<(), CommandError> {
+        if self.replica.term() == 0 {
+            return Ok(());
+        }
+        let changes = self.user_changes(users);
+        changes.iter().filter_map(|(_, rules)| rules.as_ref()).try_for_each(|rules| self.check_rules_level(rules))?;
         let bytes = |(name, rules): &UserChange| name.len() + rules.as_ref().map_or(0, |rules| rules.len());
-        self.check_cluster_settings(|| self.user_changes(users).iter().map(bytes).sum())
+        self.check_cluster_settings(|| changes.iter().map(bytes).sum())
     }
 
     /// What the journal must store if `users` replace the present ones.

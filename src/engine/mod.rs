@@ -33,6 +33,7 @@
 //! - Clients: `sessions.rs`, `messages.rs`, `tracking/` (client-side caching), `pause.rs`, `client_eviction.rs`,
 //!   `rights.rs`, `handshake.rs`, `lost_messages.rs` (messages that clients which wait for a lock have missed).
 //! - Server commands with their own state: `observer.rs` notifies them of events.
+//! - Nodes of different versions: `feature_level.rs`.
 //! - In a cluster: `leader_transfer.rs` (planned changes of the leader), `cluster_settings.rs` and
 //!   `scripting/replicated.rs` (settings, users and scripts that all nodes share).
 
@@ -56,6 +57,7 @@ mod directory;
 pub(crate) mod durability;
 mod environment;
 mod error_recorder;
+mod feature_level;
 mod finish;
 mod function_stats;
 pub(crate) mod functions;

@@ -454,6 +454,7 @@ impl ScriptHost<'_> {
             return Err(CommandError::Text("ERR This Redis command is not allowed from script"));
         }
         self.engine.check_rights(self.client, row, argv, Origin::Lua).map_err(rights::script_refusal)?;
+        self.engine.check_command_level(row)?;
         if self.read_only && row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
             return Err(CommandError::Text("ERR Write commands are not allowed from read-only scripts."));
         }

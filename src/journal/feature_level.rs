@@ -20,3 +20,20 @@ impl Display for FeatureLevel {
         self.0.fmt(f)
     }
 }
+
+/// The levels that one node can use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct LevelSupport {
+    /// The highest level that its program supports.
+    pub(crate) supported: FeatureLevel,
+    /// The highest level to which its settings let the cluster rise. Not above `supported`.
+    pub(crate) allowed: FeatureLevel,
+}
+
+impl LevelSupport {
+    /// That of this program, with this value of `cluster-feature-level-max`.
+    pub(crate) fn up_to(level_max: Option<u16>) -> Self {
+        let supported = FeatureLevel::SUPPORTED;
+        Self { supported, allowed: level_max.map_or(supported, FeatureLevel).min(supported) }
+    }
+}

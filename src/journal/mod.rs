@@ -20,7 +20,7 @@ mod wal;
 mod conformance;
 
 pub use entry::{Effect, Effects, Entry};
-pub(crate) use feature_level::FeatureLevel;
+pub(crate) use feature_level::{FeatureLevel, LevelSupport};
 pub use flaky::Flaky;
 pub use memory::Memory;
 pub use raft::{Leader, MemberChange, Members, NodeId, Options as RaftOptions, carries_data};

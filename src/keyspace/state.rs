@@ -10,6 +10,7 @@ use super::registry_locks::FreedLocks;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
 use super::tokens::Tokens;
+use crate::journal::FeatureLevel;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use ahash::RandomState;
@@ -33,6 +34,8 @@ pub struct State {
     pub scripts: Scripts,
     /// What CONFIG SET and ACL have changed for all nodes of the cluster.
     pub cluster_settings: ClusterSettings,
+    /// What all members of the cluster can apply. It never falls.
+    pub(crate) feature_level: FeatureLevel,
 }
 
 impl State {
@@ -52,6 +55,7 @@ impl State {
             freed_locks: FreedLocks::default(),
             scripts: Scripts::default(),
             cluster_settings: ClusterSettings::default(),
+            feature_level: FeatureLevel::ZERO,
         }
     }
 
@@ -165,6 +169,7 @@ impl State {
             }
         }
         (self.scripts, self.cluster_settings) = (before.scripts, before.cluster_settings);
+        self.feature_level = before.feature_level;
     }
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
@@ -196,6 +201,7 @@ impl PartialEq for State {
             && self.libraries == other.libraries
             && self.scripts == other.scripts
             && self.cluster_settings == other.cluster_settings
+            && self.feature_level == other.feature_level
             && self.dbs.iter().zip(&other.dbs).all(|(a, b)| a.len() == b.len())
             && self.all().all(|(db, key, value, deadline)| {
                 let other_db = &other.dbs[db];

@@ -10,7 +10,7 @@
 //! Server time belongs to the leader. A new one continues from the newest entry, so no lease ends early, whatever its
 //! own clock says.
 
-use crate::command::{apply, snapshot};
+use crate::command::{apply, fits_level, snapshot};
 use crate::journal::Entry;
 use crate::journal::mistake::{Mistake, is_made};
 use crate::keyspace::{DbHandle, LockCursor, Recorder, State};
@@ -114,6 +114,7 @@ impl Replica {
         assert!(!self.leads(), "a leader has made its changes itself");
         debug_assert!(entry.at >= self.now, "server time never goes back");
         apply(&mut self.state, entry, &self.limits)?;
+        debug_assert!(fits_level(entry, self.state.feature_level), "the leader logs only what all members can apply");
         self.now = entry.at;
         // The next dump.rdb contains them.
         self.recorder.dirty += entry.effects.len() as u64;

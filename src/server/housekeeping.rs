@@ -105,7 +105,10 @@ async fn check_connections(shared: Arc<Shared>) {
         shared.with_engine(|engine| {
             engine.tick();
             limits = Some(engine.config().client_output_buffer_limit);
-            must_leave = shared.cluster.as_ref().is_some_and(|cluster| cluster.check_disk(engine));
+            if let Some(cluster) = &shared.cluster {
+                cluster.follow_level(engine);
+                must_leave = cluster.check_disk(engine);
+            }
         });
         let Some(limits) = limits else { continue };
         for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {

@@ -308,6 +308,7 @@ impl Shared {
             engine.recover_if_lost();
             if let Some(cluster) = &self.cluster {
                 cluster.follow_members();
+                cluster.follow_level(&mut engine);
                 cluster.follow(&engine);
             }
             engine.serve_disk_waits();

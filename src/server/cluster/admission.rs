@@ -7,6 +7,7 @@ use super::peers::{read_messages, write_frame};
 use super::resolver::resolve;
 use super::stream::{HANDSHAKE_TIMEOUT, PeerStream, is_own};
 use super::{Cluster, Purpose, forwarding, operations};
+use crate::config::Config;
 use crate::journal::NodeId;
 use crate::server::acceptor::Acceptor;
 use crate::server::tls::pace;
@@ -70,6 +71,20 @@ impl KnownAddresses {
     }
 }
 
+/// Warns of the settings that let more programs connect than a cluster needs.
+pub(super) fn warn_of_weak_checks(config: &Config) {
+    const OPEN: &str = "any program that runs at an address in `cluster-nodes` can join the cluster";
+    match &config.cluster_secrets()[..] {
+        [own, ..] if own.is_empty() => tracing::warn!("`masterauth` is not set: {OPEN}"),
+        [_, other] if other.is_empty() => tracing::warn!("`masterauth-alternate` is nopass: {OPEN}"),
+        [_, _] => tracing::warn!("This node accepts two secrets. Remove `masterauth-alternate` after the change"),
+        _ => {}
+    }
+    if config.is_cluster_tls_optional() {
+        tracing::warn!("This node accepts nodes without TLS. Remove `tls-cluster-optional` after the change");
+    }
+}
+
 impl Cluster {
     /// Serves a new connection on the cluster port, if another node has opened it.
     pub(in crate::server) fn accept(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, acceptor: Arc<Acceptor>) {
@@ -97,7 +112,7 @@ impl Cluster {
     }
 
     async fn admit(&self, stream: TcpStream, ip: IpAddr, is_node: bool) -> io::Result<(PeerStream, NodeId, Purpose)> {
-        if self.secret.is_empty() && !self.lists(ip).await {
+        if self.secrets.iter().any(Vec::is_empty) && !self.lists(ip).await {
             let why = "no node has its address. If one has moved there, send CLUSTER MEET with its new host and port. \
                        With the same `masterauth` on all nodes, this is not necessary";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));

@@ -11,13 +11,13 @@
 //! roles differ, and a node never sends a proof to itself, so an attacker cannot use a node to answer the challenge of
 //! another one. The client proves the secret first: a stranger who connects learns nothing that depends on it.
 //!
-//! The nonce begins with a marker and the feature level that its sender supports. Nodes of level 0 accept no other
+//! The nonce begins with a marker and the feature levels of its sender. Nodes of level 0 accept no other
 //! version or length of a greeting. They send only random bytes there, and their proofs cover these bytes, too.
 //!
 //! This module has no sockets.
 
 use super::{ClientOrigin, Purpose};
-use crate::journal::{FeatureLevel, NodeId};
+use crate::journal::{FeatureLevel, LevelSupport, NodeId};
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
@@ -40,8 +40,10 @@ pub(super) type Nonce = [u8; 32];
 pub(super) enum Refusal {
     #[error("it is no node of holdfast")]
     Stranger,
-    #[error("it uses version {0} of the cluster protocol, and this node uses version {VERSION}")]
+    #[error("it uses version {0} of the cluster protocol, and this node uses version {VERSION}. Upgrade this node")]
     Version(u16),
+    #[error("its version supports only feature level {supported}, and the cluster has level {level}. Upgrade it")]
+    TooOld { supported: FeatureLevel, level: FeatureLevel },
     /// The address leads to this node itself.
     #[error("it is this node")]
     Own,
@@ -64,16 +66,29 @@ pub(super) struct Greeting {
 
 impl Greeting {
     /// The greeting of this program. The end of `nonce` must be random.
-    pub(super) fn new(node: NodeId, cluster: ClusterId, mut nonce: Nonce) -> Self {
-        let start = [&LEVEL_MARKER[..], &FeatureLevel::SUPPORTED.0.to_le_bytes()].concat();
+    pub(super) fn new(node: NodeId, cluster: ClusterId, support: LevelSupport, mut nonce: Nonce) -> Self {
+        let start = [&LEVEL_MARKER[..], &support.supported.0.to_le_bytes(), &support.allowed.0.to_le_bytes()].concat();
         nonce[..start.len()].copy_from_slice(&start);
         Self { node, cluster, nonce }
     }
 
-    /// The highest level that the program of the sender supports.
-    pub(super) fn level(&self) -> FeatureLevel {
-        let level = self.nonce.strip_prefix(LEVEL_MARKER).and_then(<[u8]>::first_chunk);
-        level.map_or(FeatureLevel::ZERO, |bytes| FeatureLevel(u16::from_le_bytes(*bytes)))
+    /// The levels of the sender.
+    pub(super) fn support(&self) -> LevelSupport {
+        let Some(levels) = self.nonce.strip_prefix(LEVEL_MARKER) else { return LevelSupport::default() };
+        let level = |at: usize| FeatureLevel(u16::from_le_bytes([levels[at], levels[at + 1]]));
+        LevelSupport { supported: level(0), allowed: level(2) }
+    }
+
+    /// Refuses a sender that is too old for a cluster with this level.
+    pub(super) fn check_level(&self, level: FeatureLevel) -> Result<(), Refusal> {
+        let supported = self.support().supported;
+        if supported < level { Err(Refusal::TooOld { supported, level }) } else { Ok(()) }
+    }
+
+    /// What a node gets instead of a greeting if it is too old for this level. Each version, also one of level 0, then
+    /// logs that the other side uses a later version of the protocol.
+    pub(super) fn of_later_version(level: FeatureLevel) -> Vec<u8> {
+        [&MAGIC[..], &(VERSION + level.0).to_le_bytes()].concat()
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -240,8 +255,9 @@ mod tests {
 
     #[test]
     fn both_sides_learn_the_level_of_the_other() {
-        let (on_client, on_server) = greet(&Greeting::new(1, CLUSTER, [1; 32]), &greeting(2, 2));
-        assert_eq!((on_server.client.level(), on_client.server.level()), (FeatureLevel::SUPPORTED, FeatureLevel::ZERO));
+        let held = LevelSupport::up_to(Some(0));
+        let (on_client, on_server) = greet(&Greeting::new(1, CLUSTER, held, [1; 32]), &greeting(2, 2));
+        assert_eq!((on_server.client.support(), on_client.server.support()), (held, LevelSupport::default()));
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub(super) fn nodes(request: Request<'_>) -> Running<'_> {
     })
 }
 
-/// CLUSTER INFO: the fields of Redis that make sense without slots.
+/// CLUSTER INFO: the fields of Redis that make sense without slots, and the feature levels.
 pub(super) fn info(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
         let cluster = request.cluster;
@@ -48,10 +48,12 @@ pub(super) fn info(request: Request<'_>) -> Running<'_> {
         let members = cluster.log.get().map(NodeHandle::members).unwrap_or_default();
         let text = format!(
             "cluster_state:{}\r\ncluster_known_nodes:{}\r\ncluster_size:{}\r\ncluster_current_epoch:{epoch}\r\n\
-             cluster_my_epoch:{epoch}\r\n",
+             cluster_my_epoch:{epoch}\r\ncluster_feature_level:{}\r\ncluster_my_feature_level:{}\r\n",
             if leader.is_current { "ok" } else { "fail" },
             cluster.known_nodes().len().max(1),
             members.voters.len(),
+            cluster.levels.current(),
+            cluster.levels.own.supported,
             epoch = leader.term,
         );
         let mut reply = Vec::new();

@@ -12,6 +12,7 @@
 //!   `stopping.rs` closes the forwarded connections when the node stops.
 //! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
 //!   because its disk is full.
+//! - `levels.rs` tells the engine which feature level the members allow.
 //! - `certificates.rs` uses renewed certificates.
 //! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
 //!   helps if no user may do it any more.
@@ -28,6 +29,7 @@ pub(in crate::server) mod forwarding;
 mod founding;
 mod handshake;
 mod leader_transfer;
+mod levels;
 mod member_operations;
 mod members;
 mod names;
@@ -47,7 +49,9 @@ pub(in crate::server) use stream::PeerStream;
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
-use crate::journal::{Journal, Leader, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal};
+use crate::journal::{
+    Journal, Leader, LevelSupport, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal,
+};
 use crate::server::export::load_data;
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;
@@ -57,6 +61,7 @@ use bytes::Bytes;
 use founding::Statement;
 use handshake::ClusterId;
 use leader_transfer::Transfer;
+use levels::Levels;
 use node_file::NodeFile;
 use parking_lot::Mutex;
 use peers::Queues;
@@ -118,8 +123,10 @@ pub(in crate::server) struct ClientOrigin {
 /// This node and what it knows about the others.
 pub(in crate::server) struct Cluster {
     node: NodeId,
-    secret: Vec<u8>,
-    /// For new connections; `None` without `tls-cluster`.
+    /// See [`Config::cluster_secrets`].
+    secrets: Vec<Vec<u8>>,
+    levels: Levels,
+    /// For new connections; `None` if none uses TLS.
     tls: Mutex<Option<PeerTls>>,
     /// The addresses in `cluster-nodes`.
     listed: Vec<NodeAddress>,
@@ -186,16 +193,12 @@ impl Cluster {
                 );
             }
         }
-        let secret = config.cluster.secret.clone();
-        if secret.is_empty() {
-            tracing::warn!(
-                "`masterauth` is not set: any program that runs at an address in `cluster-nodes` can join the cluster"
-            );
-        }
+        admission::warn_of_weak_checks(config);
         let start = |name| run_thread(name).map_err(|error| format!("Cannot start a thread: {error}"));
         Ok(Arc::new(Self {
             node: file.node,
-            secret,
+            secrets: config.cluster_secrets(),
+            levels: Levels::new(LevelSupport::up_to(config.feature_level_max())),
             tls: Mutex::new(PeerTls::new(config)?),
             listed: config.cluster_nodes(),
             restores_users: config.restore_users,
@@ -264,7 +267,13 @@ impl Cluster {
 
     fn identity(&self) -> Identity<'_> {
         let cluster = self.statement.lock().membership.as_ref().map_or(ClusterId::default(), founding::Membership::id);
-        Identity { node: self.node, cluster, secret: &self.secret, tls: self.tls.lock().clone() }
+        Identity {
+            node: self.node,
+            cluster,
+            secrets: &self.secrets,
+            levels: &self.levels,
+            tls: self.tls.lock().clone(),
+        }
     }
 
     /// Uses other certificates for new connections between nodes.

@@ -8,13 +8,13 @@ use super::formation::explain;
 use super::founding::Statement;
 use super::{Cluster, Leadership, PeerStream, Purpose};
 use crate::config::ConfigError;
-use crate::journal::{NodeId, carries_data};
+use crate::journal::{LevelSupport, NodeId, carries_data};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -43,14 +43,15 @@ const BUFFER_BYTES: usize = 64 << 10;
 struct Queue {
     sender: Sender<Vec<u8>>,
     bytes: Arc<AtomicUsize>,
-    is_connected: Arc<AtomicBool>,
+    /// The levels of the other node; `None` without a connection.
+    support: Arc<Mutex<Option<LevelSupport>>>,
 }
 
 /// The other end of a [`Queue`].
 struct Queued {
     receiver: Receiver<Vec<u8>>,
     bytes: Arc<AtomicUsize>,
-    is_connected: Arc<AtomicBool>,
+    support: Arc<Mutex<Option<LevelSupport>>>,
 }
 
 /// The queues for all other members: one for messages that carry data, and one for all others.
@@ -67,7 +68,12 @@ impl Queues {
 
     /// Whether this node has a connection to `node`.
     pub(super) fn is_connected(&self, node: NodeId) -> bool {
-        self.0.lock().get(&node).is_some_and(|[_, other]| other.is_connected.load(Ordering::Relaxed))
+        self.support(node).is_some()
+    }
+
+    /// The levels of `node`, if this node has a connection to it.
+    pub(super) fn support(&self, node: NodeId) -> Option<LevelSupport> {
+        self.0.lock().get(&node).and_then(|[_, other]| *other.support.lock())
     }
 
     /// Connects to exactly these nodes.
@@ -88,9 +94,9 @@ impl Queues {
 impl Queue {
     fn new() -> (Self, Queued) {
         let (sender, receiver) = channel(QUEUED_MESSAGES);
-        let (bytes, is_connected) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
-        let queued = Queued { receiver, bytes: Arc::clone(&bytes), is_connected: Arc::clone(&is_connected) };
-        (Self { sender, bytes, is_connected }, queued)
+        let (bytes, support) = (Arc::new(AtomicUsize::new(0)), Arc::default());
+        let queued = Queued { receiver, bytes: Arc::clone(&bytes), support: Arc::clone(&support) };
+        (Self { sender, bytes, support }, queued)
     }
 
     /// Never waits. Drops the message if the queue is full.
@@ -132,10 +138,10 @@ async fn send_messages(cluster: Arc<Cluster>, node: NodeId, mut queue: Queued, r
                 (retry, is_known) = (RETRY, !reports);
                 // Outdated messages would only delay the next ones.
                 queue.discard_all();
-                queue.is_connected.store(true, Ordering::Relaxed);
+                *queue.support.lock() = Some(stream.peer_support);
                 let statement = reports.then(|| cluster.describe_self());
                 let written = write_messages(&cluster, stream, statement, &mut queue).await;
-                queue.is_connected.store(false, Ordering::Relaxed);
+                *queue.support.lock() = None;
                 let Err(error) = written else { return };
                 if reports {
                     let why = ConfigError::reason(&error);

@@ -1,10 +1,11 @@
 //! Authenticated connections between nodes.
 
 use super::handshake::{Greeting, Greetings, MESSAGE_BYTES_MAX, Nonce, Refusal};
+use super::levels::Levels;
 use super::resolver::socket_addresses;
 use super::{ClusterId, Purpose};
 use crate::config::NodeAddress;
-use crate::journal::{FeatureLevel, NodeId};
+use crate::journal::{FeatureLevel, LevelSupport, NodeId};
 use crate::server::stream::{Reader, Writer, split_tcp};
 use crate::server::tls::{self, PeerTls};
 use rand::TryRngCore;
@@ -28,7 +29,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// An authenticated connection to another node.
 pub(in crate::server) struct PeerStream {
     transport: Transport,
-    peer_level: FeatureLevel,
+    pub(super) peer_support: LevelSupport,
 }
 
 enum Transport {
@@ -40,8 +41,10 @@ enum Transport {
 pub(super) struct Identity<'a> {
     pub(super) node: NodeId,
     pub(super) cluster: ClusterId,
-    pub(super) secret: &'a [u8],
-    /// `None` without `tls-cluster`.
+    /// The node connects with the first secret, and accepts all.
+    pub(super) secrets: &'a [Vec<u8>],
+    pub(super) levels: &'a Levels,
+    /// `None` if no connection uses TLS.
     pub(super) tls: Option<PeerTls>,
 }
 
@@ -49,7 +52,7 @@ impl Identity<'_> {
     fn greeting(&self) -> io::Result<Greeting> {
         let mut nonce = Nonce::default();
         OsRng.try_fill_bytes(&mut nonce).map_err(|_| io::ErrorKind::Other)?;
-        Ok(Greeting::new(self.node, self.cluster, nonce))
+        Ok(Greeting::new(self.node, self.cluster, self.levels.own, nonce))
     }
 }
 
@@ -65,19 +68,20 @@ impl PeerStream {
             let socket = TcpStream::connect(&*socket_addresses(&address.host, address.cluster_port).await?).await?;
             set_options(&socket)?;
             let transport = match &own.tls {
-                Some(tls) => Transport::Tls(Box::new(tls.connect(socket).await?)),
-                None => Transport::Tcp(socket),
+                Some(tls) if tls.connects => Transport::Tls(Box::new(tls.connect(socket).await?)),
+                _ => Transport::Tcp(socket),
             };
-            let mut stream = Self { transport, peer_level: FeatureLevel::ZERO };
+            let mut stream = Self { transport, peer_support: LevelSupport::default() };
             let greeting = own.greeting()?;
             send(&mut stream, &greeting.encode()).await?;
             let received = receive(&mut stream).await?;
             let mut greetings = Greetings::of_client(greeting, &received, expected).map_err(refused)?;
+            greetings.server.check_level(own.levels.current()).map_err(refused)?;
             greetings.session_key = stream.session_key()?;
-            let (message, proof) = greetings.prove(own.secret, purpose).map_err(refused)?;
+            let (message, proof) = greetings.prove(&own.secrets[0], purpose).map_err(refused)?;
             send(&mut stream, &message).await?;
             proof.check(&receive(&mut stream).await?).map_err(refused)?;
-            stream.peer_level = greetings.server.level();
+            stream.peer_support = greetings.server.support();
             Ok(stream)
         });
         opened.await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "it does not answer")))
@@ -87,19 +91,27 @@ impl PeerStream {
     pub(super) async fn accept(own: Identity<'_>, socket: TcpStream) -> io::Result<(Self, NodeId, Purpose)> {
         set_options(&socket)?;
         let transport = match &own.tls {
-            Some(tls) => Transport::Tls(Box::new(tls.accept(socket).await?)),
-            None => Transport::Tcp(socket),
+            Some(tls) if tls.applies_to(&socket).await? => Transport::Tls(Box::new(tls.accept(socket).await?)),
+            _ => Transport::Tcp(socket),
         };
-        let mut stream = Self { transport, peer_level: FeatureLevel::ZERO };
+        let mut stream = Self { transport, peer_support: LevelSupport::default() };
         let greeting = own.greeting()?;
         let received = receive(&mut stream).await?;
-        send(&mut stream, &greeting.encode()).await?;
-        let mut greetings = Greetings::of_server(greeting, &received).map_err(refused)?;
+        let greetings = Greetings::of_server(greeting.clone(), &received);
+        let greetings = greetings.and_then(|both| both.client.check_level(own.levels.current()).map(|()| both));
+        let answer = match greetings {
+            Err(Refusal::TooOld { level, .. }) => Greeting::of_later_version(level),
+            _ => greeting.encode(),
+        };
+        send(&mut stream, &answer).await?;
+        let mut greetings = greetings.map_err(refused)?;
         greetings.session_key = stream.session_key()?;
-        match greetings.accept(own.secret, &receive(&mut stream).await?) {
+        let message = receive(&mut stream).await?;
+        let mut outcomes = own.secrets.iter().map(|secret| greetings.accept(secret, &message));
+        match outcomes.find(|outcome| *outcome != Err(Refusal::Secret)).unwrap_or(Err(Refusal::Secret)) {
             Ok((purpose, proof)) => {
                 send(&mut stream, &proof).await?;
-                stream.peer_level = greetings.client.level();
+                stream.peer_support = greetings.client.support();
                 Ok((stream, greetings.client.node, purpose))
             }
             Err(why) => {
@@ -112,7 +124,7 @@ impl PeerStream {
 
     /// The highest level that the program of the other node supports. The level of the cluster may be lower.
     pub(in crate::server) fn peer_level(&self) -> FeatureLevel {
-        self.peer_level
+        self.peer_support.supported
     }
 
     /// Whether the connection is encrypted.

@@ -18,19 +18,37 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 pub(in crate::server) struct PeerTls {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
+    /// Whether this node opens its connections with TLS. If that fails, it never tries without.
+    pub(in crate::server) connects: bool,
+    /// Whether other nodes may connect without TLS.
+    is_optional: bool,
 }
 
 impl PeerTls {
-    /// Reads the certificates that the settings name. `None` without `tls-cluster`.
+    /// Reads the certificates that the settings name. `None` without `tls-cluster` and `tls-cluster-optional`.
     ///
     /// # Errors
     /// As [`server_config`].
     pub(in crate::server) fn new(config: &Config) -> Result<Option<Self>, String> {
-        if !config.is_clustered() || !config.cluster.tls {
+        let (connects, is_optional) = (config.cluster.tls, config.is_cluster_tls_optional());
+        if !config.is_clustered() || !(connects || is_optional) {
             return Ok(None);
         }
         let tls = Tls { auth_clients: ClientCerts::Required, ..config.tls.clone() };
-        Ok(Some(Self { acceptor: server_config(&tls)?.into(), connector: Arc::new(client_config(&tls)?).into() }))
+        Ok(Some(Self {
+            acceptor: server_config(&tls)?.into(),
+            connector: Arc::new(client_config(&tls)?).into(),
+            connects,
+            is_optional,
+        }))
+    }
+
+    /// Whether a connection that another node has opened needs [`PeerTls::accept`].
+    pub(in crate::server) async fn applies_to(&self, stream: &TcpStream) -> io::Result<bool> {
+        /// The first byte of TLS. A greeting begins with its length, which is another number.
+        const HANDSHAKE_RECORD: u8 = 22;
+        let mut first = [0];
+        Ok(!self.is_optional || stream.peek(&mut first).await? == 1 && first == [HANDSHAKE_RECORD])
     }
 
     pub(in crate::server) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {

@@ -219,6 +219,10 @@ pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
     page.line("connected_slaves", replicas.len());
     if engine.replica.term() > 0 {
         page.line("cluster_term", engine.replica.term());
+        page.line("cluster_feature_level", engine.feature_level());
+        if let Some(why) = engine.level_obstacle() {
+            page.line("cluster_feature_level_held", why);
+        }
         let peers = engine.journal.status().map_or(Vec::new(), |status| status.peers);
         for (n, peer) in peers.iter().enumerate() {
             let state = if peer.is_online() { "online" } else { "offline" };

@@ -6,7 +6,7 @@
 //! The stream has the format of Redis: SELECT where the database changes, MULTI and EXEC around several effects of one
 //! command, script or transaction, but not around deletions of expired keys. Deadlines are Unix times.
 
-use crate::command::{CommandError, Flags, Group, Spec};
+use crate::command::{CommandError, Flags, Group, Spec, own_effect_level};
 use crate::engine::saving::SnapshotStream;
 use crate::engine::{
     Context, Engine, Flow, Observer, Purpose, ServerCommand, ServerContext, ServerResult, request_bytes,
@@ -314,8 +314,8 @@ impl Observer for SyncStreams {
 fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
     let argv = &mut effect.argv;
     let deadline = match argv[0].as_slice() {
-        b"CLOCK" | b"TOKEN" | b"SCRIPT" | b"CONFIG" | b"ACL" => return None,
         b"LIBRARY" => return Some(Effect { argv: as_function_command(argv), ..effect }),
+        name if own_effect_level(name).is_some() => return None,
         b"PEXPIREAT" => 2,
         b"RESTORE" if argv.iter().skip(4).any(|word| word.eq_ignore_ascii_case(b"ABSTTL")) => 2,
         b"SET" => argv.iter().skip(3).position(|word| word == b"PXAT").map_or(usize::MAX, |at| at + 4),

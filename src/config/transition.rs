@@ -1,0 +1,31 @@
+//! Settings for the time in which the nodes of a cluster differ: in their version, their secret, or their use of TLS.
+
+use super::{Config, table};
+
+impl Config {
+    /// The feature level that a cluster needs for CONFIG SET of this setting; 0 for an unknown name.
+    pub(crate) fn level_of(name: &[u8]) -> u16 {
+        table::find(name).map_or(0, |(_, row, _)| row.level)
+    }
+
+    /// The highest feature level to which this node lets its cluster rise; `None` without a limit.
+    pub(crate) fn feature_level_max(&self) -> Option<u16> {
+        u16::try_from(self.current("cluster-feature-level-max").int()).ok()
+    }
+
+    /// The secrets that this node accepts from other nodes. It uses the first one itself. An empty one stands for nodes
+    /// without `masterauth`.
+    pub(crate) fn cluster_secrets(&self) -> Vec<Vec<u8>> {
+        let alternate = match self.current("masterauth-alternate").text() {
+            b"" => None,
+            b"nopass" => Some(Vec::new()),
+            secret => Some(secret.to_vec()),
+        };
+        std::iter::once(self.cluster.secret.clone()).chain(alternate).collect()
+    }
+
+    /// Whether other nodes may connect with and without TLS. `tls-cluster` decides how this node connects.
+    pub(crate) fn is_cluster_tls_optional(&self) -> bool {
+        self.current("tls-cluster-optional").bool()
+    }
+}
