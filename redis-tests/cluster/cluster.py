@@ -20,6 +20,7 @@ from lock_set import lock_set
 from mixed import mixed
 from new_node import new_node
 from nodes import Cluster, SeparateCluster
+from reconnects import reconnects
 from redisson import redisson
 from sentinel import sentinel
 from transfers import transfers
@@ -287,7 +288,7 @@ def clients():
 PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "partitions": partitions,
          "hung-disk": hung_disk, "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
-         "sentinel": sentinel, "redisson": redisson}
+         "sentinel": sentinel, "redisson": redisson, "reconnects": reconnects}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
 MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
 

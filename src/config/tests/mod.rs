@@ -145,7 +145,9 @@ mod table_rows {
             }
             assert_eq!(config.ineffective(), if row.effect.is_some() { vec![] } else { vec![row.name] });
             let settings_differ = config.settings != Config::default().settings;
-            assert_eq!(settings_differ, row.effect.is_some(), "{}", row.name);
+            // The engine reads this one by its name: a new field would break programs that construct `Settings`.
+            let has_field = row.effect.is_some() && row.name != "lock-shared-tokens";
+            assert_eq!(settings_differ, has_field, "{}", row.name);
         }
     }
 

@@ -1,0 +1,141 @@
+"""Clients of Redisson and of Spring Integration wait for locks that become free while they have no connection."""
+
+import contextlib
+import re
+import select
+import socket
+import socketserver
+import subprocess
+import tempfile
+import threading
+import time
+
+from nodes import Cluster, Node, free_port
+from redisson import HERE, java
+from sentinel import CLIENTS, Client
+
+LOCKS = ("spring", "lock", "fair", "reader")
+KINDS = (*LOCKS, "semaphore", "latch")
+# Far below the leases, after which the clients would try again by themselves.
+LIMIT_S = 120
+
+
+def wait_until(is_done, failure):
+    end = time.monotonic() + LIMIT_S
+    while not is_done():
+        assert time.monotonic() < end, failure()
+        time.sleep(0.05)
+
+
+class Proxy(socketserver.ThreadingTCPServer):
+    """Passes connections on to a node, except while `is_cut`."""
+
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, node):
+        super().__init__(("127.0.0.1", 0), None)
+        self.node, self.is_cut = node, False
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request, _address):
+        with contextlib.suppress(OSError), socket.create_connection((self.node.host, self.node.port)) as server:
+            while not self.is_cut:
+                for source in select.select([request, server], [], [], 0.1)[0]:
+                    if not (data := source.recv(65536)):
+                        return
+                    (server if source is request else request).sendall(data)
+
+
+class Clients:
+    """A holder that uses the node `direct`, and waiters that reach the node `proxied` through a proxy."""
+
+    def __init__(self, command, direct, proxied):
+        self.node, self.proxy, self.lines = direct, Proxy(proxied), set()
+        ports = [str(direct.port), str(self.proxy.server_address[1])]
+        self.process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *command, *ports], text=True,
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def _read(self):
+        for line in self.process.stdout:
+            self.lines.add(line.strip())
+
+    def close(self):
+        self.process.kill()
+        self.proxy.shutdown()
+        self.proxy.server_close()
+
+    def ask(self, *request):
+        with contextlib.closing(self.node.connect(LIMIT_S)) as connection:
+            return connection.ask(*request)
+
+    def expect(self, words, name):
+        lines = {f"{word} {name}" for word in words}
+        wait_until(lambda: lines <= self.lines, lambda: f"not done: {sorted(lines - self.lines)}")
+
+    def step(self, step, name):
+        print(step, name, file=self.process.stdin, flush=True)
+        self.expect([step], name)
+
+    def subscriptions(self, name):
+        return len(self.ask("PUBSUB", "CHANNELS", f"*:{name}}}*")) + self.ask("PUBSUB", "NUMPAT")
+
+    def is_quiet(self):
+        """Whether no client tries to take a lock."""
+        def attempts():
+            return re.findall(rb"cmdstat_(?:eval|get)\w*:calls=\d+", self.ask("INFO", "commandstats"))
+        before = attempts()
+        time.sleep(0.5)
+        return attempts() == before
+
+    def check(self, name, *, cuts=True, expires=False, meanwhile=None):
+        """Frees everything that the waiters wait for, or lets the locks expire. The waiters must go on."""
+        self.step("hold", name)
+        wait_until(lambda: self.subscriptions(name) == len(KINDS) and self.is_quiet(), lambda: "not all clients wait")
+        assert not any(f"{kind} {name}" in self.lines for kind in KINDS), "a client did not wait"
+        if cuts:
+            self.proxy.is_cut = True
+            wait_until(lambda: self.subscriptions(name) == 0, lambda: "clients are still connected")
+        if expires:
+            assert all(self.ask("PEXPIRE", f"{kind}:{name}", 1) for kind in LOCKS)
+        else:
+            self.step("release", name)
+        if meanwhile:
+            meanwhile()
+        self.proxy.is_cut, start = False, time.monotonic()
+        self.expect(LOCKS if expires else KINDS, name)
+        print(f"  {name}: all waiters went on after {time.monotonic() - start:.1f} s", flush=True)
+
+
+def restart(node, nodes):
+    """Ends a node if it runs, starts it, and waits until it runs commands."""
+    def answers():
+        with contextlib.suppress(OSError, RuntimeError), contextlib.closing(node.connect()) as connection:
+            return connection.ask("PING")
+    if node.process:
+        node.terminate()
+    node.start(nodes)
+    wait_until(answers, node.log)
+
+
+def reconnects():
+    spring = Client("reconnects", "Redisson and Spring Integration").maven(CLIENTS / "programs" / "java")
+    *options, class_path = java()
+    command = [*options, f"{class_path}:{spring}/lib/*", HERE / "programs" / "Reconnects.java"]
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+        single = Node(f"{folder}/single", "127.0.0.1", free_port())
+        single.options = ["--appendonly", "yes"]
+        restart(single, [])
+        stack.callback(single.kill)
+        clients = stack.enter_context(contextlib.closing(Clients(command, single, single)))
+        clients.check("expiry", cuts=False, expires=True)
+        clients.check("cut")
+        clients.check("expiry-while-cut", expires=True)
+        clients.check("restart", meanwhile=lambda: restart(single, []))
+    with Cluster() as cluster:
+        cluster.wait_for_followers()
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        with contextlib.closing(Clients(command, leader, follower)) as clients:
+            clients.check("restart-of-follower", meanwhile=lambda: restart(follower, cluster.nodes))
+            clients.check("restart-of-leader", meanwhile=lambda: restart(leader, cluster.nodes))
