@@ -1,26 +1,29 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.util.Arrays;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.redisson.Redisson;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
+import org.redisson.config.BaseConfig;
 import org.redisson.config.Config;
-import org.redisson.config.SentinelServersConfig;
 
 /**
  * Runs the step that each line of the input names, with Redisson 3 or 4, and prints "ok" or the error. Arguments: the
- * Sentinel ports. Properties: the number of `clients`, and `retryAttempts`. All other settings are the defaults.
+ * Sentinel ports. Properties: the number of `clients`, `retryAttempts`, and the `address` of one node to use instead of
+ * Sentinel. All other settings are the defaults.
  */
 public class Steps {
     private static RedissonClient connect(String[] ports) {
         Config config = new Config();
-        SentinelServersConfig servers = config.useSentinelServers().setMasterName("mymaster");
+        String address = System.getProperty("address");
+        String[] sentinels = Arrays.stream(ports).map(port -> "redis://127.0.0.1:" + port).toArray(String[]::new);
+        BaseConfig<?> servers = address != null
+                ? config.useSingleServer().setAddress("redis://" + address)
+                : config.useSentinelServers().setMasterName("mymaster").addSentinelAddress(sentinels);
         servers.setRetryAttempts(Integer.getInteger("retryAttempts", servers.getRetryAttempts()));
-        for (String port : ports) {
-            servers.addSentinelAddress("redis://127.0.0.1:" + port);
-        }
         return Redisson.create(config);
     }
 

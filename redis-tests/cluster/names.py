@@ -1,0 +1,112 @@
+"""Nodes that know each other by host names, while DNS lags. Each node runs in a mount namespace in which a file of the
+test is the hosts file, and the only source of names."""
+
+import shutil
+import time
+from pathlib import Path
+
+from nodes import Cluster, Node, free_port
+
+MOUNT = 'mount --bind "$0/hosts" /etc/hosts && mount --bind "$0/nsswitch.conf" /etc/nsswitch.conf && exec "$@"'
+# Connections between local addresses come from this one, so the others find a node here without its name.
+SOURCE = "127.0.0.1"
+
+
+class NamedNode(Node):
+    def __init__(self, folder, number):
+        super().__init__(f"{folder}/{number}", f"127.0.0.1{number}", free_port())
+        self.name = f"node-{number}"
+        self.wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT, folder]
+
+    @property
+    def address(self):
+        return f"{self.name}:{self.port}"
+
+    def start(self, nodes):
+        self.options = ["--bind", self.host, "--masterauth", "secret"]
+        super().start(nodes)
+
+
+class NamedCluster(Cluster):
+    def make_nodes(self):
+        Path(self.folder, "nsswitch.conf").write_text("hosts: files\n")
+        self.nodes = [NamedNode(self.folder, number) for number in (1, 2, 3)]
+        self.update_dns()
+        return self.nodes
+
+    def update_dns(self):
+        Path(self.folder, "hosts").write_text("".join(f"{node.host} {node.name}\n" for node in self.nodes))
+
+    def restart(self, node, host):
+        node.kill()
+        node.host = host
+        node.start(self.nodes)
+        self.wait_for_followers()
+
+    def check_names(self):
+        for node in self.nodes:
+            lines = node.connect_to_sentinel().ask("CLUSTER", "NODES").decode().splitlines()
+            found = sorted(line.split()[1].split("@")[0] for line in lines)
+            assert found == [each.address for each in self.nodes], f"{node.name} knows {found}"
+
+    def wait_until_clients_get(self, moved, host):
+        """Waits until the other nodes send their clients to this host."""
+        def is_known(node):
+            others = node.connect_to_sentinel().ask("SENTINEL", "SENTINELS", "mymaster")
+            return any(fields[3] == host.encode() for fields in others)
+
+        wait_until(lambda: all(is_known(node) for node in self.nodes if node is not moved), f"no client gets {host}")
+
+
+def wait_until(is_done, failure, seconds=30):
+    end = time.monotonic() + seconds
+    while not is_done():
+        assert time.monotonic() < end, failure
+        time.sleep(0.05)
+
+
+def name_returns():
+    with NamedCluster() as cluster:
+        cluster.wait_for_followers()
+        moved = cluster.followers()[0]
+        cluster.restart(moved, SOURCE)
+        cluster.wait_until_clients_get(moved, SOURCE)
+        cluster.check_names()
+        cluster.update_dns()
+        cluster.wait_until_clients_get(moved, moved.name)
+
+
+def name_decides_replacement():
+    """The name never leads to the moved node before that loses its files. All others restart meanwhile."""
+    with NamedCluster() as cluster:
+        cluster.wait_for_followers()
+        cluster.leader().connect().ask("SET", "lock", "a")
+        moved = cluster.followers()[0]
+        others = [node for node in cluster.nodes if node is not moved]
+        cluster.restart(moved, SOURCE)
+        cluster.wait_until_clients_get(moved, SOURCE)
+        for node in others:
+            cluster.restart(node, node.host)
+
+        moved.kill()
+        shutil.rmtree(moved.directory)
+        Path(moved.directory).mkdir()
+        moved.host = "127.0.0.33"
+        leader = cluster.leader()
+        cluster.update_dns()
+        moved.start(cluster.nodes)
+        command = f"CLUSTER MEET {moved.name} {moved.port}"
+        wait_until(lambda: command in moved.log(), "the node logs no command")
+        administrator = leader.connect_to_sentinel()
+        administrator.ask(*command.split())
+        wait_until(lambda: b"learner" not in administrator.ask("CLUSTER", "NODES"), "the new node does not vote")
+        assert b"cluster_size:3" in administrator.ask("CLUSTER", "INFO"), "the lost node still votes"
+        cluster.wait_for_followers()
+        cluster.check_names()
+        leader.kill()
+        assert cluster.leader().connect().ask("GET", "lock") == b"a", "the cluster survives another loss"
+
+
+def names():
+    name_returns()
+    name_decides_replacement()
