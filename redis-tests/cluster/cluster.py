@@ -18,11 +18,13 @@ from history import History
 from hung_disk import hung_disk, import_to_hung_disk
 from lock_set import lock_set
 from mixed import mixed
+from names import names
 from new_node import new_node
 from nodes import Cluster, SeparateCluster
 from reconnects import reconnects
 from redisson import redisson
 from sentinel import sentinel
+from settings import client_settings
 from transfers import transfers
 
 SECONDS = float(os.environ.get("CLUSTER_SECONDS", "40"))
@@ -288,7 +290,7 @@ def clients():
 PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "partitions": partitions,
          "hung-disk": hung_disk, "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
-         "sentinel": sentinel, "redisson": redisson, "reconnects": reconnects}
+         "sentinel": sentinel, "redisson": redisson, "names": names, "client-settings": client_settings, "reconnects": reconnects}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
 MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
 
