@@ -18,6 +18,7 @@ pub(crate) fn split(text: &str) -> Vec<Vec<u8>> {
         while let Some(c) = chars.next_if(|c| quote.map_or(!c.is_whitespace(), |quote| *c != quote)) {
             match c {
                 '\\' if quote == Some('"') => word.extend(unescape(&mut chars)),
+                c if c.is_ascii() => word.push(c as u8),
                 c => word.extend(c.to_string().bytes()),
             }
         }
