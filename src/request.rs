@@ -1,5 +1,7 @@
 //! A request: its arguments, before the command is looked up.
 
+use borsh::{BorshDeserialize, BorshSerialize};
+
 /// Identifies a connection; unique while the server runs.
 pub type ClientId = u64;
 
@@ -8,7 +10,7 @@ pub type ClientId = u64;
 pub type Argv<'a> = &'a [&'a [u8]];
 
 /// A request with its own copy of the arguments: queued by MULTI, or delayed by CLIENT PAUSE.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Owned {
     argv: Vec<Box<[u8]>>,
 }

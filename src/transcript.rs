@@ -16,10 +16,12 @@
 
 mod busy;
 mod connections;
+mod handover;
 mod scratch;
 mod text;
 
 pub(crate) use busy::WhenSlow;
+pub(crate) use handover::MovingConnection;
 pub(crate) use scratch::Scratch;
 pub(crate) use text::split;
 
@@ -205,7 +207,7 @@ impl Stage {
         }
     }
 
-    fn run_pending(&mut self) {
+    pub(crate) fn run_pending(&mut self) {
         let mut progress = true;
         while progress {
             progress = false;

@@ -22,7 +22,7 @@ pub(crate) struct Cluster {
     pub(crate) sentinel_ports: Vec<u16>,
     nodes: Vec<Option<Server>>,
     /// Further arguments.
-    options: Vec<String>,
+    pub(crate) options: Vec<String>,
 }
 
 impl Cluster {
@@ -318,7 +318,7 @@ fn planned_changes_leave_no_outcome_unknown() {
 }
 
 #[test]
-fn a_planned_change_ends_waits_and_subscriptions() {
+fn a_planned_change_waits_for_a_script_and_keeps_all_clients() {
     let cluster = Cluster::start("cluster-waits", vec!["--busy-reply-threshold".to_owned(), "50".to_owned()]);
     let [mut lists, mut locks, mut news, mut other] = [(); 4].map(|()| cluster.connect_to_leader());
     lists.send("BLPOP list 0");
@@ -356,13 +356,10 @@ fn a_planned_change_ends_waits_and_subscriptions() {
     assert_eq!(refused, "-ERR FAILOVER already in progress.");
     assert_eq!(Connection::to(leader).ask("SCRIPT KILL"), "+OK");
     assert_eq!(first.reply_within(SOON).as_deref(), Some("+OK"));
-    for client in [&mut lists, &mut locks, &mut news, &mut other] {
-        assert!(client.is_closed_within(SOON));
-    }
-    let mut client = cluster.connect_to_leader();
-    assert_eq!(client.ask("RPUSH list a"), ":1");
-    assert_eq!((client.ask("LLEN list"), client.ask("EXISTS queued")), (":1".to_owned(), ":0".to_owned()));
-    assert_eq!(client.ask("LOCK job two PX 1000"), "nil", "the first owner holds the lock");
+    assert_eq!(other.ask("EXEC"), "[+OK]");
+    assert_eq!(["RPUSH list a", "UNLOCK job one", "PUBLISH news b"].map(|request| other.ask(request)), [":1"; 3]);
+    assert_eq!([lists.reply(), news.reply()], ["[\"list\", \"a\"]", "[\"message\", \"news\", \"b\"]"]);
+    assert!(locks.reply().starts_with(':'));
 }
 
 #[test]

@@ -23,9 +23,10 @@ fn assert_long_reply_survives(request: &str) {
     administrator.send(request);
     // The client is slower than the change.
     std::thread::sleep(Duration::from_millis(600));
+    client.send("QUIT");
     let mut reply = Vec::new();
     client.socket.read_to_end(&mut reply).expect("the connection closes");
-    assert_eq!(reply.len(), format!("${VALUE_BYTES}\r\n\r\n").len() + VALUE_BYTES);
+    assert_eq!(reply.len(), format!("${VALUE_BYTES}\r\n\r\n+OK\r\n").len() + VALUE_BYTES);
 }
 
 #[test]

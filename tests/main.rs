@@ -22,6 +22,7 @@ mod members;
 mod memory;
 mod migration;
 mod node_failures;
+mod planned_changes;
 mod process;
 mod recipes;
 mod saving;

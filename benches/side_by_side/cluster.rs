@@ -24,26 +24,29 @@ const CONNECTIONS: usize = 50;
 const OPERATIONS: f64 = 10_000.0;
 
 /// Three nodes on the core of the servers. Dropping it ends them and deletes their files.
-struct Cluster {
+pub(crate) struct Cluster {
     nodes: Vec<Child>,
-    addresses: Vec<SocketAddr>,
+    pub(crate) addresses: Vec<SocketAddr>,
+    /// The Sentinel ports of holdfast.
+    pub(crate) sentinels: Vec<SocketAddr>,
     dir: PathBuf,
 }
 
 impl Cluster {
-    /// `arguments` returns the arguments of a node: its number, the ports for clients and for nodes, and its directory.
-    fn start(binary: &Path, arguments: impl Fn(usize, &[(u16, u16)], &str) -> Vec<String>) -> io::Result<Self> {
-        let sockets = (0..6).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<Vec<_>>>()?;
+    /// `arguments` returns the arguments of a node: its number, the three ports of each node, and its directory.
+    fn start(binary: &Path, arguments: impl Fn(usize, &[[u16; 3]], &str) -> Vec<String>) -> io::Result<Self> {
+        let sockets = (0..9).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<Vec<_>>>()?;
         let ports = sockets.iter().map(|socket| Ok(socket.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
         drop(sockets);
-        let ports: Vec<_> = ports.chunks(2).map(|pair| (pair[0], pair[1])).collect();
-        let addresses = ports.iter().map(|(port, _)| SocketAddr::from(([127, 0, 0, 1], *port))).collect();
-        let dir = std::env::temp_dir().join(format!("holdfast-bench-cluster-{}-{}", std::process::id(), ports[0].0));
-        let mut cluster = Self { nodes: Vec::new(), addresses, dir };
+        let (ports, _) = ports.as_chunks::<3>();
+        let [addresses, sentinels] =
+            [0, 2].map(|at| ports.iter().map(|node| SocketAddr::from(([127, 0, 0, 1], node[at]))).collect());
+        let dir = std::env::temp_dir().join(format!("holdfast-bench-cluster-{}-{}", std::process::id(), ports[0][0]));
+        let mut cluster = Self { nodes: Vec::new(), addresses, sentinels, dir };
         for node in 0..3 {
             let dir = cluster.dir.join(node.to_string());
             std::fs::create_dir_all(&dir)?;
-            let arguments = arguments(node, &ports, &dir.to_string_lossy());
+            let arguments = arguments(node, ports, &dir.to_string_lossy());
             cluster.nodes.push(on_server_core(binary).args(arguments).spawn()?);
         }
         Ok(cluster)
@@ -54,7 +57,7 @@ impl Cluster {
     }
 
     /// Waits for the leader, which is the node for which `leads` returns true.
-    fn leader(&self, leads: impl Fn(SocketAddr) -> io::Result<bool>) -> io::Result<SocketAddr> {
+    pub(crate) fn leader(&self, leads: impl Fn(SocketAddr) -> io::Result<bool>) -> io::Result<SocketAddr> {
         let deadline = Instant::now() + Duration::from_secs(30);
         while Instant::now() < deadline {
             if let Some(leader) = self.addresses.iter().find(|address| leads(**address).unwrap_or(false)) {
@@ -77,20 +80,22 @@ impl Drop for Cluster {
     }
 }
 
-fn start_holdfast() -> io::Result<Cluster> {
+pub(crate) fn start_holdfast() -> io::Result<Cluster> {
     Cluster::start(Path::new(env!("CARGO_BIN_EXE_holdfast")), |node, ports, dir| {
-        let (port, cluster_port) = ports[node];
-        let nodes: Vec<_> = ports.iter().map(|(port, cluster)| format!("127.0.0.1:{port}@{cluster}")).collect();
-        let text = format!("--port {port} --cluster-port {cluster_port} --sentinel-port 0 --dir {dir} --cluster-nodes");
+        let [port, cluster_port, sentinel] = ports[node];
+        let nodes: Vec<_> = ports.iter().map(|[port, cluster, _]| format!("127.0.0.1:{port}@{cluster}")).collect();
+        let text = format!(
+            "--port {port} --cluster-port {cluster_port} --sentinel-port {sentinel} --dir {dir} --cluster-nodes"
+        );
         text.split(' ').map(str::to_owned).chain([nodes.join(",")]).collect()
     })
 }
 
 fn start_etcd(binary: &Path) -> io::Result<Cluster> {
     Cluster::start(binary, |node, ports, dir| {
-        let (port, peer_port) = ports[node];
+        let [port, peer_port, _] = ports[node];
         let (client, peer) = (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{peer_port}"));
-        let nodes = ports.iter().enumerate().map(|(node, (_, port))| format!("{node}=http://127.0.0.1:{port}"));
+        let nodes = ports.iter().enumerate().map(|(node, [_, port, _])| format!("{node}=http://127.0.0.1:{port}"));
         let nodes = nodes.collect::<Vec<_>>().join(",");
         let text = format!(
             "--name {node} --data-dir {dir} --listen-client-urls {client} --advertise-client-urls {client} \
@@ -100,7 +105,7 @@ fn start_etcd(binary: &Path) -> io::Result<Cluster> {
     })
 }
 
-fn holdfast_leads(address: SocketAddr) -> io::Result<bool> {
+pub(crate) fn holdfast_leads(address: SocketAddr) -> io::Result<bool> {
     let role = Talk::to(address)?.ask(&[b"ROLE"])?;
     Ok(role.windows(6).any(|word| word == b"master"))
 }

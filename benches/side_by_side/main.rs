@@ -13,6 +13,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a table is what it is for")]
 
 mod cluster;
+mod failover;
 mod load;
 mod moments;
 mod report;
@@ -69,6 +70,9 @@ fn main() -> io::Result<()> {
         text.push_str(&report::table(&names, &rows));
     }
     text.push_str(&moments_table(&options, &servers, &loaded)?);
+    if !little && options.wants(failover::NAME) {
+        text.push_str(&failover::measure_all()?);
+    }
     if let (Ok(etcd), true) = (std::env::var("ETCD"), options.wants(cluster::NAME)) {
         text.push_str(&cluster::compare(Path::new(&etcd), options.rounds, options.scale)?);
     }

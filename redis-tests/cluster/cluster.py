@@ -22,6 +22,7 @@ from names import names
 from new_node import new_node
 from nodes import Cluster, SeparateCluster
 from reconnects import reconnects
+from planned import failovers, rolling_restarts
 from redisson import redisson
 from sentinel import sentinel
 from settings import client_settings
@@ -287,7 +288,8 @@ def clients():
         assert quiet.ask("PING") == b"PONG", "a client that sent nothing waited"
 
 
-PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "partitions": partitions,
+PARTS = {"failovers": failovers, "rolling-restarts": rolling_restarts,
+         "clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "partitions": partitions,
          "hung-disk": hung_disk, "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
          "sentinel": sentinel, "redisson": redisson, "names": names, "client-settings": client_settings, "reconnects": reconnects}

@@ -5,6 +5,7 @@
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
 use super::data_limit::{EXPIRE_COMMANDS, split_zadd_options};
+use super::draining::NODE_STOPS;
 use super::memory::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::transaction::{queue, queued_requests};
@@ -120,10 +121,15 @@ impl Engine {
             self.check_journal(WriteClass::Release)?;
         }
         check_subscribed(client, row)?;
-        if client.session.has(SessionFlags::MONITOR | SessionFlags::SYNC_STREAM) {
+        let uses_keys = all.intersects(Flags::READONLY | Flags::WRITE | Flags::MAY_REPLICATE);
+        let session = client.session.flags();
+        if session.intersects(SessionFlags::MONITOR | SessionFlags::SYNC_STREAM) {
             // Redis treats clients that monitor as replicas: they cannot use keys, and CLIENT PAUSE does not apply.
-            let keyspace = Flags::READONLY | Flags::WRITE | Flags::MAY_REPLICATE;
-            return if all.intersects(keyspace) { Err(NO_KEYSPACE.into()) } else { Ok(()) };
+            return if uses_keys { Err(NO_KEYSPACE.into()) } else { Ok(()) };
+        }
+        // No client tries again after EXECABORT.
+        if session.contains(SessionFlags::DRAINING) && uses_keys && client.transaction.is_none() {
+            return Err(NODE_STOPS.into());
         }
         if self.local.pause.may_delay() {
             let flags = self.declared_flags(client, row, argv);

@@ -178,6 +178,14 @@ impl BlockedClients {
         assert!(before.is_none(), "a blocked client sends no second request");
     }
 
+    /// Replaces the deadline of a client. No effect unless it waits with one.
+    pub(super) fn set_deadline(&mut self, id: ClientId, at: Millis) {
+        if let Some(deadline) = self.by_client.get_mut(&id).and_then(|blocked| blocked.deadline.as_mut()) {
+            self.timeouts.remove(&(std::mem::replace(deadline, at), id));
+            self.timeouts.insert((at, id));
+        }
+    }
+
     /// The queue of a key; creates it if there is none.
     pub(super) fn queue_mut(&mut self, db: usize, key: &[u8]) -> &mut Queue {
         if self.by_key.len() <= db {

@@ -1,34 +1,44 @@
 //! A planned change of the leader: this server ends its leadership without losing anything, and another node leads.
 //!
 //! 1. [`Engine::hold_requests`]: requests wait, as during CLIENT PAUSE. Nothing changes State any more.
-//! 2. [`Engine::transfer_leadership`]: once every reply can be sent, this server follows.
-//! 3. [`Engine::end_transfer`]: all connections close after their replies, and the requests that wait never run. If no
-//!    other node leads, this server leads again and runs them.
+//! 2. [`Engine::export_clients`]: the caller sends the result to the other node, unless that one is too old.
+//! 3. [`Engine::transfer_leadership`]: once every reply can be sent, this server follows.
+//! 4. [`Engine::end_transfer`]: the connections leave for the new leader, with the requests that wait. Without step 2
+//!    they close after their replies, and these requests never run. If no other node leads, this server leads again and
+//!    runs them.
 
 use super::Engine;
 use crate::journal::{NodeId, WriteClass};
 
 impl Engine {
+    /// Whether this server leads, and no transfer is under way.
+    pub(crate) fn runs_requests(&self) -> bool {
+        self.leads() && !self.local.pause.is_transferring()
+    }
+
     /// Makes all requests wait until [`Engine::end_transfer`].
     pub fn hold_requests(&mut self) {
         self.local.pause.set_transferring(true);
         if self.leads() {
-            self.replica.read_clock();
-            // The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer
-            // wheels, and no key would expire if it led again at an earlier time.
-            if self.journal.check_space(WriteClass::Release).is_ok() {
-                self.log_clock();
-            }
+            self.log_transfer_time();
             // Once the other nodes have confirmed this, no reply waits for an earlier confirmation.
             self.journal.confirm_leadership();
+        }
+    }
+
+    /// The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer wheels,
+    /// and no key would expire if it led again at an earlier time.
+    pub(super) fn log_transfer_time(&mut self) {
+        self.replica.read_clock();
+        if self.journal.check_space(WriteClass::Release).is_ok() {
+            self.log_clock();
         }
     }
 
     /// Ends the leadership of this server in favour of another node. Returns false if it does not lead, or if replies
     /// still wait for the journal: then the caller must try again.
     pub fn transfer_leadership(&mut self, to: NodeId) -> bool {
-        assert!(self.local.pause.is_transferring(), "a request could change State");
-        let is_started = self.leads() && self.journal.transfer_leadership(to);
+        let is_started = self.local.pause.is_transferring() && self.leads() && self.journal.transfer_leadership(to);
         if is_started {
             self.restart_snapshot();
             self.cancel_snapshot();
@@ -37,13 +47,18 @@ impl Engine {
         is_started
     }
 
-    /// Runs the requests that wait, or closes all connections if another node leads. Must be called after
+    /// Runs the requests that wait, or releases all connections if another node leads. Must be called after
     /// [`Engine::hold_requests`], whatever has happened since.
     pub fn end_transfer(&mut self) {
+        self.recover_if_lost();
         let waiting = self.local.pause.set_transferring(false);
-        if self.recover_if_lost() && !self.leads() {
-            return self.close_connections(true);
+        if !self.leads() {
+            self.release_clients();
+            // The connections whose clients wait for a reply leave first.
+            self.local.ready.splice(..0, waiting);
+            return;
         }
+        self.cancel_handover();
         waiting.iter().for_each(|session| self.wake(session));
         self.local.request_timer(self.replica.now);
     }

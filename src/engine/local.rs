@@ -10,6 +10,7 @@ use super::directory::{DirectoryGuard, DirectoryLocks};
 use super::durability::Compactions;
 use super::environment::Environment;
 use super::function_stats::FunctionCounts;
+use super::handover::Handovers;
 use super::lock::SessionLocks;
 use super::log_start::LogStart;
 use super::memory::Memory;
@@ -89,6 +90,7 @@ pub(crate) struct Local {
     /// The state of those server commands that the engine notifies of events.
     pub(crate) observers: Observers,
     pub(crate) pause: Pause,
+    pub(super) handovers: Handovers,
     /// The running snapshot.
     pub(crate) snapshot: Option<RunningSnapshot>,
     pub(crate) saves: Saves,
@@ -204,6 +206,7 @@ impl Local {
             session_locks: SessionLocks::default(),
             observers: Observers::new(families),
             pause: Pause::default(),
+            handovers: Handovers::default(),
             snapshot: None,
             scheduled_shutdown: None,
             stats: Stats::new(commands.count()),

@@ -34,6 +34,7 @@
 //!   `rights.rs`, `handshake.rs`, `lost_messages.rs` (messages that clients which wait for a lock have missed).
 //! - Server commands with their own state: `observer.rs` notifies them of events.
 //! - Nodes of different versions: `feature_level.rs`.
+//! - Clients in planned changes: `handover/` (another node leads), `draining.rs` (their node stops).
 //! - In a cluster: `leader_transfer.rs` (planned changes of the leader), `cluster_settings.rs` and
 //!   `scripting/replicated.rs` (settings, users and scripts that all nodes share).
 
@@ -54,6 +55,7 @@ mod connection_command;
 mod data_limit;
 mod deferred;
 mod directory;
+mod draining;
 pub(crate) mod durability;
 mod environment;
 mod error_recorder;
@@ -61,6 +63,7 @@ mod feature_level;
 mod finish;
 mod function_stats;
 pub(crate) mod functions;
+mod handover;
 mod handshake;
 mod leader_transfer;
 mod local;
@@ -104,6 +107,7 @@ pub(crate) use blocked_clients::Wait;
 #[cfg(test)]
 pub(crate) use commands::Commands;
 pub(crate) use commands::Row;
+pub(crate) use handover::{DETACHED_MS_MAX, Handover};
 pub(crate) use handshake::{Handshake, check_name};
 pub(crate) use local::{ScriptMemory, random_hex_id};
 pub(crate) use memory::request_bytes;

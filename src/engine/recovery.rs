@@ -72,6 +72,7 @@ impl Engine {
         }
         self.journal.take_committed(&mut |entry| self.replica.apply(&entry))?;
         self.adopt_cluster_settings();
+        self.drop_outdated_handover();
         let Some(term) = self.journal.try_lead() else { return Ok(()) };
         if term == self.replica.term() {
             self.replica.resume();
@@ -82,6 +83,12 @@ impl Engine {
             tracing::warn!("No other node leads the cluster: this server continues");
             return Ok(());
         }
+        if self.local.pause.is_transferring() && term > self.replica.term() + 1 {
+            // Another node may have led since the transfer began, and served the clients of this one.
+            self.local.pause.set_transferring(false);
+            self.release_clients();
+        }
+        let index = self.journal_offset();
         self.replica.promote(term);
         if !self.local.pause.is_transferring() {
             // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
@@ -93,6 +100,7 @@ impl Engine {
         tracing::info!("This server leads the cluster in term {term}");
         self.reload_functions();
         self.apply_wall_clock_step();
+        self.import_clients(index);
         self.local.request_timer(self.replica.now);
         Ok(())
     }
@@ -144,6 +152,7 @@ impl Engine {
             self.local.remove_client(&session, self.replica.now);
             self.local.ready.push(session);
         }
+        self.forget_unattached_sessions();
         let local = &mut self.local;
         local.watchers.clear();
         local.blocked_clients = BlockedClients::default();

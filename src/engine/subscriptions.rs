@@ -316,7 +316,7 @@ impl Local {
     }
 
     /// Updates the shared state of the session after its subscriptions have changed.
-    fn mark_subscribed(&self, client: &Client) {
+    pub(super) fn mark_subscribed(&self, client: &Client) {
         let id = client.session.id;
         let counts = [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| self.pubsub.count(kind, id));
         client.session.assign_flags(SessionFlags::SUBSCRIBED, counts.iter().sum::<usize>() > 0);

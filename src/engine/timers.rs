@@ -147,6 +147,7 @@ impl Engine {
         self.apply_wall_clock_step();
         self.resume_deferred();
         self.update_directory_locks();
+        self.end_abandoned_sessions();
         if !self.local.tick_paused {
             self.sample_rates();
             self.used_memory();

@@ -209,7 +209,7 @@ impl Engine {
         for key in watched {
             let Some(sessions) = self.local.watchers.get_mut(&key) else {
                 debug_assert!(
-                    session.has(SessionFlags::KILLED | SessionFlags::WATCH_BROKEN),
+                    session.has(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::WATCH_BROKEN),
                     "`watchers` contains all unbroken watches of open connections"
                 );
                 continue;

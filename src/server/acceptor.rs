@@ -1,6 +1,7 @@
 //! Accepts connections, checks `maxclients` and `protected-mode`, and passes each connection to the thread that serves
 //! it.
 
+use super::cluster::forwarding::Departure;
 use super::cluster::{Leadership, forwarding, sentinel};
 use super::connection::Connection;
 use super::early_clients::EarlyClient;
@@ -11,7 +12,7 @@ use super::shared::{ClientPermit, Shared};
 use super::stream::NewSocket;
 use super::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
 use crate::engine::Engine;
-use crate::session::{Client, ClientInfo, Session, SessionFlags};
+use crate::session::{Attachment, Client, ClientInfo, Session, SessionFlags};
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use std::fmt::Display;
@@ -122,13 +123,14 @@ async fn pause_after(error: &io::Error) {
 
 impl Acceptor {
     pub(super) fn new(shared: &Arc<Shared>, threads: &[Handle], tls: Option<Arc<ServerConfig>>) -> Arc<Self> {
-        Arc::new(Self {
+        let acceptor = Arc::new(Self {
             shared: Arc::clone(shared),
             threads: threads.to_vec(),
             tls: Mutex::new(tls),
             http: Mutex::new(None),
             refusals: Arc::new(Semaphore::new(REFUSED_AT_ONCE)),
-        })
+        });
+        Arc::clone(shared.acceptor.get_or_init(|| acceptor))
     }
 
     /// Serves a client that has connected while the server loaded its data.
@@ -171,7 +173,7 @@ impl Acceptor {
             tracing::debug!("Cannot set options of a socket: {error}");
         }
         let laddr = stream.local_addr().map_or(String::new(), |addr| addr.to_string());
-        let info = ClientInfo { addr: peer.to_string(), laddr, fd: stream.as_raw_fd(), ..ClientInfo::default() };
+        let info = ClientInfo { addr: peer.to_string(), laddr, ..ClientInfo::default() };
         let flags = if loopback { SessionFlags::LOCAL } else { SessionFlags::empty() };
         match stream.into_std() {
             Ok(stream) => {
@@ -237,8 +239,7 @@ impl Acceptor {
         let (near, far) = std::os::unix::net::UnixStream::pair()?;
         near.set_nonblocking(true)?;
         far.set_nonblocking(true)?;
-        let info =
-            ClientInfo { addr: peer.to_string(), name: b"http".to_vec(), fd: far.as_raw_fd(), ..ClientInfo::default() };
+        let info = ClientInfo { addr: peer.to_string(), name: b"http".to_vec(), ..ClientInfo::default() };
         let permit = self.shared.acquire_extra_permit();
         self.serve(NewClient { permit, info, flags: SessionFlags::empty(), socket: NewSocket::Unix(far) });
         UnixStream::from_std(near)
@@ -250,12 +251,15 @@ impl Acceptor {
     }
 
     fn accept_unix(self: &Arc<Self>, stream: UnixStream, path: &Path) {
+        if self.shared.stopping.load(Ordering::Relaxed) {
+            return;
+        }
         let Some(permit) = self.shared.acquire_permit() else {
             self.count_refusal(&path.display(), "maxclients is reached");
             return send_refusal(&stream, MAXCLIENTS_REACHED);
         };
         let addr = format!("{}:0", path.display());
-        let info = ClientInfo { addr: addr.clone(), laddr: addr, fd: stream.as_raw_fd(), ..ClientInfo::default() };
+        let info = ClientInfo { addr: addr.clone(), laddr: addr, ..ClientInfo::default() };
         let flags = SessionFlags::LOCAL | SessionFlags::UNIX_SOCKET;
         match stream.into_std() {
             Ok(stream) => self.serve(NewClient { permit, info, flags, socket: NewSocket::Unix(stream) }),
@@ -286,7 +290,7 @@ impl Acceptor {
                     forwarding::serve(client, Arc::clone(self), Arc::clone(cluster), replaceable)
                 });
             }
-            _ => self.start(client),
+            _ => self.start(client, None, Departure::default()),
         }
     }
 
@@ -296,25 +300,56 @@ impl Acceptor {
         self.shared.cluster.as_ref().map_or(&self.threads[0], |cluster| cluster.forwarding_runtime())
     }
 
-    /// Gives the connection to its I/O thread.
-    pub(super) fn start(&self, client: NewClient) {
-        let NewClient { permit, info, flags, socket } = client;
+    /// Gives the connection to its I/O thread. After a planned change it has a `resumed` session and a `departure`.
+    pub(super) fn start(&self, new: NewClient, resumed: Option<Client>, departure: Departure) {
+        let (NewClient { permit, info, flags, socket }, shared) = (new, &self.shared);
         tracing::debug!("Accepted {}", info.addr);
-        let id = self.shared.next_id();
-        let thread = (id as usize - 1) % self.threads.len();
-        let session = Session::new(id, thread, self.shared.clock.now(), info);
+        let (is_new, forwarded) = (resumed.is_none(), (info.forwarded_to, info.forwarded_by));
+        let mut client = resumed.unwrap_or_else(|| self.new_client(info, &socket));
+        let session = Arc::clone(&client.session);
         session.set_flags(flags);
-        let client = Client::new(Arc::clone(&session), !self.shared.atomics.auth_required.load(Ordering::Relaxed));
+        if departure.resumption.as_ref().is_some_and(|resumption| resumption.is_interrupted) {
+            session.set_flags(SessionFlags::INTERRUPTED);
+        }
+        session.activity.set(client.activity(shared.clock.now()));
         // In this context, tokio registers the socket with the reactor of the I/O thread.
-        let _context = self.threads[thread].enter();
+        let _context = self.threads[session.thread].enter();
         let (reader, writer) = match socket.open() {
             Ok(halves) => halves,
-            Err(error) => return tracing::debug!("Lost a connection: {error}"),
+            Err(error) => {
+                session.interrupt();
+                let shared = Arc::clone(shared);
+                tokio::spawn(async move { shared.disconnect(&mut client) });
+                return tracing::debug!("Lost a connection: {error}");
+            }
         };
+        let mut info = session.info.lock();
+        (info.fd, (info.forwarded_to, info.forwarded_by)) = (writer.as_fd().as_raw_fd(), forwarded);
+        drop(info);
         let link = Arc::new(Link::new(session, writer, permit));
-        self.shared.add(&link);
-        self.shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
-        event_loop::register(&self.shared, Connection::new(Arc::clone(&self.shared), link, reader, client));
+        // The first turn sends what the session has got while it was detached.
+        link.full.store(!is_new, Ordering::Relaxed);
+        shared.add(&link);
+        shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
+        event_loop::register(shared, Connection::new(Arc::clone(shared), link, reader, client, departure));
+    }
+
+    /// Adds a session to the registry.
+    fn new_client(&self, info: ClientInfo, socket: &NewSocket) -> Client {
+        let (shared, id) = (&self.shared, self.shared.next_id());
+        let session = Session::new(id, Session::thread_of(id, self.threads.len()), shared.clock.now(), info);
+        let client = Client::new(Arc::clone(&session), !shared.atomics.auth_required.load(Ordering::Relaxed));
+        let cluster = shared.cluster.as_ref().filter(|cluster| cluster.can_move(socket));
+        session.change_attachment(|fixed| if cluster.is_some() { Attachment::Movable } else { fixed });
+        shared.registry.insert(id, Arc::clone(&session));
+        // The engine may have released its clients since this one was routed.
+        let leave = |it| if it == Attachment::Movable { Attachment::Leaving(None) } else { it };
+        if cluster.is_some_and(|cluster| *cluster.leadership().borrow() != Leadership::Own)
+            && session.change_attachment(leave) == Attachment::Leaving(None)
+        {
+            session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
+        }
+        client
     }
 }
 

@@ -3,18 +3,19 @@
 //! A hand-written state machine that the [event loop](super::event_loop) of its thread polls. An idle connection takes
 //! the memory of this struct and no saved stack. All connections of a thread share one read buffer.
 
+use super::cluster::forwarding::{Departure, LeavingConnection};
 use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
 use super::shared::Shared;
 use super::stream::Reader;
 use crate::engine::Flow;
 use crate::reply::Sink;
 use crate::resp::{Encoder, Limits, Parsed, Parser, ProtocolError};
-use crate::session::{Client, Session, SessionFlags};
+use crate::session::{Attachment, Client, Resumption, Session, SessionFlags};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 const READ_BUFFER_BYTES: usize = 64 * 1024;
 
@@ -89,7 +90,15 @@ enum Stopped {
 }
 
 impl Connection {
-    pub(super) fn new(shared: Arc<Shared>, link: Arc<Link>, reader: Reader, client: Client) -> Self {
+    /// `departure` is what the connection brings from the leader before.
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        link: Arc<Link>,
+        reader: Reader,
+        client: Client,
+        departure: Departure,
+    ) -> Self {
+        let Departure { input, resumption } = departure;
         let parser = Parser::new();
         Self {
             shared,
@@ -97,15 +106,15 @@ impl Connection {
             link,
             client,
             parser,
-            input: Vec::new(),
+            may_have_request: !input.is_empty(),
+            input,
             consumed: 0,
             unauthenticated_bytes: 0,
-            may_have_request: false,
             was_backlogged: false,
             has_read_all: false,
             last_turn_ran_lock: false,
             turn_requests: 0,
-            closing: false,
+            closing: resumption.is_some_and(|resumption| resumption.has_ended),
         }
     }
 
@@ -114,10 +123,26 @@ impl Connection {
     }
 
     /// One turn: reads and runs requests up to the limits of a turn. The event loop sends the replies at the end of the
-    /// round. Ready when the connection must close.
+    /// round. Ready when the caller must call [`Connection::end`].
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.session().has(SessionFlags::CLOSE_AFTER_REPLY) {
+            if matches!(self.session().attachment(), Attachment::Leaving(_)) {
+                return Poll::Ready(());
+            }
+            self.closing = true;
+        }
+        ready!(self.poll_requests(cx));
+        if self.session().try_fix() || self.session().has(SessionFlags::KILLED) {
+            return Poll::Ready(());
+        }
+        // The next leader has the session, and must learn of the end. The engine wakes the connection.
+        self.closing = true;
+        Poll::Pending
+    }
+
+    /// Ready when the connection must close.
+    fn poll_requests(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.turn_requests = 0;
-        self.closing |= self.session().has(SessionFlags::CLOSE_AFTER_REPLY);
         if self.can_run() {
             let input = std::mem::take(&mut self.input);
             let (stopped, used) = self.run(&input[self.consumed..]);
@@ -180,7 +205,7 @@ impl Connection {
             self.link.full.store(false, Ordering::Relaxed);
             match self.flush() {
                 Flushed::Closed => return Poll::Ready(false),
-                Flushed::Full if self.reader.poll_write_ready(cx).is_ready() => continue,
+                Flushed::Full if self.link.writer.poll_write_ready(cx).is_ready() => continue,
                 Flushed::Full | Flushed::Done => {}
             }
             if !self.must_send_first() {
@@ -199,8 +224,23 @@ impl Connection {
         self.link.flush(&self.shared, self.shared.clock.now())
     }
 
-    /// Closes the connection and removes it from the server.
-    pub(super) fn close(&mut self) {
+    /// Removes the connection from this server: it closes, or leaves for another leader.
+    pub(super) fn end(mut self) {
+        let Attachment::Leaving(handover) = self.session().attachment() else { return self.close() };
+        self.set_unauthenticated_bytes(0);
+        // A killed connection may lack replies.
+        let is_killed = self.session().has(SessionFlags::KILLED);
+        if handover.is_none() && (self.closing || is_killed) {
+            return self.shared.remove_link(&self.link);
+        }
+        let input_bytes_max = self.query_buffer_limit();
+        let Self { shared, link, reader, client, mut input, consumed, closing, .. } = self;
+        input.drain(..consumed);
+        let departure = Departure { resumption: Resumption::of(client, closing || is_killed), input };
+        LeavingConnection { link, reader, departure, input_bytes_max }.spawn(&shared);
+    }
+
+    fn close(&mut self) {
         tracing::debug!("Closed the connection from {}", self.session().info.lock().addr);
         if self.session().has(SessionFlags::CLOSE_AFTER_REPLY) || self.closing {
             self.flush();

@@ -192,9 +192,7 @@ impl RegisteredConnection {
         let Some(mut open) = self.open.try_lock() else { return };
         let Some(OpenConnection { connection, waker }) = &mut *open else { return };
         if connection.poll(&mut Context::from_waker(waker)).is_ready() {
-            connection.close();
-            *open = None;
-            return;
+            return open.take().into_iter().for_each(|open| open.connection.end());
         }
         if self.is_new() {
             self.note_progress(connection.link().is_handshaking(), connection.must_log_in());

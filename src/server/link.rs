@@ -20,12 +20,12 @@ const MAX_SUBSCRIBER_BUFFER_BYTES: usize = 2048;
 /// [`Link::flush`].
 pub(super) struct Link {
     pub(super) session: Arc<Session>,
-    writer: Writer,
+    pub(super) writer: Writer,
     /// The send buffer of the socket was full, and the connection does not wait for space yet.
     pub(super) full: AtomicBool,
     waker: OnceLock<Waker>,
     /// Dropped after `writer`, because the socket takes a file descriptor until then.
-    _permit: ClientPermit,
+    permit: ClientPermit,
 }
 
 /// The result of a flush.
@@ -41,7 +41,18 @@ pub(super) enum Flushed {
 
 impl Link {
     pub(super) fn new(session: Arc<Session>, writer: Writer, permit: ClientPermit) -> Self {
-        Self { session, writer, full: AtomicBool::new(false), waker: OnceLock::new(), _permit: permit }
+        Self { session, writer, full: AtomicBool::new(false), waker: OnceLock::new(), permit }
+    }
+
+    /// Waits until no other thread uses a link that the server has removed.
+    pub(super) async fn into_parts(mut self: Arc<Self>) -> (Arc<Session>, Writer, ClientPermit) {
+        loop {
+            match Arc::try_unwrap(self) {
+                Ok(Self { session, writer, permit, .. }) => return (session, writer, permit),
+                Err(link) => self = link,
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
     }
 
     /// Sends the output that does not wait for the journal, as far as the socket accepts it. Schedules another flush

@@ -15,6 +15,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -188,6 +189,12 @@ impl Listener {
         Ok(())
     }
 
+    /// Listens again after [`Listener::close`].
+    fn open(&mut self, acceptor: &Arc<Acceptor>) -> Result<(), String> {
+        let sockets = self.address.open().map_err(|error| error.to_string())?;
+        self.serve(sockets, acceptor).map_err(|error| error.to_string())
+    }
+
     fn close(&mut self) {
         self.tasks.drain(..).for_each(|task| task.abort());
         for socket in self.sockets.drain(..) {
@@ -212,8 +219,7 @@ impl Listener {
                 self.serve(listeners, acceptor).map_err(|error| error.to_string())
             }
             Err(error) => {
-                let old = self.address.open().map_err(|error| error.to_string())?;
-                self.serve(old, acceptor).map_err(|error| error.to_string())?;
+                self.open(acceptor)?;
                 Err(error.to_string())
             }
         }
@@ -261,6 +267,20 @@ impl ListenerHandle {
             cluster.set_tls(tls);
         }
         Ok(())
+    }
+
+    /// Closes the ports for clients and turns `/readyz` to 503, or undoes that.
+    pub(super) fn set_stopping(&self, is_stopping: bool) {
+        let Some(ActiveListeners { listeners, acceptor }) = &mut *self.0.lock() else { return };
+        acceptor.shared.stopping.store(is_stopping, Ordering::Relaxed);
+        for listener in
+            listeners.iter_mut().filter(|it| !matches!(it.address.protocol, Protocol::Http | Protocol::Cluster))
+        {
+            listener.close();
+            if !is_stopping && let Err(error) = listener.open(acceptor) {
+                tracing::error!("Cannot accept clients again: {error}");
+            }
+        }
     }
 
     /// Stops accepting TCP connections.

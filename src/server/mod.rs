@@ -11,6 +11,7 @@ mod early_clients;
 mod environment;
 mod event_loop;
 mod export;
+mod frames;
 mod housekeeping;
 mod http;
 mod link;
@@ -107,7 +108,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
         let _context = first.enter();
         housekeeping::start(&shared)?;
         abort::report_on_signal(&shared)?;
-        let signals = ShutdownSignals::receive()?;
+        let signals = ShutdownSignals::receive(Arc::clone(&process.listeners))?;
         let engine = shared.lock();
         listeners.serve(early_clients, &shared, &handles, &process.listeners)?;
         drop(engine);

@@ -1,6 +1,7 @@
 //! What all I/O threads share: the engine and its lock, the busy handler that answers while a slow script runs, the
 //! links through which messages reach their sockets, and the timer.
 
+use super::acceptor::Acceptor;
 use super::cluster::Cluster;
 use super::event_loop::EventLoop;
 use super::link::{Flushed, Link};
@@ -15,7 +16,7 @@ use dashmap::DashMap;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -105,7 +106,10 @@ pub(super) struct Shared {
     pub(super) unauthenticated_input_bytes: AtomicUsize,
     /// See [`Shared::spawn_replaceable`]; oldest first. Some have ended.
     replaceable: Mutex<VecDeque<Replaceable>>,
+    /// This node stops, and takes no new clients.
     pub(super) stopping: AtomicBool,
+    /// Set before the first client is accepted.
+    pub(super) acceptor: OnceLock<Arc<Acceptor>>,
     /// `None` on a single server.
     pub(super) cluster: Option<Arc<Cluster>>,
 }
@@ -136,6 +140,7 @@ impl Shared {
             unauthenticated_input_bytes: AtomicUsize::new(0),
             replaceable: Mutex::default(),
             stopping: AtomicBool::new(false),
+            acceptor: OnceLock::new(),
             cluster,
         }
     }
@@ -340,8 +345,24 @@ impl Shared {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// Another leader has used the lower ids.
+    pub(super) fn skip_ids_below(&self, id: ClientId) {
+        self.next_id.fetch_max(id, Ordering::Relaxed);
+    }
+
+    pub(super) fn acceptor(&self) -> Arc<Acceptor> {
+        Arc::clone(self.acceptor.get().expect("it has accepted the client"))
+    }
+
+    /// Removes a connection that leaves for another leader.
+    pub(super) fn remove_link(&self, link: &Arc<Link>) {
+        // The session may be back already, if this node leads again.
+        self.registry.remove_if(&link.session.id, |_, session| Arc::ptr_eq(session, &link.session));
+        self.links.remove_if(&link.session.id, |_, known| Arc::ptr_eq(known, link));
+    }
+
+    /// Adds a connection whose session is in the registry.
     pub(super) fn add(&self, link: &Arc<Link>) {
-        self.registry.insert(link.session.id, Arc::clone(&link.session));
         self.links.insert(link.session.id, Arc::clone(link));
         if self.must_log_in(link) {
             let mut logins = self.logins.lock();

@@ -1,5 +1,7 @@
 //! Shutdown by the command SHUTDOWN, SIGTERM or SIGINT.
 
+use super::cluster::STOP_TIMEOUT;
+use super::listener::ListenerHandle;
 use super::run_thread;
 use super::shared::Shared;
 use crate::engine::{ShutdownResult, unfinished_image};
@@ -22,13 +24,14 @@ pub(super) struct ShutdownSignals {
     int: Signal,
     /// Runs the shutdown. It starts early, because later the system may refuse to start a thread.
     thread: Handle,
+    listeners: Arc<ListenerHandle>,
 }
 
 impl ShutdownSignals {
     /// Receives the signals from now on. Before this call they kill the process. Must be called inside a tokio runtime.
-    pub(super) fn receive() -> io::Result<Self> {
+    pub(super) fn receive(listeners: Arc<ListenerHandle>) -> io::Result<Self> {
         let thread = run_thread("shutdown")?;
-        Ok(Self { term: signal(SignalKind::terminate())?, int: signal(SignalKind::interrupt())?, thread })
+        Ok(Self { term: signal(SignalKind::terminate())?, int: signal(SignalKind::interrupt())?, thread, listeners })
     }
 }
 
@@ -82,18 +85,25 @@ async fn shut_down(
     // While this is set, a second SIGINT ends the process at once.
     shared.atomics.shutting_down.store(true, Ordering::Relaxed);
     // On another thread, because saving may take long and this one must receive a second SIGINT.
+    let listeners = Arc::clone(&signals.listeners);
     let mut shutdown = signals.thread.spawn(async move {
-        if let Some(cluster) = &own.cluster {
-            // Stays like this if a slow script holds the engine. The transfer then waits up to 10 s for its end.
-            let mut transfers = !own.atomics.ends_at_once[usize::from(is_term)].load(Ordering::Relaxed);
-            own.with_engine(|engine| transfers = engine.schedule_shutdown(is_term));
-            if transfers {
-                cluster.end_leadership(&own).await;
-            }
+        let Some(cluster) = &own.cluster else { return shut_down_engine(&own, is_term) };
+        let time_is_up = tokio::time::sleep(STOP_TIMEOUT);
+        listeners.set_stopping(true);
+        // Stays like this if a slow script holds the engine. The transfer then waits for its end.
+        let mut is_planned = !own.atomics.ends_at_once[usize::from(is_term)].load(Ordering::Relaxed);
+        own.with_engine(|engine| is_planned = engine.schedule_shutdown(is_term));
+        if is_planned {
+            cluster.prepare_stop(&own).await;
         }
         let result = shut_down_engine(&own, is_term);
-        if let (Some(cluster), Some(ShutdownResult::Done)) = (&own.cluster, &result) {
-            cluster.close_clients(&own).await;
+        match result {
+            Some(ShutdownResult::Done) => tokio::select! {
+                () = cluster.close_clients(&own) => {}
+                () = time_is_up => {}
+            },
+            Some(_) => listeners.set_stopping(false),
+            None => {}
         }
         result
     });

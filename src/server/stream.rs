@@ -2,6 +2,7 @@
 //! all threads can write.
 
 use super::cluster::PeerStream;
+use super::frames::FrameWriter;
 use super::tcp_io;
 use super::tls::{self, ServerConfig, TlsReader, TlsWriter};
 use socket2::{SockRef, TcpKeepalive};
@@ -9,9 +10,9 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream, tcp, unix};
 
 /// The reading half.
@@ -27,6 +28,8 @@ pub(super) enum Writer {
     Tcp(tcp::OwnedWriteHalf),
     Unix(unix::OwnedWriteHalf),
     Tls(Box<TlsWriter>),
+    /// To a node that can move the connection to another leader.
+    Frames(Box<FrameWriter>),
 }
 
 pub(super) fn split_tcp(stream: TcpStream) -> (Reader, Writer) {
@@ -46,6 +49,8 @@ pub(super) enum NewSocket {
     Unix(std::os::unix::net::UnixStream),
     /// A connection that another node forwards.
     Peer(PeerStream),
+    /// A connection that another thread has used, before the leader changed.
+    Open(Reader, Writer),
 }
 
 impl AsFd for NewSocket {
@@ -54,11 +59,17 @@ impl AsFd for NewSocket {
             Self::Tcp(socket) | Self::Tls(socket, _) => socket.as_fd(),
             Self::Unix(socket) => socket.as_fd(),
             Self::Peer(stream) => stream.as_fd(),
+            Self::Open(_, writer) => writer.as_fd(),
         }
     }
 }
 
 impl NewSocket {
+    /// Whether a client of this node uses TLS.
+    pub(super) fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(..) | Self::Open(Reader::Tls(_), _))
+    }
+
     /// Registers the socket with the reactor of the current tokio runtime.
     pub(super) fn open(self) -> io::Result<(Reader, Writer)> {
         match self {
@@ -68,7 +79,22 @@ impl NewSocket {
                 Ok((Reader::Tls(Box::new(reader)), Writer::Tls(Box::new(writer))))
             }
             Self::Unix(socket) => UnixStream::from_std(socket).map(split_unix),
+            Self::Peer(stream) if stream.moves_clients() => {
+                stream.split().map(|(reader, writer)| (reader, Writer::Frames(Box::new(FrameWriter::new(writer)))))
+            }
             Self::Peer(stream) => stream.split(),
+            Self::Open(Reader::Tcp(reader), Writer::Tcp(writer)) => {
+                Self::Tcp(reader.reunite(writer).map_err(io::Error::other)?.into_std()?).open()
+            }
+            Self::Open(Reader::Unix(reader), Writer::Unix(writer)) => {
+                Self::Unix(reader.reunite(writer).map_err(io::Error::other)?.into_std()?).open()
+            }
+            Self::Open(Reader::Tls(mut reader), Writer::Tls(mut writer)) => {
+                reader.register_again(&mut writer)?;
+                Ok((Reader::Tls(reader), Writer::Tls(writer)))
+            }
+            // A connection from another node ends with the leadership.
+            Self::Open(..) => Err(io::ErrorKind::InvalidInput.into()),
         }
     }
 }
@@ -94,6 +120,10 @@ impl Reader {
         matches!(self, Self::Tls(_))
     }
 
+    pub(super) fn is_unix(&self) -> bool {
+        matches!(self, Self::Unix(_))
+    }
+
     /// At most so many bytes were received and wait for the rest of their TLS message.
     pub(super) fn buffered_bytes(&self) -> usize {
         if let Self::Tls(reader) = self { reader.buffered_bytes } else { 0 }
@@ -116,15 +146,6 @@ impl Reader {
             Self::Tls(half) => half.poll_read(cx, buf, bytes_max),
         }
     }
-
-    /// Ready when more can be written.
-    pub(super) fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self {
-            Self::Tcp(half) => half.as_ref().poll_write_ready(cx),
-            Self::Unix(half) => half.as_ref().poll_write_ready(cx),
-            Self::Tls(half) => half.poll_write_ready(cx),
-        }
-    }
 }
 
 impl Writer {
@@ -134,27 +155,24 @@ impl Writer {
             Self::Tcp(half) => tcp_io::try_write(half.as_ref(), bytes),
             Self::Unix(half) => half.try_write(bytes),
             Self::Tls(half) => half.try_write(bytes),
+            Self::Frames(frames) => frames.try_write(bytes),
         }
     }
 
-    /// Writes encrypted bytes that the socket has not accepted yet. An error of kind `WouldBlock` if some are left.
-    /// Only TLS has such bytes.
+    /// Writes bytes that the socket has not accepted yet. An error of kind `WouldBlock` if some are left. Only TLS and
+    /// frames have such bytes.
     pub(super) fn try_flush(&self) -> io::Result<()> {
         match self {
             Self::Tcp(_) | Self::Unix(_) => Ok(()),
             Self::Tls(half) => half.try_flush(),
+            Self::Frames(frames) => frames.try_flush(),
         }
     }
 
     /// Makes the kernel close the connection if the peer has not answered for `timeout`. No effect on a Unix socket:
     /// its peer is on this machine.
     pub(super) fn close_after_silence(&self, timeout: Duration) -> io::Result<()> {
-        let socket: &TcpStream = match self {
-            Self::Tcp(half) => half.as_ref(),
-            Self::Tls(half) => half.socket(),
-            Self::Unix(_) => return Ok(()),
-        };
-        close_after_silence(socket, timeout)
+        if let Self::Unix(_) = self { Ok(()) } else { close_after_silence(self, timeout) }
     }
 
     /// Whether [`Writer::try_flush`] has anything to write.
@@ -162,15 +180,74 @@ impl Writer {
         match self {
             Self::Tcp(_) | Self::Unix(_) => false,
             Self::Tls(half) => half.has_output(),
+            Self::Frames(frames) => frames.has_output(),
         }
     }
 
     /// Whether the TLS handshake has not finished.
     pub(super) fn is_handshaking(&self) -> bool {
         match self {
-            Self::Tcp(_) | Self::Unix(_) => false,
+            Self::Tcp(_) | Self::Unix(_) | Self::Frames(_) => false,
             Self::Tls(half) => half.is_handshaking(),
         }
+    }
+
+    /// Ready when more can be written.
+    pub(super) fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self {
+            Self::Tcp(half) => half.as_ref().poll_write_ready(cx),
+            Self::Unix(half) => half.as_ref().poll_write_ready(cx),
+            Self::Tls(half) => half.socket().poll_write_ready(cx),
+            Self::Frames(frames) => frames.socket.poll_write_ready(cx),
+        }
+    }
+
+    /// Repeats `write` until the socket has space for it.
+    fn poll_until_written<T>(&self, cx: &mut Context<'_>, write: impl Fn() -> io::Result<T>) -> Poll<io::Result<T>> {
+        loop {
+            match write() {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => ready!(self.poll_write_ready(cx))?,
+                result => return Poll::Ready(result),
+            }
+        }
+    }
+}
+
+impl AsFd for Writer {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Self::Tcp(half) => half.as_ref().as_fd(),
+            Self::Unix(half) => half.as_ref().as_fd(),
+            Self::Tls(half) => half.socket().as_fd(),
+            Self::Frames(frames) => frames.socket.as_fd(),
+        }
+    }
+}
+
+/// With TLS, the buffer must be larger than a record.
+impl AsyncRead for Reader {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        // Other tasks share the thread, and a TLS key update of 27 bytes takes as long as several requests.
+        const TLS_BYTES_MAX: usize = 4096;
+        let bytes_max = if self.is_tls() { TLS_BYTES_MAX } else { buffer.remaining() };
+        let count = ready!(Reader::poll_read(self.get_mut(), cx, buffer.initialize_unfilled(), bytes_max))?;
+        buffer.advance(count);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Writer {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_until_written(cx, || self.try_write(bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_until_written(cx, || self.try_flush())
+    }
+
+    /// The stream ends when the writer is dropped.
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_flush(cx)
     }
 }
 

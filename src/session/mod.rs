@@ -6,11 +6,13 @@
 //!
 //! Lock order: engine, then outbox.
 
+mod attachment;
 mod client;
 mod client_info;
 mod memory;
 mod outbox;
 
+pub(crate) use attachment::{Attachment, HandoverId, ResumeError, Resumption};
 pub use client::{Client, Muted, SyncOptions, Transaction, WatchedKey, WatchedKeys};
 pub use client_info::{Activity, ClientInfo, SharedActivity};
 pub use outbox::{Outbox, Verdict};
@@ -76,6 +78,8 @@ bitflags::bitflags! {
         /// The kernel has ended the connection, because packets were lost. It can do that soon after a request, so the
         /// client keeps its session locks until `lock-session-timeout` after its last LOCK.
         const UNREACHABLE = 1 << 21;
+        /// The node of the connection stops, so the server refuses requests that use keys.
+        const DRAINING = 1 << 22;
     }
 }
 
@@ -92,6 +96,7 @@ pub struct Session {
     /// What CLIENT LIST shows.
     pub info: Mutex<ClientInfo>,
     flags: AtomicU32,
+    attachment: Mutex<Attachment>,
     /// The bytes of requests that were read and have not run.
     query_buffer_bytes: AtomicUsize,
     /// The memory for the request with which the client was last blocked.
@@ -112,11 +117,17 @@ impl Session {
             outbox: Mutex::new(Outbox::default()),
             info: Mutex::new(info),
             flags: AtomicU32::new(0),
+            attachment: Mutex::default(),
             query_buffer_bytes: AtomicUsize::new(0),
             blocked_request_bytes: AtomicUsize::new(0),
             accounted: AtomicUsize::new(0),
             activity: SharedActivity::new(created),
         })
+    }
+
+    /// Which of so many I/O threads serves the client with this id.
+    pub(crate) fn thread_of(id: ClientId, threads: usize) -> usize {
+        (id as usize - 1) % threads
     }
 
     /// When the client last sent or received bytes, or was accepted.

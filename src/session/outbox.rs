@@ -98,6 +98,13 @@ impl Outbox {
         self.len() == 0
     }
 
+    /// A copy of the bytes that are not sent yet, also of those that wait for the journal.
+    pub(crate) fn to_vec(&self) -> Vec<u8> {
+        let mut bytes = self.bytes[self.sent..].to_vec();
+        self.later.iter().for_each(|piece| bytes.extend_from_slice(piece));
+        bytes
+    }
+
     /// The size of the buffers.
     pub fn memory_usage(&self) -> usize {
         self.bytes.capacity() + self.later.iter().map(Vec::capacity).sum::<usize>()

@@ -10,6 +10,7 @@
 
 mod acknowledgements;
 mod founding;
+mod handovers;
 mod leases;
 mod members;
 mod mistakes;

@@ -3,35 +3,31 @@
 use super::World;
 
 #[test]
-fn a_request_gets_its_reply_or_is_not_executed() {
-    let mut refused = 0;
+fn each_request_runs_once() {
     for seed in 0..10 {
         let mut world = World::new(seed);
         let old = world.wait_for_leader(None);
-        assert_eq!(world.ask(old, "first", "SET lock first PX 60000").as_deref(), Some("+OK"));
+        (0..40).for_each(|n| assert_eq!(world.ask(old, &format!("{n}"), "PING").as_deref(), Some("+PONG")));
         for n in 0..40 {
             if n == 20 {
                 world.transfer_leadership(old, old % 3 + 1);
             }
-            world.request(old, &format!("{n}"), &format!("SET key{n} value"));
+            world.request(old, &format!("{n}"), &format!("INCR key{n}"));
             world.pass(1);
         }
-        world.pass(100);
+        world.pass(300);
         let replies = std::mem::take(&mut world.replies);
-        assert_eq!(replies.len(), 40, "each client gets a reply, or its connection closes");
-        let new = world.leader().expect("a planned change takes less than an election timeout");
+        assert_eq!(replies.len(), 40, "each client gets a reply");
+        let new = world.leader().expect("another node leads");
         assert_eq!(new, old % 3 + 1);
-        refused += replies.iter().filter(|(_, reply)| reply.is_none()).count();
         for (n, reply) in replies {
-            let found = world.ask(new, "reader", &format!("EXISTS key{n}"));
-            let expected = if reply.is_some() { ":1" } else { ":0" };
-            assert_eq!(found.as_deref(), Some(expected), "seed {seed}: request {n} got {reply:?}");
+            let found = world.ask(new, "reader", &format!("GET key{n}"));
+            assert_eq!((reply.as_deref(), found.as_deref()), (Some(":1"), Some("\"1\"")), "seed {seed}: request {n}");
         }
         // The old leader has kept its State, and follows.
         world.pass(500);
         world.assert_converged();
     }
-    assert!(refused > 0, "some requests arrive during the change");
 }
 
 #[test]

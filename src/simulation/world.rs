@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use transfer::Transfer;
+use transfer::{Move, RETRY_US, Route, Transfer};
 
 mod schedule;
 mod transfer;
@@ -42,6 +42,7 @@ enum Event {
     Message(NodeId, NodeId, Vec<u8>),
     Request(NodeId, String, String),
     Reply(String, Option<String>),
+    Resume(Box<Move>),
     Restart(NodeId),
     /// The periodic work of an engine; the number tells the starts of the node apart.
     Tick(NodeId, u64),
@@ -129,6 +130,9 @@ pub(super) struct World {
     pub(super) slow_disks: BTreeSet<NodeId>,
     /// Bytes of the log after which a node compacts it, and bytes of entries that it then keeps in memory.
     pub(super) compaction: (u64, usize),
+    /// The time that a connection takes to the next leader.
+    pub(super) move_us: Range<i64>,
+    routes: BTreeMap<String, Route>,
     /// Who was elected in each term.
     leaders: BTreeMap<u64, NodeId>,
     /// Term and checksum of each committed entry.
@@ -161,6 +165,8 @@ impl World {
             sync_us_max: 2_000,
             slow_disks: BTreeSet::new(),
             compaction: (i64::MAX as u64, 0),
+            move_us: 100..20_000,
+            routes: BTreeMap::new(),
             leaders: BTreeMap::new(),
             committed: Vec::new(),
             snapshot_parts: 0,
@@ -204,15 +210,19 @@ impl World {
     }
 
     fn handle(&mut self, event: Event) {
+        if let Event::Resume(moved) = event {
+            return self.resume(moved);
+        }
         let node = match &event {
-            Event::Done(id, ..)
-            | Event::Wake(id)
-            | Event::Message(_, id, _)
-            | Event::Request(id, ..)
-            | Event::Tick(id, _) => *id,
+            Event::Request(id, client, _) => match self.routes.get(client).copied().unwrap_or(Route::To(*id)) {
+                Route::To(id) => id,
+                Route::Moving => return self.add(RETRY_US, event),
+                Route::Closed => return self.replies.push((client.clone(), None)),
+            },
+            Event::Done(id, ..) | Event::Wake(id) | Event::Message(_, id, _) | Event::Tick(id, _) => *id,
             Event::Reply(client, text) => return self.replies.push((client.clone(), text.clone())),
             Event::Restart(id) if self.nodes.contains_key(id) => return self.restart(*id),
-            Event::Restart(_) => return,
+            Event::Restart(_) | Event::Resume(_) => return,
         };
         if !self.nodes.contains_key(&node) {
             if let Event::Request(_, client, _) = event {
@@ -384,7 +394,7 @@ impl World {
         let server = self.node(id).server.as_mut().expect("it runs");
         let mut replies = server.take_replies();
         if server.engine_free_us <= now_us {
-            if server.stage.engine.recover_if_lost() {
+            if server.stage.engine.recover_if_lost() && server.transfer.is_none() {
                 replies.extend(server.waiting.drain(..).map(|client| (client, None)));
             }
             // Once in each millisecond, because it takes long.
@@ -399,8 +409,9 @@ impl World {
                 let work = std::mem::take(&mut *server.background.0.lock());
                 work.into_iter().for_each(|work| work());
             }
-            replies.extend(server.continue_transfer(now_us).into_iter().map(|client| (client, None)));
+            let moves = server.continue_transfer(now_us);
             server.flush();
+            moves.into_iter().for_each(|moved| self.begin_move(moved));
         }
         for (client, text) in replies {
             let time_us = self.random.random_range(50..600);
@@ -435,10 +446,7 @@ impl World {
 impl Server {
     /// Runs a request. Returns false if this node does not lead.
     fn execute(&mut self, client: &str, text: &str) -> bool {
-        if self.hold(client, text) {
-            return true;
-        }
-        if self.stage.engine.recover_if_lost() {
+        if self.transfer.is_none() && self.stage.engine.recover_if_lost() {
             return false;
         }
         self.stage.send(client, split(text));

@@ -14,6 +14,7 @@ pub use error::TrackingError;
 
 use crate::request::ClientId;
 use ahash::AHashMap;
+use borsh::{BorshDeserialize, BorshSerialize};
 use broadcast::Prefixes;
 use rand::Rng;
 use std::collections::BTreeSet;
@@ -24,7 +25,7 @@ use table::Table;
 const PREFIX_BYTES_MAX: usize = 1024;
 
 /// The keys for which a client gets invalidation messages.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Mode {
     /// The keys that it reads.
     #[default]
@@ -51,7 +52,7 @@ pub struct TrackingOptions<'a> {
 }
 
 /// A client that has tracking on.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 pub struct Tracker {
     /// OPTIN, OPTOUT, BCAST.
     pub mode: Mode,
@@ -127,6 +128,12 @@ impl Tracking {
             }
         }
         Ok(())
+    }
+
+    /// Adds a client that has turned tracking on at another server.
+    pub(crate) fn import(&mut self, client: ClientId, tracker: Tracker) {
+        tracker.prefixes.iter().for_each(|prefix| self.prefixes.listen(prefix, client));
+        self.trackers.insert(client, tracker);
     }
 
     fn check(&self, client: ClientId, options: &TrackingOptions<'_>) -> Result<(), TrackingError> {

@@ -3,7 +3,7 @@
 use super::text;
 use crate::journal::Ticket;
 use crate::request::ClientId;
-use crate::session::{Client, ClientInfo, Registry, Session, SessionFlags};
+use crate::session::{Attachment, Client, ClientInfo, Registry, Session, SessionFlags};
 use crate::time::Clock;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) struct Connections {
     clock: Arc<Clock>,
     registry: Arc<Registry>,
     pub(super) by_name: BTreeMap<String, Connection>,
-    next_id: ClientId,
+    pub(super) next_id: ClientId,
 }
 
 impl Connections {
@@ -44,6 +44,7 @@ impl Connections {
             let shown = ClientInfo { addr, laddr: "127.0.0.1:6379".to_owned(), ..ClientInfo::default() };
             let session = Session::new(*next_id, 0, clock.now(), shown);
             session.set_flags(SessionFlags::LOCAL);
+            session.change_attachment(|_| Attachment::Movable);
             registry.insert(session.id, Arc::clone(&session));
             Connection { client: Client::new(session, authenticated), pending: VecDeque::new(), bytes: Vec::new() }
         })

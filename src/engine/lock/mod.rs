@@ -11,7 +11,8 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-pub(super) use queue::{LockQueue, LockTimers};
+pub(super) use queue::{HandedPlace, LockQueue, LockTimers};
+pub(super) use session::HandedLock;
 pub(crate) use session::SessionLocks;
 
 use super::Engine;

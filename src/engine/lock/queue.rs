@@ -9,6 +9,7 @@ use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::Millis;
 use ahash::AHashMap;
+use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeSet;
 
 /// How long an owner keeps its place after its last call has ended.
@@ -50,6 +51,16 @@ struct QueuedOwner {
     call_count: usize,
     /// When the owner loses its place, if no call waits.
     expires_at: Millis,
+}
+
+/// A place, for the next leader.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(crate) struct HandedPlace {
+    db: usize,
+    key: Box<[u8]>,
+    owner: Box<[u8]>,
+    client: ClientId,
+    waiting_since_ms: i64,
 }
 
 /// The times at which places and turns end, each with the database, the key, and the owner of the place; `None` for a
@@ -97,15 +108,41 @@ impl BlockedClients {
         let (db, key, argv) = (blocked.db, &blocked.keys[0], blocked.request.argv());
         // The engine has removed the request if it granted the lock.
         let Some(owner) = argv.get(2).copied() else { return };
+        self.end_call_of(db, key, owner, blocked.order, now);
+    }
+
+    fn end_call_of(&mut self, db: usize, key: &[u8], owner: &[u8], order: u64, now: Millis) {
         let place = self.lock_queue_mut(db, key).and_then(|lock| lock.owners.get_mut(owner));
         // The owner may have left the queue since, and have a new place.
-        let Some(place) = place.filter(|place| place.order == blocked.order) else { return };
+        let Some(place) = place.filter(|place| place.order == order) else { return };
         place.call_count -= 1;
         if place.call_count == 0 {
             place.expires_at = Millis(now.0 + PLACE_KEPT_MS);
-            let timer = (place.expires_at, db, key.clone(), Some(owner.into()));
+            let timer = (place.expires_at, db, key.into(), Some(owner.into()));
             self.lock_timers.insert(timer);
         }
+    }
+
+    /// The places in all queues, first to last.
+    pub(in crate::engine) fn export_places(&self) -> Vec<HandedPlace> {
+        let keys = self.by_key.iter().enumerate().flat_map(|(db, queues)| queues.keys().map(move |key| (db, key)));
+        let places = keys.flat_map(|(db, key)| {
+            self.queued_owners(db, key).map(move |(owner, client, since)| HandedPlace {
+                db,
+                key: key.clone(),
+                owner: owner.into(),
+                client,
+                waiting_since_ms: since.0,
+            })
+        });
+        places.collect()
+    }
+
+    /// Gives an owner the last place, as if its call had just ended.
+    pub(in crate::engine) fn import_place(&mut self, place: HandedPlace, now: Millis) {
+        let HandedPlace { db, key, owner, client, waiting_since_ms } = place;
+        let order = self.begin_lock_call(client, db, &key, &owner, Millis(waiting_since_ms));
+        self.end_call_of(db, &key, &owner, order, now);
     }
 
     /// Removes an owner from the queue. Returns the clients that still wait for it; the caller must end their waits.

@@ -20,6 +20,7 @@ use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::{Deadline, Millis};
 use ahash::AHashMap;
+use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 
@@ -46,6 +47,16 @@ pub(super) struct SessionLock {
     key: Box<[u8]>,
     /// When the engine extends the lease next.
     extend_at: Millis,
+}
+
+/// A session lock, for the next leader.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(crate) struct HandedLock {
+    db: usize,
+    key: Box<[u8]>,
+    token: u64,
+    /// The client of each session that has not ended; `None` if its connection was interrupted.
+    clients: Vec<Option<ClientId>>,
 }
 
 /// When a client has last taken or renewed a session lock, and `lock-session-timeout` at that time.
@@ -111,6 +122,18 @@ impl SessionLocks {
     /// The tokens of the locks whose leases the engine still extends.
     pub(in crate::engine) fn extended_tokens(&self) -> impl Iterator<Item = u64> {
         self.by_token.iter().filter(|(_, lock)| !lock.sessions.is_subset(&self.ended)).map(|(token, _)| *token)
+    }
+
+    /// All locks, for the next leader.
+    pub(in crate::engine) fn export(&self) -> Vec<HandedLock> {
+        let clients: AHashMap<_, _> = self.open.iter().map(|(client, (session, _))| (*session, *client)).collect();
+        let locks = self.by_token.iter().map(|(token, lock)| HandedLock {
+            db: lock.db,
+            key: lock.key.clone(),
+            token: *token,
+            clients: lock.sessions.difference(&self.ended).map(|session| clients.get(session).copied()).collect(),
+        });
+        locks.collect()
     }
 
     /// When the next lease must be extended, or the next interrupted session ends.
@@ -254,6 +277,26 @@ impl Engine {
             let sessions = [locks.session_until(deadline.at)].into();
             locks.add(token.number, SessionLock { sessions, db, key: key.into(), extend_at: now });
             self.local.request_timer(deadline.at);
+        }
+    }
+
+    /// Gives a lock of the leader before to those of its clients that have come to this one. For all others the lock
+    /// lasts as after a restart.
+    pub(in crate::engine) fn import_session_lock(&mut self, lock: HandedLock, has_come: impl Fn(ClientId) -> bool) {
+        let HandedLock { db, key, token, clients } = lock;
+        if self.replica.state.token(db, &key).is_none_or(|held| held.number != token) {
+            return;
+        }
+        if clients.is_empty() {
+            // Its last client has left during the change. No connection has the id 0.
+            self.add_session_lock(0, token, db, &key);
+            self.local.session_locks.end_client(0, None);
+        }
+        if !clients.iter().all(|client| client.is_some_and(&has_come)) {
+            self.keep_restarted_lock(db, &key);
+        }
+        for client in clients.into_iter().flatten().filter(|client| has_come(*client)) {
+            self.add_session_lock(client, token, db, &key);
         }
     }
 

@@ -190,7 +190,9 @@ impl Cluster {
                 let written = write_frame(&mut stream, statement.as_bytes()).await;
                 written.and(stream.shutdown().await)
             }
-            Purpose::Client(origin) => forwarding::accept(stream, node, origin, acceptor, self).await,
+            Purpose::Client(origin) => forwarding::accept(stream, node, origin, false, acceptor, self).await,
+            Purpose::Resume(origin) => forwarding::accept(stream, node, origin, true, acceptor, self).await,
+            Purpose::Announcement => self.accept_announcement(stream, node, &acceptor.shared).await,
             Purpose::Readiness => {
                 let written = stream.write_u8(self.readiness() as u8).await;
                 written.and(stream.shutdown().await)

@@ -7,29 +7,39 @@
 //! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
 //! whose request may have run gets no reply: its connection closes.
 //!
+//! After a planned change, each connection leaves the old leader (`departure.rs`), and the node that has the client
+//! routes it again. It names its session to the new leader, which has that already (`engine/handover/`).
+//!
 //! The leader releases the session locks of a client that has left. So the follower closes the connection normally only
 //! if the client has left. If the follower fails, its kernel resets the connection. A follower that stops also closes
 //! normally, to get the last replies, but tells the leader before (`stopping.rs`).
 
+mod departure;
+mod relay;
+
+pub(in crate::server) use departure::{Departure, LeavingConnection};
+
+use super::announcement::{receive, send};
+use super::peers::write_frame;
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
 use crate::server::acceptor::{Acceptor, MAXCLIENTS_REACHED, NewClient};
-use crate::server::stream::{NewSocket, close_after_silence, has_left};
+use crate::server::stream::{NewSocket, close_after_silence};
 use crate::server::tls::{self, HANDSHAKE_TIMEOUT};
-use crate::session::{ClientInfo, SessionFlags};
+use crate::session::{Client, ClientInfo, ResumeError, Resumption, SessionFlags};
+use relay::{Relay, read_more};
 use socket2::SockRef;
-use std::cell::RefCell;
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use std::pin::Pin;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Poll, ready};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, ReadBuf, sink, split};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, join};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::select;
 use tokio::sync::{Semaphore, watch};
@@ -53,19 +63,51 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Connections to the leader that are being opened. When a leader has failed, thousands of clients come at once. They
 /// wait for their turn, because a node gives up some handshakes if there are too many.
 static CONNECTING: Semaphore = Semaphore::const_new(16);
+/// Those among them whose client waits for no reply. After a planned change, they must not delay the others.
+static CONNECTING_IDLE: Semaphore = Semaphore::const_new(4);
+/// How long the leader may take to say whether it has the session of a connection.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 const NO_LEADER: &[u8] = b"-READONLY You can't write against a read only replica.\r\n";
 const TLS_REFUSED: &[u8] = b"-ERR This node does not lead, and it forwards TLS connections to the leader only if \
                              `tls-cluster` is on\r\n";
 
-thread_local! {
-    /// All connections of a thread share one buffer, so that an idle connection needs none.
-    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; 64 * 1024]);
-}
-
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+impl Cluster {
+    /// Whether a connection that this node serves can continue on another leader.
+    pub(in crate::server) fn can_move(&self, socket: &NewSocket) -> bool {
+        match socket {
+            NewSocket::Peer(stream) => stream.moves_clients(),
+            socket => !socket.is_tls() || self.tls.lock().is_some(),
+        }
+    }
+}
+
+/// Counts the connections whose requests are on their way to a leader.
+#[derive(Default)]
+pub(super) struct MovingClients(Arc<()>);
+
+impl MovingClients {
+    /// A connection counts until the result is dropped.
+    fn add(&self) -> Arc<()> {
+        Arc::clone(&self.0)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+}
+
+/// A client of this node that needs a leader.
+struct MovingClient {
+    client: NewClient,
+    departure: Departure,
+    /// See [`MovingClients::add`].
+    moving: Arc<()>,
+}
 
 /// Serves a client of this node: here if this node leads, otherwise through the leader. Drops `replaceable` when the
 /// client has sent something.
@@ -75,43 +117,138 @@ pub(in crate::server) async fn serve(
     cluster: Arc<Cluster>,
     replaceable: Arc<()>,
 ) {
-    let addr = client.info.addr.clone();
-    match route(client, &acceptor, &cluster, replaceable).await {
-        Ok(()) => tracing::debug!("Closed the forwarded connection from {addr}"),
-        Err(error) => tracing::debug!("Lost the forwarded connection from {addr}: {error}"),
+    let mut closes = cluster.closes_clients.subscribe();
+    select! {
+        has_request = has_request(&client.socket) => if !has_request.unwrap_or(false) {
+            return;
+        },
+        _ = closes.wait_for(|closes| *closes) => return,
+    }
+    drop(replaceable);
+    let client = MovingClient { client, departure: Departure::default(), moving: cluster.moving_clients.add() };
+    route(client, &acceptor, &cluster).await;
+}
+
+/// Passes a connection to one leader after the other, until it closes or this node leads.
+async fn route(mut client: MovingClient, acceptor: &Acceptor, cluster: &Arc<Cluster>) {
+    let addr = client.client.info.addr.clone();
+    loop {
+        client = match pass_to_leader(client, acceptor, cluster).await {
+            Ok(Some(client)) => client,
+            Ok(None) => return tracing::debug!("No longer forwarding the connection from {addr}"),
+            Err(error) => return tracing::debug!("Lost the forwarded connection from {addr}: {error}"),
+        }
     }
 }
 
-async fn route(client: NewClient, acceptor: &Acceptor, cluster: &Arc<Cluster>, replaceable: Arc<()>) -> io::Result<()> {
-    let mut closes = cluster.closes_clients.subscribe();
-    select! {
-        has_request = has_request(&client.socket) => if !has_request? {
-            return Ok(());
-        },
-        _ = closes.wait_for(|closes| *closes) => return Ok(()),
-    }
-    drop(replaceable);
-    let is_tls = matches!(client.socket, NewSocket::Tls(..));
-    let origin = ClientOrigin { addr: client.info.addr.clone(), laddr: client.info.laddr.clone(), is_tls };
-    let mut leadership = cluster.leadership();
-    let connect = |node| connect(cluster, node, Purpose::Client(origin.clone()));
-    let found = select! {
-        found = find_leader(&mut leadership, connect) => found,
-        left = has_given_up(&client.socket) => return left,
-    };
-    match found {
-        Some(Leader::Own) => acceptor.start(client),
-        Some(Leader::Peer(_, leader)) if is_tls && !leader.is_tls() => refuse(client.socket, TLS_REFUSED).await?,
-        Some(Leader::Peer(node, leader)) => {
-            let silence = session_timeout(acceptor);
-            close_after_silence(&leader, silence)?;
-            SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
-            let stream = open(client.socket, silence).await?;
-            relay(stream, leader, closes, || has_ended(leadership.clone(), node)).await?;
+/// Returns the client if it must continue on the next leader.
+async fn pass_to_leader(
+    MovingClient { mut client, mut departure, moving }: MovingClient,
+    acceptor: &Acceptor,
+    cluster: &Arc<Cluster>,
+) -> io::Result<Option<MovingClient>> {
+    // Boxed, so that the connection does not keep the memory for a handshake.
+    let (found, resumed) = Box::pin(find_session(&mut client, &mut departure, acceptor, cluster)).await?;
+    let (node, leader) = match found {
+        Some(Leader::Own) => {
+            acceptor.start(client, resumed, departure);
+            return Ok(None);
         }
-        None => refuse(client.socket, NO_LEADER).await?,
+        Some(Leader::Peer(node, leader)) => (node, leader),
+        None => return Box::pin(refuse(client.socket, NO_LEADER)).await.map(|()| None),
+    };
+    let silence = session_timeout(acceptor);
+    close_after_silence(&leader, silence)?;
+    SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
+    if client.socket.is_tls() && !leader.is_tls() {
+        return Box::pin(refuse(client.socket, TLS_REFUSED)).await.map(|()| None);
     }
-    Ok(())
+    let (mut reader, mut writer) = match client.socket {
+        NewSocket::Open(reader, writer) => (reader, writer),
+        socket => socket.open()?,
+    };
+    writer.close_after_silence(silence)?;
+    if writer.is_handshaking() {
+        let mut read = pin!(read_more(&mut reader, &mut departure.input));
+        let handshake = poll_fn(|cx| match read.as_mut().poll(cx) {
+            Poll::Pending if !writer.is_handshaking() => Poll::Ready(Ok(true)),
+            polled => polled,
+        });
+        timeout(HANDSHAKE_TIMEOUT, tls::pace(handshake)).await??;
+    }
+    // The HTTP port uses a Unix socket, and shows the address of its own client.
+    let delay = cluster.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
+    let relay = Relay {
+        input: departure.input,
+        has_frames: leader.moves_clients(),
+        // The client may have switched while its connection moved.
+        delay: delay.filter(|delay| !delay.is_zero() || departure.resumption.is_some()),
+        closes: cluster.closes_clients.subscribe(),
+    };
+    let give_up = || async {
+        has_ended(cluster.leadership(), node).await;
+        sleep(cluster.announcements.release_time(node)).await;
+    };
+    let departure = relay.run((&mut reader, &mut writer), leader, moving, give_up).await?;
+    client.socket = NewSocket::Open(reader, writer);
+    Ok(departure.map(|departure| MovingClient { client, departure, moving: cluster.moving_clients.add() }))
+}
+
+/// Finds the leader that serves a connection. Also returns its session, if it has one and this node leads.
+async fn find_session(
+    client: &mut NewClient,
+    departure: &mut Departure,
+    acceptor: &Acceptor,
+    cluster: &Arc<Cluster>,
+) -> io::Result<(Option<Leader<PeerStream>>, Option<Client>)> {
+    let NewClient { info, socket, .. } = client;
+    let origin = ClientOrigin { addr: info.addr.clone(), laddr: info.laddr.clone(), is_tls: socket.is_tls() };
+    let mut leadership = cluster.leadership();
+    let connect_new = |node| connect(cluster, node, Purpose::Client(origin.clone()));
+    let NewSocket::Open(reader, _) = socket else {
+        return select! {
+            found = find_leader(&mut leadership, connect_new) => Ok((found, None)),
+            left = has_given_up(socket) => left.and(Err(io::ErrorKind::ConnectionAborted.into())),
+        };
+    };
+    let _permit = select! {
+        biased;
+        () = departure.wait_for_request(reader) => None,
+        permit = CONNECTING_IDLE.acquire() => Some(permit),
+    };
+    let Some(resumption) = &mut departure.resumption else {
+        return Ok((find_leader(&mut leadership, connect_new).await, None));
+    };
+    // A client that switches by itself has not left.
+    resumption.is_interrupted |= resumption.has_ended && cluster.switching_clients.delay_of(&info.addr).is_some();
+    let connect = |node| connect(cluster, node, Purpose::Resume(origin.clone()));
+    loop {
+        let outcome = match find_leader(&mut leadership, connect).await {
+            Some(Leader::Own) => resume(resumption, acceptor, cluster).map(|client| (Leader::Own, Some(client))),
+            Some(Leader::Peer(node, mut leader)) => {
+                // If this node gives up, the leader must keep the session locks.
+                SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
+                send(&mut leader, resumption).await?;
+                let answer: Result<(), ResumeError> = timeout(RESUME_TIMEOUT, receive(&mut leader)).await??;
+                answer.map(|()| (Leader::Peer(node, leader), None))
+            }
+            // A new leader with many locks or clients needs longer than a request of a new connection waits.
+            None if cluster.announcements.is_recent() => Err(ResumeError::Later),
+            None => return Err(io::Error::other("no node leads")),
+        };
+        match outcome {
+            Ok((leader, client)) => return Ok((Some(leader), client)),
+            Err(ResumeError::Later) => drop(timeout(RETRY_PAUSE, leadership.changed()).await),
+            Err(ResumeError::Unknown) => return Err(io::Error::other("the new leader does not have its session")),
+        }
+    }
+}
+
+/// Attaches a connection to its session on this node.
+fn resume(resumption: &Resumption, acceptor: &Acceptor, cluster: &Cluster) -> Result<Client, ResumeError> {
+    // This node may have passed the session on already.
+    let leads = || *cluster.leadership.borrow() == Leadership::Own;
+    resumption.resume(&acceptor.shared.registry).map_err(|error| if leads() { error } else { ResumeError::Later })
 }
 
 /// Connects to `node`. Returns when it serves clients.
@@ -136,11 +273,13 @@ pub(super) async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpo
     }
 }
 
-/// Serves a client that `node` forwards. Closes the connection if this node does not lead.
+/// Serves a client that `node` forwards; with `resumes`, one of the leader before. Closes the connection if this
+/// node does not lead.
 pub(in crate::server) async fn accept(
     mut stream: PeerStream,
     node: NodeId,
     origin: ClientOrigin,
+    resumes: bool,
     acceptor: &Acceptor,
     cluster: &Cluster,
 ) -> io::Result<()> {
@@ -149,7 +288,13 @@ pub(in crate::server) async fn accept(
     }
     let Some(permit) = acceptor.shared.acquire_permit() else {
         acceptor.count_refusal(&origin.addr, "maxclients is reached");
-        stream.write_all(MAXCLIENTS_REACHED).await?;
+        if resumes {
+            send(&mut stream, &Err::<(), _>(ResumeError::Unknown)).await?;
+        } else if stream.moves_clients() {
+            write_frame(&mut stream, MAXCLIENTS_REACHED).await?;
+        } else {
+            stream.write_all(MAXCLIENTS_REACHED).await?;
+        }
         return stream.shutdown().await;
     };
     stream.flush().await?;
@@ -158,12 +303,23 @@ pub(in crate::server) async fn accept(
     let info = ClientInfo {
         addr: origin.addr,
         laddr: origin.laddr,
-        fd: stream.as_fd().as_raw_fd(),
         forwarded_to: own_address.map(|address| address.ip().to_canonical()),
         forwarded_by: Some(node),
         ..ClientInfo::default()
     };
-    acceptor.start(NewClient { permit, info, flags: SessionFlags::empty(), socket: NewSocket::Peer(stream) });
+    let (mut departure, mut resumed) = (Departure::default(), None);
+    if resumes {
+        match resume(departure.resumption.insert(receive(&mut stream).await?), acceptor, cluster) {
+            Ok(client) => resumed = Some(client),
+            Err(error) => return send(&mut stream, &Err::<(), _>(error)).await,
+        }
+        if let Err(error) = send(&mut stream, &Ok::<_, ResumeError>(())).await {
+            // The other node has failed, not the client.
+            departure.note_error(&io::Error::other(error));
+        }
+    }
+    let client = NewClient { permit, info, flags: SessionFlags::empty(), socket: NewSocket::Peer(stream) };
+    acceptor.start(client, resumed, departure);
     Ok(())
 }
 
@@ -285,6 +441,7 @@ pub(super) async fn open(socket: NewSocket, silence: Duration) -> io::Result<Box
         }
         NewSocket::Unix(socket) => Box::new(UnixStream::from_std(socket)?),
         NewSocket::Peer(stream) => Box::new(stream),
+        NewSocket::Open(reader, writer) => Box::new(join(reader, writer)),
     })
 }
 
@@ -294,92 +451,19 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
     stream.write_all(error).await?;
     stream.shutdown().await?;
     // If the socket closed with input that was not read, the client could lose the error.
-    let _ = timeout(CLOSE_TIMEOUT, tokio::io::copy(&mut stream, &mut sink())).await;
+    let discard = async { while let Ok(true) = read_more(&mut stream, &mut Vec::new()).await {} };
+    let _ = timeout(CLOSE_TIMEOUT, discard).await;
     Ok(())
-}
-
-/// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection. It
-/// does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns
-/// if the future of `give_up` completes while the leader sends nothing.
-///
-/// After an error, this function closes the connection to the leader normally only if the client [`has_left`].
-/// Otherwise the leader gets a reset, and keeps the session locks of the client. It also gets one if the client is
-/// silent, because only the leader knows `lock-session-timeout` for certain: this node may lack entries.
-async fn relay<F: Future<Output = ()>>(
-    client: impl Stream,
-    leader: impl Stream,
-    mut closes: watch::Receiver<bool>,
-    give_up: impl Fn() -> F,
-) -> io::Result<()> {
-    let (mut requests, mut client) = split(client);
-    let (mut replies, mut leader) = split(leader);
-    let requests = async {
-        let ended = select! {
-            copied = copy(&mut requests, &mut leader, pending) => copied,
-            _ = closes.wait_for(|closes| *closes) => Err(io::ErrorKind::ConnectionAborted.into()),
-        };
-        match ended {
-            Ok(()) => {}
-            Err(error) if !has_left(&error) => return Err(error),
-            // Either side may have failed. The leader may have sent an error before it closed the connection.
-            Err(_) => drop(leader.shutdown().await),
-        }
-        pending().await
-    };
-    let ended = select! {
-        ended = copy(&mut replies, &mut client, give_up) => ended,
-        ended = requests => ended,
-    };
-    if ended.as_ref().is_err_and(has_left) {
-        // The client has left, or the connection to the leader is broken already.
-        let _ = timeout(CLOSE_TIMEOUT, leader.shutdown()).await;
-    }
-    ended
-}
-
-/// Copies bytes until the end of the stream, which it passes on. Reads nothing more while `to` accepts nothing.
-/// Calls `give_up` each time that it waits for `from`, and ends if that future completes first.
-async fn copy<F: Future<Output = ()>>(
-    from: &mut (impl AsyncRead + Unpin),
-    to: &mut (impl AsyncWrite + Unpin),
-    give_up: impl Fn() -> F,
-) -> io::Result<()> {
-    loop {
-        let read = poll_fn(|cx| {
-            BUFFER.with_borrow_mut(|buffer| {
-                let mut buffer = ReadBuf::new(buffer);
-                ready!(Pin::new(&mut *from).poll_read(cx, &mut buffer))?;
-                let mut bytes = buffer.filled();
-                while !bytes.is_empty()
-                    && let Poll::Ready(written @ 1..) = Pin::new(&mut *to).poll_write(cx, bytes)?
-                {
-                    bytes = &bytes[written..];
-                }
-                Poll::Ready(io::Result::Ok((buffer.filled().len(), bytes.to_vec())))
-            })
-        });
-        let (count, unsent) = select! {
-            biased;
-            read = read => read?,
-            () = give_up() => return Ok(()),
-        };
-        to.write_all(&unsent).await?;
-        if count == 0 {
-            return to.shutdown().await;
-        }
-        to.flush().await?;
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::atomic::AtomicUsize;
-    use tokio::io::duplex;
+    use std::future::pending;
     use tokio::net::TcpListener;
 
     /// Two connected sockets.
-    async fn pair() -> (TcpStream, TcpStream) {
+    pub(super) async fn pair() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let near = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("a connection");
         (near, listener.accept().await.expect("a connection").0)
@@ -393,44 +477,6 @@ mod tests {
         assert!(timeout(HALF_CLOSED_TIMEOUT * 3, has_given_up(&near)).await.is_err(), "it still waits");
         drop(client);
         timeout(HANDSHAKE_TIMEOUT, has_given_up(&near)).await.expect("noticed").expect("a socket");
-    }
-
-    #[tokio::test]
-    async fn half_closed_client_gets_pending_replies() {
-        let ((mut client, near), (far, mut leader)) = (pair().await, pair().await);
-        let (_closes, receiver) = watch::channel(false);
-        let relay = tokio::spawn(relay(near, far, receiver, pending));
-        client.write_all(b"PING").await.expect("open");
-        client.shutdown().await.expect("open");
-        let mut request = String::new();
-        leader.read_to_string(&mut request).await.expect("the end of the requests");
-        assert_eq!(request, "PING");
-        leader.write_all(b"+PONG").await.expect("open");
-        drop(leader);
-        let mut reply = String::new();
-        client.read_to_string(&mut reply).await.expect("the end of the replies");
-        assert_eq!(reply, "+PONG");
-        assert!(relay.await.expect("no panic").is_ok());
-    }
-
-    #[tokio::test]
-    async fn slow_reader_stops_the_sender_and_loses_nothing() {
-        let ((mut client, near), (far, mut leader)) = (duplex(1000), duplex(1000));
-        let (_closes, receiver) = watch::channel(false);
-        tokio::spawn(relay(near, far, receiver, pending));
-        let sent = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&sent);
-        tokio::spawn(async move {
-            for number in 0..1_000_000_u32 {
-                leader.write_all(&number.to_le_bytes()).await.expect("open");
-                count.fetch_add(4, Ordering::Relaxed);
-            }
-        });
-        sleep(Duration::from_millis(50)).await;
-        assert!(sent.load(Ordering::Relaxed) < 200_000, "the relay buffers at most a read");
-        for number in 0..1_000_000 {
-            assert_eq!(client.read_u32_le().await.expect("open"), number);
-        }
     }
 
     #[tokio::test]

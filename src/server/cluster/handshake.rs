@@ -197,8 +197,9 @@ fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
     match purpose {
         Purpose::Messages => vec![0],
         Purpose::Founding => vec![1],
-        Purpose::Client(origin) => {
-            let mut bytes = vec![2, u8::from(origin.is_tls)];
+        Purpose::Client(origin) | Purpose::Resume(origin) => {
+            let kind = if matches!(purpose, Purpose::Client(_)) { 2 } else { 6 };
+            let mut bytes = vec![kind, u8::from(origin.is_tls)];
             bytes.extend(origin.addr.as_bytes());
             bytes.push(0);
             bytes.extend(origin.laddr.as_bytes());
@@ -206,6 +207,7 @@ fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
         }
         Purpose::Operation => vec![3],
         Purpose::Readiness => vec![4],
+        Purpose::Announcement => vec![5],
     }
 }
 
@@ -215,10 +217,12 @@ fn decode_purpose(bytes: &[u8]) -> Option<Purpose> {
         [1] => Some(Purpose::Founding),
         [3] => Some(Purpose::Operation),
         [4] => Some(Purpose::Readiness),
-        [2, is_tls, addresses @ ..] => {
+        [5] => Some(Purpose::Announcement),
+        [kind @ (2 | 6), is_tls, addresses @ ..] => {
             let (addr, laddr) = std::str::from_utf8(addresses).ok()?.split_once('\0')?;
             let (addr, laddr) = (addr.to_owned(), laddr.to_owned());
-            Some(Purpose::Client(ClientOrigin { addr, laddr, is_tls: *is_tls != 0 }))
+            let origin = ClientOrigin { addr, laddr, is_tls: *is_tls != 0 };
+            Some(if *kind == 2 { Purpose::Client(origin) } else { Purpose::Resume(origin) })
         }
         _ => None,
     }

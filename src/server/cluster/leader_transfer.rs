@@ -1,8 +1,9 @@
 //! Planned changes of the leader: after FAILOVER, before the process that leads ends, and while its disk is full.
 //!
 //! The leader first waits, while it serves its clients, until another node has almost all entries. Then no request runs
-//! any more. When all replies are sent, the other node is elected within a few milliseconds. If that fails, this node
-//! continues to lead, and runs the requests that have waited. `engine/leader_transfer.rs` has the engine's part.
+//! any more, and the other node gets the clients (`announcement.rs`). When all replies are sent, it is elected within a
+//! few milliseconds. If that fails, this node continues to lead, and runs the requests that have waited.
+//! `engine/leader_transfer.rs` has the engine's part.
 
 use super::founding::read_id;
 use super::operations::{OK, Request, Running};
@@ -12,6 +13,7 @@ use crate::engine::Engine;
 use crate::journal::{NodeHandle, NodeId, PeerStatus};
 use crate::server::shared::Shared;
 use crate::time::Millis;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -233,6 +235,7 @@ impl Cluster {
         let _running = self.transfer.running.try_lock().map_err(|_| TransferError::Running)?;
         self.transfer.is_aborted.store(false, Ordering::Relaxed);
         let deadline = after(shared, limit);
+        sleep(self.announcements.switch_time()).await;
         let mut tried = Vec::new();
         loop {
             let successor = self.find_successor(shared, to, &tried, deadline).await?;
@@ -245,13 +248,13 @@ impl Cluster {
     }
 
     /// Makes another node the leader before this process ends, if one can lead.
-    pub(in crate::server) async fn end_leadership(&self, shared: &Shared) {
+    pub(in crate::server) async fn end_leadership(&self, shared: &Shared, limit: Duration) {
         // An administrator may have sent FAILOVER just before.
-        drop(timeout(LIMIT, self.transfer.running.lock()).await);
+        drop(timeout(limit, self.transfer.running.lock()).await);
         if *self.leadership.borrow() != Leadership::Own {
             return;
         }
-        if let Err(why) = self.transfer_leadership(shared, None, LIMIT).await {
+        if let Err(why) = self.transfer_leadership(shared, None, limit).await {
             tracing::warn!("Cannot transfer the leadership before this node stops: {why}");
         }
     }
@@ -293,6 +296,13 @@ impl Cluster {
         successor: NodeId,
         deadline: Millis,
     ) -> Result<NodeId, TransferError> {
+        let note_failure = |error: &io::Error| {
+            tracing::warn!("Cannot hand over the clients to node {}: {error}", self.name(successor));
+        };
+        let announced = || async {
+            self.announce_transfer(successor).await.inspect_err(note_failure).map_err(|_| TransferError::NotElected)
+        };
+        let mut announcement = announced().await?;
         while !shared.try_with_engine(Engine::hold_requests) {
             if self.transfer.is_aborted.load(Ordering::Relaxed) {
                 return Err(TransferError::Aborted);
@@ -301,13 +311,18 @@ impl Cluster {
                 return Err(TransferError::Busy);
             }
             sleep(RETRY_PAUSE).await;
+            // The other nodes expect the change only for a few seconds.
+            announcement = announced().await?;
         }
-        let (held, reply_deadline) = (shared.clock.now(), after(shared, REPLY_TIMEOUT));
+        let held = shared.clock.now();
+        self.switching_clients.set_delays(&announcement.switch_times);
+        let has_clients = announcement.hand_over_clients(shared).await.inspect_err(note_failure).is_ok();
+        let reply_deadline = after(shared, REPLY_TIMEOUT);
         let (mut leadership, mut named) = (self.leadership(), self.named_leader.subscribe());
         let mut is_started = false;
-        while !is_started && shared.clock.now() < reply_deadline {
-            // All output must be sent first: when other nodes notice the new leader, they close the connections that
-            // they forward.
+        while has_clients && !is_started && shared.clock.now() < reply_deadline {
+            // All output must be sent first: when nodes of feature level 0 notice the new leader, they close the
+            // connections that they forward.
             if !shared.owes_output() {
                 shared.with_engine(|engine| {
                     is_started = engine.transfer_leadership(successor);
@@ -336,6 +351,7 @@ impl Cluster {
         });
         let leader = *self.named_leader.borrow();
         if leads {
+            self.switching_clients.set_delays(&[]);
             Err(TransferError::NotElected)
         } else if leader.is_current {
             let waited_ms = shared.clock.now().since(held);

@@ -11,7 +11,7 @@
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
 //!   `stopping.rs` closes the forwarded connections when the node stops.
 //! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
-//!   because its disk is full.
+//!   because its disk is full. `announcement.rs` prepares the other nodes for that.
 //! - `levels.rs` tells the engine which feature level the members allow.
 //! - `certificates.rs` uses renewed certificates.
 //! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
@@ -23,6 +23,7 @@
 
 mod addresses;
 mod admission;
+mod announcement;
 mod certificates;
 mod formation;
 pub(in crate::server) mod forwarding;
@@ -45,19 +46,23 @@ mod stream;
 pub(in crate::server) use certificates::follow_certificates;
 pub(in crate::server) use leader_transfer::leave_full_disks;
 pub(in crate::server) use node_file::check_directory;
+pub(in crate::server) use stopping::STOP_TIMEOUT;
 pub(in crate::server) use stream::PeerStream;
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
 use crate::journal::{
     Journal, Leader, LevelSupport, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal,
+FeatureLevel,
 };
 use crate::server::export::load_data;
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;
-use crate::time::{LoggedTime, Millis};
+use crate::time::{Clock, LoggedTime, Millis};
 use admission::{Handshakes, KnownAddresses};
+use announcement::Announcements;
 use bytes::Bytes;
+use forwarding::MovingClients;
 use founding::Statement;
 use handshake::ClusterId;
 use leader_transfer::Transfer;
@@ -67,7 +72,7 @@ use parking_lot::Mutex;
 use peers::Queues;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use sentinel::{NamedLeader, Sentinel};
+use sentinel::{NamedLeader, Sentinel, SwitchingClients};
 use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -108,6 +113,20 @@ pub(in crate::server) enum Purpose {
     Operation,
     /// The [`Readiness`](leader_transfer::Readiness) of the other node.
     Readiness,
+    /// The leader is about to change (`announcement.rs`).
+    Announcement,
+    /// Like `Client`, for a connection that comes from the leader before.
+    Resume(ClientOrigin),
+}
+
+impl Purpose {
+    /// The level that the program of the other node must support.
+    fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Messages | Self::Founding | Self::Client(_) | Self::Operation | Self::Readiness => FeatureLevel::ZERO,
+            Self::Announcement | Self::Resume(_) => FeatureLevel::ONE,
+        }
+    }
 }
 
 /// Where a forwarded client connection comes from.
@@ -152,6 +171,9 @@ pub(in crate::server) struct Cluster {
     handshakes: Handshakes,
     known_addresses: KnownAddresses,
     transfer: Transfer,
+    announcements: Announcements,
+    switching_clients: SwitchingClients,
+    moving_clients: MovingClients,
     /// Becomes true when clients must leave, because the process ends.
     closes_clients: watch::Sender<bool>,
     /// When each node last told this one, as the leader, that it stops.
@@ -216,6 +238,9 @@ impl Cluster {
             handshakes: Handshakes::default(),
             known_addresses: KnownAddresses::default(),
             transfer: Transfer::default(),
+            announcements: Announcements::default(),
+            switching_clients: SwitchingClients::new(Clock::system()),
+            moving_clients: MovingClients::default(),
             closes_clients: watch::Sender::default(),
             announced_stops: Mutex::default(),
             runtime: start("cluster")?,

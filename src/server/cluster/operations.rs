@@ -12,7 +12,7 @@ use super::member_operations::{forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
 use super::restored_users::restore_users;
 use super::sentinel::silent_nodes;
-use super::stopping::note_stop;
+use super::stopping::{drain, note_stop};
 use super::{Cluster, PeerStream, Purpose};
 use crate::command::CommandError;
 use crate::reply::Sink;
@@ -56,7 +56,7 @@ const OPERATIONS: &[Operation] = &[
 ];
 
 /// Another node sends these, on a connection that proves that it belongs to the cluster. No administrator can.
-const NODE_OPERATIONS: [&Operation; 3] = [SILENT_NODES, RESTORE_USERS, NODE_STOPS];
+const NODE_OPERATIONS: [&Operation; 4] = [SILENT_NODES, RESTORE_USERS, NODE_DRAIN, NODE_STOPS];
 
 pub(super) const SILENT_NODES: &Operation = &Operation {
     name: &["NODE", "SILENT"],
@@ -65,6 +65,9 @@ pub(super) const SILENT_NODES: &Operation = &Operation {
     place: Place::Leader,
     run: silent_nodes,
 };
+
+pub(super) const NODE_DRAIN: &Operation =
+    &Operation { name: &["NODE", "DRAIN"], args: 1..=1, right: "shutdown", place: Place::Leader, run: drain };
 
 pub(super) const NODE_STOPS: &Operation =
     &Operation { name: &["NODE", "STOPS"], args: 1..=1, right: "shutdown", place: Place::Leader, run: note_stop };

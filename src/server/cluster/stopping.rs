@@ -1,22 +1,58 @@
-//! Closes the connections that a node forwards, before its process ends. The node tells the leader first, because the
-//! leader would otherwise assume that the clients have left, and release their session locks.
+//! A node stops without leaving a client in doubt about a request.
+//!
+//! 1. The node accepts no more clients (`signals.rs`). If it leads, it makes another node the leader.
+//! 2. The leader drains the connections of this node (`engine/draining.rs`), and closes each when it is at rest.
+//! 3. The node closes the connections that are left, for example because the leader is too old for step 2. It tells the
+//!    leader first, which would otherwise assume that the clients have left, and release their session locks.
 
-use super::Cluster;
 use super::leader_transfer::parse_id;
-use super::operations::{NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
+use super::operations::{NODE_DRAIN, NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
+use super::{Cluster, Leadership};
 use crate::command::CommandError;
 use crate::server::shared::Shared;
-use crate::session::Session;
+use crate::session::{Session, SessionFlags};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
+/// When each step has ended, counted from the signal: the search for a successor, the move of the connections to it, the
+/// draining, and all steps.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+const MOVE_TIMEOUT: Duration = Duration::from_millis(3200);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(4400);
+pub(in crate::server) const STOP_TIMEOUT: Duration = Duration::from_millis(4700);
+/// A drained connection is at rest after this time without a byte. Redisson pauses at least half a second after an error.
+const REST_MS: i64 = 200;
+/// After this time, the leader also closes drained connections that are not at rest.
+const DRAIN_MS_MAX: i64 = 1000;
+const CHECK_PAUSE: Duration = Duration::from_millis(10);
 /// How long the node waits for the leader to confirm that it knows of the stop.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long clients may take to get their last reply before this process ends.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
+    /// Gives up the leadership and the clients of this node.
+    pub(in crate::server) async fn prepare_stop(self: &Arc<Self>, shared: &Arc<Shared>) {
+        let id = format!("{:016x}", self.node);
+        // Both times count from now.
+        let moved = timeout(MOVE_TIMEOUT, async {
+            while shared.sends_last_replies() || !self.moving_clients.is_empty() {
+                sleep(CHECK_PAUSE).await;
+            }
+        });
+        let drained = timeout(DRAIN_TIMEOUT, async {
+            while NODE_DRAIN.run(&[b"NODE", b"DRAIN", id.as_bytes()], self, shared).await == encode_error(&CHANGING) {
+                sleep(Duration::from_millis(REST_MS as u64)).await;
+            }
+        });
+        self.end_leadership(shared, TRANSFER_TIMEOUT).await;
+        let _ = moved.await;
+        if shared.forwards_clients() || *self.leadership.borrow() == Leadership::Own {
+            let _ = drained.await;
+        }
+    }
+
     /// Closes the connections that this node forwards. A client whose request runs on the leader gets its reply first.
     /// So does a client whose request has run on this node while it led.
     pub(in crate::server) async fn close_clients(self: &Arc<Self>, shared: &Arc<Shared>) {
@@ -56,5 +92,42 @@ pub(super) fn note_stop(request: Request<'_>) -> Running<'_> {
         let node = parse_id(request.args[0]).ok_or(CommandError::Syntax)?;
         request.cluster.announced_stops.lock().insert(node, request.shared.clock.now());
         Ok(OK.to_vec())
+    })
+}
+
+const CHANGING: CommandError = CommandError::Text("TRYAGAIN The leader changes");
+
+/// Runs on the leader before a node stops. Closes the connections that depend on that node: all, if it is the leader.
+pub(super) fn drain(request: Request<'_>) -> Running<'_> {
+    Box::pin(async move {
+        let Request { cluster, shared, args } = request;
+        let node = parse_id(args[0]).ok_or(CommandError::Syntax)?;
+        let start = shared.clock.now();
+        loop {
+            let mut links: Vec<_> = shared.client_ids().into_iter().filter_map(|id| shared.link(id)).collect();
+            links.retain(|link| node == cluster.node || link.session.info.lock().forwarded_by == Some(node));
+            links.retain(|link| !link.session.has(SessionFlags::CLOSE_AFTER_REPLY));
+            let mut is_changing = false;
+            let has_engine = shared.with_engine(|engine| {
+                is_changing = !engine.runs_requests();
+                let now = shared.clock.now();
+                for link in links.iter().filter(|_| !is_changing) {
+                    let is_at_rest = !link.has_output() && now.since(link.session.last_active()) >= REST_MS;
+                    if !link.session.has(SessionFlags::DRAINING) {
+                        engine.drain(&link.session);
+                    } else if is_at_rest || now.since(start) >= DRAIN_MS_MAX {
+                        engine.close_drained(&link.session);
+                    }
+                }
+            });
+            if is_changing {
+                return Err(CHANGING);
+            }
+            // During a slow script each request gets BUSY.
+            if !has_engine || std::mem::take(&mut links).is_empty() {
+                return Ok(OK.to_vec());
+            }
+            sleep(CHECK_PAUSE).await;
+        }
     })
 }

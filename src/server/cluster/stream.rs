@@ -77,6 +77,9 @@ impl PeerStream {
             let received = receive(&mut stream).await?;
             let mut greetings = Greetings::of_client(greeting, &received, expected).map_err(refused)?;
             greetings.server.check_level(own.levels.current()).map_err(refused)?;
+            if greetings.server.support().supported < purpose.level() {
+                return Err(io::Error::new(io::ErrorKind::Unsupported, "its version is too old"));
+            }
             greetings.session_key = stream.session_key()?;
             let (message, proof) = greetings.prove(&own.secrets[0], purpose).map_err(refused)?;
             send(&mut stream, &message).await?;
@@ -125,6 +128,11 @@ impl PeerStream {
     /// The highest level that the program of the other node supports. The level of the cluster may be lower.
     pub(in crate::server) fn peer_level(&self) -> FeatureLevel {
         self.peer_support.supported
+    }
+
+    /// Whether a client on this connection can move to another leader. The output of the leader then has frames.
+    pub(in crate::server) fn moves_clients(&self) -> bool {
+        self.peer_level() >= FeatureLevel::ONE
     }
 
     /// Whether the connection is encrypted.

@@ -194,6 +194,9 @@ fn with_totals(found: Value, acceptor: &Arc<Acceptor>) -> Result<Value, HttpResp
 
 /// Checks whether the server runs commands. The request needs no password.
 async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpResponse, HttpResponse> {
+    if acceptor.shared.stopping.load(std::sync::atomic::Ordering::Relaxed) {
+        return Err(plain(StatusCode::SERVICE_UNAVAILABLE, "stopping"));
+    }
     match connect(peer, acceptor).await?.call(&[b"PING"]).await {
         Err(CallError::Refused(text)) if !text.starts_with("NOAUTH") && !text.starts_with("NOPERM") => {
             Err(plain(StatusCode::SERVICE_UNAVAILABLE, text))

@@ -11,6 +11,7 @@ use rustls::ServerConnection;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice, Read, Write};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::net::{TcpStream, tcp};
@@ -107,8 +108,18 @@ impl TlsReader {
         Poll::Ready(Ok(0))
     }
 
+    /// Registers the socket of both halves with the reactor of the current tokio runtime.
+    pub(in crate::server) fn register_again(&mut self, writer: &mut TlsWriter) -> io::Result<()> {
+        let (read_half, write_half) =
+            TcpStream::from_std(writer.socket().as_fd().try_clone_to_owned()?.into())?.into_split();
+        self.half = read_half;
+        // Dropping it would end the stream.
+        std::mem::replace(&mut writer.half, write_half).forget();
+        Ok(())
+    }
+
     /// Ready when more can be written.
-    pub(in crate::server) fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.half.as_ref().poll_write_ready(cx)
     }
 

@@ -1,11 +1,17 @@
-//! Planned changes of the leader. Does what `server/cluster/leader_transfer.rs` does around the engine.
+//! Planned changes of the leader. Does what `server/cluster/leader_transfer.rs` does around the engine, and brings the
+//! connections to the new leader in a random order.
 
-use super::{Server, World};
+use super::{Event, Server, World};
 use crate::journal::NodeId;
+use crate::session::ResumeError;
+use crate::transcript::MovingConnection;
+use rand::Rng;
 
 /// How long requests wait for the replies to earlier ones, and then for the new leader.
 const REPLY_TIMEOUT_US: i64 = 500_000;
 const ELECTION_TIMEOUT_US: i64 = 2_000_000;
+/// The pause before a connection or a request looks for its leader again.
+pub(super) const RETRY_US: i64 = 5_000;
 
 /// A change of the leader that is under way.
 pub(super) struct Transfer {
@@ -13,8 +19,21 @@ pub(super) struct Transfer {
     deadline_us: i64,
     /// Whether the old leader has ended its leadership.
     is_started: bool,
-    /// The requests that wait: client and text.
-    held: Vec<(String, String)>,
+}
+
+/// A connection on its way to the new leader.
+pub(super) struct Move {
+    connection: MovingConnection,
+    /// Whether its client waits for a reply.
+    waits: bool,
+}
+
+/// Where the requests of a connection go that has left its first node.
+#[derive(Clone, Copy)]
+pub(super) enum Route {
+    Moving,
+    To(NodeId),
+    Closed,
 }
 
 impl World {
@@ -27,25 +46,50 @@ impl World {
             return;
         }
         server.stage.engine.hold_requests();
+        let clients = server.stage.export_clients().expect("it leads");
         server.flush();
-        let deadline_us = now_us + REPLY_TIMEOUT_US;
-        server.transfer = Some(Transfer { to, deadline_us, is_started: false, held: Vec::new() });
+        server.transfer = Some(Transfer { to, deadline_us: now_us + REPLY_TIMEOUT_US, is_started: false });
+        if let Some(successor) = self.node(to).server.as_mut().filter(|_| to != id) {
+            successor.stage.expect_clients(&clients);
+        }
         self.start_task(id);
+    }
+
+    pub(super) fn begin_move(&mut self, moved: Move) {
+        self.routes.insert(moved.connection.name.clone(), Route::Moving);
+        let time_us = self.random.random_range(self.move_us.clone());
+        self.add(time_us, Event::Resume(Box::new(moved)));
+    }
+
+    /// Gives a connection to the node that leads now.
+    pub(super) fn resume(&mut self, moved: Box<Move>) {
+        let Some(id) = self.leader().filter(|id| self.nodes[id].paused_until_us <= self.now_us) else {
+            return self.add(RETRY_US, Event::Resume(moved));
+        };
+        self.advance_clock(id);
+        let (server, name) = (self.node(id).server.as_mut().expect("it leads"), moved.connection.name.clone());
+        match server.stage.resume(&moved.connection) {
+            Ok(()) => {
+                server.waiting.extend(moved.waits.then(|| name.clone()));
+                server.flush();
+                self.routes.insert(name, Route::To(id));
+                self.add(0, Event::Wake(id));
+            }
+            Err(ResumeError::Later) => self.add(RETRY_US, Event::Resume(moved)),
+            Err(ResumeError::Unknown) => {
+                self.routes.insert(name.clone(), Route::Closed);
+                self.replies.extend(moved.waits.then_some((name, None)));
+            }
+        }
     }
 }
 
 impl Server {
-    /// Delays a request if a change of the leader is under way.
-    pub(super) fn hold(&mut self, client: &str, text: &str) -> bool {
-        let held = self.transfer.as_mut().map(|transfer| transfer.held.push((client.to_owned(), text.to_owned())));
-        held.is_some()
-    }
-
-    /// Continues the change of the leader. Returns the clients whose connections close, because another node leads.
-    pub(super) fn continue_transfer(&mut self, now_us: i64) -> Vec<String> {
+    /// Continues the change of the leader. Returns the connections that leave, because another node leads.
+    pub(super) fn continue_transfer(&mut self, now_us: i64) -> Vec<Move> {
         let Some(transfer) = &mut self.transfer else { return Vec::new() };
         let engine = &mut self.stage.engine;
-        if !transfer.is_started && self.waiting.is_empty() && engine.transfer_leadership(transfer.to) {
+        if !transfer.is_started && engine.transfer_leadership(transfer.to) {
             (transfer.is_started, transfer.deadline_us) = (true, now_us + ELECTION_TIMEOUT_US);
             return Vec::new();
         }
@@ -56,18 +100,18 @@ impl Server {
             return Vec::new();
         }
         engine.end_transfer();
-        let leads = engine.leads();
-        let held = self.transfer.take().map(|transfer| transfer.held).unwrap_or_default();
-        if leads {
-            held.iter().for_each(|(client, text)| assert!(self.execute(client, text), "it leads"));
-            return Vec::new();
-        }
-        held.into_iter().map(|(client, _)| client).collect()
+        self.transfer = None;
+        let leaving = self.stage.take_leaving();
+        self.stage.run_pending();
+        let take = |connection: MovingConnection| {
+            let waits = self.waiting.extract_if(.., |name| *name == connection.name).count() > 0;
+            Move { connection, waits }
+        };
+        leaving.into_iter().map(take).collect()
     }
 
     /// The clients whose connections close when the server ends.
     pub(super) fn into_clients(self) -> impl Iterator<Item = String> {
-        let held = self.transfer.map(|transfer| transfer.held).unwrap_or_default();
-        self.waiting.into_iter().chain(held.into_iter().map(|(client, _)| client))
+        self.waiting.into_iter()
     }
 }

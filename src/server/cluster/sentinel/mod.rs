@@ -6,10 +6,12 @@
 
 mod health;
 mod requests;
+mod switching;
 mod view;
 
 pub(super) use health::silent_nodes;
 pub(super) use requests::NO_SUCH_MASTER;
+pub(super) use switching::{SwitchTimes, SwitchingClients};
 pub(super) use view::NamedLeader;
 
 use super::Cluster;
@@ -69,10 +71,11 @@ pub(in crate::server) async fn serve(
     let shared = &acceptor.shared;
     let session = Session::new(shared.next_id(), 0, shared.clock.now(), info);
     session.set_flags(flags);
+    let watcher = cluster.switching_clients.watcher(session.id, &addr);
     let client = Client::new(session, !shared.atomics.auth_required.load(Ordering::Relaxed));
     let served = async {
         let stream = open(socket, session_timeout(&acceptor)).await?;
-        serve_requests(stream, Subscriber::new(client), &cluster, shared).await
+        serve_requests(stream, Subscriber::new(client), watcher, &cluster, shared).await
     };
     if let Err(error) = served.await {
         tracing::debug!("Lost the Sentinel connection from {addr}: {error}");
@@ -83,6 +86,7 @@ pub(in crate::server) async fn serve(
 async fn serve_requests(
     mut stream: impl Stream,
     mut client: Subscriber,
+    watcher: switching::Watcher<'_>,
     cluster: &Arc<Cluster>,
     shared: &Arc<Shared>,
 ) -> io::Result<()> {
@@ -129,6 +133,9 @@ async fn serve_requests(
                 Ok(Parsed::Request { consumed }) => {
                     let source = parser.source(&input[used..]);
                     let argv: Vec<&[u8]> = parser.args().iter().map(|at| &source[at.clone()]).collect();
+                    if client.is_authenticated() {
+                        watcher.note_request(&argv);
+                    }
                     if client.is_authenticated() && asks_for_leader(&argv) {
                         cluster.wait_for_leader().await;
                     }

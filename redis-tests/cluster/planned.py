@@ -1,0 +1,134 @@
+"""Redisson with default settings works in tight loops during FAILOVERs and rolling restarts. It must get no exception,
+leave no lock, and count each permit once.
+
+Environment: PLANNED_FAILOVERS (default 20), PLANNED_RESTARTS (rounds over all nodes, default 3), PLANNED_CLIENTS (a part
+of the names of the clients that run, such as "3.20.0 by Sentinel")."""
+
+import contextlib
+import os
+import shutil
+import socket
+import subprocess
+import time
+from pathlib import Path
+
+from nodes import Cluster, free_port
+from redisson import VERSIONS, java
+
+PROGRAM = Path(__file__).resolve().parent / "programs" / "Cycles.java"
+FAILOVERS = int(os.environ.get("PLANNED_FAILOVERS", "20"))
+RESTARTS = int(os.environ.get("PLANNED_RESTARTS", "3"))
+SEMAPHORES = [f"semaphore:{number}" for number in range(4)]
+HAPROXY = """
+listen holdfast
+    bind 127.0.0.1:{port}
+    mode tcp
+    balance roundrobin
+    option redispatch 1
+    timeout connect 1s
+    timeout client 1h
+    timeout server 1h
+    default-server check inter 500ms fall 1 rise 1
+"""
+
+
+def wait_for(what, condition, seconds=90):
+    end = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < end, f"waited in vain for {what}"
+        time.sleep(0.05)
+
+
+@contextlib.contextmanager
+def running(command, **options):
+    with subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], **options) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@contextlib.contextmanager
+def haproxy(cluster):
+    """Yields one port that leads to all nodes."""
+    if not shutil.which("haproxy"):
+        subprocess.run("apt-get update -q && apt-get install -qy --no-install-recommends haproxy", shell=True, check=True)
+    port, file = free_port(), Path(cluster.folder, "haproxy.cfg")
+    servers = [f"    server node{node.port} {node.address}\n" for node in cluster.nodes]
+    file.write_text(HAPROXY.format(port=port) + "".join(servers))
+    with running(["haproxy", "-q", "-db", "-n", 1000, "-f", file]):
+        wait_for("HAProxy", lambda: listens(port))
+        yield port
+
+
+def first_node(cluster):
+    return contextlib.nullcontext(cluster.nodes[0].port)
+
+
+def wait_for_work(cluster):
+    """Waits until each semaphore is in use again, so that the next change meets requests."""
+    connection, idle = cluster.leader().connect(), {(key, count) for key in SEMAPHORES for count in (b"2", b"3")}
+
+    def has_seen_all():
+        idle.difference_update(zip(SEMAPHORES, connection.ask("MGET", *SEMAPHORES), strict=True))
+        return not idle
+
+    wait_for("semaphores that alternate between 2 and 3 permits", has_seen_all, 30)
+    connection.close()
+
+
+def fail_over(cluster):
+    for number in range(FAILOVERS):
+        with contextlib.closing(cluster.nodes[number % 3].connect_to_sentinel()) as administrator:
+            assert administrator.ask("FAILOVER") == b"OK"
+        wait_for_work(cluster)
+
+
+def restart(cluster):
+    for node in cluster.nodes * RESTARTS:
+        node.terminate()
+        node.start(cluster.nodes)
+        cluster.wait_for_followers()
+        wait_for_work(cluster)
+
+
+def check(cluster, version, ports, disturb):
+    file = Path(cluster.folder, "client")
+    with file.open("w") as out, running([*java(version), "-XX:TieredStopAtLevel=1", PROGRAM, *ports],
+                                        stdin=subprocess.PIPE, stdout=out, stderr=out) as client:
+        try:
+            wait_for("Redisson", lambda: "started\n" in file.read_text())
+            disturb(cluster)
+            client.stdin.close()
+            assert client.wait(60) == 0
+        finally:
+            lines = [line[:600] for line in file.read_text().splitlines() if line.startswith(("fault", "ended"))]
+            print(*lines[:20], sep="\n", flush=True)
+    assert len(lines) == 1, "Redisson has reported faults"
+    leader = cluster.leader().connect()
+    assert leader.ask("KEYS", "lock:*") == [], "locks are left"
+    assert leader.ask("MGET", *SEMAPHORES) == [b"3"] * 4, "permits were counted twice"
+
+
+def check_all(disturb, one_address):
+    for version in VERSIONS:
+        for mode in ("with one address", "by Sentinel"):
+            if os.environ.get("PLANNED_CLIENTS", "") in f"{version} {mode}":
+                print(f"  Redisson {version} {mode}", end=" ", flush=True)
+                with Cluster() as cluster, one_address(cluster) as port:
+                    cluster.wait_for_followers()
+                    sentinels = [node.sentinel_port for node in cluster.nodes]
+                    check(cluster, version, sentinels if mode == "by Sentinel" else [port], disturb)
+
+
+def failovers():
+    check_all(fail_over, first_node)
+
+
+def rolling_restarts():
+    check_all(restart, haproxy)

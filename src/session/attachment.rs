@@ -1,0 +1,136 @@
+//! How a session and its connection part and meet again in a planned change of the leader.
+//!
+//! The old leader sends the session to the new one, in a *handover* (`engine/handover/`). The connection goes its own
+//! way, with a [`Resumption`]. The engine and the thread of the connection both change the [`Attachment`], so each step
+//! is one function that holds its lock.
+
+use super::{Client, Muted, Registry, Session, SessionFlags, Transaction};
+use crate::request::{ClientId, Owned};
+use borsh::{BorshDeserialize, BorshSerialize};
+use std::sync::Arc;
+
+/// Identifies a handover. Random, so that no connection resumes a session of another handover.
+pub(crate) type HandoverId = u64;
+
+/// The relation between a session and its connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Attachment {
+    /// The connection closes when another node leads.
+    #[default]
+    Fixed,
+    /// The connection can continue on the next leader.
+    Movable,
+    /// The session is part of a handover, and no other node leads yet. The connection must not close, because the next
+    /// leader would not notice it.
+    HandedOver(HandoverId),
+    /// Another node leads, and the connection must go there. `None` if none of its requests has run.
+    Leaving(Option<HandoverId>),
+    /// The session has come with this handover, and its connection has not arrived yet.
+    Detached(HandoverId),
+    /// The session is still detached, and already part of the next handover.
+    PassedOn(HandoverId),
+}
+
+/// Why a connection does not get its session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) enum ResumeError {
+    /// The leader changes again. The connection must try again.
+    Later,
+    /// This node does not have the session.
+    Unknown,
+}
+
+impl Session {
+    pub(crate) fn attachment(&self) -> Attachment {
+        *self.attachment.lock()
+    }
+
+    /// Replaces the attachment by the result of `change`, and returns that.
+    pub(crate) fn change_attachment(&self, change: impl FnOnce(Attachment) -> Attachment) -> Attachment {
+        let mut attachment = self.attachment.lock();
+        *attachment = change(*attachment);
+        *attachment
+    }
+
+    /// Keeps the session out of all handovers. False if it is part of one already.
+    pub(crate) fn try_fix(&self) -> bool {
+        self.change_attachment(|it| if it == Attachment::Movable { Attachment::Fixed } else { it }) == Attachment::Fixed
+    }
+}
+
+/// What a connection needs to continue on another leader: the name of its session, and its [`Client`].
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Resumption {
+    handover: HandoverId,
+    id: ClientId,
+    db: usize,
+    muted: u8,
+    transaction: Option<QueuedRequests>,
+    watches: bool,
+    /// The connection has ended during the change. The new leader must only remove its session.
+    pub(crate) has_ended: bool,
+    /// See [`SessionFlags::INTERRUPTED`].
+    pub(crate) is_interrupted: bool,
+    /// The client waits for the reply to a blocking command.
+    pub(crate) is_blocked: bool,
+}
+
+/// A [`Transaction`].
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+struct QueuedRequests {
+    queue: Vec<Owned>,
+    selected_db: Option<usize>,
+    aborted: bool,
+}
+
+impl Resumption {
+    /// `None` if the session of `client` has not left with a handover.
+    pub(crate) fn of(client: Client, has_ended: bool) -> Option<Self> {
+        let Client { session, db, muted, transaction, watched, .. } = client;
+        let Attachment::Leaving(Some(handover)) = session.attachment() else { return None };
+        let transaction = transaction.map(|transaction| {
+            let Transaction { queue, selected_db, aborted, .. } = *transaction;
+            QueuedRequests { queue, selected_db, aborted }
+        });
+        Some(Self {
+            handover,
+            id: session.id,
+            db,
+            muted: muted.bits(),
+            transaction,
+            watches: !watched.is_empty() || session.has(SessionFlags::WATCH_BROKEN),
+            has_ended,
+            is_interrupted: session.has(SessionFlags::INTERRUPTED | SessionFlags::UNREACHABLE),
+            is_blocked: session.has(SessionFlags::BLOCKED),
+        })
+    }
+
+    /// Attaches the connection to its session on the new leader. This succeeds at most once.
+    pub(crate) fn resume(&self, sessions: &Registry) -> Result<Client, ResumeError> {
+        let session = sessions.get(&self.id).map(|session| Arc::clone(&session)).ok_or(ResumeError::Unknown)?;
+        match &mut *session.attachment.lock() {
+            attachment if *attachment == Attachment::Detached(self.handover) => *attachment = Attachment::Movable,
+            Attachment::PassedOn(_) => return Err(ResumeError::Later),
+            _ => return Err(ResumeError::Unknown),
+        }
+        // The keys may have changed while the session was detached.
+        session.assign_flags(SessionFlags::WATCH_BROKEN, self.watches);
+        let transaction = self.transaction.clone().map(|QueuedRequests { queue, selected_db, aborted }| {
+            Box::new(Transaction { bytes: queue.iter().map(Owned::memory_usage).sum(), queue, selected_db, aborted })
+        });
+        Ok(Client { db: self.db, muted: Muted::from_bits_truncate(self.muted), transaction, ..Client::of(session) })
+    }
+}
+
+impl Client {
+    /// A client with the user, the protocol and the options that `session` shows.
+    pub(crate) fn of(session: Arc<Session>) -> Self {
+        let (flags, user) = (session.flags(), session.info.lock().user.clone());
+        Self {
+            user,
+            resp3: flags.contains(SessionFlags::RESP3),
+            no_touch: flags.contains(SessionFlags::NO_TOUCH),
+            ..Self::new(session, !flags.contains(SessionFlags::NOT_LOGGED_IN))
+        }
+    }
+}
