@@ -176,16 +176,21 @@ fn node_that_stops_answers_each_request() {
         cluster.make_leader(leader);
         wait_for("the node", || ready().starts_with("HTTP/1.1 200"));
         let [mut counter, mut waiter, mut other] = [0, 0, 2].map(|node| Connection::to(cluster.ports[node].0));
-        counter.ask("SET count 0");
+        let mut batch = Connection::to(cluster.ports[0].0);
+        batch.ask("MSET count 0 batches 0");
+        counter.ask("PING");
         waiter.send("BLPOP list 0");
         wait_for("the waiter", || info(&mut other, "blocked_clients") == "1");
         send_signal(cluster.pid(0), Signal::SIGTERM);
+        let script = "EVAL \"return redis.call('INCR', 'batches')\" 0";
+        let batches = std::thread::spawn(move || std::iter::from_fn(|| ask(&mut batch, script)).count());
         let replies = std::iter::repeat_with(|| ask(&mut counter, "INCR count").expect("a reply"));
         let count = replies.take_while(|reply| !reply.starts_with("-LOADING")).count();
         assert!(ready().starts_with("HTTP/1.1 503"));
         assert!(TcpStream::connect(("127.0.0.1", cluster.ports[0].0)).is_err());
         assert!(waiter.reply().starts_with("-LOADING"));
         cluster.wait_for_exit(0);
+        assert_eq!(other.ask("GET batches"), format!("\"{}\"", batches.join().expect("replies")), "none is refused");
         assert_eq!(other.ask("GET count"), format!("\"{count}\""));
     }
 }

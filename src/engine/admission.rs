@@ -128,7 +128,7 @@ impl Engine {
             return if uses_keys { Err(NO_KEYSPACE.into()) } else { Ok(()) };
         }
         // No client tries again after EXECABORT.
-        if session.contains(SessionFlags::DRAINING) && uses_keys && client.transaction.is_none() {
+        if session.contains(SessionFlags::REFUSED) && uses_keys && client.transaction.is_none() {
             return Err(NODE_STOPS.into());
         }
         if self.local.pause.may_delay() {

@@ -1,30 +1,55 @@
 //! Brings a connection to rest before it closes, because its node stops.
 //!
-//! A request that is on its way while the connection closes gets no reply. Redisson then reports an unknown outcome, and
-//! its lock stays held. So the server first refuses the requests of the connection with an error after which clients
-//! pause and try again. The connection closes during that pause.
+//! A request that is on its way while the connection closes gets no reply. So a connection closes when its client sends
+//! nothing: right after a reply, or after a time of silence. Most libraries notice the close before their next request,
+//! or send that request again.
+//!
+//! Redisson 4 does neither: it reports an unknown outcome, and its lock stays held. So its requests get an error, after
+//! which it pauses and tries again. Redisson does not tell its name, so this applies to all anonymous clients.
 
 use super::Engine;
-use crate::command::CommandError;
+use crate::command::{CommandError, args};
 use crate::session::{Session, SessionFlags};
 use std::sync::Arc;
 
-/// LOADING is the only error after which all versions of Redisson try again. So do redis-py and redis-rs.
+/// Redisson, redis-py, go-redis and redis-rs try again after LOADING.
 pub(super) const NODE_STOPS: CommandError =
     CommandError::Text("LOADING This node stops, and has not executed the request. Send it again to another node");
 
-/// How the `lib-name` of clients begins that would pass the error on to the application. They send a request again by
-/// themselves if its connection closes.
-const RESENDING_LIBRARIES: [&[u8]; 3] = [b"Lettuce", b"ioredis", b"go-redis"];
+fn is_anonymous(session: &Session) -> bool {
+    !session.has(SessionFlags::RESP3) && session.info.lock().lib_name.is_empty()
+}
 
 impl Engine {
-    /// From now on, no request of `session` uses keys, except in a transaction. The client keeps its session locks when
-    /// the connection closes.
+    /// Begins to drain a connection. Its client keeps its session locks when it closes.
     pub(crate) fn drain(&mut self, session: &Arc<Session>) {
+        session.set_flags(SessionFlags::DRAINING | SessionFlags::INTERRUPTED);
+        session.assign_flags(SessionFlags::REFUSED, is_anonymous(session));
+        self.end_drained_wait(session);
+    }
+
+    /// Delays the next turn of a drained connection if it must not get an error, and returns true then. `name` is its
+    /// first command.
+    ///
+    /// After an error in a batch, Redisson 3.20 executes the batch three more times, and then reports the error. It sends
+    /// each lock script as a batch, with EVAL. The delay keeps its other connections silent while they close.
+    pub(crate) fn delay_drained_batch(&mut self, session: &Session, name: &[u8], is_pipeline: bool) -> bool {
+        let is_delayed = session.has(SessionFlags::REFUSED) && (is_pipeline || args::is(name, "EVAL"));
+        if is_delayed {
+            session.clear_flags(SessionFlags::REFUSED);
+            session.set_flags(SessionFlags::PAUSED);
+        }
+        is_delayed
+    }
+
+    /// Ends the blocked command or the delay of a drained connection.
+    pub(crate) fn end_drained_wait(&mut self, session: &Arc<Session>) {
+        /// How the names of libraries begin that repeat a blocked command after a close, but not after the error.
+        const RESENDING: [&[u8]; 2] = [b"Lettuce", b"ioredis"];
         debug_assert!(self.runs_requests(), "a handover contains the wait");
         self.replica.read_clock();
-        session.set_flags(SessionFlags::DRAINING | SessionFlags::INTERRUPTED);
-        if RESENDING_LIBRARIES.iter().any(|name| session.info.lock().lib_name.starts_with(name)) {
+        if session.has(SessionFlags::BLOCKED) && RESENDING.iter().any(|it| session.info.lock().lib_name.starts_with(it))
+        {
             return self.close_drained(session);
         }
         // After an error of WAIT, Redisson would also repeat the write before it.
@@ -65,8 +90,6 @@ mod tests {
             B~ -LOADING This node stops
             C= :0
             A: INCR count
-            A~ -LOADING
-            A: EVAL "return redis.call('INCR', 'count')" 0
             A~ -LOADING
             A: WAIT 0 0
             A= :0

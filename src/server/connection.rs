@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 const READ_BUFFER_BYTES: usize = 64 * 1024;
 
@@ -76,6 +76,8 @@ pub(super) struct Connection {
     turn_requests: usize,
     /// The connection closes when its output is sent. It reads nothing more.
     closing: bool,
+    /// The connection is drained, and closes as soon as it has answered all requests.
+    closes_at_rest: bool,
 }
 
 /// Why the requests of a connection stopped running.
@@ -114,6 +116,7 @@ impl Connection {
             has_read_all: false,
             last_turn_ran_lock: false,
             turn_requests: 0,
+            closes_at_rest: false,
             closing: resumption.is_some_and(|resumption| resumption.has_ended),
         }
     }
@@ -131,13 +134,34 @@ impl Connection {
             }
             self.closing = true;
         }
-        ready!(self.poll_requests(cx));
+        if !self.is_at_rest() && self.poll_requests(cx).is_pending() && !self.is_at_rest() {
+            return Poll::Pending;
+        }
         if self.session().try_fix() || self.session().has(SessionFlags::KILLED) {
             return Poll::Ready(());
         }
         // The next leader has the session, and must learn of the end. The engine wakes the connection.
         self.closing = true;
         Poll::Pending
+    }
+
+    /// Whether a drained connection has sent its last reply.
+    fn is_at_rest(&self) -> bool {
+        if !self.closes_at_rest || !self.input.is_empty() || self.client.transaction.is_some() || self.is_suspended() {
+            return false;
+        }
+        // The thread that sends the reply wakes this connection.
+        self.session().set_flags(SessionFlags::WOKEN);
+        !self.link.has_output()
+    }
+
+    /// Called before each turn of a drained connection. Returns whether the turn must wait.
+    #[cold]
+    fn delay_drained_turn(&mut self, engine: &mut crate::engine::Engine, bytes: &[u8], first_bytes: usize) -> bool {
+        let name = &self.parser.source(bytes)[self.parser.args()[0].clone()];
+        let is_delayed = engine.delay_drained_batch(self.session(), name, first_bytes < bytes.len());
+        self.closes_at_rest = !self.session().has(SessionFlags::REFUSED);
+        is_delayed
     }
 
     /// Ready when the connection must close.
@@ -421,6 +445,13 @@ impl Connection {
                 return (Stopped::Suspended, skipped);
             }
             Some(mut engine) => {
+                if self.session().has(SessionFlags::DRAINING)
+                    && let Ok(Parsed::Request { consumed }) = parsed
+                    && self.delay_drained_turn(&mut engine, &bytes[skipped..], consumed)
+                {
+                    self.parser = Parser::new();
+                    return (Stopped::Suspended, skipped);
+                }
                 let done = self.run_batch(&mut engine, &bytes[skipped..], parsed);
                 let unsent = engine.finish_turn(&mut self.client);
                 shared.unlock(engine, self.session(), done.0 == Stopped::TurnLimit);

@@ -78,8 +78,10 @@ bitflags::bitflags! {
         /// The kernel has ended the connection, because packets were lost. It can do that soon after a request, so the
         /// client keeps its session locks until `lock-session-timeout` after its last LOCK.
         const UNREACHABLE = 1 << 21;
-        /// The node of the connection stops, so the server refuses requests that use keys.
+        /// The node of the connection stops, so the connection closes when it is at rest.
         const DRAINING = 1 << 22;
+        /// The server refuses the requests of this drained connection that use keys.
+        const REFUSED = 1 << 23;
     }
 }
 

@@ -81,7 +81,7 @@ impl Cluster {
     pub(in crate::server) fn can_move(&self, socket: &NewSocket) -> bool {
         match socket {
             NewSocket::Peer(stream) => stream.moves_clients(),
-            socket => !socket.is_tls() || self.tls.lock().is_some(),
+            socket => !socket.is_tls() || self.tls.lock().as_ref().is_some_and(|tls| tls.connects),
         }
     }
 }
@@ -189,9 +189,16 @@ async fn pass_to_leader(
         has_ended(cluster.leadership(), node).await;
         sleep(cluster.announcements.release_time(node)).await;
     };
-    let departure = relay.run((&mut reader, &mut writer), leader, moving, give_up).await?;
+    let relayed = relay.run((&mut reader, &mut writer), leader, moving, give_up).await;
+    let Ok(Some(departure)) = relayed else {
+        drop(writer);
+        if acceptor.shared.stopping.load(Ordering::Relaxed) {
+            discard_input(&mut reader, HALF_CLOSED_TIMEOUT).await;
+        }
+        return relayed.map(|_| None);
+    };
     client.socket = NewSocket::Open(reader, writer);
-    Ok(departure.map(|departure| MovingClient { client, departure, moving: cluster.moving_clients.add() }))
+    Ok(Some(MovingClient { client, departure, moving: cluster.moving_clients.add() }))
 }
 
 /// Finds the leader that serves a connection. Also returns its session, if it has one and this node leads.
@@ -450,10 +457,13 @@ async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
     let mut stream = open(socket, CLOSE_TIMEOUT).await?;
     stream.write_all(error).await?;
     stream.shutdown().await?;
-    // If the socket closed with input that was not read, the client could lose the error.
-    let discard = async { while let Ok(true) = read_more(&mut stream, &mut Vec::new()).await {} };
-    let _ = timeout(CLOSE_TIMEOUT, discard).await;
+    discard_input(&mut stream, CLOSE_TIMEOUT).await;
     Ok(())
+}
+
+/// Reads until the client closes. If the socket closed with input that was not read, the client could lose a reply.
+async fn discard_input(client: &mut (impl AsyncRead + Unpin), limit: Duration) {
+    let _ = timeout(limit, async { while let Ok(true) = read_more(client, &mut Vec::new()).await {} }).await;
 }
 
 #[cfg(test)]

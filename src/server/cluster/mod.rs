@@ -52,8 +52,7 @@ pub(in crate::server) use stream::PeerStream;
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
 use crate::journal::{
-    Journal, Leader, LevelSupport, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal,
-FeatureLevel,
+    FeatureLevel, Journal, Leader, LevelSupport, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal,
 };
 use crate::server::export::load_data;
 use crate::server::run_thread;

@@ -23,6 +23,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(4400);
 pub(in crate::server) const STOP_TIMEOUT: Duration = Duration::from_millis(4700);
 /// A drained connection is at rest after this time without a byte. Redisson pauses at least half a second after an error.
 const REST_MS: i64 = 200;
+/// A delayed batch runs after this time. By then, its client has replaced the connections that were at rest.
+const BATCH_DELAY_MS: i64 = 700;
 /// After this time, the leader also closes drained connections that are not at rest.
 const DRAIN_MS_MAX: i64 = 1000;
 const CHECK_PAUSE: Duration = Duration::from_millis(10);
@@ -112,11 +114,17 @@ pub(super) fn drain(request: Request<'_>) -> Running<'_> {
                 is_changing = !engine.runs_requests();
                 let now = shared.clock.now();
                 for link in links.iter().filter(|_| !is_changing) {
-                    let is_at_rest = !link.has_output() && now.since(link.session.last_active()) >= REST_MS;
+                    let is_delayed = link.session.has(SessionFlags::PAUSED);
+                    let is_at_rest =
+                        !link.has_output() && !is_delayed && now.since(link.session.last_active()) >= REST_MS;
                     if !link.session.has(SessionFlags::DRAINING) {
                         engine.drain(&link.session);
                     } else if is_at_rest || now.since(start) >= DRAIN_MS_MAX {
                         engine.close_drained(&link.session);
+                    } else if link.session.has(SessionFlags::BLOCKED)
+                        || is_delayed && now.since(start) >= BATCH_DELAY_MS
+                    {
+                        engine.end_drained_wait(&link.session);
                     }
                 }
             });

@@ -2,6 +2,7 @@
 
 use super::departure::Departure;
 use super::{CLOSE_TIMEOUT, Stream};
+use crate::server::cluster::sentinel::repeatable_bytes;
 use crate::server::frames::FrameReader;
 use crate::server::stream::has_left;
 use std::cell::RefCell;
@@ -30,7 +31,7 @@ pub(super) struct Relay {
     /// Requests that were read from the client before.
     pub(super) input: Vec<u8>,
     pub(super) has_frames: bool,
-    /// No request goes to the leader for this time, and none at all if the client closes the connection meanwhile.
+    /// See [`wait_for_switch`].
     pub(super) delay: Option<Duration>,
     pub(super) closes: watch::Receiver<bool>,
 }
@@ -57,7 +58,7 @@ impl Relay {
         let requests = async {
             let copied = async {
                 if let Some(delay) = delay {
-                    wait_for_switch(requests, &mut input, delay).await?;
+                    wait_for_switch(requests, &mut leader, &mut input, delay).await?;
                 }
                 drop(moving);
                 copy(requests, &mut leader, &mut input, pending).await
@@ -96,17 +97,35 @@ impl Relay {
     }
 }
 
-/// Waits for `delay`. An error if the client closes the connection: it has not left, but uses the new leader now.
-async fn wait_for_switch(from: &mut (impl AsyncRead + Unpin), input: &mut Vec<u8>, delay: Duration) -> io::Result<()> {
+/// During `delay`, copies only requests that may run twice, and keeps the others in `input`. An error if the client
+/// closes the connection meanwhile: it has not left, but uses the new leader now.
+async fn wait_for_switch(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    input: &mut Vec<u8>,
+    delay: Duration,
+) -> io::Result<()> {
     let closed = async {
-        if let Ok(false) = read_until_end(from, input, DELAYED_BYTES_MAX).await {
-            pending::<()>().await;
+        while input.len() <= DELAYED_BYTES_MAX {
+            write_start(to, input, repeatable_bytes(input)).await?;
+            if !read_more(from, input).await.unwrap_or(false) {
+                return Err(io::Error::other("the client has switched to the new leader"));
+            }
         }
+        pending().await
     };
-    match timeout(delay, closed).await {
-        Ok(()) => Err(io::Error::other("the client has switched to the new leader")),
-        Err(_) => Ok(()),
+    timeout(delay, closed).await.unwrap_or(Ok(()))
+}
+
+/// Writes the first `count` bytes, and removes each as soon as it is written.
+async fn write_start(to: &mut (impl AsyncWrite + Unpin), bytes: &mut Vec<u8>, mut count: usize) -> io::Result<()> {
+    while count > 0 {
+        match to.write(&bytes[..count]).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => count -= bytes.drain(..written).len(),
+        }
     }
+    to.flush().await
 }
 
 /// Adds the next bytes to `input`. False at the end of the stream.
@@ -161,14 +180,8 @@ async fn copy<F: Future<Output = ()>>(
     give_up: impl Fn() -> F,
 ) -> io::Result<()> {
     loop {
-        while !unsent.is_empty() {
-            match to.write(unsent).await? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                written => drop(unsent.drain(..written)),
-            }
-        }
+        write_start(to, unsent, unsent.len()).await?;
         unsent.shrink_to_fit();
-        to.flush().await?;
         select! {
             biased;
             has_more = pass_on(from, to, unsent) => if !has_more? {

@@ -11,7 +11,7 @@ mod view;
 
 pub(super) use health::silent_nodes;
 pub(super) use requests::NO_SUCH_MASTER;
-pub(super) use switching::{SwitchTimes, SwitchingClients};
+pub(super) use switching::{SwitchTimes, SwitchingClients, repeatable_bytes};
 pub(super) use view::NamedLeader;
 
 use super::Cluster;

@@ -6,6 +6,7 @@
 //! address from which they use a Sentinel port.
 
 use crate::request::ClientId;
+use crate::resp::{Limits, Parsed, Parser};
 use crate::time::{Clock, Millis};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -43,6 +44,21 @@ pub(super) struct Watcher<'a> {
     clients: &'a SwitchingClients,
     id: ClientId,
     ip: Option<IpAddr>,
+}
+
+/// The length of the requests at the start of `input` that need no delay, because they concern only their connection.
+/// Redisson 3 fails to take a lock if its SUBSCRIBE has no reply when it switches.
+pub(in crate::server::cluster) fn repeatable_bytes(input: &[u8]) -> usize {
+    const NAMES: [&[u8]; 8] = [b"AUTH", b"CLIENT", b"HELLO", b"INFO", b"PING", b"READONLY", b"ROLE", b"SELECT"];
+    let (mut parser, mut bytes) = (Parser::new(), 0);
+    while let Ok(Parsed::Request { consumed }) = parser.parse(&input[bytes..], &Limits::default()) {
+        let name = parser.source(&input[bytes..])[parser.args()[0].clone()].to_ascii_uppercase();
+        if !name.ends_with(b"SUBSCRIBE") && !NAMES.contains(&&*name) {
+            break;
+        }
+        bytes += consumed;
+    }
+    bytes
 }
 
 fn ip_of(addr: &str) -> Option<IpAddr> {
@@ -110,6 +126,12 @@ impl Drop for Watcher<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_request_overtakes_a_delayed_one() {
+        assert_eq!(repeatable_bytes(b"ping\r\nUNSUBSCRIBE\r\nINCR a\r\nPING\r\n"), "ping\r\nUNSUBSCRIBE\r\n".len());
+        assert_eq!(repeatable_bytes(b"PING"), 0);
+    }
 
     #[test]
     fn only_clients_that_switch_are_delayed() {
