@@ -17,6 +17,7 @@ from nodes import Cluster  # noqa: E402 (harness must be found first)
 from wire import Connection  # noqa: E402 (nodes.py makes it known)
 
 ROUNDS = 3
+START_S = 90
 # No election is shorter. A reply that comes earlier was sent before the kill.
 ELECTION_MIN_S = 0.1
 
@@ -81,7 +82,7 @@ def sentinel(has_more=False):
         times = {name: [] for name in running}
         try:
             start = time.time()
-            [program.time_to_lock(start) for program in running.values()]
+            [program.time_to_lock(start, START_S) for program in running.values()]
             for _ in range(rounds):
                 cluster.wait_for_followers()
                 leader, follower = cluster.leader(), cluster.followers()[0]
