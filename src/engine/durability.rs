@@ -159,9 +159,7 @@ impl EarlierData {
     pub fn find(config: &Config) -> Self {
         let may_exist = |file: &PathBuf| file.try_exists().unwrap_or_else(|error| error.kind() != NotADirectory);
         let (log_dir, has_aof) = (config.log_dir(), aof_files(config).iter().any(may_exist));
-        // A failed import leaves an empty log.
-        let is_log_empty = || WalReader::open(&log_dir).and_then(|log| log.logged_time()).is_ok_and(|it| it.is_none());
-        if Wal::exists(&log_dir) && !(has_aof && is_log_empty()) && !is_image_newer(config) {
+        if Wal::exists(&log_dir) && !(has_aof && is_log_empty(&log_dir)) && !is_image_newer(config) {
             Self::Log
         } else if has_aof || has_log_files(config) || may_exist(&config.dir.join(&config.dbfilename)) {
             Self::Other
@@ -169,6 +167,18 @@ impl EarlierData {
             Self::Absent
         }
     }
+
+    /// Whether the only data are an append-only file, or `dump.rdb`. With both, it is unknown which one is current.
+    pub(crate) fn is_backup(config: &Config) -> bool {
+        let (log_dir, has_aof) = (config.log_dir(), aof_files(config).iter().any(|file| file.exists()));
+        has_aof != config.dir.join(&config.dbfilename).exists()
+            && if Wal::exists(&log_dir) { is_log_empty(&log_dir) } else { has_aof || !has_log_files(config) }
+    }
+}
+
+/// A failed import leaves an empty log.
+fn is_log_empty(dir: &Path) -> bool {
+    WalReader::open(dir).and_then(|log| log.logged_time()).is_ok_and(|time| time.is_none())
 }
 
 /// The value of a setting as CONFIG GET returns it.

@@ -1,7 +1,7 @@
 //! Exports files that redis-server reads: an RDB image of all data, and the append-only directory of Redis 7.0 with a
 //! manifest and a base that contains all data.
 
-use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, TOKEN_NOTE, clock_note};
+use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE, clock_note};
 use crate::keyspace::{State, Token};
 use crate::rdb::{ImageOptions, ImageWriter};
 use crate::time::{ClockAnchor, Deadline};
@@ -157,6 +157,11 @@ impl<W: Write> ImageFile<W> {
         self.image.note(TOKEN_NOTE, number.to_string().as_bytes())
     }
 
+    /// Notes the settings and users of a cluster.
+    pub(crate) fn settings(&mut self, notes: &SettingNotes) -> io::Result<()> {
+        notes.0.iter().try_for_each(|(name, value)| self.image.note(name, value))
+    }
+
     /// Adds a library of functions. Libraries must come before the keys.
     ///
     /// # Errors
@@ -194,6 +199,7 @@ impl<W: Write> ImageFile<W> {
     /// Those of the operating system.
     pub fn state(&mut self, state: &State) -> io::Result<()> {
         self.last_token(state.last_token())?;
+        self.settings(&SettingNotes::of(&state.cluster_settings))?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
         for (db, key, value, deadline) in state.all() {
             self.key(db, key, value, deadline, state.token(db, key))?;

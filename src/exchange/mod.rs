@@ -7,11 +7,13 @@ mod aof;
 mod commands;
 mod export;
 mod libraries;
+mod settings;
 mod translate;
 
 pub use aof::{Loaded, load_aof};
 pub(crate) use export::keep_foreign_image;
 pub use export::{ImageFile, export_aof};
+pub(crate) use settings::SettingNotes;
 
 use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State, Token};
 use crate::rdb::{ImageError, Item, read_image};
@@ -220,6 +222,9 @@ impl<'a> Import<'a> {
             && number < TOKEN_MAX
         {
             self.state.raise_last_token(number);
+        }
+        if let Some(change) = settings::parse_note(name, value) {
+            self.state.cluster_settings.change(&mut Recorder::new(false), change);
         }
         self.is_session_lock |= name == SESSION_LOCK_NOTE;
         self.is_date |= name == DATE_NOTE;

@@ -5,7 +5,7 @@ use crate::command::{Categories, CommandError, Flags, Group, Spec, args};
 use crate::config::Config;
 use crate::engine::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::engine::{Engine, Local};
-use crate::exchange::{ImageFile, keep_foreign_image};
+use crate::exchange::{ImageFile, SettingNotes, keep_foreign_image};
 use crate::rdb::{ImageOptions, Strings};
 use crate::reply::Sink;
 use crate::time::{Clock, Millis};
@@ -244,6 +244,7 @@ impl Engine {
         let mut image = ImageFile::create(&image_path(config), temporary, image_options(config), offset_ms)?;
         image.clock(self.replica.clock_anchor())?;
         image.last_token(self.replica.state.last_token())?;
+        image.settings(&SettingNotes::of(&self.replica.state.cluster_settings))?;
         self.replica.state.libraries().values().try_for_each(|code| image.library(code))?;
         let mut delay = self.local.save_delay();
         for (db, key, value, deadline) in self.replica.state.all() {
@@ -279,6 +280,7 @@ impl Engine {
             }
             image.clock(anchor)?;
             image.last_token(stream.last_token)?;
+            image.settings(&stream.settings)?;
             stream.libraries.iter().try_for_each(|code| image.library(code))?;
             stream.keys(|key| {
                 image.key(key.db, &key.key, &key.value, key.deadline, key.token)?;

@@ -5,7 +5,7 @@ use crate::command::{CommandError, args, snapshot};
 use crate::engine::Engine;
 use crate::engine::durability::setting;
 use crate::exchange::{ImportError, KeyCount, Loaded, export_aof, load_aof, load_rdb};
-use crate::keyspace::LibraryChange;
+use crate::keyspace::{ClusterSettings, LibraryChange};
 use crate::replica::Replica;
 use crate::request::Argv;
 use std::io;
@@ -117,6 +117,7 @@ impl Engine {
             load_aof(&mut self.replica.state, &dir, &name, may_be_torn, self.replica.now, &self.replica.limits)
                 .map_err(|error| error.to_string())?;
         if let Some(Loaded { files, commands, torn }) = loaded {
+            self.drop_settings_if_single();
             self.reload_functions();
             self.journal_state().map_err(|error| format!("Cannot write the imported data into the log: {error}"))?;
             let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
@@ -125,6 +126,31 @@ impl Engine {
             self.replica.state.set_wall_offset(logged_offset_ms);
         }
         Ok(loaded)
+    }
+
+    /// Like [`Engine::import_aof`], but imports `dump.rdb` if there is no append-only file.
+    pub(crate) fn import_backup(&mut self) -> Result<(), String> {
+        if self.import_aof()?.is_none() {
+            // As there, only the snapshot logs the offset.
+            if let Some(offset_ms) = self.stepped_wall_offset_ms() {
+                self.replica.state.set_wall_offset(offset_ms);
+            }
+            self.load_into_state(true).map_err(|error| error.to_string())?;
+            self.journal_state().map_err(|error| format!("Cannot write the imported data into the log: {error}"))?;
+        }
+        let (keys, stored) = (self.replica.state.key_count(), &self.replica.state.cluster_settings);
+        let (users, settings) = (stored.users.len(), stored.values.len());
+        tracing::info!("Loaded a backup for a new cluster: {keys} keys, {users} users, {settings} settings");
+        Ok(())
+    }
+
+    /// A single server uses only its files. If it kept the users of a backup, they would return unexpectedly when it
+    /// founds a cluster.
+    fn drop_settings_if_single(&mut self) {
+        let stored = &mut self.replica.state.cluster_settings;
+        if !self.local.config.is_clustered() && std::mem::take(stored) != ClusterSettings::default() {
+            tracing::warn!("The backup has users or settings of a cluster. Only a node with `cluster-nodes` uses them");
+        }
     }
 
     /// Writes State into the journal as a snapshot, or as one entry if the journal supports no snapshots.
@@ -161,6 +187,7 @@ impl Engine {
         let KeyCount { loaded, expired } = load_rdb(state, &file, replaces, *now, clock.anchor(), limits)?;
         self.local.saves.loaded = loaded;
         self.local.saves.expired = expired;
+        self.drop_settings_if_single();
         self.reload_functions();
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::omitted_keys::OmittedKeys;
 use crate::command::Packer;
+use crate::exchange::SettingNotes;
 use crate::journal::Entry;
 use crate::keyspace::{SnapshotItem, State};
 use std::io;
@@ -32,13 +33,21 @@ pub(crate) struct SnapshotStream {
     pub(crate) last_token: u64,
     /// The code of all function libraries.
     pub(crate) libraries: Vec<Box<[u8]>>,
+    pub(crate) settings: SettingNotes,
 }
 
 impl SnapshotStream {
     pub(crate) fn new(batches: Receiver<Batch>, packer: Packer, state: &State) -> Self {
         let libraries = state.libraries().values().cloned().collect();
         let (wall_offset_ms, last_token) = (state.wall_offset_ms(), state.last_token());
-        Self { batches, packer, wall_offset_ms, last_token, libraries }
+        Self {
+            batches,
+            packer,
+            wall_offset_ms,
+            last_token,
+            libraries,
+            settings: SettingNotes::of(&state.cluster_settings),
+        }
     }
 
     /// Calls `take` for each key. Waits for the scan.

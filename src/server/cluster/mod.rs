@@ -1,6 +1,7 @@
 //! The nodes of a cluster: who they are, and the connections between them.
 //!
 //! - `founding.rs` decides when separate nodes become a cluster; `formation.rs` asks the other nodes for that.
+//! - `backup.rs` loads the backup from which a new cluster starts.
 //! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
 //! - `handshake.rs` lets two nodes prove that they know the shared secret; `stream.rs` does this on a socket.
 //! - `admission.rs` accepts the connections of other nodes.
@@ -24,6 +25,7 @@
 mod addresses;
 mod admission;
 mod announcement;
+mod backup;
 mod certificates;
 mod formation;
 pub(in crate::server) mod forwarding;
@@ -323,8 +325,11 @@ impl Cluster {
                     config.dir.join(&config.cluster.config_file).display()
                 ));
             }
-            // After the founding, no single server can use this log, and `databases` cannot change. So load it first.
-            if self.statement.lock().data == EarlierData::Log {
+            if EarlierData::is_backup(config) {
+                backup::import(config, guard)?;
+                self.statement.lock().data = EarlierData::Log;
+            } else if self.statement.lock().data == EarlierData::Log {
+                // Load it first: after the founding no single server can use it, and `databases` cannot change.
                 load_data(config).map_err(|error| error.to_string())?;
             }
             return Ok((Box::new(Memory::following()), LoggedTime::default()));

@@ -51,7 +51,7 @@ const UNSENT_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 512 << 20 };
 #[derive(Default)]
 pub(super) struct SyncStreams {
     /// Those that wait for an image, which begins when no other snapshot is running.
-    waiting: Vec<(Arc<Session>, SyncOptions)>,
+    waiting: Vec<(Arc<Session>, Content)>,
     /// The image that a thread writes now.
     started: Option<StartedImage>,
     next_poll: Option<Millis>,
@@ -65,11 +65,19 @@ pub(super) struct SyncStreams {
     message_bytes: usize,
 }
 
+/// What a connection gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Content {
+    options: SyncOptions,
+    /// Whether the image contains the settings and users of the cluster. Only for a user who may read them.
+    has_settings: bool,
+}
+
 /// An image that a thread writes while commands run.
 struct StartedImage {
     /// Who gets it.
     sessions: Vec<Arc<Session>>,
-    options: SyncOptions,
+    content: Content,
     image: Receiver<Vec<u8>>,
     /// The requests that follow the image: all changes since it began.
     changes: Vec<u8>,
@@ -101,9 +109,14 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
         return Ok(Flow::Next);
     }
     session.set_flags(SessionFlags::SYNC_STREAM);
+    let may_run = |name| cx.engine.local.busy_handler.check_right(cx.client, name).is_ok();
+    let has_settings = cx.engine.replica.term() > 0 && may_run("acl|list") && may_run("config|get");
+    if !has_settings && cx.engine.replica.state.cluster_settings.changes().next().is_some() {
+        tracing::warn!(limited = true, "SYNC omits users and settings: its user may not run ACL LIST and CONFIG GET");
+    }
     let now = cx.engine.replica.now;
     let streams = cx.engine.local.observer::<SyncStreams>();
-    streams.waiting.push((Arc::clone(session), cx.client.sync_options));
+    streams.waiting.push((Arc::clone(session), Content { options: cx.client.sync_options, has_settings }));
     streams.next_poll = Some(now);
     cx.engine.local.request_timer(now);
     Ok(Flow::Next)
@@ -111,10 +124,13 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
 
 /// All data in the RDB format of Redis 7.0. Keys past their deadline are included; a server that loads the image drops
 /// them.
-fn write_image(stream: &SnapshotStream, options: SyncOptions) -> io::Result<Vec<u8>> {
+fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Content) -> io::Result<Vec<u8>> {
     let mut image = ImageFile::in_memory(stream.wall_offset_ms);
     if stream.last_token > 0 {
         image.last_token(stream.last_token)?;
+    }
+    if has_settings && !options.no_keys {
+        image.settings(&stream.settings)?;
     }
     if !options.no_functions {
         stream.libraries.iter().try_for_each(|code| image.library(code))?;
@@ -126,9 +142,9 @@ fn write_image(stream: &SnapshotStream, options: SyncOptions) -> io::Result<Vec<
 }
 
 impl SyncStreams {
-    /// Starts an image for the first connection that waits, and for all others with the same options.
+    /// Starts an image for the first connection that waits, and for all others with the same content.
     fn start_image(&mut self, engine: &mut Engine) {
-        let Some(&(_, options)) = self.waiting.first() else { return };
+        let Some(&(_, content)) = self.waiting.first() else { return };
         // Only one snapshot runs at a time. The first one of a log is more urgent.
         if engine.local.log_start.is_some() {
             return;
@@ -136,15 +152,15 @@ impl SyncStreams {
         let (sender, image) = channel();
         let write = move |stream: SnapshotStream| {
             // This fails if the engine ends.
-            let _ = sender.send(write_image(&stream, options)?);
+            let _ = sender.send(write_image(&stream, content)?);
             Ok(())
         };
         // If another snapshot is running, or no thread can be started, the next poll tries again.
         if matches!(engine.begin_snapshot(Purpose::SyncStream, Box::new(write)), Ok(true)) {
-            let sessions = self.waiting.extract_if(.., |(_, other)| *other == options).map(|(session, _)| session);
-            self.started = Some(StartedImage { sessions: sessions.collect(), options, image, changes: Vec::new() });
+            let sessions = self.waiting.extract_if(.., |(_, other)| *other == content).map(|(session, _)| session);
+            self.started = Some(StartedImage { sessions: sessions.collect(), content, image, changes: Vec::new() });
             self.db = None;
-            if !options.snapshot_only {
+            if !content.options.snapshot_only {
                 engine.replica.recorder.set_recording(true);
             }
         }
@@ -152,7 +168,7 @@ impl SyncStreams {
 
     /// Closes the connections that get every change.
     fn close_streams(&mut self, engine: &mut Engine) {
-        if let Some(started) = self.started.as_mut().filter(|started| !started.options.snapshot_only) {
+        if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
             self.sessions.append(&mut started.sessions);
         }
         self.sessions.drain(..).for_each(|session| close_stream(engine, &session));
@@ -192,7 +208,7 @@ impl SyncStreams {
             outbox.push(&started.changes, ticket);
             drop(outbox);
             engine.wake(&session);
-            if !started.options.snapshot_only {
+            if !started.content.options.snapshot_only {
                 self.sessions.push(session);
             }
         }
@@ -208,7 +224,7 @@ fn close_stream(engine: &mut Engine, session: &Arc<Session>) {
 
 impl Observer for SyncStreams {
     fn wants_entries(&self) -> bool {
-        !self.sessions.is_empty() || self.started.as_ref().is_some_and(|started| !started.options.snapshot_only)
+        !self.sessions.is_empty() || self.started.as_ref().is_some_and(|started| !started.content.options.snapshot_only)
     }
 
     fn timers_run(&mut self, engine: &mut Engine) {
@@ -218,7 +234,7 @@ impl Observer for SyncStreams {
                 Err(TryRecvError::Empty) => self.started = Some(started),
                 // The snapshot was cancelled.
                 Err(TryRecvError::Disconnected) => {
-                    self.waiting.extend(started.sessions.into_iter().map(|session| (session, started.options)));
+                    self.waiting.extend(started.sessions.into_iter().map(|session| (session, started.content)));
                 }
             }
         }
@@ -286,7 +302,7 @@ impl Observer for SyncStreams {
         for session in &self.sessions {
             pending.address(session, text.clone());
         }
-        if let Some(started) = self.started.as_mut().filter(|started| !started.options.snapshot_only) {
+        if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
             started.changes.extend_from_slice(&pending.bytes[text]);
             if started.changes.len() > UNSENT_BYTES_MAX {
                 started.changes = Vec::new();

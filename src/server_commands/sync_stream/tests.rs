@@ -300,7 +300,8 @@ fn changes_that_wait_for_an_image_are_limited() {
     let (_unfinished, image) = std::sync::mpsc::channel();
     stage.play("F: PING\nF= +PONG");
     let (sessions, options) = (stage.engine.open_sessions(), Default::default());
-    let started = super::StartedImage { sessions, options, image, changes: Vec::new() };
+    let content = super::Content { options, has_settings: false };
+    let started = super::StartedImage { sessions, content, image, changes: Vec::new() };
     stage.engine.local.observer::<super::SyncStreams>().started = Some(started);
     stage.engine.replica.recorder.set_recording(true);
     (0..2).for_each(|_| stage.play(&format!("A: SET k {}\nA= +OK", "x".repeat(600_000))));
