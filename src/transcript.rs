@@ -63,6 +63,14 @@ pub(crate) fn replay_with(options: &[&str], text: &str) {
     stage.assert_replays();
 }
 
+/// The messages in each line of this kind that was recorded between nodes of 3058a88.
+pub(crate) fn recorded_messages(kind: &str) -> Vec<Vec<Vec<u8>>> {
+    let lines = include_str!("../tests/old-cluster/protocol-1.txt").lines().filter_map(|line| line.strip_prefix(kind));
+    let byte = |hex: &str| u8::from_str_radix(hex, 16).expect("two hex digits");
+    let bytes = |hex: &str| (0..hex.len()).step_by(2).map(|at| byte(&hex[at..at + 2])).collect();
+    lines.map(|line| line.split_whitespace().map(bytes).collect()).collect()
+}
+
 /// The settings of a server with these options.
 pub(crate) fn config_of(options: &[&str]) -> Config {
     let options: Vec<std::ffi::OsString> = options.iter().map(Into::into).collect();

@@ -1,6 +1,7 @@
 //! Integration tests over real sockets. Each test starts its own server on a free port.
 
 mod adversary;
+mod backup;
 mod caching;
 mod cases;
 mod certificates;
@@ -29,4 +30,5 @@ mod saving;
 #[path = "../src/transcript/text.rs"]
 mod text;
 mod tls;
+mod upgrade;
 mod wire;

@@ -101,3 +101,6 @@ impl Engine {
         rows.filter(|row| row.is(Flags::ANY_LEVEL) && is_named(row)).try_for_each(|row| self.check_command_level(row))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -12,6 +12,7 @@ mod acknowledgements;
 mod founding;
 mod handovers;
 mod leases;
+mod levels;
 mod members;
 mod mistakes;
 mod scripts;

@@ -2,7 +2,7 @@
 
 use super::World;
 use super::members::add;
-use crate::journal::{MemberChange, NodeId};
+use crate::journal::{FeatureLevel, MemberChange, NodeId};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 
@@ -75,6 +75,10 @@ pub(super) fn play(seed: u64) -> (u64, u64) {
     world.loss = 0.01;
     world.compaction = (world.random.random_range(100..1_500), world.random.random_range(0..2_000));
     world.sync_us_max = [500, 3_000][(seed % 2) as usize];
+    // The nodes are upgraded while faults happen.
+    for until_us in world.old_until_us.values_mut() {
+        *until_us = world.random.random_range(0..FAULTS_END_US * 3 / 4);
+    }
     let clients = (0..CLIENTS).map(|n| Client { server: 1 + n as u64 % 3, value: n as u64, ..Client::default() });
     let mut workload = Workload {
         clients: clients.collect(),
@@ -122,6 +126,7 @@ impl Workload {
         // After that no lease is left that could end on the leader first.
         self.world.pass(2 * LEASE_MS);
         self.world.assert_converged();
+        assert_eq!(self.world.level_of(self.world.ids()[0]), FeatureLevel::SUPPORTED, "the level does not rise");
     }
 
     /// From the end of its lease a lock may be free.

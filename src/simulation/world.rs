@@ -3,7 +3,9 @@
 
 use crate::config::Config;
 use crate::engine::Environment;
-use crate::journal::{Members, Membership, Next, NodeId, RaftOptions, Simulated, Stepper, Task, WalOptions};
+use crate::journal::{
+    FeatureLevel, Members, Membership, Next, NodeId, RaftOptions, Simulated, Stepper, Task, WalOptions,
+};
 use crate::time::{Clock, LoggedTime, Machine, Millis};
 use crate::transcript::{BEGINNING, Stage, split};
 use parking_lot::Mutex;
@@ -17,6 +19,7 @@ use transfer::{Move, RETRY_US, Route, Transfer};
 
 mod schedule;
 mod transfer;
+mod upgrade;
 
 const NODES: Range<NodeId> = 1..4;
 
@@ -133,6 +136,10 @@ pub(super) struct World {
     /// The time that a connection takes to the next leader.
     pub(super) move_us: Range<i64>,
     routes: BTreeMap<String, Route>,
+    /// Until when a node has feature level 0. At first the founders keep it forever.
+    pub(super) old_until_us: BTreeMap<NodeId, i64>,
+    /// The highest level that a follower has applied, and the newest term at that time.
+    committed_level: (FeatureLevel, u64),
     /// Who was elected in each term.
     leaders: BTreeMap<u64, NodeId>,
     /// Term and checksum of each committed entry.
@@ -167,6 +174,8 @@ impl World {
             compaction: (i64::MAX as u64, 0),
             move_us: 100..20_000,
             routes: BTreeMap::new(),
+            old_until_us: NODES.map(|id| (id, i64::MAX)).collect(),
+            committed_level: (FeatureLevel::ZERO, 0),
             leaders: BTreeMap::new(),
             committed: Vec::new(),
             snapshot_parts: 0,
@@ -261,6 +270,7 @@ impl World {
             Event::Tick(_, start) if start == starts => {
                 if server.engine_free_us <= now_us {
                     server.stage.engine.tick();
+                    self.follow_level(node);
                 }
                 self.add(TICK_US, event);
             }

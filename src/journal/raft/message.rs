@@ -116,6 +116,21 @@ mod tests {
     use proptest::prelude::*;
     use raft::eraftpb::Entry;
 
+    #[test]
+    fn messages_of_level_0_keep_their_bytes() {
+        let mut kinds = Vec::new();
+        for bytes in crate::transcript::recorded_messages("raft").concat() {
+            let message = decode(bytes.clone().into()).expect("a message");
+            assert!(message.to > 1 << 32 && message.from > 1 << 32 && (1..10).contains(&message.term), "{message:?}");
+            assert!(message.entries.first().is_none_or(|entry| entry.index == message.index + 1), "{message:?}");
+            assert_eq!(encode(&message), Some(bytes));
+            kinds.push(format!("{:?}", message.get_msg_type()).replace("Msg", ""));
+        }
+        let expected = "Append AppendResponse RequestVote RequestVoteResponse Heartbeat HeartbeatResponse TimeoutNow \
+                        RequestPreVote RequestPreVoteResponse";
+        assert_eq!(kinds.join(" "), expected);
+    }
+
     proptest! {
         #[test]
         fn a_message_survives_encoding(

@@ -362,6 +362,14 @@ mod tests {
     }
 
     #[test]
+    fn statement_of_level_0_keeps_its_text() {
+        let text =
+            String::from_utf8(crate::transcript::recorded_messages("statement").concat().concat()).expect("text");
+        let statement = Statement::decode(&text).expect("a statement");
+        assert_eq!((statement.ports, statement.encode()), ([16202, 16222], text));
+    }
+
+    #[test]
     fn nodes_that_have_found_each_other_found_the_same_cluster() {
         for own in NODES {
             let others: Vec<_> = NODES.into_iter().filter(|node| *node != own).map(statement).collect();

@@ -265,6 +265,23 @@ mod tests {
     }
 
     #[test]
+    fn handshakes_of_level_0_keep_their_bytes() {
+        let mut purposes = Vec::new();
+        for messages in crate::transcript::recorded_messages("handshake") {
+            let [client, server] = [0, 1].map(|nth| Greeting::decode(&messages[nth]).expect("a greeting"));
+            assert_eq!(client.check_level(FeatureLevel::ZERO), Ok(()));
+            assert!(matches!(client.check_level(FeatureLevel::ONE), Err(Refusal::TooOld { .. })));
+            let (on_client, on_server) = greet(&client, &server);
+            let (purpose, answer) = on_server.accept(b"secret", &messages[2]).expect("a proof");
+            let (proof, _) = on_client.prove(b"secret", &purpose).expect("one cluster");
+            assert_eq!(messages, [client.encode(), server.encode(), proof, answer]);
+            purposes.push(purpose);
+        }
+        use Purpose::{Client, Founding, Messages, Operation, Readiness};
+        assert!(matches!(purposes[..], [Messages, Founding, Client(_), Operation, Readiness]), "{purposes:?}");
+    }
+
+    #[test]
     fn neither_side_accepts_another_secret() {
         let (client, server) = greet(&greeting(1, 1), &greeting(2, 2));
         let (message, expected) = client.prove(b"secret", &Purpose::Messages).expect("one cluster");
