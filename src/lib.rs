@@ -78,6 +78,9 @@
 //!
 //! - the entry in the slice: the compiler (dead code) and `tests/tidy`;
 //! - summary, version, syntax, or flags that contradict the keys: `server_commands/command_info/tests.rs`;
+//! - the feature level of the next release, `..Spec::new(..).needs_level(2)`: `engine/feature_level/tests.rs`. A
+//!   replicated setting needs the same call, and an effect that is no command a line in `command/levels.rs`. Code that
+//!   logs such an effect, or a new option of an old command, first calls `Engine::check_feature_level`;
 //! - a write that has no line in `replay/requests.txt`;
 //! - a write that is not recorded, or one that depends on the time or on chance and is logged as it was sent: tests run
 //!   the lines in that file with random arguments, and compare the replayed state.
@@ -121,7 +124,8 @@
 //! nodes with real engines.
 //!
 //! In a cluster State also contains what clients expect of each new leader: their scripts, and the users and settings
-//! that ACL and CONFIG SET have changed (`engine/cluster_settings.rs`).
+//! that ACL and CONFIG SET have changed (`engine/cluster_settings.rs`). Its *feature level* says which effects all
+//! members can apply (`engine/feature_level.rs`).
 //!
 //! A *snapshot* is State at one moment: `dump.rdb`, or the entries that replace an older part of the log. It is taken
 //! while commands run: a timer scans the keys in slices of half a millisecond, a command that is about to change a key
