@@ -168,6 +168,15 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_still_sends_the_message_long_after_its_election() {
+        let mut stage = Stage::new();
+        stage.lead_cluster();
+        assert!(stage.engine.replica.has_led_for_less_than(60_000));
+        stage.play("advance 61000\nR: SUBSCRIBE redisson_lock__channel:{l}\nR~ [\nR~ [\"message");
+        assert!(!stage.engine.replica.has_led_for_less_than(60_000));
+    }
+
+    #[test]
     fn subscribers_of_a_held_lock_try_again_only_if_they_can_share_it() {
         const OWNER: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47";
         for (take, channel, message) in [

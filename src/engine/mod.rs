@@ -203,7 +203,7 @@ impl Engine {
         self.replica.recorder.events = finish::published_events(config);
         self.replica.recorder.locks.names = LockNames::new(&config.lock_names);
         self.replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
-        self.replica.recorder.token_sharing.is_on = durability::setting(config, b"lock-shared-tokens") == "yes";
+        self.replica.recorder.shares_tokens = durability::setting(config, b"lock-shared-tokens") == "yes";
         self.replica.limits = local::encoding_limits(config);
         if let Some(vm) = &mut self.local.vm {
             vm.set_memory_limit(local::script_memory_limit(config));

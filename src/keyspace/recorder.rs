@@ -6,7 +6,7 @@
 
 use super::db::Garbage;
 use super::lock_activity::{Histogram, LockActivity};
-use super::token_sharing::TokenSharing;
+use super::mixed_tokens::MixedTokens;
 use crate::event::EventClasses;
 use crate::journal::{Effects, Position};
 use crate::time::Millis;
@@ -176,7 +176,9 @@ pub struct Recorder {
     pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
     /// Whether a script has called the last data command.
     pub(crate) is_scripted: bool,
-    pub(crate) token_sharing: TokenSharing,
+    /// The setting `lock-shared-tokens`.
+    pub(crate) shares_tokens: bool,
+    pub(super) mixed_tokens: MixedTokens,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     pub(super) seen: Position,
     pub(super) written: SmallVec<[u16; 8]>,
@@ -229,7 +231,8 @@ impl Recorder {
             ended_strings: BTreeSet::new(),
             freed_registry_locks: Vec::new(),
             is_scripted: false,
-            token_sharing: TokenSharing::default(),
+            shares_tokens: false,
+            mixed_tokens: MixedTokens::default(),
             seen: Position::default(),
             written: SmallVec::new(),
             positions: recording.then(Positions::new),

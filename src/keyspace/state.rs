@@ -4,9 +4,9 @@
 use super::cluster_settings::ClusterSettings;
 use super::db::Db;
 use super::db_handle::DbHandle;
+use super::freed_locks::FreedLocks;
 use super::libraries::Libraries;
 use super::recorder::Recorder;
-use super::registry_locks::FreedLocks;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
 use super::tokens::Tokens;

@@ -11,46 +11,6 @@ use smallvec::SmallVec;
 
 /// A counter above this does not raise the tokens of the server. They pass through Lua, which is exact up to 2^53.
 const COUNTER_MAX: u64 = 1 << 52;
-/// The number of keys for which the server remembers that LOCK has taken them.
-const RECENT_KEYS: usize = 4096;
-
-/// Whether both kinds of lock share their tokens, and what the warning needs if they do not.
-#[derive(Default)]
-pub(crate) struct TokenSharing {
-    /// The setting `lock-shared-tokens`.
-    pub(crate) is_on: bool,
-    /// Keys that LOCK has taken, at an index that their hash determines. Empty before the first one.
-    recent: Vec<RecentKey>,
-}
-
-#[derive(Clone, Copy, Default)]
-struct RecentKey {
-    /// See [`DbHandle::counter_id`].
-    id: u64,
-    has_warned: bool,
-}
-
-impl TokenSharing {
-    fn remember(&mut self, id: u64) {
-        self.recent.resize(RECENT_KEYS, RecentKey::default());
-        let key = &mut self.recent[id as usize % RECENT_KEYS];
-        *key = RecentKey { id, has_warned: key.has_warned && key.id == id };
-    }
-
-    /// Logs a warning if LOCK has recently taken the lock to which `counter` belongs, once for each lock.
-    fn warn_if_mixed(&mut self, id: u64, counter: &[u8]) {
-        const SHOWN_BYTES_MAX: usize = 200;
-        let key = self.recent.get_mut(id as usize % RECENT_KEYS).filter(|key| key.id == id);
-        if key.is_some_and(|key| !std::mem::replace(&mut key.has_warned, true)) {
-            let counter = counter[..counter.len().min(SHOWN_BYTES_MAX)].escape_ascii();
-            tracing::warn!(
-                limited = true,
-                "LOCK and RFencedLock give unrelated fencing tokens for the lock of \"{counter}\". Set \
-                 `lock-shared-tokens yes`"
-            );
-        }
-    }
-}
 
 impl DbHandle<'_> {
     /// Identifies the counter with this hash among those of all databases.
@@ -68,13 +28,13 @@ impl DbHandle<'_> {
             _ => None,
         });
         let next = self.state.next_token(self.now);
-        if self.recorder.token_sharing.is_on {
+        if self.recorder.shares_tokens {
             return count.and_then(|count| self.token_after(count)).unwrap_or(next);
         }
         let id = self.counter_id(hash);
-        self.recorder.token_sharing.remember(id);
+        self.recorder.mixed_tokens.remember(id);
         if count.is_some() {
-            self.recorder.token_sharing.warn_if_mixed(id, &counter);
+            self.recorder.mixed_tokens.warn_if_mixed(id, &counter);
         }
         next
     }
@@ -85,11 +45,11 @@ impl DbHandle<'_> {
         if !is_counter || self.recorder.mode == RecorderMode::Applying {
             return false;
         }
-        if !self.recorder.token_sharing.is_on {
+        if !self.recorder.shares_tokens {
             let id = self.counter_id(self.state.hash(key));
-            self.recorder.token_sharing.warn_if_mixed(id, key);
+            self.recorder.mixed_tokens.warn_if_mixed(id, key);
         }
-        self.recorder.token_sharing.is_on
+        self.recorder.shares_tokens
     }
 
     /// The next token of the server that is greater than `count`; `None` if `count` is too large.
