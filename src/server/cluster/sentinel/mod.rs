@@ -34,7 +34,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::select;
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
-use view::{Options, View};
+use view::{Event, Options, View};
 
 /// No request has more or longer arguments. An inline request has the limit of one argument.
 const ARGS_MAX: usize = 100;
@@ -106,11 +106,7 @@ async fn serve_requests(
             },
             _ = async { closes.wait_for(|closes| *closes).await.is_ok() } => return Ok(()),
             _ = health_checks.tick(), if client.follows_health() => {
-                let view = View { down: cluster.down_nodes(shared).await, ..cluster.view() };
-                if view.leader().is_some() {
-                    client.announce(&view.health_events(last_down.as_ref().unwrap_or(&view.down)), &mut reply);
-                    last_down = Some(view.down);
-                }
+                client.announce(&cluster.health_events(shared, &mut last_down).await, &mut reply);
             }
             // This ends only with the server.
             _ = named.changed() => {
@@ -136,18 +132,7 @@ async fn serve_requests(
                     if client.is_authenticated() {
                         watcher.note_request(&argv);
                     }
-                    if client.is_authenticated() && asks_for_leader(&argv) {
-                        cluster.wait_for_leader().await;
-                    }
-                    let needs_health = client.is_authenticated() && lists_nodes(&argv);
-                    let down = if needs_health { cluster.down_nodes(shared).await } else { DownNodes::new() };
-                    let view = || View { down: down.clone(), ..cluster.view() };
-                    if let Some(operation) = client.operation(&argv, &shared.busy_handler) {
-                        match operation {
-                            Ok(operation) => reply.extend(operation.run(&argv, cluster, shared).await),
-                            Err(error) => reply.extend(encode_error(&error)),
-                        }
-                    } else if client.execute(&argv, view, &shared.busy_handler, &mut reply) == Flow::Close {
+                    if answer(&argv, &mut client, cluster, shared, &mut reply).await == Flow::Close {
                         return stream.write_all(&reply).await;
                     }
                     used += consumed;
@@ -165,6 +150,29 @@ async fn serve_requests(
         // Otherwise this client could send thousands of requests before others are served.
         yield_now().await;
     }
+}
+
+/// Appends the reply to one request, once this node knows what the reply needs.
+async fn answer(
+    argv: &[&[u8]],
+    client: &mut Subscriber,
+    cluster: &Arc<Cluster>,
+    shared: &Arc<Shared>,
+    reply: &mut Vec<u8>,
+) -> Flow {
+    if let Some(operation) = client.operation(argv, &shared.busy_handler) {
+        match operation {
+            Ok(operation) => reply.extend(operation.run(argv, cluster, shared).await),
+            Err(error) => reply.extend(encode_error(&error)),
+        }
+        return Flow::Next;
+    }
+    if client.is_authenticated() && asks_for_leader(argv) {
+        cluster.wait_for_leader().await;
+    }
+    let needs_health = client.is_authenticated() && lists_nodes(argv);
+    let down = if needs_health { cluster.down_nodes(shared).await } else { DownNodes::new() };
+    client.execute(argv, || View { down: down.clone(), ..cluster.view() }, &shared.busy_handler, reply)
 }
 
 fn limits(client: &Subscriber) -> Limits {
@@ -191,6 +199,13 @@ impl Cluster {
         if named.borrow().node == self.node {
             sleep(OWN_NAME_DELAY).await;
         }
+    }
+
+    /// The messages about followers that have failed or returned since `last_down`, which this updates.
+    async fn health_events(self: &Arc<Self>, shared: &Arc<Shared>, last_down: &mut Option<DownNodes>) -> Vec<Event> {
+        let view = View { down: self.down_nodes(shared).await, ..self.view() };
+        let before = view.leader().and_then(|_| last_down.replace(view.down.clone()));
+        before.map_or_else(Vec::new, |before| view.health_events(&before))
     }
 
     fn view(&self) -> View {

@@ -426,7 +426,8 @@ mod tests {
             "*1 *18 name mymaster ip 10.0.0.2 port 6379 runid 0000000000000002 flags master config-epoch 7 num-slaves 2 \
              num-other-sentinels 2 quorum 2",
             "*2 *10 name 0000000000000002 ip 10.0.0.2 port 26379 runid 0000000000000002 flags sentinel \
-             *10 name 0000000000000003 ip 10.0.0.3 port 26379 runid 0000000000000003 flags s_down,sentinel,disconnected",
+             *10 name 0000000000000003 ip 10.0.0.3 port 26379 runid 0000000000000003 \
+             flags s_down,sentinel,disconnected",
             "*2 *16 name 10.0.0.1:6379 ip 10.0.0.1 port 6379 runid 0000000000000001 flags slave \
              master-link-status ok master-host 10.0.0.2 master-port 6379 \
              *18 name 10.0.0.3:6379 ip 10.0.0.3 port 6379 runid 0000000000000003 flags s_down,slave,disconnected \
