@@ -1,12 +1,11 @@
 """Redisson with default settings works in tight loops during FAILOVERs and rolling restarts. It must get no exception,
 leave no lock, and count each permit once.
 
-Environment: PLANNED_FAILOVERS (default 20), PLANNED_RESTARTS (rounds over all nodes, default 3), PLANNED_CLIENTS (a part
-of the names of the clients that run, such as "3.20.0 by Sentinel")."""
+Environment: PLANNED_FAILOVERS (default 20), PLANNED_RESTARTS (rounds over all nodes, default 3), PLANNED_CLIENTS (a
+part of the names of the clients that run, such as "3.20.0 by Sentinel")."""
 
 import contextlib
 import os
-import shutil
 import socket
 import subprocess
 import time
@@ -16,6 +15,7 @@ from nodes import Cluster, free_port
 from redisson import VERSIONS, java
 
 PROGRAM = Path(__file__).resolve().parent / "programs" / "Cycles.java"
+INSTALL = Path(__file__).resolve().parents[2] / ".ci" / "install"
 FAILOVERS = int(os.environ.get("PLANNED_FAILOVERS", "20"))
 RESTARTS = int(os.environ.get("PLANNED_RESTARTS", "3"))
 SEMAPHORES = [f"semaphore:{number}" for number in range(4)]
@@ -56,8 +56,7 @@ def listens(port):
 @contextlib.contextmanager
 def haproxy(cluster):
     """Yields one port that leads to all nodes."""
-    if not shutil.which("haproxy"):
-        subprocess.run("apt-get update -q && apt-get install -qy --no-install-recommends haproxy", shell=True, check=True)
+    subprocess.run([INSTALL, "haproxy"], check=True)
     port, file = free_port(), Path(cluster.folder, "haproxy.cfg")
     servers = [f"    server node{node.port} {node.address}\n" for node in cluster.nodes]
     file.write_text(HAPROXY.format(port=port) + "".join(servers))

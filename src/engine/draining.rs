@@ -31,8 +31,8 @@ impl Engine {
     /// Delays the next turn of a drained connection if it must not get an error, and returns true then. `name` is its
     /// first command.
     ///
-    /// After an error in a batch, Redisson 3.20 executes the batch three more times, and then reports the error. It sends
-    /// each lock script as a batch, with EVAL. The delay keeps its other connections silent while they close.
+    /// After an error in a batch, Redisson 3.20 executes the batch three more times, and then reports the error. It
+    /// sends each lock script as a batch, with EVAL. The delay keeps its other connections silent while they close.
     pub(crate) fn delay_drained_batch(&mut self, session: &Session, name: &[u8], is_pipeline: bool) -> bool {
         let is_delayed = session.has(SessionFlags::REFUSED) && (is_pipeline || args::is(name, "EVAL"));
         if is_delayed {

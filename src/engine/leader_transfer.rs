@@ -26,8 +26,8 @@ impl Engine {
         }
     }
 
-    /// The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer wheels,
-    /// and no key would expire if it led again at an earlier time.
+    /// The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer
+    /// wheels, and no key would expire if it led again at an earlier time.
     pub(super) fn log_transfer_time(&mut self) {
         self.replica.read_clock();
         if self.journal.check_space(WriteClass::Release).is_ok() {

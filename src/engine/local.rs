@@ -175,7 +175,7 @@ impl Local {
         let commands = Commands::renamed(Family::commands(families), config.renames())?;
         let rights = Rights::from_config(commands, &config)?;
         let (mut random, atomics) = (SmallRng::from_os_rng(), Arc::<SharedAtomics>::default());
-        let local = Self {
+        Ok(Self {
             saves: Saves::new(clock),
             compactions: Compactions::default(),
             newest_entry: NewestEntry::default(),
@@ -232,9 +232,7 @@ impl Local {
             rights,
             atomics,
             config,
-        };
-        local.publish_users();
-        Ok(local)
+        })
     }
 
     /// Memory usage of scripts and functions, for INFO and MEMORY.

@@ -180,6 +180,7 @@ impl Engine {
         let limits = local::encoding_limits(&config);
         let replica = Replica::new(config.databases, limits, journal.records(), clock);
         let local = Local::new(config, &replica.clock, sessions, env, families)?;
+        local.publish_users();
         let read_us = replica.now.0 * 1000;
         let mut engine = Self {
             replica,

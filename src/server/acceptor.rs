@@ -1,12 +1,12 @@
 //! Accepts connections, checks `maxclients` and `protected-mode`, and passes each connection to the thread that serves
 //! it.
 
-use super::cluster::forwarding::Departure;
 use super::cluster::{Leadership, forwarding, sentinel};
 use super::connection::Connection;
 use super::early_clients::EarlyClient;
 use super::event_loop;
 use super::http::HttpThread;
+use super::leaving::Departure;
 use super::link::Link;
 use super::shared::{ClientPermit, Shared};
 use super::stream::NewSocket;
@@ -130,7 +130,10 @@ impl Acceptor {
             http: Mutex::new(None),
             refusals: Arc::new(Semaphore::new(REFUSED_AT_ONCE)),
         });
-        Arc::clone(shared.acceptor.get_or_init(|| acceptor))
+        if let Some(cluster) = &shared.cluster {
+            cluster.forwarding_runtime().spawn(forwarding::route_leaving(Arc::clone(&acceptor), Arc::clone(cluster)));
+        }
+        acceptor
     }
 
     /// Serves a client that has connected while the server loaded its data.

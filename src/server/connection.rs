@@ -3,7 +3,7 @@
 //! A hand-written state machine that the [event loop](super::event_loop) of its thread polls. An idle connection takes
 //! the memory of this struct and no saved stack. All connections of a thread share one read buffer.
 
-use super::cluster::forwarding::{Departure, LeavingConnection};
+use super::leaving::{Departure, LeavingConnection};
 use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
 use super::shared::Shared;
 use super::stream::Reader;
@@ -261,7 +261,8 @@ impl Connection {
         let Self { shared, link, reader, client, mut input, consumed, closing, .. } = self;
         input.drain(..consumed);
         let departure = Departure { resumption: Resumption::of(client, closing || is_killed), input };
-        LeavingConnection { link, reader, departure, input_bytes_max }.spawn(&shared);
+        let cluster = shared.cluster.as_ref().expect("only a node hands over its clients");
+        cluster.move_connection(LeavingConnection { link, reader, departure, input_bytes_max });
     }
 
     fn close(&mut self) {

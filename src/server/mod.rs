@@ -14,6 +14,7 @@ mod export;
 mod frames;
 mod housekeeping;
 mod http;
+mod leaving;
 mod link;
 mod listener;
 mod log_output;

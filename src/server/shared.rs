@@ -1,7 +1,6 @@
 //! What all I/O threads share: the engine and its lock, the busy handler that answers while a slow script runs, the
 //! links through which messages reach their sockets, and the timer.
 
-use super::acceptor::Acceptor;
 use super::cluster::Cluster;
 use super::event_loop::EventLoop;
 use super::link::{Flushed, Link};
@@ -16,7 +15,7 @@ use dashmap::DashMap;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -108,8 +107,6 @@ pub(super) struct Shared {
     replaceable: Mutex<VecDeque<Replaceable>>,
     /// This node stops, and takes no new clients.
     pub(super) stopping: AtomicBool,
-    /// Set before the first client is accepted.
-    pub(super) acceptor: OnceLock<Arc<Acceptor>>,
     /// `None` on a single server.
     pub(super) cluster: Option<Arc<Cluster>>,
 }
@@ -140,7 +137,6 @@ impl Shared {
             unauthenticated_input_bytes: AtomicUsize::new(0),
             replaceable: Mutex::default(),
             stopping: AtomicBool::new(false),
-            acceptor: OnceLock::new(),
             cluster,
         }
     }
@@ -348,10 +344,6 @@ impl Shared {
     /// Another leader has used the lower ids.
     pub(super) fn skip_ids_below(&self, id: ClientId) {
         self.next_id.fetch_max(id, Ordering::Relaxed);
-    }
-
-    pub(super) fn acceptor(&self) -> Arc<Acceptor> {
-        Arc::clone(self.acceptor.get().expect("it has accepted the client"))
     }
 
     /// Removes a connection that leaves for another leader.

@@ -27,8 +27,8 @@ impl Engine {
         self.local.handovers.expected.take_if(|handover| handover.index < index);
     }
 
-    /// Takes over the clients of the leader before this one, if it has sent them. `index` is that of the newest entry at
-    /// the start of this leadership. No request may have run yet.
+    /// Takes over the clients of the leader before this one, if it has sent them. `index` is that of the newest entry
+    /// at the start of this leadership. No request may have run yet.
     pub(in crate::engine) fn import_clients(&mut self, index: u64) {
         let fits = |handover: &Handover| handover.index == index && handover.term + 1 == self.replica.term();
         let Some(handover) = self.local.handovers.expected.take().filter(fits) else { return };

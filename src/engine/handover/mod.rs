@@ -39,7 +39,7 @@ const KINDS: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::Shard];
 /// The clients of a leader.
 #[derive(BorshSerialize, BorshDeserialize)]
 pub(crate) struct Handover {
-    /// The term of the old leader, and the index of its newest entry. The handover fits only the State after this entry.
+    /// The term of the old leader, and the index of its newest entry. The handover fits only the State after it.
     term: u64,
     index: u64,
     sessions: Vec<HandedSession>,

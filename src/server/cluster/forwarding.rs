@@ -17,13 +17,15 @@
 mod departure;
 mod relay;
 
-pub(in crate::server) use departure::{Departure, LeavingConnection};
+pub(super) use departure::MovingClients;
+pub(in crate::server) use departure::route_leaving;
 
 use super::announcement::{receive, send};
 use super::peers::write_frame;
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
 use crate::server::acceptor::{Acceptor, MAXCLIENTS_REACHED, NewClient};
+use crate::server::leaving::Departure;
 use crate::server::stream::{NewSocket, close_after_silence};
 use crate::server::tls::{self, HANDSHAKE_TIMEOUT};
 use crate::session::{Client, ClientInfo, ResumeError, Resumption, SessionFlags};
@@ -83,21 +85,6 @@ impl Cluster {
             NewSocket::Peer(stream) => stream.moves_clients(),
             socket => !socket.is_tls() || self.tls.lock().as_ref().is_some_and(|tls| tls.connects),
         }
-    }
-}
-
-/// Counts the connections whose requests are on their way to a leader.
-#[derive(Default)]
-pub(super) struct MovingClients(Arc<()>);
-
-impl MovingClients {
-    /// A connection counts until the result is dropped.
-    fn add(&self) -> Arc<()> {
-        Arc::clone(&self.0)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        Arc::strong_count(&self.0) == 1
     }
 }
 

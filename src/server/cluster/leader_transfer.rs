@@ -317,31 +317,8 @@ impl Cluster {
         let held = shared.clock.now();
         self.switching_clients.set_delays(&announcement.switch_times);
         let has_clients = announcement.hand_over_clients(shared).await.inspect_err(note_failure).is_ok();
-        let reply_deadline = after(shared, REPLY_TIMEOUT);
-        let (mut leadership, mut named) = (self.leadership(), self.named_leader.subscribe());
-        let mut is_started = false;
-        while has_clients && !is_started && shared.clock.now() < reply_deadline {
-            // All output must be sent first: when nodes of feature level 0 notice the new leader, they close the
-            // connections that they forward.
-            if !shared.owes_output() {
-                shared.with_engine(|engine| {
-                    is_started = engine.transfer_leadership(successor);
-                    self.follow(engine);
-                });
-            }
-            if !is_started {
-                sleep(Duration::from_millis(1)).await;
-            }
-        }
-        if is_started {
-            let is_over = async {
-                select! {
-                    _ = named.wait_for(|leader| leader.is_current && leader.node != self.node) => {}
-                    _ = leadership.wait_for(|leader| *leader == Leadership::Own) => {}
-                }
-            };
-            // If the time runs out, no node leads.
-            let _ = timeout(ELECTION_TIMEOUT, is_over).await;
+        if has_clients {
+            self.resign(shared, successor).await;
         }
         let mut leads = false;
         shared.with_engine(|engine| {
@@ -359,6 +336,36 @@ impl Cluster {
             Ok(leader.node)
         } else {
             Err(TransferError::NoLeader)
+        }
+    }
+
+    /// Ends the leadership of this node when it has sent all replies, and waits for the result of the election. Gives
+    /// up if either takes too long.
+    async fn resign(&self, shared: &Shared, successor: NodeId) {
+        let deadline = after(shared, REPLY_TIMEOUT);
+        let (mut leadership, mut named) = (self.leadership(), self.named_leader.subscribe());
+        let mut has_resigned = false;
+        loop {
+            // All output must be sent first: when nodes of feature level 0 notice the new leader, they close the
+            // connections that they forward.
+            if !shared.owes_output() {
+                shared.with_engine(|engine| {
+                    has_resigned = engine.transfer_leadership(successor);
+                    self.follow(engine);
+                });
+            }
+            if has_resigned {
+                break;
+            }
+            if shared.clock.now() >= deadline {
+                return;
+            }
+            sleep(Duration::from_millis(1)).await;
+        }
+        select! {
+            _ = named.wait_for(|leader| leader.is_current && leader.node != self.node) => {}
+            _ = leadership.wait_for(|leader| *leader == Leadership::Own) => {}
+            () = sleep(ELECTION_TIMEOUT) => {}
         }
     }
 }

@@ -15,13 +15,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// When each step has ended, counted from the signal: the search for a successor, the move of the connections to it, the
-/// draining, and all steps.
+/// When each step has ended, counted from the signal: the search for a successor, the move of the connections to it,
+/// the draining, and all steps.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 const MOVE_TIMEOUT: Duration = Duration::from_millis(3200);
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(4400);
 pub(in crate::server) const STOP_TIMEOUT: Duration = Duration::from_millis(4700);
-/// A drained connection is at rest after this time without a byte. Redisson pauses at least half a second after an error.
+/// A drained connection is at rest after this time without a byte. After an error, Redisson pauses at least 500 ms.
 const REST_MS: i64 = 200;
 /// A delayed batch runs after this time. By then, its client has replaced the connections that were at rest.
 const BATCH_DELAY_MS: i64 = 700;

@@ -10,33 +10,77 @@
 //! ```
 
 use super::relay::{read_more, read_until_end};
-use super::{MovingClient, route};
+use super::{Cluster, MovingClient, route};
 use crate::engine::DETACHED_MS_MAX;
-use crate::server::acceptor::NewClient;
+use crate::server::acceptor::{Acceptor, NewClient};
 use crate::server::frames::LAST_FRAME;
-use crate::server::link::Link;
-use crate::server::shared::Shared;
+use crate::server::leaving::{Departure, LeavingConnection};
 use crate::server::stream::{NewSocket, Reader, Writer, has_left};
-use crate::session::{Resumption, SessionFlags};
-use borsh::{BorshDeserialize, BorshSerialize};
+use crate::session::SessionFlags;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::select;
+use tokio::sync::Mutex;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
 /// After this time, the new leader has given up the session.
 const TIMEOUT: Duration = Duration::from_millis(DETACHED_MS_MAX as u64);
 
-/// What a connection takes from one leader to the next.
-#[derive(Default, BorshSerialize, BorshDeserialize)]
-pub(in crate::server) struct Departure {
-    /// `None` if no request of the connection has run.
-    pub(in crate::server) resumption: Option<Resumption>,
-    /// The bytes of requests that have not run.
-    pub(in crate::server) input: Vec<u8>,
+/// The connections whose requests are on their way to a leader.
+pub(in crate::server::cluster) struct MovingClients {
+    /// Each of these connections has a reference.
+    count: Arc<()>,
+    /// Those that leave this node, from its I/O threads to [`route_leaving`].
+    sender: UnboundedSender<(LeavingConnection, Arc<()>)>,
+    receiver: Mutex<UnboundedReceiver<(LeavingConnection, Arc<()>)>>,
+}
+
+impl Default for MovingClients {
+    fn default() -> Self {
+        let (sender, receiver) = unbounded_channel();
+        Self { count: Arc::default(), sender, receiver: Mutex::new(receiver) }
+    }
+}
+
+impl MovingClients {
+    /// A connection counts until the result is dropped.
+    pub(super) fn add(&self) -> Arc<()> {
+        Arc::clone(&self.count)
+    }
+
+    pub(in crate::server::cluster) fn is_empty(&self) -> bool {
+        Arc::strong_count(&self.count) == 1
+    }
+}
+
+impl Cluster {
+    /// Takes a connection from its I/O thread, and brings it to the new leader.
+    pub(in crate::server) fn move_connection(&self, connection: LeavingConnection) {
+        let sent = self.moving_clients.sender.send((connection, self.moving_clients.add()));
+        debug_assert!(sent.is_ok(), "the cluster owns the receiver");
+    }
+}
+
+/// Starts a task for each connection of [`Cluster::move_connection`]. Runs until the process ends.
+pub(in crate::server) async fn route_leaving(acceptor: Arc<Acceptor>, cluster: Arc<Cluster>) {
+    let mut leaving = cluster.moving_clients.receiver.lock().await;
+    while let Some((connection, moving)) = leaving.recv().await {
+        let (acceptor, cluster) = (Arc::clone(&acceptor), Arc::clone(&cluster));
+        acceptor.shared.remove_link(&connection.link);
+        tokio::spawn(async move {
+            match timeout(TIMEOUT, connection.leave()).await.unwrap_or_else(|ended| Err(ended.into())) {
+                Ok(Some((client, departure))) => {
+                    route(MovingClient { client, departure, moving }, &acceptor, &cluster).await;
+                }
+                Ok(None) => {}
+                Err(error) => tracing::debug!("Lost a connection on its way to the new leader: {error}"),
+            }
+        });
+    }
 }
 
 impl Departure {
@@ -61,32 +105,7 @@ impl Departure {
     }
 }
 
-/// A connection that its I/O thread has given up.
-pub(in crate::server) struct LeavingConnection {
-    pub(in crate::server) link: Arc<Link>,
-    pub(in crate::server) reader: Reader,
-    pub(in crate::server) departure: Departure,
-    /// The query buffer limit of the client.
-    pub(in crate::server) input_bytes_max: usize,
-}
-
 impl LeavingConnection {
-    /// Brings the connection to the new leader.
-    pub(in crate::server) fn spawn(self, shared: &Shared) {
-        let cluster = Arc::clone(shared.cluster.as_ref().expect("only a node hands over its clients"));
-        let (acceptor, moving) = (shared.acceptor(), cluster.moving_clients.add());
-        shared.remove_link(&self.link);
-        cluster.forwarding_runtime.clone().spawn(async move {
-            match timeout(TIMEOUT, self.leave()).await.unwrap_or_else(|ended| Err(ended.into())) {
-                Ok(Some((client, departure))) => {
-                    route(MovingClient { client, departure, moving }, &acceptor, &cluster).await;
-                }
-                Ok(None) => {}
-                Err(error) => tracing::debug!("Lost a connection on its way to the new leader: {error}"),
-            }
-        });
-    }
-
     /// Returns the client if it is connected to this node.
     async fn leave(self) -> io::Result<Option<(NewClient, Departure)>> {
         let Self { link, mut reader, mut departure, input_bytes_max } = self;

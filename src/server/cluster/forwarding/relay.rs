@@ -1,9 +1,9 @@
 //! Copies bytes between a client and one leader.
 
-use super::departure::Departure;
 use super::{CLOSE_TIMEOUT, Stream};
 use crate::server::cluster::sentinel::repeatable_bytes;
 use crate::server::frames::FrameReader;
+use crate::server::leaving::Departure;
 use crate::server::stream::has_left;
 use std::cell::RefCell;
 use std::future::{pending, poll_fn};
