@@ -6,25 +6,64 @@
 //!
 //! Redisson 4 does neither: it reports an unknown outcome, and its lock stays held. So its requests get an error, after
 //! which it pauses and tries again. Redisson does not tell its name, so this applies to all anonymous clients.
+//!
+//! Redisson also fails if it must subscribe while the connection for its subscriptions is closed. It subscribes after an
+//! attempt on any other connection, also through another node. So the attempts from its address wait meanwhile.
 
 use super::Engine;
 use crate::command::{CommandError, args};
 use crate::session::{Session, SessionFlags};
+use crate::time::Millis;
 use std::sync::Arc;
 
 /// Redisson, redis-py, go-redis and redis-rs try again after LOADING.
 pub(super) const NODE_STOPS: CommandError =
     CommandError::Text("LOADING This node stops, and has not executed the request. Send it again to another node");
 
-fn is_anonymous(session: &Session) -> bool {
-    !session.has(SessionFlags::RESP3) && session.info.lock().lib_name.is_empty()
+/// When each step happens, counted from [`Engine::drain`]. The subscribers close first, because Redisson opens only two
+/// connections at a time, in the order in which they have closed.
+const CLOSE_SUBSCRIBERS_MS: i64 = 150;
+/// A connection is at rest after this time without a byte. After an error, Redisson pauses at least 500 ms.
+const REST_MS: i64 = 200;
+/// By then, a client has replaced its other connections. Its delayed requests run.
+const DELAY_MS: i64 = 700;
+/// The connections close, even if they are not at rest.
+const CLOSE_ALL_MS: i64 = 1000;
+
+/// Whether the waiters of Redisson may use this connection.
+fn is_anonymous_subscriber(session: &Session) -> bool {
+    session.has(SessionFlags::SUBSCRIBED | SessionFlags::HAD_MESSAGES) && session.is_anonymous()
 }
 
 impl Engine {
-    /// Begins to drain a connection. Its client keeps its session locks when it closes.
-    pub(crate) fn drain(&mut self, session: &Arc<Session>) {
+    /// Takes the next step with a connection whose node has begun to stop at `start`. Must be called every few
+    /// milliseconds, until the connection closes. Its client keeps its session locks.
+    pub(crate) fn drain(&mut self, session: &Arc<Session>, start: Millis, has_output: bool) {
+        debug_assert!(self.runs_requests(), "a handover contains the connection");
+        self.replica.read_clock();
+        let (now, is_delayed) = (self.replica.now, session.has(SessionFlags::PAUSED));
+        let is_quiet = match is_anonymous_subscriber(session) {
+            // Messages do not count: a new subscriber gets those that it needs.
+            true => now.since(start) >= CLOSE_SUBSCRIBERS_MS,
+            false => !has_output && now.since(start.max(session.last_active())) >= REST_MS,
+        };
+        if !session.has(SessionFlags::DRAINING) {
+            self.begin_drain(session);
+        } else if is_quiet && !is_delayed || now.since(start) >= CLOSE_ALL_MS {
+            self.close_drained(session);
+        } else if session.has(SessionFlags::BLOCKED) || is_delayed && now.since(start) >= DELAY_MS {
+            self.end_drained_wait(session);
+        }
+    }
+
+    fn begin_drain(&mut self, session: &Arc<Session>) {
         session.set_flags(SessionFlags::DRAINING | SessionFlags::INTERRUPTED);
-        session.assign_flags(SessionFlags::REFUSED, is_anonymous(session));
+        session.assign_flags(SessionFlags::REFUSED, session.is_anonymous());
+        if let Some(ip) = session.ip().filter(|_| is_anonymous_subscriber(session)) {
+            let until = Millis(self.replica.now.0 + DELAY_MS);
+            self.local.pause.start_for_host(ip, until);
+            self.local.request_timer(until);
+        }
         self.end_drained_wait(session);
     }
 
@@ -34,7 +73,9 @@ impl Engine {
     /// After an error in a batch, Redisson 3.20 executes the batch three more times, and then reports the error. It
     /// sends each lock script as a batch, with EVAL. The delay keeps its other connections silent while they close.
     pub(crate) fn delay_drained_batch(&mut self, session: &Session, name: &[u8], is_pipeline: bool) -> bool {
-        let is_delayed = session.has(SessionFlags::REFUSED) && (is_pipeline || args::is(name, "EVAL"));
+        // A subscriber gets no error, and must close on time.
+        let subscribes = is_anonymous_subscriber(session) || args::is(name, "SUBSCRIBE");
+        let is_delayed = session.has(SessionFlags::REFUSED) && !subscribes && (is_pipeline || args::is(name, "EVAL"));
         if is_delayed {
             session.clear_flags(SessionFlags::REFUSED);
             session.set_flags(SessionFlags::PAUSED);
@@ -43,11 +84,9 @@ impl Engine {
     }
 
     /// Ends the blocked command or the delay of a drained connection.
-    pub(crate) fn end_drained_wait(&mut self, session: &Arc<Session>) {
+    fn end_drained_wait(&mut self, session: &Arc<Session>) {
         /// How the names of libraries begin that repeat a blocked command after a close, but not after the error.
         const RESENDING: [&[u8]; 2] = [b"Lettuce", b"ioredis"];
-        debug_assert!(self.runs_requests(), "a handover contains the wait");
-        self.replica.read_clock();
         if session.has(SessionFlags::BLOCKED) && RESENDING.iter().any(|it| session.info.lock().lib_name.starts_with(it))
         {
             return self.close_drained(session);
@@ -63,7 +102,7 @@ impl Engine {
     }
 
     /// Closes a connection after its replies.
-    pub(crate) fn close_drained(&mut self, session: &Arc<Session>) {
+    fn close_drained(&mut self, session: &Arc<Session>) {
         session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
         self.local.remove_blocked_client(session.id, self.replica.now);
         self.wake(session);
@@ -76,7 +115,27 @@ mod tests {
     use crate::transcript::Stage;
 
     fn drain_all(stage: &mut Stage) {
-        stage.engine.open_sessions().iter().for_each(|session| stage.engine.drain(session));
+        let now = stage.engine.replica.now;
+        stage.engine.open_sessions().iter().for_each(|session| stage.engine.drain(session, now, false));
+    }
+
+    #[test]
+    fn attempts_wait_while_a_subscriber_is_replaced() {
+        let mut stage = Stage::new();
+        stage.play("S: SUBSCRIBE channel\nS~ [\nI: PING\nI= +PONG");
+        let (drained, start) = (stage.engine.open_sessions(), stage.engine.replica.now);
+        let closed_after = |stage: &mut Stage, transcript: &str| {
+            stage.play(transcript);
+            drained.iter().for_each(|session| stage.engine.drain(session, start, false));
+            drained.iter().map(|session| session.has(SessionFlags::CLOSE_AFTER_REPLY)).collect::<Vec<_>>()
+        };
+        assert_eq!(closed_after(&mut stage, ""), [false, false]);
+        let delays = [0, 1].map(|nth| stage.engine.delay_drained_batch(&drained[nth], b"SUBSCRIBE", true));
+        assert_eq!(delays, [false, false]);
+        stage.play("A: GET key\nA= nil\nA: INCR count\nA!\nNamed: HELLO 3\nNamed~ {\nNamed: INCR count\nNamed= :1");
+        assert_eq!(closed_after(&mut stage, "advance 150"), [true, false]);
+        assert_eq!(closed_after(&mut stage, "advance 50"), [true, true]);
+        stage.play("advance 499\nA!\nadvance 1\nA= :2");
     }
 
     #[test]

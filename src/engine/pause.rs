@@ -4,6 +4,8 @@ use crate::command::Flags;
 use crate::request::ClientId;
 use crate::session::{Client, Session, SessionFlags};
 use crate::time::Millis;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Which commands a pause delays.
@@ -25,6 +27,8 @@ pub(crate) struct Pause {
     pub(super) replacing_log_since: Option<Millis>,
     /// The leadership is being transferred to another node, and no request may run.
     transferring: bool,
+    /// Until when the writes of the anonymous clients at each address wait (`draining.rs`).
+    hosts: BTreeMap<IpAddr, Millis>,
     paused_clients: Vec<Arc<Session>>,
     /// See [`Pause::take_has_resumed`].
     has_resumed: bool,
@@ -58,7 +62,19 @@ impl Pause {
         self.transferring
     }
 
-    /// Ends the pause, and returns the clients whose commands have waited for it.
+    /// Delays the commands that may write, of the anonymous clients at `ip` whose connections are not drained.
+    pub(super) fn start_for_host(&mut self, ip: IpAddr, until: Millis) {
+        self.hosts.insert(ip, until);
+    }
+
+    /// Ends the pauses that have timed out. Returns the clients whose commands must be tried again.
+    pub(super) fn end_due(&mut self, now: Millis) -> Vec<Arc<Session>> {
+        self.current.take_if(|(_, until)| *until <= now);
+        self.hosts.retain(|_, until| *until > now);
+        self.take_clients()
+    }
+
+    /// Ends CLIENT PAUSE, and returns the clients whose commands have waited for it.
     pub(crate) fn end(&mut self) -> Vec<Arc<Session>> {
         self.current = None;
         self.take_clients()
@@ -88,14 +104,21 @@ impl Pause {
         self.paused_clients.len()
     }
 
-    /// When the pause ends by itself.
+    /// When the next pause ends by itself.
     pub(crate) fn until(&self) -> Option<Millis> {
-        self.current.map(|(_, until)| until)
+        self.current.iter().map(|(_, until)| until).chain(self.hosts.values()).min().copied()
     }
 
     /// Whether [`Pause::delay_if_paused`] can be true for any command.
     pub(crate) fn may_delay(&self) -> bool {
-        self.current.is_some() || self.engine_delays_writes() || self.transferring
+        self.current.is_some() || self.engine_delays_writes() || self.transferring || !self.hosts.is_empty()
+    }
+
+    fn delays_host_of(&self, session: &Session) -> bool {
+        !self.hosts.is_empty()
+            && !session.has(SessionFlags::DRAINING)
+            && session.is_anonymous()
+            && session.ip().is_some_and(|ip| self.hosts.contains_key(&ip))
     }
 
     /// Whether commands that may write must wait even without CLIENT PAUSE.
@@ -112,7 +135,8 @@ impl Pause {
     /// with those of the queued commands.
     pub(crate) fn delay_if_paused(&mut self, flags: Flags, now: Millis, client: &Client) -> bool {
         let mode = self.current.filter(|(_, until)| *until > now).map(|(mode, _)| mode);
-        let must_wait = match mode.or(self.engine_delays_writes().then_some(PauseMode::Writes)) {
+        let delays_writes = self.engine_delays_writes() || self.delays_host_of(&client.session);
+        let must_wait = match mode.or(delays_writes.then_some(PauseMode::Writes)) {
             // In Redis 7.0 only replicas pass. Even CLIENT UNPAUSE waits.
             Some(PauseMode::All) => true,
             Some(PauseMode::Writes) => flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),

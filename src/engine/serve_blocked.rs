@@ -225,7 +225,7 @@ impl Engine {
         self.end_wait(id, &reply, seen);
     }
 
-    /// Sends the replies of all waits that have timed out, and ends CLIENT PAUSE after its timeout.
+    /// Sends the replies of all waits that have timed out, and ends the pauses that have timed out.
     pub(crate) fn end_expired_waits(&mut self) {
         while let Some(&(at, id)) = self.local.blocked_clients.timeouts.first() {
             if at > self.replica.now {
@@ -234,7 +234,8 @@ impl Engine {
             self.end_wait_with(id, |blocked, out| blocked.on_timeout.replay(out));
         }
         if self.local.pause.until().is_some_and(|until| until <= self.replica.now) {
-            self.end_pause();
+            let paused = self.local.pause.end_due(self.replica.now);
+            self.resume_paused(&paused);
         }
     }
 
@@ -248,9 +249,12 @@ impl Engine {
 
     /// Ends CLIENT PAUSE, and wakes all paused clients.
     pub(crate) fn end_pause(&mut self) {
-        for session in self.local.pause.end() {
-            self.wake(&session);
-        }
+        let paused = self.local.pause.end();
+        self.resume_paused(&paused);
+    }
+
+    fn resume_paused(&mut self, sessions: &[Arc<Session>]) {
+        sessions.iter().for_each(|session| self.wake(session));
         self.local.request_timer(self.replica.now);
     }
 

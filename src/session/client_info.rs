@@ -1,7 +1,7 @@
 //! What CLIENT LIST shows of a connection. Other threads read it without the lock of the engine.
 
 use crate::time::Millis;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicUsize, Ordering};
 
@@ -26,6 +26,11 @@ pub struct ClientInfo {
     pub forwarded_to: Option<IpAddr>,
     /// The id of the node that forwards the connection.
     pub forwarded_by: Option<u64>,
+}
+
+/// The IP address in [`ClientInfo::addr`]; `None` for a Unix socket.
+pub(crate) fn ip_of(addr: &str) -> Option<IpAddr> {
+    addr.parse::<SocketAddr>().ok().map(|addr| addr.ip().to_canonical())
 }
 
 /// The [`Activity`] of a connection as atomic values: the engine stores it after each batch of requests without a lock.

@@ -14,6 +14,7 @@ mod outbox;
 
 pub(crate) use attachment::{Attachment, HandoverId, ResumeError, Resumption};
 pub use client::{Client, Muted, SyncOptions, Transaction, WatchedKey, WatchedKeys};
+pub(crate) use client_info::ip_of;
 pub use client_info::{Activity, ClientInfo, SharedActivity};
 pub use outbox::{Outbox, Verdict};
 
@@ -140,6 +141,16 @@ impl Session {
     /// See [`ClientInfo::forwarded_to`].
     pub fn forwarded_to(&self) -> Option<IpAddr> {
         self.info.lock().forwarded_to
+    }
+
+    /// The address of the client; `None` on a Unix socket.
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
+        ip_of(&self.info.lock().addr)
+    }
+
+    /// Whether the client may be Redisson, which by default neither names its library nor uses RESP3.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        !self.has(SessionFlags::RESP3) && self.info.lock().lib_name.is_empty()
     }
 
     /// The bytes of requests that were read and have not run.

@@ -21,12 +21,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 const MOVE_TIMEOUT: Duration = Duration::from_millis(3200);
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(4400);
 pub(in crate::server) const STOP_TIMEOUT: Duration = Duration::from_millis(4700);
-/// A drained connection is at rest after this time without a byte. After an error, Redisson pauses at least 500 ms.
-const REST_MS: i64 = 200;
-/// A delayed batch runs after this time. By then, its client has replaced the connections that were at rest.
-const BATCH_DELAY_MS: i64 = 700;
-/// After this time, the leader also closes drained connections that are not at rest.
-const DRAIN_MS_MAX: i64 = 1000;
+/// The pause before the node asks again for the draining, because the leader changes.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const CHECK_PAUSE: Duration = Duration::from_millis(10);
 /// How long the node waits for the leader to confirm that it knows of the stop.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +41,7 @@ impl Cluster {
         });
         let drained = timeout(DRAIN_TIMEOUT, async {
             while NODE_DRAIN.run(&[b"NODE", b"DRAIN", id.as_bytes()], self, shared).await == encode_error(&CHANGING) {
-                sleep(Duration::from_millis(REST_MS as u64)).await;
+                sleep(RETRY_PAUSE).await;
             }
         });
         self.end_leadership(shared, TRANSFER_TIMEOUT).await;
@@ -112,20 +108,8 @@ pub(super) fn drain(request: Request<'_>) -> Running<'_> {
             let mut is_changing = false;
             let has_engine = shared.with_engine(|engine| {
                 is_changing = !engine.runs_requests();
-                let now = shared.clock.now();
                 for link in links.iter().filter(|_| !is_changing) {
-                    let is_delayed = link.session.has(SessionFlags::PAUSED);
-                    let is_at_rest =
-                        !link.has_output() && !is_delayed && now.since(link.session.last_active()) >= REST_MS;
-                    if !link.session.has(SessionFlags::DRAINING) {
-                        engine.drain(&link.session);
-                    } else if is_at_rest || now.since(start) >= DRAIN_MS_MAX {
-                        engine.close_drained(&link.session);
-                    } else if link.session.has(SessionFlags::BLOCKED)
-                        || is_delayed && now.since(start) >= BATCH_DELAY_MS
-                    {
-                        engine.end_drained_wait(&link.session);
-                    }
+                    engine.drain(&link.session, start, link.has_output());
                 }
             });
             if is_changing {
