@@ -14,10 +14,14 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, split};
 use tokio::select;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// During its delay, the node reads this much from a client to find out whether the client has closed the connection.
 const DELAYED_BYTES_MAX: usize = 256 * 1024;
+/// Redisson 3 switches with QUIT on each connection, and then waits for the replies instead of repeating its requests.
+const QUIT: &[u8] = b"*1\r\n$4\r\nQUIT\r\n";
+/// The rest of the delay after that. The client must first move its subscriptions, because a reply can make it subscribe.
+const QUIT_DELAY: Duration = Duration::from_millis(300);
 /// How long an old leader may take from its last frame to the end of the [`Departure`].
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -105,16 +109,20 @@ async fn wait_for_switch(
     input: &mut Vec<u8>,
     delay: Duration,
 ) -> io::Result<()> {
-    let closed = async {
+    let ended = async {
         while input.len() <= DELAYED_BYTES_MAX {
             write_start(to, input, repeatable_bytes(input)).await?;
-            if !read_more(from, input).await.unwrap_or(false) {
-                return Err(io::Error::other("the client has switched to the new leader"));
+            let has_quit = input.ends_with(QUIT);
+            select! {
+                read = read_more(from, input) => if !read.unwrap_or(false) {
+                    return Err(io::Error::other("the client has switched to the new leader"));
+                },
+                () = sleep(QUIT_DELAY), if has_quit => return Ok(()),
             }
         }
         pending().await
     };
-    timeout(delay, closed).await.unwrap_or(Ok(()))
+    timeout(delay, ended).await.unwrap_or(Ok(()))
 }
 
 /// Writes the first `count` bytes, and removes each as soon as it is written.
@@ -199,7 +207,6 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::io::duplex;
-    use tokio::time::sleep;
 
     async fn relay(client: impl Stream, leader: impl Stream) -> io::Result<Option<Departure>> {
         let ((_sender, closes), (mut reader, mut writer)) = (watch::channel(false), split(client));
@@ -222,6 +229,19 @@ mod tests {
         client.read_to_string(&mut reply).await.expect("the end of the replies");
         assert_eq!(reply, "+PONG");
         assert!(relay.await.expect("no panic").is_ok());
+    }
+
+    #[tokio::test]
+    async fn quit_ends_the_delay_unless_the_client_closes() {
+        let (requests, long) = ([b"INCR count\r\n", QUIT].concat(), Duration::from_secs(3600));
+        let (mut client, mut near) = duplex(1000);
+        let (mut copied, mut input) = (Vec::new(), requests.clone());
+        let waited = timeout(long / 60, wait_for_switch(&mut near, &mut copied, &mut input, long)).await;
+        assert!(matches!(waited, Ok(Ok(()))) && copied.is_empty() && input == requests);
+        client.shutdown().await.expect("open");
+        assert!(wait_for_switch(&mut near, &mut copied, &mut input, long).await.is_err());
+        assert!(wait_for_switch(&mut near, &mut copied, &mut QUIT.to_vec(), long).await.is_err());
+        assert_eq!(copied, QUIT, "a QUIT that follows no delayed request passes at once");
     }
 
     #[tokio::test]

@@ -7,10 +7,11 @@
 
 use crate::request::ClientId;
 use crate::resp::{Limits, Parsed, Parser};
+use crate::session::ip_of;
 use crate::time::{Clock, Millis};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// The delay for a client that polls. Redisson asks once a second, and then opens its pool on the new leader. After
@@ -18,6 +19,8 @@ use std::time::Duration;
 const POLLING_DELAY_MS: i64 = 2300;
 /// A client polls if it has asked within this time, and stays connected. Redisson asks a random node each time.
 const POLLING_INTERVAL_MS_MAX: i64 = 10_000;
+/// A client also polls if it has asked within this time and then left. Redisson does that at its start.
+const FIRST_POLL_MS_MAX: i64 = 3000;
 /// The delay for a client that gets a message about the new leader.
 const SUBSCRIBER_DELAY_MS: i64 = 200;
 
@@ -35,11 +38,13 @@ pub(in crate::server::cluster) struct SwitchingClients {
     /// Unlike server time, it does not jump when this node begins to lead.
     clock: Clock,
     watchers: Mutex<HashMap<ClientId, (IpAddr, Method)>>,
+    /// When a connection that has closed since has last asked, for each address.
+    former_askers: Mutex<HashMap<IpAddr, Millis>>,
     /// Until when this node, as the old leader, delays the requests from each address.
     delays: Mutex<BTreeMap<IpAddr, Millis>>,
 }
 
-/// A connection to the Sentinel port. It counts until it is dropped.
+/// A connection to the Sentinel port.
 pub(super) struct Watcher<'a> {
     clients: &'a SwitchingClients,
     id: ClientId,
@@ -47,9 +52,10 @@ pub(super) struct Watcher<'a> {
 }
 
 /// The length of the requests at the start of `input` that need no delay, because they concern only their connection.
-/// Redisson 3 fails to take a lock if its SUBSCRIBE has no reply when it switches.
+/// Redisson 3 fails to take a lock if its SUBSCRIBE has no reply when it switches, or while the QUIT of its subscriber has none.
 pub(in crate::server::cluster) fn repeatable_bytes(input: &[u8]) -> usize {
-    const NAMES: [&[u8]; 8] = [b"AUTH", b"CLIENT", b"HELLO", b"INFO", b"PING", b"READONLY", b"ROLE", b"SELECT"];
+    const NAMES: [&[u8]; 9] =
+        [b"AUTH", b"CLIENT", b"HELLO", b"INFO", b"PING", b"QUIT", b"READONLY", b"ROLE", b"SELECT"];
     let (mut parser, mut bytes) = (Parser::new(), 0);
     while let Ok(Parsed::Request { consumed }) = parser.parse(&input[bytes..], &Limits::default()) {
         let name = parser.source(&input[bytes..])[parser.args()[0].clone()].to_ascii_uppercase();
@@ -61,13 +67,9 @@ pub(in crate::server::cluster) fn repeatable_bytes(input: &[u8]) -> usize {
     bytes
 }
 
-fn ip_of(addr: &str) -> Option<IpAddr> {
-    addr.parse::<SocketAddr>().ok().map(|addr| addr.ip().to_canonical())
-}
-
 impl SwitchingClients {
     pub(in crate::server::cluster) fn new(clock: Clock) -> Self {
-        Self { clock, watchers: Mutex::default(), delays: Mutex::default() }
+        Self { clock, watchers: Mutex::default(), former_askers: Mutex::default(), delays: Mutex::default() }
     }
 
     pub(super) fn watcher(&self, id: ClientId, addr: &str) -> Watcher<'_> {
@@ -81,7 +83,11 @@ impl SwitchingClients {
             Method::AskedAt(at) => (now.since(at) <= POLLING_INTERVAL_MS_MAX).then_some((ip, POLLING_DELAY_MS)),
             Method::Subscription => Some((ip, SUBSCRIBER_DELAY_MS)),
         };
-        self.watchers.lock().values().filter_map(time).collect()
+        let mut times: SwitchTimes = self.watchers.lock().values().filter_map(time).collect();
+        let former = self.former_askers.lock();
+        let recent = former.iter().filter(|(_, at)| now.since(**at) <= FIRST_POLL_MS_MAX);
+        times.extend(recent.map(|(ip, _)| (*ip, POLLING_DELAY_MS)));
+        times
     }
 
     /// Delays exactly these addresses from now on, each for the longest of its times.
@@ -119,7 +125,12 @@ impl Watcher<'_> {
 
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
-        self.clients.watchers.lock().remove(&self.id);
+        let Some((ip, Method::AskedAt(at))) = self.clients.watchers.lock().remove(&self.id) else { return };
+        let (now, mut former) = (self.clients.clock.now(), self.clients.former_askers.lock());
+        if former.len() == former.capacity() {
+            former.retain(|_, at| now.since(*at) <= FIRST_POLL_MS_MAX);
+        }
+        former.entry(ip).and_modify(|newest| *newest = at.max(*newest)).or_insert(at);
     }
 }
 
@@ -146,8 +157,11 @@ mod tests {
         drop(gone);
         let delays = || [1, 2, 3, 4].map(|host| Some(clients.delay_of(&format!("10.0.0.{host}:2"))?.as_millis()));
         clients.set_delays(&clients.switch_times());
+        assert_eq!(delays(), [Some(2300), Some(200), Some(2300), None]);
+        clients.clock.advance_us(4_000_000);
+        clients.set_delays(&clients.switch_times());
         assert_eq!(delays(), [Some(2300), Some(200), None, None]);
-        clients.clock.advance_us(11_000_000);
+        clients.clock.advance_us(7_000_000);
         assert_eq!(delays(), [Some(0), Some(0), None, None]);
         clients.set_delays(&clients.switch_times());
         assert_eq!(delays(), [Some(200), Some(200), None, None]);
