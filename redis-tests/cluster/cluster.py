@@ -21,8 +21,8 @@ from mixed import mixed
 from names import names
 from new_node import new_node
 from nodes import Cluster, SeparateCluster
-from reconnects import reconnects
 from planned import failovers, rolling_restarts
+from reconnects import reconnects
 from redisson import redisson
 from rolling import rotation
 from sentinel import sentinel
@@ -289,12 +289,12 @@ def clients():
         assert quiet.ask("PING") == b"PONG", "a client that sent nothing waited"
 
 
-PARTS = {"failovers": failovers, "rolling-restarts": rolling_restarts,
-         "clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "partitions": partitions,
-         "hung-disk": hung_disk, "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
+PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "failovers": failovers,
+         "rolling-restarts": rolling_restarts, "partitions": partitions, "hung-disk": hung_disk,
+         "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
-         "rotation": rotation,
-         "sentinel": sentinel, "redisson": redisson, "names": names, "client-settings": client_settings, "reconnects": reconnects}
+         "rotation": rotation, "sentinel": sentinel, "redisson": redisson, "names": names,
+         "client-settings": client_settings, "reconnects": reconnects}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
 MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
 

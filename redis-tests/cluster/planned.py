@@ -18,6 +18,8 @@ PROGRAM = Path(__file__).resolve().parent / "programs" / "Cycles.java"
 INSTALL = Path(__file__).resolve().parents[2] / ".ci" / "install"
 FAILOVERS = int(os.environ.get("PLANNED_FAILOVERS", "20"))
 RESTARTS = int(os.environ.get("PLANNED_RESTARTS", "3"))
+# Redisson 4 repeats a request after one to two seconds. If each attempt meets another change, it gives up.
+RETRY_S = 2
 SEMAPHORES = [f"semaphore:{number}" for number in range(4)]
 HAPROXY = """
 listen holdfast
@@ -69,7 +71,7 @@ def first_node(cluster):
     return contextlib.nullcontext(cluster.nodes[0].port)
 
 
-def wait_for_work(cluster):
+def wait_for_work(cluster, pause_s):
     """Waits until each semaphore is in use again, so that the next change meets requests."""
     connection, idle = cluster.leader().connect(), {(key, count) for key in SEMAPHORES for count in (b"2", b"3")}
 
@@ -79,21 +81,22 @@ def wait_for_work(cluster):
 
     wait_for("semaphores that alternate between 2 and 3 permits", has_seen_all, 30)
     connection.close()
+    time.sleep(pause_s)
 
 
-def fail_over(cluster):
+def fail_over(cluster, pause_s):
     for number in range(FAILOVERS):
         with contextlib.closing(cluster.nodes[number % 3].connect_to_sentinel()) as administrator:
             assert administrator.ask("FAILOVER") == b"OK"
-        wait_for_work(cluster)
+        wait_for_work(cluster, pause_s)
 
 
-def restart(cluster):
+def restart(cluster, pause_s):
     for node in cluster.nodes * RESTARTS:
         node.terminate()
         node.start(cluster.nodes)
         cluster.wait_for_followers()
-        wait_for_work(cluster)
+        wait_for_work(cluster, pause_s)
 
 
 def check(cluster, version, ports, disturb):
@@ -102,7 +105,7 @@ def check(cluster, version, ports, disturb):
                                         stdin=subprocess.PIPE, stdout=out, stderr=out) as client:
         try:
             wait_for("Redisson", lambda: "started\n" in file.read_text())
-            disturb(cluster)
+            disturb(cluster, RETRY_S if len(ports) > 1 else 0)
             client.stdin.close()
             assert client.wait(60) == 0
         finally:

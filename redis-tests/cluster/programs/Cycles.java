@@ -31,7 +31,11 @@ public class Cycles {
                     cycle.run();
                     cycles.incrementAndGet();
                 } catch (Exception error) {
-                    System.out.println("fault " + java.time.LocalTime.now() + " " + error);
+                    String causes = "";
+                    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+                        causes += " " + cause;
+                    }
+                    System.out.println("fault " + java.time.LocalTime.now() + causes);
                 }
                 longestNanos.accumulateAndGet(System.nanoTime() - start, Math::max);
             }
