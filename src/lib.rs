@@ -119,7 +119,8 @@
 //! leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
 //! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
 //! a planned change of the leader, the old leader sends all replies and ends its leadership itself, so that nothing is
-//! lost (`engine/leader_transfer.rs`). Entries of the log also add and remove nodes (`journal/raft/members.rs`).
+//! lost (`engine/leader_transfer.rs`). It hands its sessions to the successor, where their connections continue
+//! (`engine/handover/`). Entries of the log also add and remove nodes (`journal/raft/members.rs`).
 //! `server/cluster/` connects the nodes, and forwards clients of a follower to the leader. `simulation/` runs three
 //! nodes with real engines.
 //!
@@ -144,8 +145,8 @@
 //! - A connection owns its [`session::Client`] and lends it to the engine with each request. Only the state that other
 //!   threads need is shared ([`session::Session`]). So the common path needs no lookup and no second lock.
 //! - LOCK stores a lock in Redisson's format, so both exclude each other. The queue for a lock consists of connections.
-//!   So the engine keeps it (`engine/lock/`), and it does not survive a change of the leader. Fencing tokens do: they
-//!   are part of State.
+//!   So the engine keeps it (`engine/lock/`), and it survives only a planned change of the leader. Fencing tokens
+//!   survive each one: they are part of State.
 //! - Messages are sent when the command ends, not when it publishes them, because a message must wait for the
 //!   journal entry that it depends on.
 //! - When a command locks a directory, the engine waits up to half a second for the thread that locks the file in it.
