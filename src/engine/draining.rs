@@ -7,8 +7,8 @@
 //! Redisson 4 does neither: it reports an unknown outcome, and its lock stays held. So its requests get an error, after
 //! which it pauses and tries again. Redisson does not tell its name, so this applies to all anonymous clients.
 //!
-//! Redisson also fails if it must subscribe while the connection for its subscriptions is closed. It subscribes after an
-//! attempt on any other connection, also through another node. So the attempts from its address wait meanwhile.
+//! Redisson also fails if it must subscribe while the connection for its subscriptions is closed. It subscribes after
+//! an attempt on any other connection, also through another node. So the attempts from its address wait meanwhile.
 
 use super::Engine;
 use crate::command::{CommandError, args};

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 const DELAYED_BYTES_MAX: usize = 256 * 1024;
 /// Redisson 3 switches with QUIT on each connection, and then waits for the replies instead of repeating its requests.
 const QUIT: &[u8] = b"*1\r\n$4\r\nQUIT\r\n";
-/// The rest of the delay after that. The client must first move its subscriptions, because a reply can make it subscribe.
+/// The rest of the delay after that. The client must first move its subscriptions: a reply can make it subscribe.
 const QUIT_DELAY: Duration = Duration::from_millis(300);
 /// How long an old leader may take from its last frame to the end of the [`Departure`].
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);

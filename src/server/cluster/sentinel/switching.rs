@@ -52,7 +52,7 @@ pub(super) struct Watcher<'a> {
 }
 
 /// The length of the requests at the start of `input` that need no delay, because they concern only their connection.
-/// Redisson 3 fails to take a lock if its SUBSCRIBE has no reply when it switches, or while the QUIT of its subscriber has none.
+/// Redisson 3 fails to take a lock if the SUBSCRIBE or the QUIT of its subscriber has no reply when it switches.
 pub(in crate::server::cluster) fn repeatable_bytes(input: &[u8]) -> usize {
     const NAMES: [&[u8]; 9] =
         [b"AUTH", b"CLIENT", b"HELLO", b"INFO", b"PING", b"QUIT", b"READONLY", b"ROLE", b"SELECT"];
