@@ -21,6 +21,7 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.
 const LEVEL_SHIFT: u32 = 27;
 const _: () = assert!(Flags::all().bits() >> LEVEL_SHIFT == 0, "a flag uses the bits of the level");
+const _: () = assert!(FeatureLevel::SUPPORTED.0 < 1 << (u32::BITS - LEVEL_SHIFT), "the level needs more bits");
 
 impl Flags {
     /// A command with a level above 0 has some of these bits.
@@ -32,7 +33,7 @@ impl Spec {
     /// level refuses the command, also in scripts and transactions, and ACL rules that name it.
     #[must_use]
     pub const fn needs_level(mut self, level: u16) -> Self {
-        assert!(level <= FeatureLevel::SUPPORTED.0 && level < 1 << (u32::BITS - LEVEL_SHIFT), "no such level");
+        assert!(level <= FeatureLevel::SUPPORTED.0, "no such level");
         self.flags = self.flags.union(Flags::from_bits_retain((level as u32) << LEVEL_SHIFT));
         self
     }
