@@ -86,7 +86,7 @@ pub(in crate::server) async fn serve(
 async fn serve_requests(
     mut stream: impl Stream,
     mut client: Subscriber,
-    watcher: switching::Watcher<'_>,
+    mut watcher: switching::Watcher<'_>,
     cluster: &Arc<Cluster>,
     shared: &Arc<Shared>,
 ) -> io::Result<()> {

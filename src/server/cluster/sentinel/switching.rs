@@ -5,6 +5,7 @@
 //! clients until they have switched, and drops those whose connection closes. A node knows such clients only by the IP
 //! address from which they use a Sentinel port.
 
+use super::requests::lists_nodes;
 use crate::request::ClientId;
 use crate::resp::{Limits, Parsed, Parser};
 use crate::session::ip_of;
@@ -19,7 +20,8 @@ use std::time::Duration;
 const POLLING_DELAY_MS: i64 = 2300;
 /// A client polls if it has asked within this time, and stays connected. Redisson asks a random node each time.
 const POLLING_INTERVAL_MS_MAX: i64 = 10_000;
-/// A client also polls if it has asked within this time and then left. Redisson does that at its start.
+/// A client also polls if it has asked for the leader and the other nodes within this time, and then left. Redisson
+/// does that at its start. A health check or an administrator asks only for the leader.
 const FIRST_POLL_MS_MAX: i64 = 3000;
 /// The delay for a client that gets a message about the new leader.
 const SUBSCRIBER_DELAY_MS: i64 = 200;
@@ -49,6 +51,7 @@ pub(super) struct Watcher<'a> {
     clients: &'a SwitchingClients,
     id: ClientId,
     ip: Option<IpAddr>,
+    has_listed_nodes: bool,
 }
 
 /// The length of the requests at the start of `input` that need no delay, because they concern only their connection.
@@ -73,7 +76,7 @@ impl SwitchingClients {
     }
 
     pub(super) fn watcher(&self, id: ClientId, addr: &str) -> Watcher<'_> {
-        Watcher { clients: self, id, ip: ip_of(addr) }
+        Watcher { clients: self, id, ip: ip_of(addr), has_listed_nodes: false }
     }
 
     /// The clients of the Sentinel port of this node that would switch.
@@ -109,7 +112,8 @@ impl SwitchingClients {
 
 impl Watcher<'_> {
     /// Notes a request of a client that has logged in.
-    pub(super) fn note_request(&self, argv: &[&[u8]]) {
+    pub(super) fn note_request(&mut self, argv: &[&[u8]]) {
+        self.has_listed_nodes |= lists_nodes(argv);
         let is = |at: usize, word: &str| argv.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
         // Clients that send SENTINEL MASTERS ask only for a new connection.
         let method = if is(0, "SENTINEL") && is(1, "GET-MASTER-ADDR-BY-NAME") {
@@ -125,7 +129,8 @@ impl Watcher<'_> {
 
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
-        let Some((ip, Method::AskedAt(at))) = self.clients.watchers.lock().remove(&self.id) else { return };
+        let watcher = self.clients.watchers.lock().remove(&self.id);
+        let Some((ip, Method::AskedAt(at))) = watcher.filter(|_| self.has_listed_nodes) else { return };
         let (now, mut former) = (self.clients.clock.now(), self.clients.former_askers.lock());
         if former.len() == former.capacity() {
             former.retain(|_, at| now.since(*at) <= FIRST_POLL_MS_MAX);
@@ -147,14 +152,18 @@ mod tests {
     #[test]
     fn only_clients_that_switch_are_delayed() {
         let clients = SwitchingClients::new(Clock::manual(Millis(1)));
-        let [polling, subscribed, both, gone, other] =
-            [(1, 1), (2, 2), (3, 1), (4, 3), (5, 4)].map(|(id, host)| clients.watcher(id, &format!("10.0.0.{host}:1")));
-        for watcher in [&polling, &subscribed, &gone] {
+        let [mut polling, mut subscribed, mut both, mut started, mut checks, mut other] =
+            [(1, 1), (2, 2), (3, 1), (4, 3), (5, 4), (6, 4)]
+                .map(|(id, host)| clients.watcher(id, &format!("10.0.0.{host}:1")));
+        for watcher in [&mut polling, &mut subscribed, &mut started, &mut checks] {
             watcher.note_request(&[b"sentinel", b"get-master-addr-by-name", b"mymaster"]);
         }
-        [&subscribed, &both].iter().for_each(|watcher| watcher.note_request(&[b"SUBSCRIBE", b"+switch-master"]));
+        for watcher in [&mut subscribed, &mut both] {
+            watcher.note_request(&[b"SUBSCRIBE", b"+switch-master"]);
+        }
+        started.note_request(&[b"SENTINEL", b"SLAVES", b"mymaster"]);
         other.note_request(&[b"FAILOVER"]);
-        drop(gone);
+        drop((started, checks));
         let delays = || [1, 2, 3, 4].map(|host| Some(clients.delay_of(&format!("10.0.0.{host}:2"))?.as_millis()));
         clients.set_delays(&clients.switch_times());
         assert_eq!(delays(), [Some(2300), Some(200), Some(2300), None]);
