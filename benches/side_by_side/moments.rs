@@ -59,13 +59,20 @@ pub(crate) fn expired_lag(server: &Server, others: usize, patience: Duration) ->
 const LOCK: &[u8] = b"order:lock:000000";
 const CHANNEL: &[u8] = b"redisson_lock__channel:{order}";
 
+/// Subscribes to [`CHANNEL`] while its key exists. Otherwise holdfast would send each client a message at once, which
+/// the client would take for that of the first release.
+fn subscribe(listeners: &mut [Talk]) -> io::Result<()> {
+    listeners[0].ask(&[b"SET", b"order", b"held"])?;
+    listeners.iter_mut().try_for_each(|listener| listener.ask(&[b"SUBSCRIBE", CHANNEL]).map(drop))
+}
+
 /// The time from the request that releases a lock to the reply that gives it to a waiting client, as Redisson does it:
 /// the release publishes a message to all `clients`, then a waiting client tries again.
 pub(crate) fn hand_over(server: &Server, loaded: &Loaded, clients: usize, times: usize) -> io::Result<Moments> {
     let crowd = || (0..clients).map(|_| server.talk()).collect::<io::Result<Vec<_>>>();
     let (mut listeners, mut talks) = (crowd()?, crowd()?);
     talks[0].ask(&[b"FLUSHALL"])?;
-    listeners.iter_mut().try_for_each(|listener| listener.ask(&[b"SUBSCRIBE", CHANNEL]).map(drop))?;
+    subscribe(&mut listeners)?;
     let mut moments = Moments { times: histogram(), expected: times as u64 };
     let mut out = Vec::new();
     loaded.acquire(&mut out, LOCK, &owner(0));
@@ -198,7 +205,7 @@ fn contend(server: &Server, loaded: &Loaded, waiters: usize, times: u64) -> io::
     const TAKEN: &[u8] = b"$-1\r\n";
     let crowd = || (0..waiters).map(|_| server.talk()).collect::<io::Result<Vec<_>>>();
     let (mut listeners, mut waiting) = (crowd()?, crowd()?);
-    listeners.iter_mut().try_for_each(|talk| talk.ask(&[b"SUBSCRIBE", CHANNEL]).map(drop))?;
+    subscribe(&mut listeners)?;
     waiting[0].ask(&[b"DEL", LOCK])?;
     let mut bytes = Vec::new();
     let mut holder = None;
