@@ -4,9 +4,9 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
-use super::data_limit::{EXPIRE_COMMANDS, split_zadd_options};
 use super::draining::NODE_STOPS;
-use super::memory::{OUT_OF_MEMORY, request_bytes};
+use super::quota::{EXPIRE_COMMANDS, split_zadd_options};
+use super::quota::{OUT_OF_MEMORY, request_bytes};
 use super::rights;
 use super::transaction::{queue, queued_requests};
 use super::{Engine, ServerContext};
@@ -417,12 +417,12 @@ impl Engine {
         const EXCEPTION_BYTES_MAX: usize = 256 << 10;
         let is_allowed = EXPIRE_COMMANDS.contains(&row.spec.name)
             && self.has_changed_data()
-            && self.local.memory.exception_bytes < EXCEPTION_BYTES_MAX
+            && self.local.quota.exception_bytes < EXCEPTION_BYTES_MAX
             && self.replica.db_handle(db).deadline(argv[1]) == Some(None);
         if !is_allowed {
             return Err(error);
         }
-        self.local.memory.exception_bytes += request_bytes(argv);
+        self.local.quota.exception_bytes += request_bytes(argv);
         Ok(())
     }
 

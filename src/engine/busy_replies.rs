@@ -5,7 +5,7 @@ use super::busy_handler::{BusyHandler, RunningScript};
 use super::commands::{Context, Flow, Function, Row, ServerFunction};
 use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
 use super::deferred::Deferred;
-use super::memory::request_bytes;
+use super::quota::request_bytes;
 use super::rights::{self, Denial};
 use super::transaction::{is_queued_in_transaction, queue};
 use crate::command::CommandError;

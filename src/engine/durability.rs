@@ -4,7 +4,6 @@
 
 use super::Engine;
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use super::data_limit::GrowingScripts;
 use super::directory::{DirectoryGuard, FILE as LOCK_FILE};
 use super::saving::{LastOmission, Purpose};
 use crate::command::{CommandError, Flags, Group, Spec, args};
@@ -86,7 +85,6 @@ pub(crate) struct Compactions {
     /// The bytes that were appended since the engine last checked whether a compaction is due.
     unchecked_bytes: usize,
     pub(super) last_omission: LastOmission,
-    pub(super) growing_scripts: GrowingScripts,
 }
 
 impl Compactions {
@@ -471,7 +469,7 @@ impl Engine {
             return;
         }
         if status.as_ref().is_none_or(|status| status.write_error.is_none()) {
-            compactions.growing_scripts = GrowingScripts::default();
+            self.local.quota.refill();
         }
         // After FLUSHALL, for example. A snapshot then takes less space than the last one, and the disk may have it.
         let has_shrunk = keys < compactions.most_keys / 2;

@@ -13,10 +13,10 @@ use super::function_stats::FunctionCounts;
 use super::handover::Handovers;
 use super::lock::SessionLocks;
 use super::log_start::LogStart;
-use super::memory::Memory;
 use super::messages::{EncodedMessage, PendingMessages};
 use super::observer::{Family, Observers};
 use super::pause::Pause;
+use super::quota::Quota;
 use super::rights::Rights;
 use super::saving::{RunningSnapshot, Saves};
 use super::shared_atomics::SharedAtomics;
@@ -122,7 +122,7 @@ pub(crate) struct Local {
     pub(crate) rights: Rights,
     pub(crate) stats: Stats,
     pub(crate) identity: Identity,
-    pub(crate) memory: Memory,
+    pub(crate) quota: Quota,
     /// The VM for scripts; `None` while a script runs.
     pub(crate) vm: Option<Box<Vm>>,
     /// The VM for functions; `None` without libraries, and while a function runs.
@@ -213,7 +213,7 @@ impl Local {
             vm: Some(Box::new(Vm::new(script_limits(&config)))),
             functions: None,
             function_counts: FunctionCounts::default(),
-            memory: Memory::at_start(),
+            quota: Quota::at_start(),
             pending_messages: PendingMessages::default(),
             event_channel: Vec::new(),
             own_messages: Vec::new(),

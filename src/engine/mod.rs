@@ -52,7 +52,6 @@ mod clock;
 mod cluster_settings;
 mod commands;
 mod connection_command;
-mod data_limit;
 mod deferred;
 mod directory;
 mod draining;
@@ -70,10 +69,10 @@ mod local;
 pub(crate) mod lock;
 mod log_start;
 mod lost_messages;
-mod memory;
 mod messages;
 mod observer;
 mod pause;
+mod quota;
 mod recovery;
 pub(crate) mod replconf;
 mod rights;
@@ -110,10 +109,10 @@ pub(crate) use commands::Row;
 pub(crate) use handover::{DETACHED_MS_MAX, Handover};
 pub(crate) use handshake::{Handshake, check_name};
 pub(crate) use local::{ScriptMemory, random_hex_id};
-pub(crate) use memory::request_bytes;
 pub use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;
+pub(crate) use quota::request_bytes;
 #[cfg(test)]
 pub(crate) use rights::catalog;
 pub(crate) use rights::read_acl_file;
@@ -240,7 +239,7 @@ impl Engine {
         // The reply does not depend on keys that timers have changed since the last request.
         self.replica.recorder.take_ticket();
         self.dirty_before = self.replica.recorder.dirty;
-        (self.local.memory.request_start_bytes, self.local.memory.exception_bytes) = (None, 0);
+        self.local.quota.begin_request();
         let mut reply = std::mem::take(&mut client.reply);
         let start = reply.len();
         let reply_bytes_max = match self.local.buffer_limit(&client.session).hard_bytes {

@@ -5,11 +5,11 @@
 
 use super::call::JOURNAL_LOST;
 use super::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
-use super::data_limit::FirstWrite;
 use super::error_recorder::ErrorRecorder;
 use super::function_stats::RunningFunction;
 use super::functions::LoadingHost;
-use super::memory::OUT_OF_MEMORY;
+use super::quota::FirstWrite;
+use super::quota::OUT_OF_MEMORY;
 use super::{Engine, rights};
 use crate::acl::Origin;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec, keys_with_access};

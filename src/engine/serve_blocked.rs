@@ -39,7 +39,7 @@ impl ServerContext<'_> {
 
     /// Blocks the client. `order` is its place in the queues of its keys.
     pub(super) fn wait(&mut self, wait: Wait, order: u64) -> ServerResult {
-        self.client.session.set_blocked(super::memory::request_bytes(self.args), &wait.keys);
+        self.client.session.set_blocked(super::quota::request_bytes(self.args), &wait.keys);
         let local = &mut self.engine.local;
         let deadline = wait.ttl_ms.and_then(|ttl_ms| self.engine.replica.now.checked_add(ttl_ms));
         if let Some(deadline) = deadline {

@@ -6,6 +6,7 @@
 use super::log_start::LogStart;
 use super::{Engine, saving};
 use crate::journal::WriteClass;
+use crate::shrink::Shrink;
 use crate::time::Millis;
 
 /// The number of expired keys that are deleted between two readings of the clock. Reading it takes a tenth of the time
@@ -159,6 +160,28 @@ impl Engine {
             self.evict_clients(None);
             self.limit_tracking_table();
             self.log_time_if_idle();
+        }
+    }
+
+    /// Frees memory that earlier requests needed. Otherwise one large request could leave an empty server above
+    /// `maxmemory`, where no client can take a lock. Must be called regularly.
+    fn free_unused_memory(&mut self) {
+        let local = &mut self.local;
+        local.pubsub.shrink_if_sparse();
+        local.watchers.shrink_if_sparse();
+        local.blocked_clients.shrink_if_sparse();
+        local.own_messages.shrink_if_sparse();
+        local.own_messages_after_reply.shrink_if_sparse();
+        local.own_invalidations.shrink_if_sparse();
+        local.event_channel.clear();
+        local.event_channel.shrink_if_sparse();
+        self.replica.recorder.listened_keys = Vec::new();
+        self.replica.recorder.changes.shrink_if_sparse();
+        self.replica.recorder.locks.events.shrink_if_sparse();
+        // Lua collects its garbage only while scripts run. A full collection stops all clients.
+        if self.out_of_memory() {
+            self.local.vm.iter().for_each(|vm| vm.free_garbage());
+            self.local.functions.iter_mut().for_each(|functions| functions.free_garbage());
         }
     }
 }

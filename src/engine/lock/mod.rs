@@ -19,7 +19,7 @@ use super::Engine;
 use super::blocked_clients::{MISSING, Wait};
 use super::blocking::timeout_ms;
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use super::memory::{OUT_OF_MEMORY, SHORT_TOKEN_BYTES};
+use super::quota::{OUT_OF_MEMORY, SHORT_TOKEN_BYTES};
 use crate::command::args::{self, is};
 use crate::command::lock::{self, Holder};
 use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};

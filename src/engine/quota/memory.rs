@@ -6,12 +6,12 @@
 //! The log that a node of a cluster keeps in memory does not count for `maxmemory`, as Redis does not count its
 //! replication buffers. Otherwise taking and releasing locks would fill an empty server.
 
-use super::Engine;
-use super::commands::Row;
+use super::disk::GrowingScripts;
 use crate::command::{CommandError, Flags, Group};
+use crate::engine::Engine;
+use crate::engine::commands::Row;
 use crate::request::Argv;
 use crate::session::Client;
-use crate::shrink::Shrink;
 use cap::Cap;
 #[cfg(not(tsan))]
 use mimalloc::MiMalloc as Allocator;
@@ -23,32 +23,49 @@ use std::alloc::System as Allocator;
 #[global_allocator]
 static ALLOCATOR: Cap<Allocator> = Cap::new(Allocator, usize::MAX);
 
-pub(super) const OUT_OF_MEMORY: CommandError =
+pub(in crate::engine) const OUT_OF_MEMORY: CommandError =
     CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
 
 /// Redis 7.0 lets some requests exceed `maxmemory` without a limit. holdfast allows this many bytes.
 const EXCESS_BYTES_MAX: u64 = 512 << 20;
 
 /// The tokens and owners of usual lock libraries are not longer than this.
-pub(super) const SHORT_TOKEN_BYTES: usize = 128;
+pub(in crate::engine) const SHORT_TOKEN_BYTES: usize = 128;
 
 /// The results of earlier measurements.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Memory {
+#[derive(Debug)]
+pub(crate) struct Quota {
     pub(crate) peak_bytes: u64,
     /// What the process used before it loaded any data.
     pub(crate) startup_bytes: u64,
     /// What the process used when the running script or transaction first wrote far above `maxmemory`.
-    pub(super) request_start_bytes: Option<u64>,
+    pub(in crate::engine) request_start_bytes: Option<u64>,
     /// The size of the requests of that script or transaction that [`Engine::allow_lock_deadline`] has allowed.
-    pub(super) exception_bytes: usize,
+    pub(in crate::engine) exception_bytes: usize,
+    pub(in crate::engine) growing_scripts: GrowingScripts,
 }
 
-impl Memory {
+impl Quota {
     /// Measures a server without data.
     pub(crate) fn at_start() -> Self {
         let bytes = ALLOCATOR.allocated() as u64;
-        Self { peak_bytes: bytes, startup_bytes: bytes, request_start_bytes: None, exception_bytes: 0 }
+        Self {
+            peak_bytes: bytes,
+            startup_bytes: bytes,
+            request_start_bytes: None,
+            exception_bytes: 0,
+            growing_scripts: GrowingScripts::default(),
+        }
+    }
+
+    /// Starts the count for a new request.
+    pub(in crate::engine) fn begin_request(&mut self) {
+        (self.request_start_bytes, self.exception_bytes) = (None, 0);
+    }
+
+    /// Forgets what scripts have added at the limit, because the disk has space again.
+    pub(in crate::engine) fn refill(&mut self) {
+        self.growing_scripts = GrowingScripts::default();
     }
 }
 
@@ -59,7 +76,7 @@ impl Engine {
     }
 
     /// Whether the used memory and `added_bytes` exceed `maxmemory` by more than [`EXCESS_BYTES_MAX`].
-    pub(super) fn is_far_above_maxmemory(&mut self, added_bytes: usize) -> bool {
+    pub(in crate::engine) fn is_far_above_maxmemory(&mut self, added_bytes: usize) -> bool {
         self.exceeds_maxmemory(added_bytes as u64, EXCESS_BYTES_MAX)
     }
 
@@ -78,7 +95,12 @@ impl Engine {
     /// only to the first write, but a loop must not fill the memory of the machine. Other writes take memory, too, for
     /// example for messages. So it refuses all writes once the script or transaction has taken much more.
     #[inline]
-    pub(super) fn check_hard_memory_limit(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> Result<(), CommandError> {
+    pub(in crate::engine) fn check_hard_memory_limit(
+        &mut self,
+        db: usize,
+        row: &Row,
+        argv: Argv<'_>,
+    ) -> Result<(), CommandError> {
         const FEW_CHANGES: u64 = 16;
         const SHORT_BYTES: usize = 1024;
         const GROWTH_BYTES_MAX: u64 = 64 << 20;
@@ -87,7 +109,7 @@ impl Engine {
             return Ok(());
         }
         let used_bytes = self.used_memory();
-        let grown_bytes = used_bytes.saturating_sub(*self.local.memory.request_start_bytes.get_or_insert(used_bytes));
+        let grown_bytes = used_bytes.saturating_sub(*self.local.quota.request_start_bytes.get_or_insert(used_bytes));
         // The entry fills memory that is allocated already, and the journal copies it.
         if grown_bytes + self.replica.recorder.effects.as_bytes().len() as u64 > GROWTH_BYTES_MAX {
             return self.allow_lock_deadline(db, row, argv, OUT_OF_MEMORY);
@@ -105,7 +127,7 @@ impl Engine {
     }
 
     /// Far above `maxmemory`, refuses requests whose arguments stay in memory although they add no data.
-    pub(super) fn check_kept_arguments(
+    pub(in crate::engine) fn check_kept_arguments(
         &mut self,
         client: &Client,
         row: &Row,
@@ -121,32 +143,10 @@ impl Engine {
         if keeps && self.is_far_above_maxmemory(kept_bytes()) { Err(OUT_OF_MEMORY) } else { Ok(()) }
     }
 
-    /// Frees memory that earlier requests needed. Otherwise one large request could leave an empty server above
-    /// `maxmemory`, where no client can take a lock. Must be called regularly.
-    pub(super) fn free_unused_memory(&mut self) {
-        let local = &mut self.local;
-        local.pubsub.shrink_if_sparse();
-        local.watchers.shrink_if_sparse();
-        local.blocked_clients.shrink_if_sparse();
-        local.own_messages.shrink_if_sparse();
-        local.own_messages_after_reply.shrink_if_sparse();
-        local.own_invalidations.shrink_if_sparse();
-        local.event_channel.clear();
-        local.event_channel.shrink_if_sparse();
-        self.replica.recorder.listened_keys = Vec::new();
-        self.replica.recorder.changes.shrink_if_sparse();
-        self.replica.recorder.locks.events.shrink_if_sparse();
-        // Lua collects its garbage only while scripts run. A full collection stops all clients.
-        if self.out_of_memory() {
-            self.local.vm.iter().for_each(|vm| vm.free_garbage());
-            self.local.functions.iter_mut().for_each(|functions| functions.free_garbage());
-        }
-    }
-
     /// Allocated bytes. Also updates the peak.
     pub(crate) fn used_memory(&mut self) -> u64 {
         let bytes = ALLOCATOR.allocated() as u64;
-        let memory = &mut self.local.memory;
+        let memory = &mut self.local.quota;
         memory.peak_bytes = memory.peak_bytes.max(bytes);
         bytes
     }

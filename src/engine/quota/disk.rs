@@ -4,12 +4,12 @@
 //! add data, too. Once they have used up the journal's margin, this module refuses them. It must refuse no renewal or
 //! release that adds nothing.
 
-use super::Engine;
-use super::commands::Row;
 use super::memory::request_bytes;
 use crate::command::args::has_option;
 use crate::command::lock::{Holder, holder};
 use crate::command::{CommandError, Flags, args, data_bytes, would_set};
+use crate::engine::Engine;
+use crate::engine::commands::Row;
 use crate::journal::Full;
 use crate::keyspace::DbHandle;
 use crate::lock::UNLOCK_LATCH_PREFIX;
@@ -19,21 +19,21 @@ use crate::value::{IntBuffer, Value};
 use std::collections::HashMap;
 
 /// The commands that give a deadline to a key, and do nothing else.
-pub(super) const EXPIRE_COMMANDS: [&str; 4] = ["expire", "pexpire", "expireat", "pexpireat"];
+pub(in crate::engine) const EXPIRE_COMMANDS: [&str; 4] = ["expire", "pexpire", "expireat", "pexpireat"];
 
 /// The scripts that have added data at the limit, after a first write that added none.
 ///
 /// The engine lets such a script finish, so that its changes are complete. It refuses the next runs at their first
 /// write.
 #[derive(Debug, Default)]
-pub(super) struct GrowingScripts {
+pub(in crate::engine) struct GrowingScripts {
     added_bytes: HashMap<FirstWrite, usize>,
     total_bytes: usize,
 }
 
 /// How a run of a script begins. One script may both add data and renew a lock, but these runs begin differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct FirstWrite {
+pub(in crate::engine) struct FirstWrite {
     /// The SHA-1 of the script or of the function's name.
     script: Sha,
     command: usize,
@@ -42,25 +42,25 @@ pub(super) struct FirstWrite {
 
 impl Engine {
     /// Must be called after a restart. Tells the journal by how much the data exceed its files, as they do after COPY.
-    pub(super) fn count_loaded_data(&mut self) {
+    pub(in crate::engine) fn count_loaded_data(&mut self) {
         let Some(status) = self.journal.status().filter(|status| status.log_bytes > 0) else { return };
         let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
         self.journal.count_unlogged(data_bytes(&self.replica.state).saturating_sub(file_bytes));
     }
 
     /// Tells the journal how much more memory the server uses than an empty one.
-    pub(super) fn report_used_memory(&mut self) {
-        let bytes = self.used_memory().saturating_sub(self.local.memory.startup_bytes);
+    pub(in crate::engine) fn report_used_memory(&mut self) {
+        let bytes = self.used_memory().saturating_sub(self.local.quota.startup_bytes);
         self.journal.note_used_memory(bytes);
     }
 
     /// Whether no write may add data.
-    pub(super) fn is_data_margin_used_up(&self) -> bool {
+    pub(in crate::engine) fn is_data_margin_used_up(&self) -> bool {
         self.replica.recorder.is_recording() && self.journal.growth_bytes_max() == 0
     }
 
     /// Whether the write can make a snapshot larger, by more than the digits of a number.
-    pub(super) fn adds_data(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
+    pub(in crate::engine) fn adds_data(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
         let has_changed_data = self.has_changed_data();
         let mut database = self.replica.db_handle(db);
         if has_no_effect(&mut database, row, argv) {
@@ -92,7 +92,7 @@ impl Engine {
     }
 
     /// Must be called before a blocked request is served. BLMOVE and BRPOPLPUSH can create a key with a long name.
-    pub(super) fn check_destination(&mut self, db: usize, argv: Argv<'_>) -> Result<(), CommandError> {
+    pub(in crate::engine) fn check_destination(&mut self, db: usize, argv: Argv<'_>) -> Result<(), CommandError> {
         if self.lookup(argv).is_ok_and(|row| row.is(Flags::DENYOOM))
             && self.replica.db_handle(db).peek(argv[2]).is_none()
         {
@@ -101,7 +101,13 @@ impl Engine {
         Ok(())
     }
 
-    pub(super) fn describe_first_write(&mut self, script: Sha, db: usize, row: &Row, argv: Argv<'_>) -> FirstWrite {
+    pub(in crate::engine) fn describe_first_write(
+        &mut self,
+        script: Sha,
+        db: usize,
+        row: &Row,
+        argv: Argv<'_>,
+    ) -> FirstWrite {
         let mut database = self.replica.db_handle(db);
         let has_deadline = |key: &&[u8]| database.peek(key).is_some() && database.deadline(key) != Some(None);
         FirstWrite { script, command: row.id, key_has_deadline: argv.get(1).is_some_and(has_deadline) }
@@ -109,8 +115,8 @@ impl Engine {
 
     /// Must be called before the first write of a script at the limit.
     #[cold]
-    pub(super) fn refuse_growing_script(&self, first_write: FirstWrite) -> Result<(), Full> {
-        let is_growing = self.local.compactions.growing_scripts.added_bytes.contains_key(&first_write);
+    pub(in crate::engine) fn refuse_growing_script(&self, first_write: FirstWrite) -> Result<(), Full> {
+        let is_growing = self.local.quota.growing_scripts.added_bytes.contains_key(&first_write);
         if is_growing { Err(Full::no_space()) } else { Ok(()) }
     }
 
@@ -119,7 +125,7 @@ impl Engine {
     /// # Errors
     /// Scripts have added too much in this way: a loop has no limit, and a client can send a new text each time.
     #[cold]
-    pub(super) fn admit_growth_at_limit(
+    pub(in crate::engine) fn admit_growth_at_limit(
         &mut self,
         first_write: FirstWrite,
         db: usize,
@@ -134,7 +140,7 @@ impl Engine {
         /// Scripts that add less than this have twice the total, so that a loop does not make them fail.
         const SMALL_BYTES: usize = 4096;
         const SCRIPTS_MAX: usize = 10_000;
-        let GrowingScripts { added_bytes, total_bytes } = &mut self.local.compactions.growing_scripts;
+        let GrowingScripts { added_bytes, total_bytes } = &mut self.local.quota.growing_scripts;
         if added_bytes.len() == SCRIPTS_MAX {
             return Err(Full::no_space());
         }
@@ -166,7 +172,7 @@ fn has_no_effect(database: &mut DbHandle<'_>, row: &Row, argv: Argv<'_>) -> bool
 }
 
 /// Splits the words after the key of ZADD into options, and pairs of a score and a member.
-pub(super) fn split_zadd_options(words: Argv<'_>) -> (Argv<'_>, Argv<'_>) {
+pub(in crate::engine) fn split_zadd_options(words: Argv<'_>) -> (Argv<'_>, Argv<'_>) {
     let is_option = |word: &&&[u8]| has_option(&[word], &["nx", "xx", "gt", "lt", "ch", "incr"]);
     words.split_at(words.iter().take_while(is_option).count())
 }

@@ -1,0 +1,1 @@
+//! The limits that a user can meet, each with its reason.

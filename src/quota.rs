@@ -1,0 +1,1 @@
+//! The quota: which writes may run when memory or disk space is short.
