@@ -1,5 +1,7 @@
 //! Glob patterns as Redis 7.0.15 matches them in KEYS, SCAN, PSUBSCRIBE, CONFIG GET and ACL rules.
 
+use crate::limits::PATTERN_PARTS_MAX;
+
 /// Whether `pattern` matches all of `text`. `*` matches any bytes, `?` one byte, `[a-c]` and `[^a-c]` one byte of a
 /// class, `\x` the byte x.
 ///
@@ -10,7 +12,7 @@
 /// Like Redis, the search fails after a thousand stars that are followed by more pattern.
 ///
 /// The cost in Redis is the product of both lengths: minutes for a megabyte each. So this function does not find some
-/// matches that Redis finds: with a thousand stars some of which are adjacent, with a class of more than `CLASS_MAX`
+/// matches that Redis finds: with a thousand stars some of which are adjacent, with a class of more than a thousand
 /// bytes, or if more than `repeated_max` bytes of the pattern would be compared again after a star.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     match_pattern(pattern, text, |byte| byte)
@@ -21,11 +23,6 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 pub fn matches_nocase(pattern: &[u8], text: &[u8]) -> bool {
     match_pattern(pattern, text, |byte| byte.to_ascii_lowercase())
 }
-
-/// The maximum number of stars that are followed by more pattern. Redis 7.0.15 counts adjacent stars as one.
-const STARS_MAX: usize = 1000;
-/// The maximum length of a class; a longer one matches nothing. All 256 bytes, escaped, need half of it.
-const CLASS_MAX: usize = 1000;
 
 /// The maximum number of bytes compared again: enough for every text and pattern of up to a hundred bytes, and for 64
 /// bytes of the pattern at each byte of a longer text.
@@ -51,7 +48,7 @@ fn match_pattern(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8) -> bool {
                 return true;
             }
             stars += 1;
-            if stars > STARS_MAX {
+            if stars > PATTERN_PARTS_MAX {
                 return false;
             }
             star = Some((at, read));
@@ -70,7 +67,7 @@ fn match_pattern(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8) -> bool {
         *consumed += 1;
         (at, read) = (*resume, *consumed);
     }
-    pattern.len() - at <= STARS_MAX && pattern[at..].iter().all(|&byte| byte == b'*')
+    pattern.len() - at <= PATTERN_PARTS_MAX && pattern[at..].iter().all(|&byte| byte == b'*')
 }
 
 /// Whether the pattern element at `at`, which is not a star, matches `byte`; and the position of the next element.
@@ -89,7 +86,7 @@ fn take_one(pattern: &[u8], at: usize, byte: u8, fold: &impl Fn(u8) -> u8) -> (b
 fn class(pattern: &[u8], mut at: usize, byte: u8, fold: &impl Fn(u8) -> u8) -> (bool, usize) {
     let negated = pattern.get(at) == Some(&b'^');
     at += usize::from(negated);
-    let end = pattern.len().min(at + CLASS_MAX);
+    let end = pattern.len().min(at + PATTERN_PARTS_MAX);
     let mut member = false;
     loop {
         match &pattern[at..] {
@@ -149,7 +146,7 @@ mod tests {
 
     #[test]
     fn many_stars_take_no_exponential_time() {
-        let pattern = b"a*".repeat(STARS_MAX);
+        let pattern = b"a*".repeat(PATTERN_PARTS_MAX);
         let text = b"a".repeat(20_000);
         assert!(matches(&pattern, &text));
         assert!(!matches(&[&pattern[..], b"b"].concat(), &text));

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::cluster::Cluster;
 use super::error::SourceLine;
 use crate::event::EventClasses;
+use crate::limits::HTTP_CONNECTIONS_MAX;
 
 /// All settings that have an effect. [`Config`](super::Config) dereferences to them. Names are those of redis.conf,
 /// plus the unit.
@@ -172,8 +173,8 @@ impl Settings {
         self.min_replicas_to_write > 0 && self.min_replicas_max_lag_s > 0
     }
 
-    /// Files for the connections to `http-port`.
-    pub const HTTP_FILES: usize = 96;
+    /// Files for the connections to `http-port`. Each has a socket for HTTP and two for its commands.
+    pub const HTTP_FILES: usize = 3 * HTTP_CONNECTIONS_MAX;
     /// Files for the connections between the nodes of a cluster.
     pub const CLUSTER_FILES: usize = 200;
 

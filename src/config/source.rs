@@ -8,12 +8,11 @@ use super::error::{SourceLine, reason};
 use super::settings::{Rename, UserLine};
 use super::value::{Kind, Reason, Value};
 use super::{Config, ConfigError, table};
+use crate::limits::INCLUDE_DEPTH_MAX;
 use crate::resp::{quote, split_quoted};
 
 /// Redis 7.0 accepts these directives, each with one value, and ignores them.
 const IGNORED: [&[u8]; 3] = [b"list-max-ziplist-entries", b"list-max-ziplist-value", b"lua-replicate-commands"];
-/// Redis has no limit and crashes when a file includes itself.
-const MAX_INCLUDE_DEPTH: usize = 16;
 
 /// Loads text into a config.
 pub(super) struct Loader<'a> {
@@ -133,7 +132,7 @@ impl<'a> Loader<'a> {
     /// Loads a config file. A path with wildcards loads all matching files, possibly none. Relative paths start at
     /// `dir`.
     pub(super) fn load_files(&mut self, path: &Path) -> Result<(), ConfigError> {
-        if self.depth == MAX_INCLUDE_DEPTH {
+        if self.depth == INCLUDE_DEPTH_MAX {
             return Err(ConfigError::Unreadable { path: path.to_owned(), why: "included too deeply".to_owned() });
         }
         self.depth += 1;

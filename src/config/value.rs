@@ -10,6 +10,7 @@ use super::cluster::NodeAddress;
 use super::error::reason;
 use super::settings::{OutputLimit, OutputLimits};
 use crate::event::EventClasses;
+use crate::limits::BIND_ADDRESSES_MAX;
 
 /// Why a value is invalid.
 pub(super) type Reason = Cow<'static, str>;
@@ -67,7 +68,6 @@ pub(super) enum Kind {
 }
 
 const SHUTDOWN_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
-const MAX_BIND_ADDRESSES: usize = 16;
 
 impl Kind {
     /// Whether a value may be several words.
@@ -342,7 +342,7 @@ fn parse_dir(word: &[u8], current: &Value) -> Result<Value, Reason> {
 fn parse_bind(words: &[&[u8]]) -> Result<Value, Reason> {
     match words {
         [] | [b""] => Ok(Value::Words(Vec::new())),
-        _ if words.len() > MAX_BIND_ADDRESSES => Err("Too many bind addresses specified.".into()),
+        _ if words.len() > BIND_ADDRESSES_MAX => Err("Too many bind addresses specified.".into()),
         _ => Ok(Value::Words(words.iter().map(|word| word.to_vec()).collect())),
     }
 }

@@ -16,6 +16,7 @@ pub use export::{ImageFile, export_aof};
 pub(crate) use settings::SettingNotes;
 
 use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State, Token};
+use crate::limits::RESTORED_TOKEN_MAX;
 use crate::rdb::{ImageError, Item, read_image};
 use crate::time::{ClockAnchor, Deadline, Millis};
 use crate::value::EncodingLimits;
@@ -55,8 +56,6 @@ pub enum ImportError {
 /// The name of the note in an image that says how server time runs: the boot, and the image's Unix time minus the
 /// monotonic clock in microseconds.
 const CLOCK_NOTE: &[u8] = b"holdfast-clock";
-/// A larger fencing token in an image is invalid: the next ones would not fit into a reply.
-const TOKEN_MAX: u64 = 1 << 62;
 /// The name of the note in an image that contains the largest fencing token.
 const TOKEN_NOTE: &[u8] = b"holdfast-token";
 /// The name of the note before a key whose deadline was given as a date. It follows the wall clock.
@@ -219,7 +218,7 @@ impl<'a> Import<'a> {
         }
         if name == TOKEN_NOTE
             && let Some(number) = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok())
-            && number < TOKEN_MAX
+            && number < RESTORED_TOKEN_MAX
         {
             self.state.raise_last_token(number);
         }

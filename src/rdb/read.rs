@@ -1,10 +1,8 @@
 //! Reading lengths and strings, from a slice or from a file.
 
 use super::{COMPRESSED, ENCODED, INT8, INT16, INT32, LENGTH32, LENGTH64, lzf};
+use crate::limits::RESTORE_BYTES_MAX;
 use std::io::{self, Read};
-
-/// The memory that even a short payload may take: as much as the longest string.
-const PAYLOAD_MEMORY_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 512 << 20 };
 
 /// Why data could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -147,7 +145,7 @@ impl<R: Read> Reader<R> {
 impl<'a> Reader<&'a [u8]> {
     /// Reads the payload of a client, with a limit on memory: a compressed list can take 400 times its length.
     pub fn for_client(payload: &'a [u8]) -> Self {
-        Self { source: payload, memory_left_bytes: PAYLOAD_MEMORY_BYTES + 16 * payload.len() as u64 }
+        Self { source: payload, memory_left_bytes: RESTORE_BYTES_MAX + 16 * payload.len() as u64 }
     }
 
     /// The number of remaining bytes.

@@ -16,6 +16,7 @@ pub use encoder::Encoder;
 pub use inline::{quote, split_quoted};
 pub use parser::{Parsed, Parser};
 
+use crate::limits::{ARGUMENTS_MAX, INLINE_REQUEST_BYTES_MAX, STRING_BYTES_MAX};
 use std::borrow::Cow;
 
 /// The limits for requests. The defaults are those of Redis 7.0 for an authenticated client.
@@ -38,9 +39,9 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            max_multibulk: i32::MAX as usize,
-            proto_max_bulk_len: 512 * 1024 * 1024,
-            max_line: 64 * 1024,
+            max_multibulk: ARGUMENTS_MAX,
+            proto_max_bulk_len: STRING_BYTES_MAX,
+            max_line: INLINE_REQUEST_BYTES_MAX,
             authenticated: true,
         }
     }

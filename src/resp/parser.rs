@@ -6,10 +6,8 @@ use std::ops::Range;
 use memchr::memchr;
 
 use super::{Limits, ProtocolError, split_quoted};
+use crate::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_ARGUMENTS_MAX};
 use crate::number::parse_int;
-
-const UNAUTHENTICATED_ARGS: usize = 10;
-const UNAUTHENTICATED_BULK_LEN: usize = 16 * 1024;
 
 /// The parser releases larger buffers after the request that needed them.
 const MAX_KEPT_ARGS: usize = 1024;
@@ -194,7 +192,7 @@ impl Parser {
         if count > limits.max_multibulk {
             return Err(ProtocolError::InvalidMultibulkLength);
         }
-        if count > UNAUTHENTICATED_ARGS && !limits.authenticated {
+        if count > LOGIN_ARGUMENTS_MAX && !limits.authenticated {
             return Err(ProtocolError::UnauthenticatedMultibulkLength);
         }
         Ok(Some(count))
@@ -219,7 +217,7 @@ impl Parser {
         if len > limits.proto_max_bulk_len {
             return Err(ProtocolError::InvalidBulkLength);
         }
-        if len > UNAUTHENTICATED_BULK_LEN && !limits.authenticated {
+        if len > LOGIN_ARGUMENT_BYTES_MAX && !limits.authenticated {
             return Err(ProtocolError::UnauthenticatedBulkLength);
         }
         Ok(Some(len))

@@ -7,11 +7,10 @@ use mlua::ffi::{self, lua_State};
 use super::stack::{bytes, check_bytes, is, push, raise_text, raise_with_position};
 use super::state::state;
 use super::{brackets, error};
+use crate::limits::SCRIPT_BYTES_MAX;
 
 /// Lua gets a source in pieces of this size. Between them it can be interrupted.
 const PIECE_BYTES: usize = 16 << 10;
-/// Lua counts lines and the `=` of a long bracket in 31 bits, and can crash when such a count overflows.
-const SOURCE_BYTES_MAX: usize = 1 << 30;
 
 /// Compiles text, never bytecode: the first byte that Lua gets is a space. Returns Lua's status and pushes the function
 /// or the error. If Lua refuses nested brackets, tries again with other bracket levels.
@@ -88,7 +87,7 @@ impl Progress {
         // SAFETY: by contract.
         unsafe {
             error::count_steps(l, std::mem::replace(&mut self.piece_bytes, piece.len()));
-            if self.total_bytes > SOURCE_BYTES_MAX {
+            if self.total_bytes > SCRIPT_BYTES_MAX {
                 ffi::luaL_checkstack_(l, 1, c"too many nested functions".as_ptr());
                 raise_text(l, b"chunk is longer than 1 GB");
             }

@@ -8,6 +8,8 @@ use std::ptr;
 use super::error::call_hook_soon;
 use super::state::State;
 
+use crate::limits::SCRIPT_REPEATED_BYTES_MAX;
+
 /// Lua's memory use and its limit.
 #[derive(Debug)]
 pub(super) struct Meter {
@@ -26,13 +28,9 @@ impl Meter {
     /// Whether a list of Lua's strings with `bytes` in all repeats so many that a copy could fill the memory.
     #[inline]
     pub(super) fn repeats_too_much(&self, bytes: usize) -> bool {
-        bytes > self.used_bytes.get() + REPEATED_BYTES_MAX
+        bytes > self.used_bytes.get() + SCRIPT_REPEATED_BYTES_MAX
     }
 }
-
-/// By how much the strings of a request or a reply may exceed Lua's memory. Lua stores equal strings only once, so its
-/// memory limit does not apply to repetitions.
-const REPEATED_BYTES_MAX: usize = if cfg!(test) { 32 << 20 } else { 256 << 20 };
 
 /// Blocks begin at multiples of this, and their sizes are rounded up to one.
 const ALIGN: usize = 16;

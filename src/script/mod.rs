@@ -47,6 +47,7 @@ mod vm;
 #[cfg(test)]
 mod tests;
 
+use crate::limits::EVAL_SCRIPTS_MAX;
 use crate::reply::Sink;
 
 pub use functions::{Function, Functions, RestorePolicy};
@@ -105,6 +106,6 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { memory_bytes: 512 << 20, cached_scripts: 500, deprecated_api: false, version: (7, 2, 4) }
+        Self { memory_bytes: 512 << 20, cached_scripts: EVAL_SCRIPTS_MAX, deprecated_api: false, version: (7, 2, 4) }
     }
 }

@@ -10,11 +10,7 @@ use mlua::ffi::lua_State;
 use super::error::end_killed_script;
 use super::stack::raise_with_position;
 use super::state::{State, state};
-
-const MAX_CAPTURES: usize = 32;
-
-/// Maximum number of quantifiers in a pattern: the matcher recurses at each of them.
-const MAX_QUANTIFIERS: usize = 1000;
+use crate::limits::{LUA_CAPTURES_MAX, PATTERN_PARTS_MAX};
 
 /// What a pair of parentheses has matched.
 #[derive(Clone, Copy)]
@@ -39,7 +35,7 @@ pub(super) struct Matcher<'a> {
     /// Without the `^` at its start.
     pattern: &'a [u8],
     /// The first `capture_count` are initialized.
-    captures: [MaybeUninit<Capture>; MAX_CAPTURES],
+    captures: [MaybeUninit<Capture>; LUA_CAPTURES_MAX],
     capture_count: usize,
 }
 
@@ -52,10 +48,10 @@ impl<'a> Matcher<'a> {
         let pattern = crate::reply::before_nul(pattern);
         // SAFETY: by contract.
         let state = unsafe { state(l) };
-        let captures = [const { MaybeUninit::uninit() }; MAX_CAPTURES];
+        let captures = [const { MaybeUninit::uninit() }; LUA_CAPTURES_MAX];
         let matcher = Self { l, state, subject, pattern, captures, capture_count: 0 };
-        if pattern.len() > MAX_QUANTIFIERS
-            && pattern.iter().filter(|byte| b"?*+-".contains(byte)).count() > MAX_QUANTIFIERS
+        if pattern.len() > PATTERN_PARTS_MAX
+            && pattern.iter().filter(|byte| b"?*+-".contains(byte)).count() > PATTERN_PARTS_MAX
         {
             matcher.fail(c"pattern too complex");
         }
@@ -267,7 +263,7 @@ impl<'a> Matcher<'a> {
     }
 
     fn begin_capture(&mut self, s: usize, p: usize, capture: Capture) -> Option<usize> {
-        if self.capture_count >= MAX_CAPTURES {
+        if self.capture_count >= LUA_CAPTURES_MAX {
             self.fail(c"too many captures");
         }
         self.captures[self.capture_count].write(capture);

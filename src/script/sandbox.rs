@@ -12,6 +12,7 @@ use super::proxy::{is_proxy, push_for_proxy, unwrap_proxy};
 use super::stack::{add_function, add_text, bytes, is, push, push_field, raise_text, raise_with_position, set_field};
 use super::state::{STEPS_MAX, state};
 use super::{Limits, compile, deprecated, error, lib, library, random, redis, string_library, variadic};
+use crate::limits::LUA_PAUSE_PERCENT_MIN;
 
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 
@@ -22,9 +23,6 @@ const REMOVED: [&[u8]; 5] = [b"dofile", b"loadfile", b"print", b"module", b"requ
 /// exist already, it allocates nothing.
 const RESUME_ERRORS: [&[u8]; 3] =
     [b"C stack overflow", b"error in error handling", b"cannot resume non-suspended coroutine"];
-
-/// A collection begins at the earliest when the memory has grown to this percentage of what the last one left.
-const PAUSE_PERCENT_MIN: c_int = 120;
 
 /// Slots of [`super::state::State::originals`].
 #[derive(Clone, Copy)]
@@ -500,9 +498,10 @@ unsafe extern "C-unwind" fn collectgarbage(l: *mut lua_State) -> c_int {
             state(l).collector_touched.set(true);
             // Without a pause, each allocation can be a full collection, also where no hook runs. Lua ends the name of
             // the option at a NUL byte.
-            if bytes(l, 1).starts_with(b"setpause") && (ffi::luaL_optinteger(l, 2, 0) as c_int) < PAUSE_PERCENT_MIN {
+            if bytes(l, 1).starts_with(b"setpause") && (ffi::luaL_optinteger(l, 2, 0) as c_int) < LUA_PAUSE_PERCENT_MIN
+            {
                 ffi::lua_settop(l, 1);
-                ffi::lua_pushinteger(l, PAUSE_PERCENT_MIN.into());
+                ffi::lua_pushinteger(l, LUA_PAUSE_PERCENT_MIN.into());
             }
         }
         error::count_steps(l, STEPS_MAX);

@@ -2,6 +2,7 @@
 
 use bitflags::bitflags;
 
+use crate::limits::SHEBANG_BYTES_MAX;
 use crate::reply::before_nul;
 use crate::resp::split_quoted;
 
@@ -114,8 +115,7 @@ const NAME: &[u8] = b"name=";
 /// The position of the first line end; Redis searches for it in a C string. `None` if the line is very long,
 /// because its words take many times their length in memory.
 fn line_end(source: &[u8]) -> Option<usize> {
-    const LINE_BYTES_MAX: usize = 64 << 10;
-    before_nul(&source[..source.len().min(LINE_BYTES_MAX)]).iter().position(|byte| *byte == b'\n')
+    before_nul(&source[..source.len().min(SHEBANG_BYTES_MAX)]).iter().position(|byte| *byte == b'\n')
 }
 
 /// Whether a library or function may have this name.

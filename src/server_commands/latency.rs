@@ -8,6 +8,7 @@ use super::info::each_row;
 use crate::command::{Command, CommandError, Flags, Group, Spec};
 use crate::config::Config;
 use crate::engine::{Call, Durations, Engine, Flow, Observer, Row, ServerCommand, ServerContext, ServerResult};
+use crate::limits::LATENCY_SAMPLES_MAX;
 use crate::reply::Sink;
 use ahash::AHashMap;
 use std::collections::{BTreeMap, VecDeque};
@@ -81,9 +82,6 @@ struct Series {
     worst_ms: u64,
 }
 
-/// As in Redis 7.0.
-const SAMPLES_MAX: usize = 160;
-
 impl Series {
     /// Of several samples in one second, only the longest is kept (Redis 7.0).
     fn add(&mut self, at_s: i64, elapsed_ms: u64) {
@@ -94,7 +92,7 @@ impl Series {
             *last_ms = (*last_ms).max(elapsed_ms);
             return;
         }
-        if self.samples.len() == SAMPLES_MAX {
+        if self.samples.len() == LATENCY_SAMPLES_MAX {
             self.samples.pop_front();
         }
         self.samples.push_back((at_s, elapsed_ms));

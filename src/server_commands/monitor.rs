@@ -8,6 +8,7 @@ use super::redaction::redacted;
 use crate::command::{CommandError, Flags, Group, Spec};
 use crate::config::Config;
 use crate::engine::{Call, Context, Engine, Flow, Observer, ServerCommand, ServerContext, ServerResult};
+use crate::limits::{LOGIN_MONITOR_BYTES_MAX, REPORTED_BYTES_MAX};
 use crate::reply::Sink;
 use crate::resp::quote;
 use crate::session::{Session, SessionFlags};
@@ -42,11 +43,6 @@ fn monitor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
     Ok(Flow::Next)
 }
-
-/// A line omits further bytes of the arguments. Quoted, each byte can take four.
-const ARGUMENT_BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 32 << 20 };
-/// The same for a client that must log in. Quoting is slow, and thousands of such clients could stop the server.
-const UNAUTHENTICATED_ARGUMENT_BYTES_MAX: usize = 1024;
 
 /// The connections that have sent MONITOR.
 #[derive(Default)]
@@ -110,7 +106,7 @@ fn line(engine: &Engine, call: Call<'_>) -> String {
         }
     };
     let mut line = format!("{}.{:06} [{} {source}]", wall_us / 1_000_000, wall_us % 1_000_000, client.db);
-    let mut bytes_left = if client.authenticated { ARGUMENT_BYTES_MAX } else { UNAUTHENTICATED_ARGUMENT_BYTES_MAX };
+    let mut bytes_left = if client.authenticated { REPORTED_BYTES_MAX } else { LOGIN_MONITOR_BYTES_MAX };
     for arg in redacted(row, argv) {
         let arg = &arg[..arg.len().min(bytes_left)];
         bytes_left -= arg.len();
@@ -122,6 +118,7 @@ fn line(engine: &Engine, call: Call<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use crate::limits::REPORTED_BYTES_MAX;
     #[test]
     fn monitors_get_each_command_after_it_ran() {
         crate::transcript::check(
@@ -200,8 +197,8 @@ mod tests {
     #[test]
     fn line_omits_the_end_of_huge_arguments() {
         let mut stage = crate::transcript::Stage::new();
-        stage.play(&format!("M: MONITOR\nM= +OK\nA: EXISTS {0} {0}\nA= :0", "x".repeat(90_000)));
-        assert!((100_000..100_100).contains(&stage.take_bytes("M").len()));
+        stage.play(&format!("M: MONITOR\nM= +OK\nA: EXISTS {0} {0}\nA= :0", "x".repeat(REPORTED_BYTES_MAX - 10)));
+        assert!((REPORTED_BYTES_MAX..REPORTED_BYTES_MAX + 100).contains(&stage.take_bytes("M").len()));
         stage.play("A: CONFIG SET requirepass secret\nA= +OK");
         stage.play(&format!("B: HELLO {}\nB~ -ERR.*", "x".repeat(10_000)));
         assert!((1024..1200).contains(&stage.take_bytes("M").len()));

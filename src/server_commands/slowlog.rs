@@ -4,6 +4,7 @@ use super::redaction::redacted;
 use crate::command::{Command, CommandError, Flags, Group, Spec};
 use crate::config::Config;
 use crate::engine::{Call, Context, Engine, Flow, Observer, ServerCommand, ServerContext, ServerResult};
+use crate::limits::{QUOTED_WORD_BYTES_MAX, SLOWLOG_ARGUMENTS_MAX};
 use crate::number;
 use crate::reply::Sink;
 use crate::request::Argv;
@@ -95,10 +96,6 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     Ok(Flow::Next)
 }
 
-/// Redis 7.0 shows at most 32 arguments of at most 128 bytes.
-const ARGS_MAX: usize = 32;
-const ARG_BYTES_MAX: usize = 128;
-
 #[derive(Debug)]
 struct SlowCommand {
     id: u64,
@@ -160,7 +157,7 @@ impl Observer for SlowLog {
 }
 
 fn shorten(argv: Argv<'_>) -> Vec<Vec<u8>> {
-    let kept = if argv.len() > ARGS_MAX { ARGS_MAX - 1 } else { argv.len() };
+    let kept = if argv.len() > SLOWLOG_ARGUMENTS_MAX { SLOWLOG_ARGUMENTS_MAX - 1 } else { argv.len() };
     let mut args: Vec<Vec<u8>> = argv[..kept].iter().map(|arg| shorten_arg(arg)).collect();
     if kept < argv.len() {
         args.push(format!("... ({} more arguments)", argv.len() - kept).into_bytes());
@@ -169,11 +166,11 @@ fn shorten(argv: Argv<'_>) -> Vec<Vec<u8>> {
 }
 
 fn shorten_arg(arg: &[u8]) -> Vec<u8> {
-    if arg.len() <= ARG_BYTES_MAX {
+    if arg.len() <= QUOTED_WORD_BYTES_MAX {
         return arg.to_vec();
     }
-    let mut short = arg[..ARG_BYTES_MAX].to_vec();
-    short.extend_from_slice(format!("... ({} more bytes)", arg.len() - ARG_BYTES_MAX).as_bytes());
+    let mut short = arg[..QUOTED_WORD_BYTES_MAX].to_vec();
+    short.extend_from_slice(format!("... ({} more bytes)", arg.len() - QUOTED_WORD_BYTES_MAX).as_bytes());
     short
 }
 

@@ -1,6 +1,7 @@
 //! The memory of a connection. CLIENT LIST shows it as `tot-mem`, and `maxmemory-clients` limits the sum.
 
 use super::{Activity, Client, Session, SessionFlags, Transaction};
+use crate::limits::LOGIN_COUNTED_BYTES;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Estimates, without the bytes of the names.
@@ -8,9 +9,6 @@ const WATCH_BYTES: usize = 128;
 const SUBSCRIPTION_BYTES: usize = 160;
 const BLOCKED_KEY_BYTES: usize = 256;
 const PREFIX_BYTES: usize = 160;
-/// The buffers for TLS, arguments and replies that a connection may keep. They count only before the login: clients
-/// without a password must not take memory that no limit counts.
-const LOGIN_BYTES: usize = 32 << 10;
 
 impl Session {
     /// The number of bytes, including `query_buffer_bytes` of requests.
@@ -23,7 +21,7 @@ impl Session {
         let multi = activity.queued.map_or(0, |_| activity.queued_bytes + size_of::<Transaction>());
         let output = self.outbox.lock().len();
         let own = size_of::<Self>() + size_of::<Client>();
-        let login = if self.has(SessionFlags::NOT_LOGGED_IN) { LOGIN_BYTES } else { 0 };
+        let login = if self.has(SessionFlags::NOT_LOGGED_IN) { LOGIN_COUNTED_BYTES } else { 0 };
         let blocked =
             if self.has(SessionFlags::BLOCKED) { self.blocked_request_bytes.load(Ordering::Relaxed) } else { 0 };
         own + login + names + activity.watched * WATCH_BYTES + multi + blocked + output + query_buffer_bytes

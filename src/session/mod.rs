@@ -19,6 +19,7 @@ pub use client_info::{Activity, ClientInfo, SharedActivity};
 pub use outbox::{Outbox, Verdict};
 
 use crate::config::{OutputLimit, OutputLimits};
+use crate::limits::UNREAD_MESSAGE_BYTES_MAX;
 use crate::request::ClientId;
 use crate::time::Millis;
 use dashmap::DashMap;
@@ -178,10 +179,11 @@ impl Session {
     /// The limit that applies when the connection gets a message. Unlike requests, messages arrive whether or not the
     /// client reads, so there always is one.
     pub fn message_limit(&self, limits: &OutputLimits) -> OutputLimit {
-        /// More than a client can have requested without reading.
-        const BYTES_MAX: u64 = 512 << 20;
         let limit = self.output_limit(limits);
-        OutputLimit { hard_bytes: if limit.hard_bytes == 0 { BYTES_MAX } else { limit.hard_bytes }, ..limit }
+        OutputLimit {
+            hard_bytes: if limit.hard_bytes == 0 { UNREAD_MESSAGE_BYTES_MAX } else { limit.hard_bytes },
+            ..limit
+        }
     }
 
     /// Sets flags.

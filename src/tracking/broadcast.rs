@@ -1,17 +1,15 @@
 //! The prefixes of broadcast clients, and the changed keys under each prefix.
 
+use crate::limits::TRACKING_BYTES_MAX;
 use crate::request::ClientId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The memory for the changed keys under all prefixes, and their messages. After more changes in one turn, all keys of
-/// all broadcast clients count as changed. One key can have hundreds of prefixes.
-const STALE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
 /// An estimate for one key under one prefix, without its name.
 const STALE_KEY_BYTES: usize = 64;
 /// The search for one key may visit this many prefixes that do not match. Each further one counts for
-/// [`STALE_BYTES_MAX`], because thousands of prefixes can differ from a key in their last byte.
+/// [`TRACKING_BYTES_MAX`], because thousands of prefixes can differ from a key in their last byte.
 const FREE_MISSES: usize = 16;
 
 /// An invalidation message for one client.
@@ -29,7 +27,7 @@ pub(super) struct Prefixes {
     by_prefix: BTreeMap<Box<[u8]>, Prefix>,
     /// The prefixes with changed keys. Some may have no client any more.
     stale: BTreeSet<Box<[u8]>>,
-    /// See [`STALE_BYTES_MAX`].
+    /// See [`TRACKING_BYTES_MAX`].
     stale_bytes: usize,
 }
 
@@ -63,7 +61,7 @@ impl Prefixes {
     pub(super) fn change(&mut self, key: &[u8], author: Option<ClientId>) {
         let mut end = Bound::Included(key);
         let (mut shared_key, mut misses) = (None, 0);
-        while self.stale_bytes <= STALE_BYTES_MAX
+        while self.stale_bytes <= TRACKING_BYTES_MAX
             && let Some((name, prefix)) = self.by_prefix.range_mut::<[u8], _>((Bound::Unbounded, end)).next_back()
         {
             let common = name.iter().zip(key).take_while(|(one, other)| one == other).count();
@@ -85,13 +83,13 @@ impl Prefixes {
     }
 
     pub(super) fn has_changes(&self) -> bool {
-        !self.stale.is_empty() || self.stale_bytes > STALE_BYTES_MAX
+        !self.stale.is_empty() || self.stale_bytes > TRACKING_BYTES_MAX
     }
 
     /// The messages about all changes since the last call, ordered by prefix, then by client id. A client for which
     /// `noloop` is true gets no keys that it changed last itself.
     pub(super) fn take(&mut self, noloop: impl Fn(ClientId) -> bool) -> Vec<Broadcast> {
-        if std::mem::take(&mut self.stale_bytes) > STALE_BYTES_MAX {
+        if std::mem::take(&mut self.stale_bytes) > TRACKING_BYTES_MAX {
             self.stale.clear();
             self.by_prefix.values_mut().for_each(|prefix| prefix.stale.clear());
             let clients: BTreeSet<_> = self.by_prefix.values().flat_map(|prefix| &prefix.clients).collect();
@@ -106,7 +104,7 @@ impl Prefixes {
             for &client in &prefix.clients {
                 let keys = if authors.contains(&client) && noloop(client) {
                     copied_bytes += size_of_val(&*all);
-                    if copied_bytes > STALE_BYTES_MAX {
+                    if copied_bytes > TRACKING_BYTES_MAX {
                         broadcasts.push(Broadcast { client, keys: None });
                         continue;
                     }

@@ -1,6 +1,6 @@
 //! Errors of CLIENT TRACKING and CLIENT CACHING, with the texts of Redis 7.0.15.
 
-use super::PREFIX_BYTES_MAX;
+use crate::limits::TRACKING_PREFIX_BYTES_MAX;
 use crate::reply::quoting;
 
 /// Why the options are invalid.
@@ -36,7 +36,9 @@ impl TrackingError {
             Self::OverlapsExisting(prefix, other) => return overlap(prefix, b"an existing prefix '", other),
             Self::OverlapsWanted(prefix, other) => return overlap(prefix, b"another provided prefix '", other),
             Self::PrefixWithoutBroadcast => "ERR PREFIX option requires BCAST mode to be enabled",
-            Self::LongPrefix => return format!("ERR A prefix may have at most {PREFIX_BYTES_MAX} bytes").into(),
+            Self::LongPrefix => {
+                return format!("ERR A prefix may have at most {TRACKING_PREFIX_BYTES_MAX} bytes").into();
+            }
             Self::SwitchesBroadcast => {
                 "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling \
                  it with a different mode."

@@ -12,6 +12,7 @@ mod table;
 pub use broadcast::Broadcast;
 pub use error::TrackingError;
 
+use crate::limits::TRACKING_PREFIX_BYTES_MAX;
 use crate::request::ClientId;
 use ahash::AHashMap;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -20,9 +21,6 @@ use rand::Rng;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use table::Table;
-
-/// The search for the prefixes of a changed key takes quadratic time in their length. Redis has no limit.
-const PREFIX_BYTES_MAX: usize = 1024;
 
 /// The keys for which a client gets invalidation messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -140,7 +138,7 @@ impl Tracking {
         if options.mode != Mode::Broadcast && !options.prefixes.is_empty() {
             return Err(TrackingError::PrefixWithoutBroadcast);
         }
-        if options.prefixes.iter().any(|prefix| prefix.len() > PREFIX_BYTES_MAX) {
+        if options.prefixes.iter().any(|prefix| prefix.len() > TRACKING_PREFIX_BYTES_MAX) {
             return Err(TrackingError::LongPrefix);
         }
         let Some(tracker) = self.trackers.get(&client) else {

@@ -1,5 +1,6 @@
 //! The keys that clients cache.
 
+use crate::limits::TRACKING_BYTES_MAX;
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use indexmap::IndexMap;
@@ -8,9 +9,6 @@ use smallvec::SmallVec;
 
 /// Clients by ascending id. Most keys have few readers; with thousands of readers a binary search is still fast.
 type Readers = SmallVec<[ClientId; 2]>;
-
-/// The total length of the keys above which the table is full.
-const KEY_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
@@ -68,7 +66,7 @@ impl Table {
     }
 
     pub(super) fn is_full(&self, most: usize) -> bool {
-        self.keys.len() > most || self.key_bytes > KEY_BYTES_MAX
+        self.keys.len() > most || self.key_bytes > TRACKING_BYTES_MAX
     }
 
     /// If the table is full, removes a random key.

@@ -36,9 +36,6 @@ const DEFAULTS: Settings = Settings {
     precision: 14,
 };
 
-/// Maximum nesting, whatever the settings allow, because this implementation recurses.
-pub(super) const MAX_DEPTH: c_int = 2000;
-
 /// The settings of the module to which the running function belongs.
 pub(super) unsafe fn settings<'a>(l: *mut lua_State) -> &'a mut Settings {
     // SAFETY: the first upvalue of each function here is the userdata that `push_library` made; the reference does not

@@ -6,8 +6,9 @@ use std::ptr;
 use mlua::ffi::{self, lua_State};
 use nix::libc;
 
-use super::cjson::{MAX_DEPTH, Settings, settings};
+use super::cjson::{Settings, settings};
 use super::{LibraryError, LibraryResult, check_memory};
+use crate::limits::JSON_DEPTH_MAX;
 use crate::script::stack::{bytes, push};
 use crate::script::state::State;
 
@@ -221,7 +222,7 @@ impl Parser<'_> {
         self.depth += 1;
         // SAFETY: infallible, so it does not raise.
         let has_stack_slots = unsafe { ffi::lua_checkstack(self.l, 4) } != 0;
-        if self.depth <= self.settings.decode_max_depth.min(MAX_DEPTH) && has_stack_slots {
+        if self.depth <= self.settings.decode_max_depth.min(JSON_DEPTH_MAX) && has_stack_slots {
             return Ok(());
         }
         let text = format!("Found too many nested data structures ({}) at character {}", self.depth, self.at);

@@ -4,8 +4,9 @@ use std::ffi::{CStr, c_int};
 
 use mlua::ffi::{self, lua_State};
 
-use super::cjson::{MAX_DEPTH, Settings, settings};
+use super::cjson::{Settings, settings};
 use super::{Buffer, LibraryError, LibraryResult};
+use crate::limits::JSON_DEPTH_MAX;
 use crate::script::number;
 use crate::script::proxy::unwrap_proxy;
 use crate::script::stack::{bytes, is, push};
@@ -53,7 +54,7 @@ unsafe fn append_table(
 ) -> Result<(), LibraryError> {
     // SAFETY: a table is on top; eight slots suffice for a key, a value and `unwrap_proxy`.
     unsafe {
-        if depth > settings.encode_max_depth.min(MAX_DEPTH) || ffi::lua_checkstack(l, 8) == 0 {
+        if depth > settings.encode_max_depth.min(JSON_DEPTH_MAX) || ffi::lua_checkstack(l, 8) == 0 {
             return Err(LibraryError::WithPosition(format!("Cannot serialise, excessive nesting ({depth})")));
         }
         json.check_killed()?;

@@ -8,12 +8,11 @@ use std::ffi::c_int;
 use mlua::ffi::{self, lua_State};
 
 use super::{Buffer, LibraryError, LibraryResult, check_killed, check_memory, guarded};
+use crate::limits::MSGPACK_DEPTH_MAX;
 use crate::script::number::to_integer;
 use crate::script::proxy::unwrap_proxy;
 use crate::script::stack::{add_function, add_text, bytes, check_bytes, is, push};
 use crate::script::state::State;
-
-const MAX_NESTING: usize = 16;
 
 pub(super) unsafe fn push_library(l: *mut lua_State) {
     // SAFETY: setting up.
@@ -60,7 +59,7 @@ unsafe fn pack_value(l: *mut lua_State, packed: &mut Buffer, level: usize) -> Re
             ffi::LUA_TSTRING => pack_string(bytes(l, -1), packed)?,
             ffi::LUA_TBOOLEAN => packed.extend(&[if ffi::lua_toboolean(l, -1) != 0 { 0xc3 } else { 0xc2 }])?,
             ffi::LUA_TNUMBER => pack_number(ffi::lua_tonumber(l, -1), packed)?,
-            ffi::LUA_TTABLE if level < MAX_NESTING => {
+            ffi::LUA_TTABLE if level < MSGPACK_DEPTH_MAX => {
                 if ffi::lua_checkstack(l, 8) == 0 {
                     return Err(LibraryError::Argument(0, "Too many arguments for MessagePack pack.".into()));
                 }

@@ -14,6 +14,7 @@ use crate::engine::{
 use crate::exchange::ImageFile;
 use crate::journal::{Effect, Entry};
 use crate::keyspace::LibraryChange;
+use crate::limits::{SYNC_COMMAND_BYTES_MAX, SYNC_UNREAD_BYTES_MAX};
 use crate::number;
 use crate::reply::Sink;
 use crate::request::Argv;
@@ -41,11 +42,6 @@ const SYNC: ServerCommand = ServerCommand::engine(
 
 /// The time between two checks whether an image is complete.
 const POLL_INTERVAL_MS: i64 = 1;
-/// If the messages and effects of one script or transaction need more memory than this, the server closes the streams.
-const MESSAGE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
-/// While all streams together have more unsent output than this, the server closes those that need an image or
-/// that lag. The changes that wait for an image have the same limit.
-const UNSENT_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 512 << 20 };
 
 /// The connections that have sent SYNC.
 #[derive(Default)]
@@ -174,13 +170,13 @@ impl SyncStreams {
         self.sessions.drain(..).for_each(|session| close_stream(engine, &session));
     }
 
-    /// Applies [`UNSENT_BYTES_MAX`]: each stream has its own copy of the changes. Keeps the oldest streams.
+    /// Applies [`SYNC_UNREAD_BYTES_MAX`]: each stream has its own copy of the changes. Keeps the oldest streams.
     fn close_lagging_streams(&mut self, engine: &mut Engine) {
-        const LAG_BYTES_MAX: usize = UNSENT_BYTES_MAX / 512;
+        const LAG_BYTES_MAX: usize = SYNC_UNREAD_BYTES_MAX / 512;
         let mut unsent_bytes = 0;
         self.sessions.retain(|session| {
             let bytes = session.outbox.lock().len();
-            let must_close = unsent_bytes > UNSENT_BYTES_MAX && bytes > LAG_BYTES_MAX;
+            let must_close = unsent_bytes > SYNC_UNREAD_BYTES_MAX && bytes > LAG_BYTES_MAX;
             if must_close {
                 close_stream(engine, session);
             }
@@ -196,7 +192,7 @@ impl SyncStreams {
         let streams = engine.open_sessions().into_iter().filter(|session| session.has(SessionFlags::SYNC_STREAM));
         let mut unsent_bytes: usize = streams.map(|session| session.outbox.lock().len()).sum();
         for session in started.sessions {
-            if unsent_bytes > UNSENT_BYTES_MAX {
+            if unsent_bytes > SYNC_UNREAD_BYTES_MAX {
                 close_stream(engine, &session);
                 continue;
             }
@@ -251,7 +247,7 @@ impl Observer for SyncStreams {
 
     /// Messages are not in the journal, but replicas get them too, in order with the effects.
     fn message_published(&mut self, effects_before: usize, db: usize, argv: Argv<'_>) {
-        if self.wants_entries() && self.message_bytes <= MESSAGE_BYTES_MAX {
+        if self.wants_entries() && self.message_bytes <= SYNC_COMMAND_BYTES_MAX {
             self.message_bytes += request_bytes(argv);
             let argv = argv.iter().map(|arg| arg.to_vec()).collect();
             self.messages.push((effects_before, Effect { db, argv }));
@@ -263,7 +259,7 @@ impl Observer for SyncStreams {
     fn entry_appended(&mut self, engine: &mut Engine, entry: Option<&Entry>, transaction: bool) {
         let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
         let effect_bytes = entry.map_or(0, |entry| entry.effects.as_bytes().len());
-        if std::mem::take(&mut self.message_bytes) + effect_bytes > MESSAGE_BYTES_MAX {
+        if std::mem::take(&mut self.message_bytes) + effect_bytes > SYNC_COMMAND_BYTES_MAX {
             return self.close_streams(engine);
         }
         if !self.wants_entries() {
@@ -304,7 +300,7 @@ impl Observer for SyncStreams {
         }
         if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
             started.changes.extend_from_slice(&pending.bytes[text]);
-            if started.changes.len() > UNSENT_BYTES_MAX {
+            if started.changes.len() > SYNC_UNREAD_BYTES_MAX {
                 started.changes = Vec::new();
                 started.sessions.drain(..).for_each(|session| close_stream(engine, &session));
             }
