@@ -1,27 +1,80 @@
-# Sourced before each command of a guide, so that the commands of a reader run unattended.
+# shellcheck shell=bash
+# Sourced before each command of the manual, so that the commands of a reader run unattended.
 
-# start PROGRAM ARGUMENT...: starts a server in the background, in place of the one that runs, and waits until it is ready.
-start() {
-    stop
-    : >server.log # Here, so that `grep` does not find the line of the last server.
-    "$@" >>server.log 2>&1 &
-    echo $! >server.pid
-    until grep -q "Ready to accept connections" server.log; do
-        kill -0 "$(cat server.pid)" 2>/dev/null || { cat server.log; return 1; }
+# The three machines of the manual, after `run` has replaced their addresses.
+MACHINES=127.0.0.1,127.0.0.2,127.0.0.3
+
+# launch NAME PROGRAM ARGUMENT...: starts a server in the background, with the files NAME.log and NAME.pid.
+launch() {
+    : >"$1.log" # Here, so that `await` does not find the line of the last server.
+    "${@:2}" >>"$1.log" 2>&1 &
+    echo $! >"$1.pid"
+}
+
+# await NAME COMMAND...: repeats the command until it succeeds. Fails if the server ends, or after 30 seconds.
+await() {
+    local deadline=$((SECONDS + 30))
+    until "${@:2}" >/dev/null 2>&1; do
+        { kill -0 "$(cat "$1.pid")" 2>/dev/null && [ $SECONDS -lt $deadline ]; } || { cat "$1.log"; return 1; }
         sleep 0.05
     done
 }
 
+# start PROGRAM ARGUMENT...: starts a server in place of those that run, and waits until it is ready.
+start() {
+    stop
+    launch server "$@"
+    await server grep "Ready to accept connections" server.log
+}
+
+# stop [NAME]: ends one server, or all.
 stop() {
-    [ -e server.pid ] || return 0
-    kill "$(cat server.pid)" 2>/dev/null || true
-    while kill -0 "$(cat server.pid)" 2>/dev/null; do sleep 0.05; done
-    rm server.pid
+    local file
+    for file in ${1:-*}.pid; do
+        [ -e "$file" ] || continue
+        kill "$(cat "$file")" 2>/dev/null || true
+        while kill -0 "$(cat "$file")" 2>/dev/null; do sleep 0.05; done
+        rm "$file"
+    done
+}
+
+# is_served OPTION...: whether a leader answers the node that these options of redis-cli name.
+is_served() { [[ $(command redis-cli "$@" PING) =~ PONG|NOAUTH ]]; }
+
+# launch_node NUMBER DIRECTORY OPTION...
+launch_node() { launch "node-$1" "$HOLDFAST_BIN" "${@:3}" --dir "$2" --bind "127.0.0.$1"; }
+
+# start_machines --dir DIRECTORY OPTION...: runs a node on each machine. Only the first one gets the reader's files.
+start_machines() {
+    local number
+    stop
+    launch_node 1 "$2" "${@:3}"
+    for number in 2 3; do launch_node $number "$(mktemp -d node.XXXXXX)" "${@:3}"; done
+    for number in 1 2 3; do await node-$number is_served -h 127.0.0.$number; done
+}
+
+# lose_files NUMBER: starts a node again with an empty directory.
+lose_files() {
+    stop "node-$1"
+    launch_node "$1" "$(mktemp -d node.XXXXXX)" --cluster-nodes $MACHINES
+    await "node-$1" grep "CLUSTER MEET" "node-$1.log"
+}
+
+# The nodes of `make cluster`.
+start_ports() {
+    local port
+    stop
+    for port in 7001 7002 7003; do
+        launch node-$port "$HOLDFAST_BIN" --port $port --dir "$(mktemp -d node.XXXXXX)" \
+            --cluster-nodes 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+    done
+    for port in 7001 7002 7003; do await node-$port is_served -p $port; done
 }
 
 holdfast() {
-    case $1 in
-    export-aof | --help) "$HOLDFAST_BIN" "$@" ;;
+    case $* in
+    export-aof* | --help) "$HOLDFAST_BIN" "$@" ;;
+    --dir*"--cluster-nodes $MACHINES"*) start_machines "$@" ;;
     *) start "$HOLDFAST_BIN" "$@" ;;
     esac
 }
@@ -38,5 +91,8 @@ redis-cli() {
 
 make() {
     command make --dry-run "$@" >make.log || { cat make.log; return 1; }
-    [ "$1" != run ] || holdfast
+    case $1 in
+    run) start "$HOLDFAST_BIN" ;;
+    cluster) start_ports ;;
+    esac
 }

@@ -1,29 +1,54 @@
-//! Links between the guides.
+//! The manual and the README files: their links, and the tests that they name.
 
 use crate::Rule;
-use crate::source::Tree;
+use crate::source::{File, Tree};
 
-pub(crate) const RULES: &[Rule] = &[Rule {
-    name: "A link in a guide points to an existing file and heading",
-    why: "files move, and a reader cannot follow a broken link",
-    check: broken_links,
-    bad: &[
-        &[("README.md", "[a](lua/README.md)")],
-        &[("README.md", "[a](lua/README.md#two)"), ("lua/README.md", "# One")],
-        &[("README.md", "[a](#two)\n\n## One")],
-        &[("src/a/README.md", "[a](../lib.rs)"), ("lib.rs", "")],
-    ],
-    good: &[
-        &[("README.md", "[a](lua/README.md#one-of-2) [b](https://x.org/c)"), ("lua/README.md", "# One, of 2")],
-        &[("src/a/README.md", "[a](b.conf) [b](../../lib.rs)"), ("src/a/b.conf", ""), ("lib.rs", "")],
-    ],
-}];
+const GUARANTEES: &str = "docs/guarantees.md";
+
+pub(crate) const RULES: &[Rule] = &[
+    Rule {
+        name: "A link in a guide points to an existing file and heading",
+        why: "files move, and a reader cannot follow a broken link",
+        check: broken_links,
+        bad: &[
+            &[("README.md", "[a](lua/README.md)")],
+            &[("README.md", "[a](lua/README.md#two)"), ("lua/README.md", "# One")],
+            &[("README.md", "[a](#two)\n\n## One")],
+            &[("src/a/README.md", "[a](../lib.rs)"), ("lib.rs", "")],
+        ],
+        good: &[
+            &[("README.md", "[a](lua/README.md#one-of-2) [b](https://x.org/c)"), ("lua/README.md", "# One, of 2")],
+            &[("src/a/README.md", "[a](b.conf) [b](../../lib.rs)"), ("src/a/b.conf", ""), ("lib.rs", "")],
+        ],
+    },
+    Rule {
+        name: "The README links to each page of the manual",
+        why: "its table is the only list of the pages",
+        check: unlisted_pages,
+        bad: &[&[("README.md", "[a](docs/a.md)"), ("docs/a.md", "[b](b/c.md)"), ("docs/b/c.md", "")]],
+        good: &[&[("README.md", "[a](docs/a.md#one)"), ("docs/a.md", "# One"), ("docs/a.png", "")]],
+    },
+    Rule {
+        name: "The tests and suites that the page of guarantees names exist",
+        why: "a promise must not outlive its test",
+        check: missing_tests,
+        bad: &[
+            &[(GUARANTEES, "`a_lock_is_kept`"), ("tests/a.rs", "// fn a_lock_is_kept() {}")],
+            &[(GUARANTEES, "`redis-tests/a/run`")],
+            &[(GUARANTEES, "`redis-tests/a/run kills`"), ("redis-tests/a/run", "# faults")],
+        ],
+        good: &[&[
+            (GUARANTEES, "not_a_test `maxmemory` `a_lock_is_kept` `redis-tests/a/run kills`"),
+            ("tests/a.rs", "fn a_lock_is_kept() {}"),
+            ("redis-tests/a/run", "# faults, kills"),
+        ]],
+    },
+];
 
 fn broken_links(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
     for guide in tree.files.iter().filter(|file| file.path.ends_with(".md")) {
-        let links = guide.text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for link in links.filter(|link| !link.contains("://")) {
+        for link in relative_links(guide) {
             let (path, heading) = link.split_once('#').unwrap_or((link, ""));
             let path = if path.is_empty() { guide.path.clone() } else { resolve(&guide.path, path) };
             let has_heading = |text: &str| heading.is_empty() || text.lines().any(|line| anchor(line) == heading);
@@ -33,6 +58,34 @@ fn broken_links(tree: &Tree) -> Vec<String> {
         }
     }
     violations
+}
+
+fn unlisted_pages(tree: &Tree) -> Vec<String> {
+    let links = tree.file("README.md").into_iter().flat_map(relative_links);
+    let listed: Vec<&str> = links.filter_map(|link| link.split('#').next()).collect();
+    let pages =
+        tree.files.iter().map(|file| &*file.path).filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
+    pages.filter(|page| !listed.contains(page)).map(str::to_owned).collect()
+}
+
+fn missing_tests(tree: &Tree) -> Vec<String> {
+    let is_missing = |code: &&str| {
+        if code.starts_with("redis-tests/") {
+            // A suite lists its parts at the top of its script.
+            let (path, parts) = code.split_once(' ').unwrap_or((code, ""));
+            return !tree.file(path).is_some_and(|suite| parts.split(' ').all(|part| suite.text.contains(part)));
+        }
+        let is_test_name = code.matches('_').count() >= 3;
+        let function = format!("fn {code}(");
+        is_test_name && !tree.rust().any(|file| file.code.contains(&function))
+    };
+    let code_spans = tree.file(GUARANTEES).into_iter().flat_map(|page| page.text.split('`').skip(1).step_by(2));
+    code_spans.filter(is_missing).map(str::to_owned).collect()
+}
+
+fn relative_links(guide: &File) -> impl Iterator<Item = &str> {
+    let links = guide.text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    links.filter(|link| !link.contains("://"))
 }
 
 /// The path of a link in the file `from`, relative to the top of the tree.
