@@ -1,34 +1,15 @@
-//! The format of the locks that LOCK takes: a hash with a deadline, `{owner: 1, mode: lock}`. Redisson's locks have the
-//! same format, so the two exclude each other.
+//! Stores what LOCK and UNLOCK have decided: changes the key, and records the events and the effects for the journal.
 
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, Token};
+use crate::lock::fields;
 use crate::time::Deadline;
-use crate::value::{EncodingLimits, Hash, IntBuffer, Value};
+use crate::value::{EncodingLimits, Hash, Value};
 
 use super::CommandError;
 use super::args::log_words;
 
-/// The field with the kind of a lock. Because of it, Redisson does not take the lock as a read or write lock.
-const MODE: &[u8] = b"mode";
-
-/// The result of [`holder`]: who holds a lock, seen from one owner.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holder {
-    /// The lock is free: the key is missing.
-    None,
-    /// This owner, which took the lock with LOCK.
-    Owner,
-    /// This owner, which took the lock with Redisson or SET NX.
-    OwnerInOtherFormat,
-    /// Another owner, or several.
-    OtherOwner,
-}
-
-/// Whether an owner can have this name: it is not empty, and not the name of the other field of the hash.
-pub(crate) fn is_valid_owner(owner: &[u8]) -> bool {
-    !owner.is_empty() && owner != MODE
-}
+pub(crate) use crate::lock::Holder;
 
 /// Compares the holder of the lock `key` with `owner`.
 ///
@@ -36,19 +17,10 @@ pub(crate) fn is_valid_owner(owner: &[u8]) -> bool {
 /// [`CommandError::WrongType`] if the key holds data: it has no deadline, or is neither a hash nor a string.
 pub(crate) fn holder(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<Holder, CommandError> {
     let Some(deadline) = keys.deadline(key) else { return Ok(Holder::None) };
-    let value = keys.peek(key).filter(|_| deadline.is_some()).ok_or(CommandError::WrongType)?;
-    let mut buffer = IntBuffer::new();
-    Ok(match value {
-        Value::Hash(hash) if hash.contains(owner) => match hash.get(MODE) {
-            Some(mode) if mode.bytes(&mut buffer) == b"lock" => Holder::Owner,
-            // A read lock may have several owners.
-            _ if hash.iter().all(|(field, _)| field == owner || field == MODE) => Holder::OwnerInOtherFormat,
-            _ => Holder::OtherOwner,
-        },
-        Value::String(string) if string.scalar() == *owner => Holder::OwnerInOtherFormat,
-        Value::Hash(_) | Value::String(_) => Holder::OtherOwner,
-        _ => return Err(CommandError::WrongType),
-    })
+    keys.peek(key)
+        .filter(|_| deadline.is_some())
+        .and_then(|value| Holder::of(value, owner))
+        .ok_or(CommandError::WrongType)
 }
 
 /// Takes the free lock `key` until `deadline`; returns its token. The key must be missing.
@@ -60,13 +32,14 @@ pub(crate) fn take(
     limits: &EncodingLimits,
 ) -> Token {
     let mut hash = Hash::new();
-    hash.insert(owner, b"1", limits);
-    hash.insert(MODE, b"lock", limits);
-    let count = keys.state.db(keys.db).len();
+    let [[owner, count], [mode, kind]] = fields(owner);
+    hash.insert(owner, count, limits);
+    hash.insert(mode, kind, limits);
+    let len = keys.state.db(keys.db).len();
     keys.put(key, Value::Hash(hash), NewDeadline::None);
-    assert_eq!(keys.state.db(keys.db).len(), count + 1, "a lock is free before an owner takes it");
+    assert_eq!(keys.state.db(keys.db).len(), len + 1, "a lock is free before an owner takes it");
     keys.changed(key, Event::new(EventClasses::HASH, "hset"));
-    keys.log(&[b"HSET", key, owner, b"1", MODE, b"lock"]);
+    keys.log(&[b"HSET", key, owner, count, mode, kind]);
     renew(keys, key, deadline, session)
 }
 
@@ -91,8 +64,8 @@ pub(crate) fn release(keys: &mut DbHandle<'_>, key: &[u8]) {
     keys.log(&[b"DEL", key]);
 }
 
-/// Must be called before a command passes the deadline of `key` to another key, or removes its token. The engine
-/// extends session locks without entries, so the log has an older deadline.
+/// Logs the present lease of a session lock, for a command that is about to pass it to another key or to remove the
+/// token. A session extends its locks without entries, so the log has an older deadline.
 pub(super) fn log_session_lease(keys: &mut DbHandle<'_>, key: &[u8]) {
     if keys.state.token(keys.db, key).is_some_and(|token| token.session)
         && let Some(Some(deadline)) = keys.deadline(key)

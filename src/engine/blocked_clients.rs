@@ -3,9 +3,10 @@
 //! This file only stores them. `serve_blocked.rs` serves them.
 
 use super::acknowledgements::DiskWait;
-use super::lock::{LockQueue, LockTimers};
 use crate::command::{CommandError, DataContext};
 use crate::journal::Position;
+use crate::lock::queue::Queues;
+use crate::lock::wakeups::Wakeups;
 use crate::reply::{Reply, Sink};
 use crate::request::{ClientId, Owned};
 use crate::session::Session;
@@ -22,8 +23,7 @@ pub(crate) type Attempt = fn(&mut DataContext<'_>, key: &[u8], &mut dyn Sink) ->
 /// A blocked client.
 pub(crate) struct BlockedClient {
     pub(crate) session: Arc<Session>,
-    /// The place in the queues: clients that were blocked earlier have lower numbers. All LOCK calls of one owner have
-    /// the same number.
+    /// The place in the queues: clients that were blocked earlier have lower numbers.
     pub(crate) order: u64,
     pub(crate) db: usize,
     pub(crate) resp3: bool,
@@ -31,9 +31,9 @@ pub(crate) struct BlockedClient {
     pub(crate) silent: bool,
     pub(crate) request: Owned,
     pub(crate) keys: Vec<Box<[u8]>>,
-    /// `None` if the client does not wait for a key (WAIT).
+    /// `None` if the client is in no queue of a key: WAIT waits for no key, and LOCK has [`Queues`].
     pub(crate) attempt: Option<Attempt>,
-    /// The type that a key must have to serve the client; [`MISSING`] if the key must be missing.
+    /// The type that a key must have to serve the client.
     pub(crate) wanted_type: &'static str,
     pub(crate) deadline: Option<Millis>,
     pub(crate) on_timeout: Reply,
@@ -41,8 +41,11 @@ pub(crate) struct BlockedClient {
     pub(crate) seen: Position,
 }
 
-/// The value of [`BlockedClient::wanted_type`] in LOCK, which waits until the key is missing.
-pub(crate) const MISSING: &str = "none";
+impl BlockedClient {
+    fn queued_keys(&self) -> &[Box<[u8]>] {
+        if self.attempt.is_some() { &self.keys } else { &[] }
+    }
+}
 
 /// The clients that wait for one key.
 #[derive(Default)]
@@ -52,8 +55,6 @@ pub(super) struct Queue {
     pub(super) waiting: BTreeSet<(&'static str, u64, ClientId)>,
     /// Whether [`BlockedClients::signalled`] contains the key.
     pub(super) signalled: bool,
-    /// The state of the lock, if clients wait for it with LOCK.
-    pub(super) lock: Option<Box<LockQueue>>,
 }
 
 /// All blocked clients.
@@ -72,15 +73,10 @@ pub(crate) struct BlockedClients {
     pub(crate) last_order: u64,
     /// The clients that wait in WAIT or WAITAOF.
     pub(crate) disk_waits: Vec<DiskWait>,
-    /// The number of clients that wait in LOCK.
-    pub(super) lock_calls: usize,
-    pub(super) lock_timers: LockTimers,
-    /// Keys that were deleted while no client waited for them in LOCK. Redisson's clients may wait for them.
-    pub(super) freed_locks: Vec<(usize, Box<[u8]>)>,
-    /// Channels to which clients have published since a key was added to `freed_locks`.
-    pub(super) published: BTreeSet<Box<[u8]>>,
-    /// Free locks that no client can get now, because the disk is full or clients are paused.
-    pub(super) postponed_locks: BTreeSet<(usize, Box<[u8]>)>,
+    /// The queues of LOCK.
+    pub(crate) locks: Queues,
+    /// The free locks of which Redisson's clients do not know yet.
+    pub(super) wakeups: Wakeups,
 }
 
 /// The blocked client that the engine is serving, and the messages that it must get before and after its reply.
@@ -107,6 +103,7 @@ impl Shrink for BlockedClients {
     fn shrink_if_sparse(&mut self) {
         self.by_key.iter_mut().for_each(Shrink::shrink_if_sparse);
         self.signalled.shrink_if_sparse();
+        self.locks.shrink_if_sparse();
     }
 }
 
@@ -122,12 +119,11 @@ impl BlockedClients {
 
     /// Whether a key has changed for which clients wait.
     pub(crate) fn any_signalled(&self) -> bool {
-        !self.signalled.is_empty() || !self.freed_locks.is_empty()
+        !self.signalled.is_empty() || self.locks.has_changes() || !self.wakeups.is_empty()
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Millis> {
-        let [timeout, lock] = [self.timeouts.first().map(|(at, _)| *at), self.lock_timers.first().map(|timer| timer.0)];
-        timeout.into_iter().chain(lock).min()
+        self.timeouts.first().map(|(at, _)| *at).into_iter().chain(self.locks.next_timer()).min()
     }
 
     /// Must be called after a key has changed. If clients wait for it, the engine tries to serve them at the end of the
@@ -167,8 +163,7 @@ impl BlockedClients {
     /// Adds a client to the queues of its keys.
     pub(crate) fn add(&mut self, blocked: BlockedClient) {
         let id = blocked.session.id;
-        self.lock_calls += usize::from(blocked.wanted_type == MISSING);
-        for key in &blocked.keys {
+        for key in blocked.queued_keys() {
             self.queue_mut(blocked.db, key).waiting.insert((blocked.wanted_type, blocked.order, id));
         }
         if let Some(deadline) = blocked.deadline {
@@ -187,7 +182,7 @@ impl BlockedClients {
     }
 
     /// The queue of a key; creates it if there is none.
-    pub(super) fn queue_mut(&mut self, db: usize, key: &[u8]) -> &mut Queue {
+    fn queue_mut(&mut self, db: usize, key: &[u8]) -> &mut Queue {
         if self.by_key.len() <= db {
             self.by_key.resize_with(db + 1, AHashMap::new);
         }
@@ -201,26 +196,23 @@ impl BlockedClients {
     /// place in the queue of the lock for a second.
     pub(crate) fn remove(&mut self, id: ClientId, now: Millis) -> Option<BlockedClient> {
         let blocked = self.by_client.remove(&id)?;
-        for key in &blocked.keys {
+        for key in blocked.queued_keys() {
             let queues = &mut self.by_key[blocked.db];
             if let Some(queue) = queues.get_mut(key) {
                 queue.waiting.remove(&(blocked.wanted_type, blocked.order, id));
-                if queue.waiting.is_empty() && queue.lock.is_none() {
+                if queue.waiting.is_empty() {
                     queues.remove(key);
                     self.queue_count -= 1;
                 }
             }
         }
-        if blocked.wanted_type == MISSING {
-            self.lock_calls -= 1;
-            self.end_lock_call(&blocked, now);
-        }
+        self.locks.end_call(id, now);
         if let Some(deadline) = blocked.deadline {
             let had_timeout = self.timeouts.remove(&(deadline, id));
             debug_assert!(had_timeout, "`timeouts` contains the deadlines of all clients");
         }
         debug_assert!(
-            !self.by_client.is_empty() || self.lock_calls == 0 && self.timeouts.is_empty(),
+            !self.by_client.is_empty() || !self.locks.has_calls() && self.timeouts.is_empty(),
             "all fields agree on the blocked clients"
         );
         Some(blocked)

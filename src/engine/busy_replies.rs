@@ -9,21 +9,17 @@ use super::quota::request_bytes;
 use super::rights::{self, Denial};
 use super::transaction::{is_queued_in_transaction, queue};
 use crate::command::CommandError;
+use crate::limits::{BUSY_REQUEST_BYTES_MAX, DEFERRED_DENIALS_MAX};
 use crate::reply::Sink;
 use crate::request::Argv;
 use crate::resp::Encoder;
 use crate::session::Client;
 
-/// `maxmemory` does not apply to the busy handler. So during one script it accepts only so many bytes of WATCH and of
-/// queued requests.
-const KEPT_BYTES_MAX: usize = 512 << 10;
-
 impl RunningScript {
     /// Defers the record in ACL LOG. Drops it if too many changes are deferred already, because clients without a
     /// password must not fill the memory.
     pub(super) fn log_denial(&mut self, denial: Denial) {
-        const DEFERRED_MAX: usize = 1000;
-        if self.deferred.len() < DEFERRED_MAX {
+        if self.deferred.len() < DEFERRED_DENIALS_MAX {
             self.deferred.push(Deferred::Denial(denial));
         }
     }
@@ -80,7 +76,7 @@ impl BusyHandler {
             && let Runner::BusyHandler(_, running) = &mut cx.runner
         {
             let kept_bytes = running.kept_bytes + request_bytes(cx.args);
-            if kept_bytes > KEPT_BYTES_MAX {
+            if kept_bytes > BUSY_REQUEST_BYTES_MAX {
                 return Err(running.busy());
             }
             running.kept_bytes = kept_bytes;

@@ -140,7 +140,7 @@ impl Engine {
             self.databases_flushed();
         }
         if !self.replica.recorder.moved_session_locks.is_empty() {
-            self.follow_moved_locks();
+            self.replica.state.renew_moved_tokens(&mut self.replica.recorder, self.replica.now);
         }
         result
     }
@@ -172,8 +172,11 @@ impl Engine {
             if change.kind.changes_value() {
                 self.break_watches(&mut change);
                 self.local.blocked_clients.signal(change.db, &change.key);
-                if self.local.pubsub.has_lock_channels() {
-                    self.note_freed_lock(&change);
+                if !self.local.blocked_clients.locks.key_changed(change.db, &change.key)
+                    && self.local.pubsub.has_lock_channels()
+                    && self.replica.db_handle(change.db).peek(&change.key).is_none()
+                {
+                    self.local.blocked_clients.wakeups.key_deleted(change.db, &change.key);
                 }
             }
             if let Some(event) = change.event {

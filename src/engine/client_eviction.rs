@@ -58,7 +58,7 @@ impl Engine {
             if total < goal {
                 return;
             }
-            if total - exempt_bytes < limit && self.local.session_locks.any_held_by(session.id) {
+            if total - exempt_bytes < limit && self.replica.state.sessions.is_holder(session.id) {
                 continue;
             }
             total -= bytes;
@@ -104,7 +104,7 @@ impl Engine {
     ///    locks, then the holders; both largest first.
     fn sort_for_eviction(&self, sizes: &mut [(usize, Arc<Session>)], strangers: &BTreeSet<ClientId>) {
         const LARGE_BYTES: usize = 16 * 1024;
-        let is_holder = |session: &Session| self.local.session_locks.any_held_by(session.id);
+        let is_holder = |session: &Session| self.replica.state.sessions.is_holder(session.id);
         let is_small_or_holder = |bytes: usize, session: &Session| bytes < LARGE_BYTES || is_holder(session);
         let user = |session: &Session| session.info.lock().user.clone();
         let mut user_bytes: AHashMap<_, usize> = AHashMap::new();

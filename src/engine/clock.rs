@@ -77,7 +77,8 @@ impl Engine {
     /// Logs the time if any key has a deadline. After a boot, server time continues from the newest entry, so leases
     /// last longer by the time between that entry and the end of the server.
     pub(super) fn log_time(&mut self) {
-        let is_needed = self.journal.records() && self.replica.state.next_deadline().is_some();
+        let state = &self.replica.state;
+        let is_needed = self.journal.records() && (state.next_deadline().is_some() || state.sessions.has_holds());
         if is_needed && self.journal.check_space(WriteClass::Expiry).is_ok() {
             self.log_clock();
         }

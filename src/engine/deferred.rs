@@ -34,7 +34,7 @@ impl Engine {
             Deferred::Unwatch(session, watched) => self.remove_watches(&session, watched),
             Deferred::Reset(session, watched) => {
                 self.remove_watches(&session, watched);
-                self.local.remove_client(&session, self.replica.now);
+                self.remove_client(&session, self.replica.now);
                 self.local.pending_messages.drop_receiver(&session);
             }
             Deferred::Denial(denial) => self.log_denial(denial, None),

@@ -276,7 +276,7 @@ impl Engine {
         self.apply_wall_clock_step();
         // The owners of session locks could not connect while the data were loaded.
         let start = self.replica.clock.now();
-        self.restart_session_locks();
+        self.replica.restart_session_locks();
         self.rewind_clock(start);
         let grace_ms = self.local.config.restart_lease_grace_ms;
         if grace_ms > 0 {
@@ -456,7 +456,7 @@ impl Engine {
     pub(crate) fn compact_if_due(&mut self) {
         self.report_used_memory();
         // Only a single server omits expired keys from its snapshots.
-        let (omits_keys, leads) = (self.is_expiry_due() && self.replica.term() == 0, self.replica.leads());
+        let (omits_keys, leads) = (self.has_expired_keys() && self.replica.term() == 0, self.replica.leads());
         let (config, compactions) = (&self.local.config, &mut self.local.compactions);
         let keys = self.replica.state.key_count();
         compactions.most_keys = compactions.most_keys.max(keys);
@@ -517,7 +517,9 @@ impl Engine {
         // A leader could lose its leadership while it reads the log, and would not notice that.
         let reads_log = self.journal.status().is_some() && self.replica.term() == 0;
         if !reads_log || is_incomplete || !self.journal.wait_until_durable() {
-            self.replica.state = self.replica.copy_state()?;
+            let mut copy = self.replica.copy_state()?;
+            copy.attach_sessions(self.replica.state.detach_sessions());
+            self.replica.state = copy;
             self.reload_functions();
         } else if !self.journal.is_lost() {
             // After a loss the end of the turn rebuilds State, when it has closed all connections.

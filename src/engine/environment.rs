@@ -82,7 +82,7 @@ pub struct MigrateBatch {
 impl MigrateBatch {
     /// The longest time that clients wait for MIGRATE, whatever its timeout is. They cannot renew their locks
     /// meanwhile, and some leases last only a few seconds.
-    pub const DURATION_MS_MAX: u64 = 2000;
+    pub const DURATION_MS_MAX: u64 = crate::limits::MIGRATE_MS_MAX;
 }
 
 /// The replies to a [`MigrateBatch`].

@@ -1,10 +1,8 @@
 //! A sink that forwards a script's reply and records the errors in it, for the statistics.
 
 use super::stats::ERROR_CODE_MAX;
+use crate::limits::EVENTS_PER_COMMAND_MAX;
 use crate::reply::Sink;
-
-/// The statistics count at most so many errors of one reply. A short script can return millions.
-const ERRORS_MAX: usize = 1000;
 
 /// Forwards a reply to another sink, and records its errors.
 pub(crate) struct ErrorRecorder<'a> {
@@ -21,7 +19,7 @@ impl<'a> ErrorRecorder<'a> {
 
 impl Sink for ErrorRecorder<'_> {
     fn error(&mut self, text: &[u8]) {
-        if self.errors.len() < ERRORS_MAX {
+        if self.errors.len() < EVENTS_PER_COMMAND_MAX {
             self.errors.push(text[..text.len().min(ERROR_CODE_MAX)].to_vec());
         }
         self.sink.error(text);

@@ -37,7 +37,7 @@ impl Engine {
     /// from a queue of blocked clients ends here, too.
     pub(super) fn finish_changes(&mut self) {
         debug_assert!(self.replica.recorder.is_recording() || !self.journal.records(), "the journal gets every entry");
-        if self.local.session_locks.any_ended() {
+        if self.replica.state.sessions.is_release_due() {
             self.release_ended_locks();
         }
         if self.replica.recorder.is_recording() {
@@ -47,7 +47,8 @@ impl Engine {
             self.report_lock_events(None);
         }
         if !self.replica.recorder.freed_registry_locks.is_empty() {
-            self.report_freed_registry_locks();
+            let keys = std::mem::take(&mut self.replica.recorder.freed_registry_locks);
+            keys.iter().for_each(|key| self.local.announce_registry_lock(key));
         }
         if !self.local.own_invalidations.is_empty() {
             self.send_own_invalidations();

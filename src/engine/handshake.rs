@@ -9,6 +9,7 @@ use super::rights::Denial;
 use crate::REDIS_VERSION;
 use crate::acl::{DEFAULT, Users};
 use crate::command::CommandError;
+use crate::limits::NAME_BYTES_MAX;
 use crate::number;
 use crate::reply::Sink;
 use crate::request::Argv;
@@ -166,7 +167,6 @@ impl ConnectionContext<'_> {
 /// If `name` contains spaces, line ends or special characters, as in Redis 7.0. Also if it is long, because SLOWLOG
 /// and ACL LOG keep many copies.
 pub(crate) fn check_name(name: &[u8], what: &str) -> Result<(), CommandError> {
-    const NAME_BYTES_MAX: usize = 4096;
     if name.len() > NAME_BYTES_MAX {
         return Err(CommandError::Owned(format!("ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes.")));
     }

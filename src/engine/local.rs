@@ -11,7 +11,6 @@ use super::durability::Compactions;
 use super::environment::Environment;
 use super::function_stats::FunctionCounts;
 use super::handover::Handovers;
-use super::lock::SessionLocks;
 use super::log_start::LogStart;
 use super::messages::{EncodedMessage, PendingMessages};
 use super::observer::{Family, Observers};
@@ -28,7 +27,7 @@ use crate::lock;
 use crate::pubsub::{Delivery, Kind, PubSub};
 use crate::request::ClientId;
 use crate::script::{self, Functions, Vm};
-use crate::session::{Registry, Session, SessionFlags};
+use crate::session::{Registry, Session};
 use crate::time::{Clock, Millis};
 use crate::tracking::Tracking;
 use crate::value::EncodingLimits;
@@ -86,7 +85,6 @@ pub(crate) struct Local {
     pub(crate) watchers: Watchers,
     pub(crate) tracking: Tracking,
     pub(crate) blocked_clients: BlockedClients,
-    pub(crate) session_locks: SessionLocks,
     /// The state of those server commands that the engine notifies of events.
     pub(crate) observers: Observers,
     pub(crate) pause: Pause,
@@ -203,7 +201,6 @@ impl Local {
             broadcast_ticket: Position::default(),
             evictions_in_a_row: 0,
             blocked_clients: BlockedClients::default(),
-            session_locks: SessionLocks::default(),
             observers: Observers::new(families),
             pause: Pause::default(),
             handovers: Handovers::default(),
@@ -261,6 +258,7 @@ impl Local {
     pub(crate) fn has_listeners(&self) -> bool {
         !self.watchers.is_empty()
             || self.blocked_clients.queue_count > 0
+            || !self.blocked_clients.locks.is_empty()
             || !self.tracking.is_empty()
             || self.pubsub.has_lock_channels()
     }
@@ -269,7 +267,8 @@ impl Local {
     pub(crate) fn listened_keys(&self, state: &State) -> Vec<(usize, Box<[u8]>)> {
         let queues = self.blocked_clients.by_key.iter().enumerate();
         let awaited = queues.flat_map(|(db, queues)| queues.keys().map(move |key| (db, key.clone())));
-        let mut keys: Vec<_> = self.watchers.keys().cloned().chain(awaited).collect();
+        let mut keys: Vec<_> =
+            self.watchers.keys().cloned().chain(awaited).chain(self.blocked_clients.locks.locks()).collect();
         let dbs: Vec<_> = (0..state.databases()).filter(|db| !state.db(*db).is_empty()).collect();
         let names = self.pubsub.lock_channels().flat_map(lock::keys_of_channel);
         let places = names.flat_map(|key| dbs.iter().map(move |db| (*db, key)));
@@ -320,31 +319,11 @@ impl Local {
         self.pubsub.receivers(kind, channel).filter(|to| self.pending_messages.send(to, &mut texts, words)).count()
     }
 
-    /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
-    pub(crate) fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
-        self.pubsub.drop_client(session.id);
-        self.tracking.stop(session.id);
-        self.remove_blocked_client(session.id, now);
-        let interrupted_at = if session.has(SessionFlags::INTERRUPTED) {
-            Some(now)
-        } else {
-            self.session_locks.last_lock_time(session.id).filter(|_| session.has(SessionFlags::UNREACHABLE))
-        };
-        self.session_locks.end_client(session.id, interrupted_at);
-        if let Some(at) = interrupted_at.and(self.session_locks.next_timer()) {
-            self.request_timer(at);
-        }
-        self.observers.iter_mut().for_each(|observer| observer.client_left(session));
-        self.pause.drop_client(session.id);
-    }
-
     /// Ends the wait of a client, without a reply; `None` if it does not wait.
     pub(super) fn remove_blocked_client(&mut self, id: ClientId, now: Millis) -> Option<BlockedClient> {
         let blocked = self.blocked_clients.remove(id, now)?;
         // The owner keeps its place in the queue of a lock, until a timer ends it.
-        if let Some((at, ..)) = self.blocked_clients.lock_timers.first() {
-            self.request_timer(*at);
-        }
+        self.request_timers([self.blocked_clients.locks.next_timer()]);
         Some(blocked)
     }
 
@@ -368,6 +347,11 @@ impl Local {
     /// Requests a call of [`Engine::run_timers`](super::Engine::run_timers) at `at` or earlier.
     pub(crate) fn request_timer(&mut self, at: Millis) {
         self.next_wakeup = Some(self.next_wakeup.map_or(at, |next_wakeup| next_wakeup.min(at)));
+    }
+
+    /// [`Local::request_timer`] for each of these times.
+    pub(crate) fn request_timers<const N: usize>(&mut self, times: [Option<Millis>; N]) {
+        times.into_iter().flatten().for_each(|at| self.request_timer(at));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Collects the messages of the running command until its changes are in the journal.
 
 use crate::config::OutputLimits;
+use crate::limits::{COMMAND_MESSAGE_BYTES_MAX, EXCESS_MESSAGE_BYTES_MAX};
 use crate::reply::Sink;
 use crate::request::ClientId;
 use crate::resp::Encoder;
@@ -12,10 +13,6 @@ use std::sync::Arc;
 
 /// Text that may be pending before [`PendingMessages::drop_excess`] does anything.
 const SMALL_BYTES: usize = 32 << 20;
-/// The memory that the messages of one command may take in all outboxes together.
-const OUTPUT_BYTES_MAX: usize = 512 << 20;
-/// What each receiver may still get after that. So a client does not lose its connection for the messages of others.
-const EXCESS_BYTES_MAX: usize = 16 << 10;
 
 /// Messages of the running command that are not in an outbox yet. Several receivers can share one text.
 #[derive(Default)]
@@ -26,9 +23,9 @@ pub(crate) struct PendingMessages {
     pub(crate) kept_bytes: usize,
     /// The memory that the messages need when each receiver has its own copy.
     pub(crate) output_bytes: usize,
-    /// The bytes for each receiver after [`OUTPUT_BYTES_MAX`] was reached.
+    /// The bytes for each receiver after [`COMMAND_MESSAGE_BYTES_MAX`] was reached.
     pub(crate) excess_bytes: BTreeMap<ClientId, usize>,
-    /// Receivers that have exceeded [`EXCESS_BYTES_MAX`]. The engine must close their connections.
+    /// Receivers that have exceeded [`EXCESS_MESSAGE_BYTES_MAX`]. The engine must close their connections.
     pub(crate) overrun: Vec<Arc<Session>>,
 }
 
@@ -77,9 +74,9 @@ impl PendingMessages {
         let mut has_little = || {
             let total = self.excess_bytes.entry(to.id).or_default();
             *total += bytes;
-            *total <= EXCESS_BYTES_MAX
+            *total <= EXCESS_MESSAGE_BYTES_MAX
         };
-        if self.output_bytes < OUTPUT_BYTES_MAX || has_little() {
+        if self.output_bytes < COMMAND_MESSAGE_BYTES_MAX || has_little() {
             self.output_bytes += bytes;
             if !to.has(SessionFlags::HAD_MESSAGES) {
                 to.set_flags(SessionFlags::HAD_MESSAGES);

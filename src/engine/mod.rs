@@ -68,7 +68,6 @@ mod leader_transfer;
 mod local;
 pub(crate) mod lock;
 mod log_start;
-mod lost_messages;
 mod messages;
 mod observer;
 mod pause;
@@ -177,7 +176,8 @@ impl Engine {
         families: &[Family],
     ) -> Result<Self, String> {
         let limits = local::encoding_limits(&config);
-        let replica = Replica::new(config.databases, limits, journal.records(), clock);
+        let mut replica = Replica::new(config.databases, limits, journal.records(), clock);
+        replica.set_session_timeout(config.lock_session_timeout_ms);
         let local = Local::new(config, &replica.clock, sessions, env, families)?;
         local.publish_users();
         let read_us = replica.now.0 * 1000;
@@ -204,6 +204,7 @@ impl Engine {
         self.replica.recorder.locks.names = LockNames::new(&config.lock_names);
         self.replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
         self.replica.recorder.shares_tokens = durability::setting(config, b"lock-shared-tokens") == "yes";
+        self.replica.set_session_timeout(config.lock_session_timeout_ms);
         self.replica.limits = local::encoding_limits(config);
         if let Some(vm) = &mut self.local.vm {
             vm.set_memory_limit(local::script_memory_limit(config));
@@ -227,7 +228,7 @@ impl Engine {
         }
         let begins_turn = self.turn_start_us.is_none();
         self.read_clock();
-        if (self.local.blocked_clients.lock_calls > 0 || self.local.session_locks.any_held()) && self.leads() {
+        if self.local.blocked_clients.locks.has_calls() && self.leads() {
             self.serve_expired_locks();
         }
         if begins_turn && self.measure_wall_step(self.read_us).is_some() && self.leads() {
@@ -371,9 +372,9 @@ impl Engine {
     /// Removes all state of a closed connection.
     pub fn disconnect(&mut self, client: &mut Client) {
         self.unwatch(client);
-        self.local.remove_client(&client.session, self.replica.clock.now());
+        self.remove_client(&client.session, self.replica.clock.now());
         client.session.unaccount(&self.local.atomics.client_bytes);
-        if self.local.running == 0 && self.local.session_locks.any_ended() && self.leads() {
+        if self.local.running == 0 && self.replica.state.sessions.has_ended() && self.leads() {
             self.replica.read_clock();
             self.finish_command();
         }

@@ -14,7 +14,6 @@
 use super::Engine;
 use super::blocked_clients::BlockedClients;
 use super::local::random_hex_id;
-use super::lock::SessionLocks;
 use super::messages::PendingMessages;
 use super::saving::Purpose;
 use crate::journal::{Position, Progress};
@@ -76,9 +75,9 @@ impl Engine {
         let Some(term) = self.journal.try_lead() else { return Ok(()) };
         if term == self.replica.term() {
             self.replica.resume();
-            if !self.local.session_locks.any_held() {
+            if !self.replica.state.sessions.has_holds() {
                 // `end_transfer` may have closed the connections that held session locks.
-                self.restart_session_locks();
+                self.replica.restart_session_locks();
             }
             tracing::warn!("No other node leads the cluster: this server continues");
             return Ok(());
@@ -95,7 +94,7 @@ impl Engine {
             self.local.pause.end().iter().for_each(|session| self.wake(session));
         }
         self.forget_compiled_scripts();
-        self.restart_session_locks();
+        self.replica.restart_session_locks();
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
         tracing::info!("This server leads the cluster in term {term}");
         self.reload_functions();
@@ -141,6 +140,7 @@ impl Engine {
     /// Closes all connections, and removes their watched keys, waits, subscriptions, tracked keys and messages. Replies
     /// that are not sent yet are discarded, or with `after_replies` sent.
     pub(super) fn close_connections(&mut self, after_replies: bool) {
+        self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
         let sessions: Vec<_> = self.local.sessions.iter().map(|session| Arc::clone(&session)).collect();
         for session in sessions {
             if after_replies {
@@ -149,14 +149,13 @@ impl Engine {
                 session.set_flags(SessionFlags::KILLED);
                 session.outbox.lock().drop_all();
             }
-            self.local.remove_client(&session, self.replica.now);
+            self.remove_client(&session, self.replica.now);
             self.local.ready.push(session);
         }
         self.forget_unattached_sessions();
         let local = &mut self.local;
         local.watchers.clear();
         local.blocked_clients = BlockedClients::default();
-        local.session_locks = SessionLocks::default();
         local.tracking = Tracking::default();
         local.pending_messages = PendingMessages::default();
         local.own_messages.clear();
@@ -187,11 +186,13 @@ impl Engine {
         self.cancel_snapshot();
         self.wait_for_omitting_snapshot();
         // Frees the memory of the old State before the new one needs it.
+        let sessions = self.replica.state.detach_sessions();
         self.replica.state = self.replica.empty_state();
         self.read_journal()?;
+        self.replica.state.attach_sessions(sessions);
         self.local.node_settings.state_replaced();
         self.adopt_cluster_settings();
-        self.restart_session_locks();
+        self.replica.restart_session_locks();
         self.reload_functions();
         Ok(())
     }

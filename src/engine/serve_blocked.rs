@@ -10,6 +10,7 @@ use super::commands::{Context, Flow, ServerContext};
 use super::{Engine, ServerResult};
 use crate::command::CommandError;
 use crate::journal::{Position, Progress, WriteClass};
+use crate::lock::request::LockRequest;
 use crate::reply::{Reply, Sink};
 use crate::request::{Argv, ClientId, Owned};
 use crate::resp::Encoder;
@@ -33,21 +34,32 @@ impl ServerContext<'_> {
             wait.on_timeout.replay(out);
             return Ok(Flow::Next);
         }
-        self.engine.local.blocked_clients.last_order += 1;
-        self.wait(wait, self.engine.local.blocked_clients.last_order)
+        self.wait(wait)
     }
 
-    /// Blocks the client. `order` is its place in the queues of its keys.
-    pub(super) fn wait(&mut self, wait: Wait, order: u64) -> ServerResult {
+    /// Blocks the client until the queue of the lock serves it.
+    pub(super) fn wait_for_lock(&mut self, request: &LockRequest<'_>, ttl_ms: Option<i64>) -> ServerResult {
+        self.engine.local.blocked_clients.locks.begin_call(self.client.session.id, request, self.engine.replica.now);
+        self.wait(Wait {
+            keys: vec![request.key.into()],
+            attempt: None,
+            wanted_type: "",
+            ttl_ms,
+            on_timeout: Reply::Nil,
+        })
+    }
+
+    fn wait(&mut self, wait: Wait) -> ServerResult {
         self.client.session.set_blocked(super::quota::request_bytes(self.args), &wait.keys);
         let local = &mut self.engine.local;
         let deadline = wait.ttl_ms.and_then(|ttl_ms| self.engine.replica.now.checked_add(ttl_ms));
         if let Some(deadline) = deadline {
             local.request_timer(deadline);
         }
+        local.blocked_clients.last_order += 1;
         local.blocked_clients.add(BlockedClient {
             session: Arc::clone(&self.client.session),
-            order,
+            order: local.blocked_clients.last_order,
             db: self.client.db,
             resp3: self.client.resp3,
             silent: self.client.is_muted(),
@@ -87,14 +99,17 @@ impl Engine {
     pub(crate) fn serve_blocked_clients(&mut self) {
         // A key that has expired while the command ran serves no client (Redis 7.0).
         self.replica.read_clock();
-        self.extend_session_locks();
         self.local.served = Some(Served::default());
-        while self.can_log(WriteClass::Release)
-            && let Some((db, key)) = self.local.blocked_clients.next_signalled()
-        {
-            self.serve_queue(db, &key);
+        while self.can_log(WriteClass::Release) {
+            if let Some((db, key)) = self.local.blocked_clients.locks.next_changed() {
+                self.serve_lock(db, &key);
+            } else if let Some((db, key)) = self.local.blocked_clients.next_signalled() {
+                self.serve_queue(db, &key);
+            } else {
+                break;
+            }
         }
-        self.report_freed_locks();
+        self.announce_freed_locks();
         // Expired keys may have been deleted meanwhile.
         self.notify_of_changes(None);
         self.finish_changes();
@@ -108,12 +123,10 @@ impl Engine {
     fn serve_queue(&mut self, db: usize, key: &[u8]) {
         let mut after = 0;
         // Deletes the key if it has expired.
-        if self.replica.db_handle(db).exists(key) {
-            self.note_lock_held(db, key);
-        }
+        self.replica.db_handle(db).exists(key);
         loop {
             let database = self.replica.db_handle(db);
-            let Some(kind) = database.peek(key).map(Value::type_name) else { return self.serve_lock(db, key) };
+            let Some(kind) = database.peek(key).map(Value::type_name) else { return };
             let Some((order, id)) = self.local.blocked_clients.next_waiting(db, key, kind, after) else { return };
             if self.journal.check_space(WriteClass::Release).is_err() {
                 self.local.blocked_clients.signal(db, key);

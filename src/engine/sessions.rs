@@ -2,8 +2,10 @@
 
 use super::Engine;
 use crate::acl::DEFAULT;
+use crate::lock::sessions::Ending;
 use crate::request::Argv;
 use crate::session::{Activity, Client, Session, SessionFlags, Transaction};
+use crate::time::Millis;
 use crate::tracking::{Mode, Tracker};
 use std::sync::Arc;
 
@@ -24,8 +26,25 @@ impl Engine {
     /// has closed the socket.
     pub(crate) fn kill(&mut self, session: &Arc<Session>) {
         session.set_flags(SessionFlags::KILLED);
-        self.local.remove_client(session, self.replica.clock.now());
+        self.remove_client(session, self.replica.clock.now());
         self.wake(session);
+    }
+
+    /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
+    pub(crate) fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
+        let (local, lock_sessions) = (&mut self.local, &mut self.replica.state.sessions);
+        local.pubsub.drop_client(session.id);
+        local.tracking.stop(session.id);
+        local.remove_blocked_client(session.id, now);
+        let ending = match session.flags() {
+            flags if flags.contains(SessionFlags::INTERRUPTED) => Ending::Interrupted,
+            flags if flags.contains(SessionFlags::UNREACHABLE) => Ending::Unreachable,
+            _ => Ending::Closed,
+        };
+        lock_sessions.end_client(session.id, ending, now);
+        local.request_timers([lock_sessions.next_timer()]);
+        local.observers.iter_mut().for_each(|observer| observer.client_left(session));
+        local.pause.drop_client(session.id);
     }
 
     /// Makes the I/O thread of `session` continue with its requests.

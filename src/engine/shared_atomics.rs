@@ -1,6 +1,7 @@
 //! Settings and counters that I/O threads use without the engine's lock.
 
 use crate::config::{ClientShare, Config, ShutdownOptions};
+use crate::limits::MAXMEMORY_CLIENTS_BYTES_MIN;
 use crate::session::Session;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -92,14 +93,11 @@ impl SharedAtomics {
     }
 }
 
-/// With a lower limit, no client could change it again (Redis 7.0).
-const CLIENT_LIMIT_MIN_BYTES: u64 = 128 << 10;
-
 /// 0 (no limit) for a percentage without `maxmemory`.
 fn client_limit_bytes(config: &Config) -> u64 {
     let limit = match config.maxmemory_clients {
         ClientShare::Bytes(bytes) => bytes,
         ClientShare::Percent(percent) => (u128::from(config.maxmemory_bytes) * u128::from(percent) / 100) as u64,
     };
-    if limit == 0 { 0 } else { limit.max(CLIENT_LIMIT_MIN_BYTES) }
+    if limit == 0 { 0 } else { limit.max(MAXMEMORY_CLIENTS_BYTES_MIN) }
 }

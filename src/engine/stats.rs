@@ -1,6 +1,7 @@
 //! The counters of INFO: calls, errors and durations of each command, and rates.
 
 use super::Engine;
+use crate::limits::ERROR_CODES_MAX;
 use hdrhistogram::Histogram;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
@@ -57,9 +58,6 @@ pub(crate) struct Stats {
     pub(crate) rates: Rates,
 }
 
-/// How many different error codes are counted, because scripts can return any code. Later patches of Redis 7.0 have the
-/// same limit.
-const ERROR_CODES_MAX: usize = 128;
 /// A first word of this length or more is not a code (Redis 7.0).
 pub(super) const ERROR_CODE_MAX: usize = 31;
 

@@ -106,7 +106,7 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.local.client_publishes(cx.args[1]);
+    cx.engine.local.blocked_clients.wakeups.client_published(cx.args[1]);
     // A registry publishes the key of a lock that it has released, so the server need not.
     cx.engine.replica.recorder.freed_registry_locks.pop_if(|key| **key == *cx.args[2]);
     let receivers = cx.engine.local.publish(cx.args[1], cx.args[2]);
@@ -128,7 +128,7 @@ const SPUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn spublish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.local.client_publishes(cx.args[1]);
+    cx.engine.local.blocked_clients.wakeups.client_published(cx.args[1]);
     let receivers = cx.engine.local.publish_without_patterns(Kind::Shard, cx.args[1], cx.args[2]);
     cx.engine.publish_to_observers(cx.client.db, cx.args);
     out.int(receivers as i64);
@@ -226,7 +226,12 @@ impl ServerContext<'_> {
             let count = self.engine.local.subscriptions(kind, id);
             acknowledge(verbs(kind).0, Some(name), count, out);
             if is_new {
-                self.engine.replace_lost_message(self.client.db, kind, name, session);
+                self.engine.local.send_missed_messages(
+                    &self.engine.replica.db_handle(self.client.db),
+                    kind,
+                    name,
+                    session,
+                );
             }
         }
         self.engine.local.mark_subscribed(self.client);

@@ -32,9 +32,7 @@ impl Engine {
         self.apply_wall_clock_step();
         self.end_expired_waits();
         self.replica.recorder.has_listeners = self.local.has_listeners();
-        self.extend_session_locks();
-        self.run_session_timer();
-        self.end_lock_turns();
+        self.run_lock_timers();
         self.continue_log_start();
         self.snapshot_slice(saving::SLICE_US);
         if self.local.compactions.is_check_due() && !self.local.tick_paused {
@@ -66,9 +64,14 @@ impl Engine {
         in_time
     }
 
-    /// Whether State may contain expired keys.
+    /// Whether a timer of a key is due.
     pub(super) fn is_expiry_due(&self) -> bool {
         self.replica.state.next_deadline().is_some_and(|at| at <= self.replica.now)
+    }
+
+    /// Whether State may contain expired keys. The locks of an ended session expire without a timer.
+    pub(super) fn has_expired_keys(&self) -> bool {
+        self.is_expiry_due() || self.replica.state.sessions.has_ended()
     }
 
     /// Whether the timer deletes expired keys now.
@@ -94,10 +97,7 @@ impl Engine {
         if self.expires_keys() && self.is_expiry_due() {
             self.local.request_timer(self.replica.now);
         }
-        self.resume_postponed_locks();
-        if self.local.blocked_clients.any_signalled() || self.local.session_locks.any_ended() {
-            self.finish_command();
-        }
+        self.resume_locks();
     }
 
     /// The next server time at which [`Engine::run_timers`] has work.
@@ -111,7 +111,7 @@ impl Engine {
             self.next_slice(),
             log_start,
             observers,
-            self.local.session_locks.next_timer(),
+            self.replica.state.sessions.next_timer(),
         ]
         .into_iter()
         .flatten()

@@ -1,11 +1,11 @@
 //! One database: the hash index, the items, and the timer wheels, whose links are in the items.
 
 use super::key::Key;
-use super::lease_info::LeaseInfo;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
 use super::table::Table;
-use super::tokens::Tokens;
+use crate::lock::lease_info::LeaseInfo;
+use crate::lock::tokens::Tokens;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use crate::wheel::{Timer, Timers, Wheel};
@@ -72,7 +72,7 @@ pub struct Db {
     /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
     pub(super) lock_count: usize,
     pub(super) tokens: Tokens,
-    /// The handles of the locks that `registry_locks.rs` follows.
+    /// The handles of the locks of [registries](crate::lock::registry).
     pub(super) registry_locks: BTreeSet<u32>,
     /// The progress of a snapshot scan that has not finished this database.
     pub(super) snapshot: Option<Box<SnapshotProgress>>,
@@ -161,7 +161,7 @@ impl Db {
         self.items[handle].deadline(self.wall_offset_ms)
     }
 
-    /// Whether the deadline of an item has passed.
+    /// Whether the stored deadline of an item has passed. A session may keep the item nevertheless.
     #[inline]
     pub(super) fn is_expired(&self, handle: u32, now: Millis) -> bool {
         self.deadline(handle).is_some_and(|deadline| deadline.passed(now))

@@ -1,15 +1,12 @@
 //! [`DbHandle`]: how a command reads and changes the keys of one database.
 
-use super::db::{Db, Garbage, Item, LONG_KEY_BYTES};
-use super::lease_info::LeaseInfo;
-use super::lock_activity::HoldEnd;
-use super::lock_scan::HeldLock;
+use super::db::{Db, Garbage, Item};
 use super::recorder::{Change, ChangeKind, Event, Recorder, RecorderMode};
 use super::state::State;
 use super::typed::{Typed, WrongType};
 use crate::event::EventClasses;
 use crate::journal::Effects;
-use crate::lock;
+use crate::lock::activity::HoldEnd;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use rand::rngs::SmallRng;
@@ -46,8 +43,8 @@ impl DbHandle<'_> {
         &mut self.state.dbs[self.db]
     }
 
-    /// Must be called before an item changes: copies it for a snapshot that has not visited it yet.
-    fn capture_before_change(&mut self, handle: u32) {
+    /// Copies an item that is about to change for a snapshot that has not visited it yet.
+    pub(super) fn capture_before_change(&mut self, handle: u32) {
         if self.state.dbs[self.db].snapshot.is_some() {
             self.state.capture_before_change(self.db, handle);
         }
@@ -61,7 +58,7 @@ impl DbHandle<'_> {
         let found = db.find(hash, key);
         if let Some(handle) = found
             && self.recorder.mode == RecorderMode::Executing
-            && db.is_expired(handle, self.now)
+            && self.state.is_expired(self.db, handle, self.now)
         {
             if !self.recorder.keeps_expired() {
                 self.expire(handle);
@@ -78,15 +75,12 @@ impl DbHandle<'_> {
     /// Deletes an expired key; `kind` is the kind of change for clients that watch it.
     fn expire_as(&mut self, handle: u32, kind: ChangeKind) {
         let hash = self.state.hash(self.state.dbs[self.db].items[handle].key.as_bytes());
-        self.capture_before_change(handle);
-        self.end_hold(handle, HoldEnd::Expired);
-        self.free_registry_lock(handle);
-        if let Some(deadline) = self.db_mut().deadline(handle) {
+        if let Some(deadline) = self.state.deadline(self.db, handle) {
             assert!(deadline.passed(self.now), "a lock is held until its deadline has passed");
             // A key lives through the millisecond of its deadline.
             self.recorder.stats.expiry_lag.record(self.now.since(deadline.at) - 1);
         }
-        let Item { key, value, .. } = self.db_mut().remove(hash, handle);
+        let Item { key, value, .. } = self.remove_item(hash, handle, HoldEnd::Expired);
         self.discard(value);
         self.recorder.stats.expired += 1;
         self.recorder.expire_effect(self.db, key.as_bytes());
@@ -121,8 +115,7 @@ impl DbHandle<'_> {
     /// the key rather than its value (TTL, TYPE, EXISTS).
     pub fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
         let handle = self.find_and_count(key)?;
-        let db = self.db_mut();
-        Some((&db.items[handle].value, db.deadline(handle)))
+        Some((&self.state.dbs[self.db].items[handle].value, self.state.deadline(self.db, handle)))
     }
 
     /// [`DbHandle::read`] for a command that works on one type.
@@ -186,6 +179,7 @@ impl DbHandle<'_> {
             None => self.create(hash, key, value),
             Some(handle) => {
                 self.capture_before_change(handle);
+                self.remove_item_token(handle);
                 let item = &self.db_mut().items[handle];
                 let loses_deadline = deadline == NewDeadline::None && item.has_deadline();
                 if item.lease.is_lock() && (loses_deadline || item.value != value) {
@@ -194,7 +188,6 @@ impl DbHandle<'_> {
                 if loses_deadline {
                     self.recorder.has_removed_deadline |= self.db_mut().clear_deadline(handle);
                 }
-                self.db_mut().tokens.remove(handle);
                 let seconds = self.now.seconds();
                 let item = &mut self.db_mut().items[handle];
                 item.key.set_accessed(seconds);
@@ -215,52 +208,6 @@ impl DbHandle<'_> {
         }
     }
 
-    /// Must be called when an item gets a deadline. Counts a new lock.
-    fn update_lease(&mut self, handle: u32, deadline: Deadline) {
-        let (db, now) = (&mut self.state.dbs[self.db], self.now);
-        let item = &mut db.items[handle];
-        if !item.lease.is_empty() {
-            return item.lease.renew(now, deadline);
-        }
-        self.state.had_long_expiring_key |= item.key.as_bytes().len() > LONG_KEY_BYTES;
-        let locks = &mut self.recorder.locks;
-        let is_lock = lock::is_lock(item.key.as_bytes(), &item.value, &locks.names);
-        item.lease = LeaseInfo::begin(self.recorder.author, now, deadline, is_lock);
-        if is_lock {
-            db.lock_count += 1;
-            locks.count_taken(self.db, item.key.as_bytes());
-        }
-        self.note_registry_lock(handle);
-    }
-
-    /// Must be called before an item is deleted, loses its deadline or gets another owner. Counts the end of the hold
-    /// if it is a lock.
-    fn end_hold(&mut self, handle: u32, end: HoldEnd) {
-        let db = &mut self.state.dbs[self.db];
-        let item = &mut db.items[handle];
-        if item.lease.is_lock() {
-            let lease = std::mem::take(&mut item.lease);
-            db.lock_count -= 1;
-            let held_ms = lease.age_ms(self.now);
-            let index = self.recorder.locks.events.len();
-            self.recorder.locks.end_hold(self.db, item.key.as_bytes(), &item.value, lease.client(), held_ms, end);
-            if index < self.recorder.locks.events.len() && matches!(item.value, Value::String(_)) {
-                self.recorder.ended_strings.insert(index);
-            }
-        }
-    }
-
-    /// Must be called when a client tried to take the lock `key` for `owner`, but another owner holds it. `owner` is
-    /// empty if a script has read the deadline of the lock. No effect if the key is not a lock.
-    pub fn count_refused_lock(&mut self, key: &[u8], owner: &[u8]) {
-        // Redisson's script reads the deadline only if it did not get the lock. Its locks are hashes. Scripts of other
-        // libraries may read the deadline of a string for other reasons.
-        let is_refusal = |lock: HeldLock<'_>| !owner.is_empty() || matches!(lock.value, Value::Hash(_));
-        if self.state.lock(self.db, key).is_some_and(is_refusal) {
-            self.recorder.locks.count_refused(self.db, key, owner);
-        }
-    }
-
     pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline) {
         self.capture_before_change(handle);
         self.update_lease(handle, deadline);
@@ -272,12 +219,8 @@ impl DbHandle<'_> {
     pub fn take(&mut self, key: &[u8]) -> Option<(Value, Option<Deadline>)> {
         let (hash, found) = self.find(key);
         let handle = found?;
-        self.capture_before_change(handle);
-        let deadline = self.db_mut().deadline(handle);
-        self.end_hold(handle, HoldEnd::Released);
-        self.free_registry_lock(handle);
-        let item = self.db_mut().remove(hash, handle);
-        Some((item.value, deadline))
+        let deadline = self.state.deadline(self.db, handle);
+        Some((self.remove_item(hash, handle, HoldEnd::Released).value, deadline))
     }
 
     /// Deletes the key with event `del`; returns false if it does not exist.
@@ -296,10 +239,7 @@ impl DbHandle<'_> {
         let Some(handle) = found.filter(|&handle| self.state.dbs[self.db].items[handle].value.is_empty()) else {
             return false;
         };
-        self.capture_before_change(handle);
-        self.end_hold(handle, HoldEnd::Released);
-        self.free_registry_lock(handle);
-        self.db_mut().remove(hash, handle);
+        self.remove_item(hash, handle, HoldEnd::Released);
         self.recorder.write(hash);
         self.recorder.record(self.db, key, Some(DELETED), ChangeKind::Modified);
         true
@@ -315,7 +255,7 @@ impl DbHandle<'_> {
     pub fn peek(&self, key: &[u8]) -> Option<&Value> {
         let db = &self.state.dbs[self.db];
         let handle = db.find(self.state.hash(key), key)?;
-        let expired = self.recorder.mode == RecorderMode::Executing && db.is_expired(handle, self.now);
+        let expired = self.recorder.mode == RecorderMode::Executing && self.state.is_expired(self.db, handle, self.now);
         (!expired).then_some(&db.items[handle].value)
     }
 
@@ -330,7 +270,7 @@ impl DbHandle<'_> {
     /// The deadline: `None` if the key does not exist, `Some(None)` if it is persistent.
     pub fn deadline(&mut self, key: &[u8]) -> Option<Option<Deadline>> {
         let (_, found) = self.find(key);
-        found.map(|handle| self.db_mut().deadline(handle))
+        found.map(|handle| self.state.deadline(self.db, handle))
     }
 
     /// Sets the deadline of a key; returns false if the key does not exist. If the deadline has already passed, the
@@ -351,6 +291,7 @@ impl DbHandle<'_> {
             self.end_hold(handle, HoldEnd::Released);
             let had_deadline = self.db_mut().clear_deadline(handle);
             self.recorder.has_removed_deadline |= had_deadline;
+            self.restore_session_lease(handle);
             had_deadline
         })
     }
@@ -435,7 +376,7 @@ impl DbHandle<'_> {
         let db = &self.state.dbs[self.db];
         for handle in db.handles() {
             let item = &db.items[handle];
-            if !db.is_expired(handle, self.now) {
+            if !self.state.is_expired(self.db, handle, self.now) {
                 visit(item.key.as_bytes(), &item.value);
             }
         }
@@ -450,7 +391,7 @@ impl DbHandle<'_> {
         let mut expired = Vec::new();
         let next = db.scan(cursor, count, |handle| {
             let item = &db.items[handle];
-            if db.is_expired(handle, self.now) {
+            if self.state.is_expired(self.db, handle, self.now) {
                 expired.push(handle);
             } else {
                 visit(item.key.as_bytes(), &item.value);
@@ -472,7 +413,7 @@ impl DbHandle<'_> {
         loop {
             let db = &self.state.dbs[self.db];
             let handle = db.random(random)?;
-            if tries_left == 1 || !db.is_expired(handle, self.now) {
+            if tries_left == 1 || !self.state.is_expired(self.db, handle, self.now) {
                 return Some(db.items[handle].key.as_bytes().to_vec());
             }
             if self.recorder.keeps_expired() {
@@ -517,6 +458,9 @@ impl DbHandle<'_> {
             self.recorder.log(self.db, &[b"SWAPDB", a.to_string().as_bytes(), b.to_string().as_bytes()]);
             for (from, to) in [(a, b), (b, a)] {
                 while let Some(handle) = self.state.dbs[from].pop_due(self.now) {
+                    if !self.state.is_expired(from, handle, self.now) {
+                        continue;
+                    }
                     self.recorder.record(
                         from,
                         self.state.dbs[from].items[handle].key.as_bytes(),

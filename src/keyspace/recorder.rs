@@ -5,10 +5,11 @@
 //! `State`.
 
 use super::db::Garbage;
-use super::lock_activity::{Histogram, LockActivity};
-use super::mixed_tokens::MixedTokens;
 use crate::event::EventClasses;
 use crate::journal::{Effects, Position};
+use crate::limits::REPORTED_BYTES_MAX;
+use crate::lock::activity::{Histogram, LockActivity};
+use crate::lock::token_sharing::MixedTokens;
 use crate::time::Millis;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -98,8 +99,6 @@ pub struct KeyspaceStats {
 const POSITIONS: usize = 65_536;
 
 const MISSED: Event = Event::new(EventClasses::KEY_MISS, "keymiss");
-/// The memory for the `keymiss` events of one command. A short SORT can look up millions of long keys.
-const MISS_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 
 /// For each of 65,536 classes of keys, the journal position of the last change of one of them, deletions included.
 pub(super) struct Positions {
@@ -387,10 +386,10 @@ impl Recorder {
         self.changes.push(Change { db, key: key.into(), event, kind });
     }
 
-    /// Counts a read of a missing key. Records no event after [`MISS_BYTES_MAX`].
+    /// Counts a read of a missing key. Records no event after [`REPORTED_BYTES_MAX`].
     pub(super) fn record_miss(&mut self, db: usize, key: &[u8]) {
         self.stats.misses += 1;
-        if self.events.contains(MISSED.class) && self.miss_bytes < MISS_BYTES_MAX {
+        if self.events.contains(MISSED.class) && self.miss_bytes < REPORTED_BYTES_MAX {
             self.miss_bytes += size_of::<Change>() + key.len();
             self.record(db, key, Some(MISSED), ChangeKind::EventOnly);
         }

@@ -5,14 +5,10 @@
 //! nodes do not know which scripts clients use. The scripts of EVAL and those of SCRIPT LOAD have separate limits.
 
 use super::recorder::Recorder;
+use crate::limits::{EVAL_SCRIPTS_MAX, LOADED_SCRIPTS_MAX};
 use ahash::AHashMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The maximum number of scripts of EVAL.
-const EVALUATED_MAX: usize = 500;
-/// The maximum number of scripts of SCRIPT LOAD.
-const LOADED_MAX: usize = 10_000;
 
 /// The command that made a script known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,7 +140,7 @@ impl Scripts {
             return;
         }
         self.change(recorder, ScriptChange::Add { sha, text, source });
-        let count_max = if source == ScriptSource::Load { LOADED_MAX } else { EVALUATED_MAX };
+        let count_max = if source == ScriptSource::Load { LOADED_SCRIPTS_MAX } else { EVAL_SCRIPTS_MAX };
         while let Some(oldest) = self.set_of(source).find_excess_script(count_max, bytes_max) {
             self.change(recorder, ScriptChange::Remove(&oldest));
         }
@@ -224,7 +220,7 @@ mod tests {
     fn least_recently_used_scripts_of_eval_are_removed() {
         let mut scripts = Scripts::default();
         add(&mut scripts, 1, b"one", ScriptSource::Load);
-        (2..EVALUATED_MAX + 2).for_each(|sha| add(&mut scripts, sha, b"text", ScriptSource::Eval));
+        (2..EVAL_SCRIPTS_MAX + 2).for_each(|sha| add(&mut scripts, sha, b"text", ScriptSource::Eval));
         assert!(scripts.find(b"2").is_some());
         add(&mut scripts, 1_000, b"text", ScriptSource::Eval);
         assert_eq!([&b"1"[..], b"2", b"3", b"4"].map(|sha| scripts.contains(sha)), [true, true, false, true]);
@@ -232,7 +228,7 @@ mod tests {
         add(&mut scripts, 4, b"text", ScriptSource::Load);
         (2_000..3_000).for_each(|sha| add(&mut scripts, sha, b"text", ScriptSource::Eval));
         assert_eq!([&b"1"[..], b"2", b"4"].map(|sha| scripts.contains(sha)), [true, false, true]);
-        assert_eq!(scripts.all().len(), EVALUATED_MAX + 2);
+        assert_eq!(scripts.all().len(), EVAL_SCRIPTS_MAX + 2);
     }
 
     #[test]
@@ -253,7 +249,7 @@ mod tests {
     #[test]
     fn number_of_loaded_scripts_is_limited() {
         let mut scripts = Scripts::default();
-        (0..=LOADED_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
+        (0..=LOADED_SCRIPTS_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
         assert!(!scripts.contains(b"0") && scripts.contains(b"1"));
     }
 
@@ -262,7 +258,7 @@ mod tests {
         let mut scripts = Scripts::default();
         let clock = crate::time::Clock::system();
         let start = clock.now();
-        (0..=50_000 + LOADED_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
+        (0..=50_000 + LOADED_SCRIPTS_MAX).for_each(|sha| add(&mut scripts, sha, b"", ScriptSource::Load));
         assert!(!scripts.contains(b"50000") && scripts.contains(b"50001"));
         assert!(clock.now().since(start) < 20_000, "a removal does not visit all scripts");
     }

@@ -9,7 +9,9 @@
 use super::db::{Db, Garbage, top};
 use super::snapshot_progress::SnapshotProgress;
 use super::state::State;
-use super::tokens::Token;
+use crate::lock::HoldId;
+use crate::lock::sessions::Sessions;
+use crate::lock::tokens::Token;
 use crate::time::Deadline;
 use crate::value::Value;
 
@@ -40,33 +42,37 @@ pub(super) struct SnapshotScan {
     flushed_dbs: Vec<Db>,
 }
 
+/// The sessions, and the present index of a database; `None` for an emptied one, whose items belong to no session.
+type Holders<'a> = Option<(&'a Sessions, usize)>;
+
 impl Db {
-    fn capture(&self, snapshot: &SnapshotProgress, handle: u32) -> SnapshotItem {
+    fn capture(&self, snapshot: &SnapshotProgress, handle: u32, holders: Holders<'_>) -> SnapshotItem {
         let item = &self.items[handle];
-        let deadline = item.deadline(snapshot.wall_offset_ms);
+        let seen = |stored| holders.map_or(stored, |(sessions, db)| sessions.deadline(HoldId::new(db, handle), stored));
+        let deadline = item.deadline(snapshot.wall_offset_ms).map(seen);
         let token = self.tokens.get(handle);
         SnapshotItem { db: snapshot.db, key: item.key.as_bytes().into(), value: item.value.clone(), deadline, token }
     }
 
     /// Copies an item that is about to change, if the scan still has to visit it.
-    pub(super) fn capture_before_change(&mut self, hash: u64, handle: u32) -> Option<SnapshotItem> {
+    fn capture_before_change(&mut self, hash: u64, handle: u32, holders: Holders<'_>) -> Option<SnapshotItem> {
         let snapshot = self.snapshot.as_ref()?;
         if u64::from(top(hash)) < snapshot.next || snapshot.done.contains(handle) {
             return None;
         }
-        let captured = self.capture(snapshot, handle);
+        let captured = self.capture(snapshot, handle, holders);
         self.snapshot.as_mut()?.done.insert(handle);
         Some(captured)
     }
 
     /// Visits about `count` more keys, fewer if their values are large; false when none are left.
-    fn scan_snapshot(&mut self, count: usize, out: &mut Vec<SnapshotItem>) -> bool {
+    fn scan_snapshot(&mut self, count: usize, out: &mut Vec<SnapshotItem>, holders: Holders<'_>) -> bool {
         let Some(snapshot) = &self.snapshot else { return false };
         let (mut next, mut length) = (snapshot.next, 0);
         for _ in 0..count {
             next = self.scan(next, 1, |handle| {
                 if !snapshot.done.contains(handle) {
-                    let item = self.capture(snapshot, handle);
+                    let item = self.capture(snapshot, handle, holders);
                     length += item.value.len();
                     out.push(item);
                 }
@@ -100,15 +106,15 @@ impl State {
         let Some(scan) = &mut self.snapshot_scan else { return false };
         out.append(&mut scan.captured);
         if let Some(mut db) = scan.flushed_dbs.pop() {
-            if db.scan_snapshot(count, out) {
+            if db.scan_snapshot(count, out, None) {
                 scan.flushed_dbs.push(db);
             } else {
                 garbage.push(Garbage::Db(Box::new(db)));
             }
             return true;
         }
-        match self.dbs.iter_mut().find(|db| db.snapshot.is_some()) {
-            Some(db) => drop(db.scan_snapshot(count, out)),
+        match self.dbs.iter_mut().enumerate().find(|(_, db)| db.snapshot.is_some()) {
+            Some((index, db)) => drop(db.scan_snapshot(count, out, Some((&self.sessions, index)))),
             None => self.snapshot_scan = None,
         }
         self.snapshot_scan.is_some()
@@ -126,7 +132,7 @@ impl State {
     pub(super) fn capture_before_change(&mut self, db: usize, handle: u32) {
         let hash = self.hash(self.dbs[db].items[handle].key.as_bytes());
         if let (Some(captured), Some(scan)) =
-            (self.dbs[db].capture_before_change(hash, handle), &mut self.snapshot_scan)
+            (self.dbs[db].capture_before_change(hash, handle, Some((&self.sessions, db))), &mut self.snapshot_scan)
         {
             scan.captured.push(captured);
         }

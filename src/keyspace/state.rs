@@ -4,13 +4,15 @@
 use super::cluster_settings::ClusterSettings;
 use super::db::Db;
 use super::db_handle::DbHandle;
-use super::freed_locks::FreedLocks;
 use super::libraries::Libraries;
 use super::recorder::Recorder;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
-use super::tokens::Tokens;
 use crate::journal::FeatureLevel;
+use crate::lock::HoldId;
+use crate::lock::registry::FreedLocks;
+use crate::lock::sessions::Sessions;
+use crate::lock::tokens::Tokens;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use ahash::RandomState;
@@ -30,6 +32,8 @@ pub struct State {
     pub(super) libraries: Libraries,
     pub(super) library_bytes: usize,
     pub(crate) freed_locks: FreedLocks,
+    /// The connections that hold session locks. No journal contains them. They are here because they refer to items.
+    pub(crate) sessions: Sessions,
     /// The scripts that the next leader of the cluster must know.
     pub scripts: Scripts,
     /// What CONFIG SET and ACL have changed for all nodes of the cluster.
@@ -53,6 +57,7 @@ impl State {
             libraries: Libraries::new(),
             library_bytes: 0,
             freed_locks: FreedLocks::default(),
+            sessions: Sessions::default(),
             scripts: Scripts::default(),
             cluster_settings: ClusterSettings::default(),
             feature_level: FeatureLevel::ZERO,
@@ -97,7 +102,8 @@ impl State {
         self.dbs.iter().filter_map(Db::next_deadline).min()
     }
 
-    /// Deletes one expired key, the earliest of its timer wheel first. Returns false if there is none.
+    /// Deletes one expired key, the earliest of its timer wheel first. Returns false if no timer is due. The
+    /// timer of a lock that a session holds only leaves the wheel.
     pub fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
         // Not each key of a mass expiry may visit all databases. But the others must not wait for its end, so
         // each millisecond begins with the next one.
@@ -105,7 +111,9 @@ impl State {
         for db in (first..self.dbs.len()).chain(0..first) {
             if let Some(handle) = self.dbs[db].pop_due(now) {
                 self.last_expiry = (now, db);
-                self.db_handle(recorder, db, now).expire(handle);
+                if !self.sessions.keeps(HoldId::new(db, handle), now) {
+                    self.db_handle(recorder, db, now).expire(handle);
+                }
                 return true;
             }
         }
@@ -148,18 +156,20 @@ impl State {
 
     pub(super) fn swap(&mut self, a: usize, b: usize) {
         self.dbs.swap(a, b);
+        self.sessions.swap_databases(a, b);
         // Under a name that another lock may have had, they could be smaller than that lock's.
         self.dbs[a].tokens = Tokens::default();
         self.dbs[b].tokens = Tokens::default();
     }
 
     pub(super) fn take_db(&mut self, index: usize, now: Millis) -> Db {
+        self.remove_session_holds(index);
         std::mem::replace(&mut self.dbs[index], Db::new(now, self.wall_offset_ms))
     }
 
-    /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens of unchanged locks,
-    /// and the scripts and settings of a cluster.
-    pub fn keep_unsaved_data(&mut self, before: Self) {
+    /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens and the sessions of
+    /// unchanged locks, and the scripts and settings of a cluster.
+    pub fn keep_unsaved_data(&mut self, mut before: Self) {
         self.raise_last_token(before.last_token);
         for (db, key, value, _) in before.all() {
             if let Some(token) = before.token(db, key)
@@ -168,16 +178,17 @@ impl State {
                 self.set_token(db, key, token);
             }
         }
+        self.attach_sessions(before.detach_sessions());
         (self.scripts, self.cluster_settings) = (before.scripts, before.cluster_settings);
         self.feature_level = before.feature_level;
     }
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
     pub fn all(&self) -> impl Iterator<Item = (usize, &[u8], &Value, Option<Deadline>)> {
-        self.dbs.iter().enumerate().flat_map(|(index, db)| {
+        self.dbs.iter().enumerate().flat_map(move |(index, db)| {
             db.handles().map(move |handle| {
                 let item = &db.items[handle];
-                (index, item.key.as_bytes(), &item.value, db.deadline(handle))
+                (index, item.key.as_bytes(), &item.value, self.deadline(index, handle))
             })
         })
     }
@@ -206,7 +217,7 @@ impl PartialEq for State {
             && self.all().all(|(db, key, value, deadline)| {
                 let other_db = &other.dbs[db];
                 other_db.find(other.hash(key), key).is_some_and(|handle| {
-                    let (item, other_deadline) = (&other_db.items[handle], other_db.deadline(handle));
+                    let (item, other_deadline) = (&other_db.items[handle], other.deadline(db, handle));
                     let token = self.token(db, key);
                     // The leader extends such a lock without an entry.
                     let extended = token.is_some_and(|token| token.session) && deadline.is_some();

@@ -1,7 +1,6 @@
 //! The client libraries that wait for a lock by subscribing to a channel, and how they name these channels.
 
-use super::{LockKind, UUID_BYTES, is_redisson_owner, kind_of, redisson_name};
-use crate::value::{IntBuffer, Value};
+use super::redisson::redisson_name;
 
 /// What the subscribers of a channel wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,49 +62,4 @@ impl Awaited {
         let format = self.formats().next().expect("the table has each kind");
         redisson_name(format.prefix.trim_end_matches(':'), key)
     }
-
-    /// Whether no client can take this kind of lock while its key has `value`.
-    pub(crate) fn is_excluded_by(self, value: &Value) -> bool {
-        let Value::Hash(hash) = value else { return true };
-        match kind_of(hash) {
-            Some(LockKind::Read) => self != Self::ReadWriteLock,
-            Some(_) => true,
-            // `getMultiLock(group, values)` stores many locks in one hash, each in three fields. Others may be free.
-            None => hash.len() == 1,
-        }
-    }
-}
-
-/// The keys that the name in a channel of Redisson can stand for. Redisson puts braces around a key, unless the key
-/// contains one.
-pub(crate) fn redisson_keys(name: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let inner = name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"));
-    inner.filter(|key| !key.contains(&b'{')).into_iter().chain(name.contains(&b'{').then_some(name))
-}
-
-/// The name in the channel of a fair lock without its end, which is the owner that waits. `None` for other names.
-pub(crate) fn without_owner(name: &[u8]) -> Option<&[u8]> {
-    let colon = memchr::memrchr_iter(b':', name).nth(1)?;
-    is_redisson_owner(&name[colon + 1..]).then_some(&name[..colon])
-}
-
-/// The names of the registries to which the lock `key` may belong.
-pub(crate) fn registries_of(key: &[u8]) -> impl Iterator<Item = &[u8]> {
-    memchr::memchr_iter(b':', key).map(|colon| &key[..colon])
-}
-
-/// Whether a key with a deadline has the format of a registry's lock. Its owner is a random UUID as Java prints it.
-pub(crate) fn is_registry_lock(key: &[u8], value: &Value) -> bool {
-    /// Limits the memory for the names of freed locks.
-    const KEY_BYTES_MAX: usize = 1024;
-    const FORM: &[u8; UUID_BYTES] = b"xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx";
-    let fits = |(byte, form): (&u8, &u8)| match form {
-        b'x' => matches!(byte, b'0'..=b'9' | b'a'..=b'f'),
-        _ => byte == form,
-    };
-    let Value::String(owner) = value else { return false };
-    owner.len() == UUID_BYTES
-        && key.len() <= KEY_BYTES_MAX
-        && key.contains(&b':')
-        && owner.bytes(&mut IntBuffer::new()).iter().zip(FORM).all(fits)
 }

@@ -255,6 +255,11 @@ impl<S> PubSub<S> {
         }
     }
 
+    /// Whether the channel or the shard channel with this name has a subscriber. Patterns do not count.
+    pub(crate) fn has_receivers(&self, channel: &[u8]) -> bool {
+        [Kind::Channel, Kind::Shard].iter().any(|kind| self.receiver_count(*kind, channel) > 0)
+    }
+
     fn subscribers(&self, kind: Kind, name: &[u8]) -> Option<&Subscribers<S>> {
         match kind {
             Kind::Channel => self.channels.get(name),

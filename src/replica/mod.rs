@@ -14,7 +14,7 @@ use crate::command::{apply, fits_level, snapshot};
 use crate::journal::Entry;
 use crate::journal::mistake::{Mistake, is_made};
 use crate::keyspace::{DbHandle, LockCursor, Recorder, State};
-use crate::time::{Clock, ClockAnchor, Millis};
+use crate::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::value::EncodingLimits;
 use std::sync::Arc;
 
@@ -43,6 +43,8 @@ pub struct Replica {
     pub now: Millis,
     /// Time of the newest entry that this server has written as the leader of a cluster.
     pub newest_entry: Millis,
+    /// The setting `lock-session-timeout`.
+    session_timeout_ms: i64,
     role: Role,
     term: u64,
     /// When this server began to lead in `term`.
@@ -54,7 +56,18 @@ impl Replica {
     pub fn new(databases: usize, limits: EncodingLimits, recording: bool, clock: Arc<Clock>) -> Self {
         let now = clock.now();
         let (state, recorder) = (State::new(databases, now), Recorder::new(recording));
-        Self { state, recorder, limits, clock, now, newest_entry: now, role: Role::Leader, term: 0, promoted: now }
+        Self {
+            state,
+            recorder,
+            limits,
+            clock,
+            now,
+            newest_entry: now,
+            session_timeout_ms: 0,
+            role: Role::Leader,
+            term: 0,
+            promoted: now,
+        }
     }
 
     /// Whether this server runs commands and deletes keys whose deadline has passed.
@@ -97,6 +110,7 @@ impl Replica {
         self.role = Role::Follower;
         // Later entries may have any time after this.
         self.now = self.newest_entry;
+        self.state.sessions.suspend();
     }
 
     /// Leads again after [`Replica::resign`], in the same term.
@@ -146,6 +160,23 @@ impl Replica {
     pub fn advance_to(&mut self, now_us: i64) {
         if self.leads() {
             self.now = Millis(now_us.div_euclid(1000));
+            self.state.sessions.extend(self.now, self.session_timeout_ms);
+        }
+    }
+
+    /// Applies the setting `lock-session-timeout`.
+    pub(crate) fn set_session_timeout(&mut self, timeout_ms: i64) {
+        self.session_timeout_ms = timeout_ms;
+        self.advance_to(self.now.0 * 1000);
+    }
+
+    /// Gives each session lock a whole lease, in which its owner can take it again. Keeps a longer lease, because
+    /// `lock-session-timeout` may have been longer when the owner got its token. No effect on a follower.
+    pub(crate) fn restart_session_locks(&mut self) {
+        if let Some(deadline) = Deadline::after(self.now, self.session_timeout_ms).filter(|_| self.leads()) {
+            for (db, key, _) in self.state.session_locks() {
+                self.db_handle(db).extend_lease(&key, deadline);
+            }
         }
     }
 

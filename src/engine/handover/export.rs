@@ -28,8 +28,8 @@ impl Engine {
             term: self.replica.term(),
             index: self.journal_offset(),
             sessions: self.open_sessions().iter().filter_map(|session| self.export_session(session, id)).collect(),
-            session_locks: self.local.session_locks.export(),
-            places: blocked_clients.export_places(),
+            session_locks: self.replica.state.export_session_locks(),
+            places: blocked_clients.locks.export(),
             waits: waits.collect(),
         })
     }

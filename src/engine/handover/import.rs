@@ -41,10 +41,10 @@ impl Engine {
         self.invalidate_all();
         self.finish_command();
         for lock in handover.session_locks {
-            self.import_session_lock(lock, |client| sessions.contains_key(&client));
+            self.replica.state.import_session_lock(&lock, |client| sessions.contains_key(&client), self.replica.now);
         }
         for place in handover.places {
-            self.local.blocked_clients.import_place(place, self.replica.now);
+            self.local.blocked_clients.locks.import(place, self.replica.now);
         }
         for wait in handover.waits {
             if let Some(session) = sessions.get(&wait.client) {

@@ -14,7 +14,8 @@ mod import;
 
 pub(crate) use import::DETACHED_MS_MAX;
 
-use super::lock::{HandedLock, HandedPlace};
+use crate::lock::queue::HandedPlace;
+use crate::lock::sessions::HandedLock;
 use crate::pubsub::Kind;
 use crate::request::{ClientId, Owned};
 use crate::session::{HandoverId, Session, SessionFlags};

@@ -7,7 +7,6 @@ use crate::engine::Engine;
 use crate::journal::{Snapshot, WriteClass};
 use crate::keyspace::SnapshotItem;
 use crate::time::{Deadline, Millis};
-use ahash::AHashSet;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// The last snapshot that has omitted keys.
@@ -22,8 +21,6 @@ pub(crate) struct LastOmission {
 /// The keys that a snapshot omits. Its thread must keep this value until it has finished the snapshot.
 pub(super) struct OmittedKeys {
     expired_at: Millis,
-    /// Tokens of the session locks that the engine extends even after their deadline.
-    kept_tokens: AHashSet<u64>,
     /// See [`LastOmission::thread`].
     _thread: Sender<()>,
 }
@@ -31,19 +28,17 @@ pub(super) struct OmittedKeys {
 impl OmittedKeys {
     pub(super) fn contains(&self, key: &SnapshotItem) -> bool {
         key.deadline.is_some_and(|deadline| deadline.passed(self.expired_at))
-            && key.token.is_none_or(|token| !self.kept_tokens.contains(&token.number))
     }
 }
 
 impl Engine {
-    /// The keys to omit from a snapshot that begins now; `None` unless the disk is full. O(number of session locks).
+    /// The keys to omit from a snapshot that begins now; `None` unless the disk is full.
     pub(super) fn choose_omitted_keys(&mut self, snapshot: &mut dyn Snapshot) -> Option<OmittedKeys> {
         let is_full = self.journal.check_space(WriteClass::Growth).is_err() && self.defers_expiry();
-        (is_full && self.is_expiry_due() && snapshot.try_omit_expired_keys()).then(|| {
+        (is_full && self.has_expired_keys() && snapshot.try_omit_expired_keys()).then(|| {
             let (expired_at, (sender, thread)) = (self.replica.now, channel());
             self.local.compactions.last_omission = LastOmission { expired_at: Some(expired_at), thread: Some(thread) };
-            let kept_tokens = self.local.session_locks.extended_tokens().collect();
-            OmittedKeys { expired_at, kept_tokens, _thread: sender }
+            OmittedKeys { expired_at, _thread: sender }
         })
     }
 
@@ -51,7 +46,7 @@ impl Engine {
     /// independent of that clock. O(number of keys) if any of them may be left.
     pub(in crate::engine) fn keep_omitted_keys_expired(&mut self) {
         if let Some(expired_at) = self.local.compactions.last_omission.expired_at.take()
-            && self.is_expiry_due()
+            && self.has_expired_keys()
         {
             let state = &mut self.replica.state;
             let fixed = |old: Deadline| (old.wall && old.passed(expired_at)).then_some(Deadline { wall: false, ..old });

@@ -1,15 +1,11 @@
 //! Addresses and names of the clients that took locks, also of clients that have disconnected.
 
 use crate::engine::Engine;
+use crate::limits::{REMEMBERED_CLIENTS_MAX, SHOWN_NAME_BYTES_MAX};
 use crate::request::ClientId;
 use crate::session::Session;
 use ahash::AHashMap;
 use std::collections::VecDeque;
-
-/// The number of disconnected clients that are remembered.
-const DISCONNECTED_MAX: usize = 10_000;
-/// Their names are cut to this length, because they count for `maxmemory`.
-const DISCONNECTED_NAME_BYTES_MAX: usize = 256;
 
 /// The number of bits of a client's id that [`LeaseInfo`](crate::keyspace::LeaseInfo) stores.
 const ID_BITS: u32 = 24;
@@ -40,15 +36,15 @@ pub(super) struct ClientLabels {
 }
 
 impl ClientLabels {
-    /// Must be called when a client disconnects.
+    /// Remembers a client that disconnects.
     pub(super) fn add_disconnected(&mut self, session: &Session) {
         self.newest = self.newest.max(session.id);
         let mut label = ClientLabel::of(session);
-        label.name = label.name.iter().copied().take(DISCONNECTED_NAME_BYTES_MAX).collect();
+        label.name = label.name.iter().copied().take(SHOWN_NAME_BYTES_MAX).collect();
         if self.disconnected.insert(session.id, label).is_none() {
             self.order.push_back(session.id);
         }
-        if self.order.len() > DISCONNECTED_MAX
+        if self.order.len() > REMEMBERED_CLIENTS_MAX
             && let Some(oldest) = self.order.pop_front()
         {
             self.disconnected.remove(&oldest);

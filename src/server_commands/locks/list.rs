@@ -59,7 +59,7 @@ impl ListRequest {
         })
     }
 
-    /// The reply. Must be called when the scan is complete.
+    /// The reply, from the keys that the scan has found.
     pub(super) fn into_reply(self, engine: &Engine, monitor: &LockMonitor) -> Reply {
         let view = LockView { engine, monitor };
         let names = self.found.into_names();

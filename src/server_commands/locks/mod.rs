@@ -1,7 +1,6 @@
 //! LOCKS: shows who holds which lock, for how long, and who waits for it. It recognizes the locks of all client
 //! libraries.
 
-mod attempts;
 mod clients;
 mod digest;
 mod list;
@@ -19,6 +18,7 @@ pub(super) use monitor::LockMonitor;
 use crate::command::args::is;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult, Wait};
+use crate::limits::LOCKS_COUNT_MAX;
 use crate::number;
 use crate::reply::{Reply, Sink};
 use list::{ListOrder, ListRequest};
@@ -86,11 +86,9 @@ const LOCKS: ServerCommand = Command {
 };
 
 const DEFAULT_COUNT: usize = 20;
-/// The maximum of COUNT. Other clients wait while the server writes the reply.
-const MAX_COUNT: i64 = 500;
 
 fn count(arg: &[u8]) -> Result<usize, CommandError> {
-    let count = number::parse_int(arg).filter(|count| (1..=MAX_COUNT).contains(count));
+    let count = number::parse_int(arg).filter(|count| (1..=LOCKS_COUNT_MAX).contains(count));
     count.map(|count| count as usize).ok_or(CommandError::Text("ERR COUNT must be between 1 and 500"))
 }
 

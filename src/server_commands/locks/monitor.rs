@@ -1,16 +1,17 @@
 //! [`LockMonitor`]: the state of the LOCKS commands. It follows failed attempts and finds slow holds and waits.
 
-use super::attempts::{Attempts, FailedAttempts, Retries};
 use super::clients::ClientLabels;
 use super::list::ListRequest;
 use super::report::LockView;
 use super::slow::{Owner, SlowEntry, SlowKind, SlowLockLog};
-use super::top_locks::{LockName, TopLocks};
+use super::top_locks::TopLocks;
 use crate::config::Config;
 use crate::engine::{Call, Engine, Observer};
 use crate::keyspace::{HeldLock, HoldEnd, LockCursor, LockEvent};
-use crate::lock::{self, LockKind, LockNames};
-use crate::request::Argv;
+use crate::limits::SLOW_LOCKS_MAX;
+use crate::lock::attempts::{Attempts, FailedAttempts, Retries};
+use crate::lock::redisson::script_owner;
+use crate::lock::{self, LockKind, LockName, LockNames};
 use crate::session::Session;
 use crate::time::Millis;
 use crate::value::Value;
@@ -65,13 +66,6 @@ pub(super) fn scan_slice(engine: &mut Engine, mut step: impl FnMut(&mut Engine, 
     true
 }
 
-/// The second argument of an EVAL or EVALSHA after the keys, which is the owner in Redisson's scripts. `None` if it
-/// is too long to be copied for each event.
-fn script_owner(argv: Argv<'_>) -> Option<&[u8]> {
-    let keys: usize = str::from_utf8(argv.get(2)?).ok()?.parse().ok()?;
-    argv.get(keys.checked_add(4)?).copied().filter(|owner| owner.len() <= lock::NAME_BYTES_MAX)
-}
-
 impl LockMonitor {
     /// Adds a request. [`Observer::timers_run`] continues its scan and replies.
     pub(super) fn add_list_request(&mut self, request: ListRequest, now: Millis) {
@@ -84,7 +78,7 @@ impl LockMonitor {
         let scripted = owner.is_empty();
         let owner = if scripted { script_owner(call.argv).unwrap_or_default() } else { owner };
         let retries = match engine.replica.state.lock(db, key) {
-            _ if engine.local.blocked_clients.is_queued_owner(db, key, owner) => Retries::Queued,
+            _ if engine.local.blocked_clients.locks.has_place(db, key, owner) => Retries::Queued,
             None => return,
             Some(lock) if matches!(lock.value, Value::Hash(owners) if owners.contains(owner)) => {
                 // The script has read the deadline of a lock that it has just taken: Redisson's read lock.
@@ -124,7 +118,7 @@ impl LockMonitor {
         let scan = self.slow_scan.get_or_insert_with(|| SlowScan {
             began: now,
             cursor: LockCursor::default(),
-            found: TopLocks::new(super::slow::SLOW_MAX),
+            found: TopLocks::new(SLOW_LOCKS_MAX),
             next: Millis(now.0.saturating_add(slow_ms)),
         });
         let done = scan_slice(engine, |engine, count| {
@@ -149,14 +143,14 @@ impl LockMonitor {
     fn end_slow_scan(&mut self, engine: &mut Engine, found: TopLocks) {
         let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.locks.slow_ms);
         let blocked_clients = &engine.local.blocked_clients;
-        self.attempts.remove_old(now, |db, key, owner| blocked_clients.is_queued_owner(db, key, owner));
+        self.attempts.remove_old(now, |db, key, owner| blocked_clients.locks.has_place(db, key, owner));
         engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
         let mut waits: Vec<_> =
             self.attempts.iter().filter(|(.., attempts)| now.since(attempts.first) >= slow_ms).collect();
         waits.sort_unstable_by_key(|(.., attempts)| attempts.first);
-        waits.truncate(super::slow::SLOW_MAX);
+        waits.truncate(SLOW_LOCKS_MAX);
         // A holder for which others wait is always listed, even if many locks have been held for longer.
-        let mut awaited = TopLocks::new(super::slow::SLOW_MAX);
+        let mut awaited = TopLocks::new(SLOW_LOCKS_MAX);
         for lock in self.attempts.keys().filter_map(|(db, key)| engine.replica.state.lock(db, key)) {
             awaited.offer(lock.lease.age_ms(now), lock.db, lock.key);
         }

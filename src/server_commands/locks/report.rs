@@ -1,21 +1,18 @@
 //! Describes one lock for LOCKS LIST and LOCKS GET: who holds it, and who waits for it.
 
-use super::attempts::Attempts;
 use super::clients::ClientLabel;
 use super::monitor::LockMonitor;
 use crate::engine::Engine;
 use crate::keyspace::HeldLock;
+use crate::limits::LOCK_OWNERS_MAX;
+use crate::lock::attempts::Attempts;
 use crate::lock::channels::Awaited;
-use crate::lock::{self, LockKind};
-use crate::pubsub::Kind;
+use crate::lock::{self, LockKind, redisson};
 use crate::reply::Reply;
 use crate::request::ClientId;
 use crate::time::Millis;
 use crate::value::{IntBuffer, List, Value};
 use indexmap::IndexMap;
-
-/// How many owners are read from the queue of a fair lock. Any client can write millions of elements to that list.
-const FAIR_OWNERS_MAX: usize = 1000;
 
 /// An owner that waits for a lock.
 pub(super) struct Waiter {
@@ -84,12 +81,10 @@ impl<'a> LockView<'a> {
     /// The fencing token of the lock; `None` if it has none.
     fn token(self, lock: HeldLock<'_>, kind: LockKind) -> Option<i64> {
         match kind {
-            LockKind::Redisson => {
-                match self.value(lock.db, &lock::redisson_name(lock::TOKEN_COUNTER_PREFIX, lock.key))? {
-                    Value::String(token) => token.as_int(),
-                    _ => None,
-                }
-            }
+            LockKind::Redisson => match self.value(lock.db, &redisson::token_counter(lock.key))? {
+                Value::String(token) => token.as_int(),
+                _ => None,
+            },
             LockKind::Lock => self.engine.replica.state.token(lock.db, lock.key).map(|token| token.number as i64),
             _ => None,
         }
@@ -101,7 +96,7 @@ impl<'a> LockView<'a> {
 
     /// The owners in the queue of Redisson's fair lock.
     fn fair_queue(self, lock: HeldLock<'_>) -> Option<&'a List> {
-        match (lock.value, self.value(lock.db, &lock::redisson_name("redisson_lock_queue", lock.key))?) {
+        match (lock.value, self.value(lock.db, &redisson::fair_queue(lock.key))?) {
             (Value::Hash(_), Value::List(queue)) => Some(queue),
             _ => None,
         }
@@ -110,20 +105,17 @@ impl<'a> LockView<'a> {
     /// Whether a client subscribes to a channel on which Redisson reports that the lock is free.
     fn has_subscribers(self, key: &[u8]) -> bool {
         let pubsub = &self.engine.local.pubsub;
-        [Awaited::Lock, Awaited::ReadWriteLock].iter().any(|awaited| {
-            let channel = awaited.redisson_channel(key);
-            [Kind::Channel, Kind::Shard].into_iter().any(|kind| pubsub.receivers(kind, &channel).next().is_some())
-        })
+        [Awaited::Lock, Awaited::ReadWriteLock]
+            .iter()
+            .any(|awaited| pubsub.has_receivers(&awaited.redisson_channel(key)))
     }
 
     /// The number of owners that wait for a lock. Does not read the queue of a fair lock, and assumes that the owners
     /// which try again and again are in it. O(number of these owners).
     pub(super) fn count_waiters(self, lock: HeldLock<'_>) -> usize {
-        let blocked_clients = &self.engine.local.blocked_clients;
-        let trying =
-            self.trying_owners(lock).filter(|(owner, _)| !blocked_clients.is_queued_owner(lock.db, lock.key, owner));
-        blocked_clients.queued_owner_count(lock.db, lock.key)
-            + trying.count().max(self.fair_queue(lock).map_or(0, List::len))
+        let queues = &self.engine.local.blocked_clients.locks;
+        let trying = self.trying_owners(lock).filter(|(owner, _)| !queues.has_place(lock.db, lock.key, owner));
+        queues.owner_count(lock.db, lock.key) + trying.count().max(self.fair_queue(lock).map_or(0, List::len))
     }
 
     /// The owners that try to take a lock again and again.
@@ -135,10 +127,10 @@ impl<'a> LockView<'a> {
 
     /// The number of owners in the queue of a fair lock that [`LockView::waiters`] leaves out.
     fn unread_waiters(self, lock: HeldLock<'_>) -> usize {
-        self.fair_queue(lock).map_or(0, List::len).saturating_sub(FAIR_OWNERS_MAX)
+        self.fair_queue(lock).map_or(0, List::len).saturating_sub(LOCK_OWNERS_MAX)
     }
 
-    /// The owners that wait for a lock: first the queue of LOCK, then the first [`FAIR_OWNERS_MAX`] in the queue of
+    /// The owners that wait for a lock: first the queue of LOCK, then the first [`LOCK_OWNERS_MAX`] in the queue of
     /// Redisson's fair lock, then the owners that try again and again.
     pub(super) fn waiters(self, lock: HeldLock<'_>) -> Vec<Waiter> {
         let waiters = self.waits_by_owner(lock).into_iter().map(|(owner, known)| Waiter {
@@ -152,10 +144,10 @@ impl<'a> LockView<'a> {
     fn waits_by_owner(self, lock: HeldLock<'_>) -> WaitsByOwner {
         let Self { engine, monitor } = self;
         let seen = |attempts: &Attempts| (attempts.first, attempts.client);
-        let queue = engine.local.blocked_clients.queued_owners(lock.db, lock.key);
+        let queue = engine.local.blocked_clients.locks.owners(lock.db, lock.key);
         let mut owners: WaitsByOwner =
             queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((since, client)))).collect();
-        for owner in self.fair_queue(lock).into_iter().flat_map(List::iter).take(FAIR_OWNERS_MAX) {
+        for owner in self.fair_queue(lock).into_iter().flat_map(List::iter).take(LOCK_OWNERS_MAX) {
             let owner = lock::shorten_owner(owner.bytes(&mut IntBuffer::new()));
             let known = monitor.attempts.get(lock.db, lock.key, &owner).map(seen);
             owners.entry(owner).or_insert(known);

@@ -1,16 +1,14 @@
 //! The log of slow locks: holds and waits of at least `lock-log-slower-than`. It lists all that have not ended yet, and
 //! the newest ones that have.
 
-use super::attempts::FailedAttempts;
 use super::clients::ClientLabel;
 use super::digest::digest;
 use super::report::{client_fields, text};
+use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCKS_MAX};
+use crate::lock::attempts::FailedAttempts;
 use crate::reply::Reply;
 use crate::time::Millis;
 use std::collections::VecDeque;
-
-/// The maximum number of holds, of waits, and of entries that have ended.
-pub(super) const SLOW_MAX: usize = 128;
 
 /// Whether a client held a lock or waited for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,9 +58,7 @@ impl SlowEntry {
 
     /// The key, the owner and the client, quoted for a log line.
     fn quoted_names(&self) -> (String, String, String) {
-        /// A log line shows only the start of longer names.
-        const MAX_BYTES: usize = 200;
-        let quoted = |name: &[u8]| format!("\"{}\"", name[..name.len().min(MAX_BYTES)].escape_ascii());
+        let quoted = |name: &[u8]| format!("\"{}\"", name[..name.len().min(SHOWN_NAME_BYTES_MAX)].escape_ascii());
         let client = self.client.as_ref();
         let client =
             client.map_or(String::new(), |client| format!(", client {} {}", client.addr, quoted(&client.name)));
@@ -128,7 +124,7 @@ impl SlowLockLog {
             slow.client = slow.client.or(self.ongoing.remove(at).client);
         }
         slow.log(now);
-        self.ended.truncate(SLOW_MAX - 1);
+        self.ended.truncate(SLOW_LOCKS_MAX - 1);
         self.ended.push_front(slow);
     }
 

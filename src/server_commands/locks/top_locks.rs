@@ -1,11 +1,8 @@
 //! Selects the locks with the highest ranks during a scan.
 
-use crate::lock::NAME_BYTES_MAX;
+use crate::lock::{LockName, NAME_BYTES_MAX};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-
-/// The database and the key of a lock.
-pub(super) type LockName = (usize, Box<[u8]>);
 
 /// The `count` locks with the highest ranks so far. Copies only the keys of these.
 pub(super) struct TopLocks {

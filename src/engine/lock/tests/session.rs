@@ -1,6 +1,7 @@
 //! Locks that last as long as a connection.
 
 use crate::config::Config;
+use crate::lock::sessions::Ending;
 use crate::transcript::{Scratch, Stage, check, replay};
 
 #[test]
@@ -138,20 +139,39 @@ fn thousands_of_session_locks_survive_a_server_that_stood_still() {
 }
 
 #[test]
-fn many_session_locks_are_extended_less_often() {
+fn the_ttl_of_a_session_lock_does_not_depend_on_their_number() {
     let mut stage = Stage::new();
-    stage.play(
-        r#"
-        A: EVAL "for i = 1, 30000 do redis.call('lock', KEYS[1] .. i, 'a', 'SESSION') end" 1 lock
-        A= nil
-        advance 9000
-        A: PTTL lock1
-        A= :24333
-        advance 60000
-        A: DBSIZE
-        A= :30000
-        "#,
-    );
+    stage.play("A: EVAL \"for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil");
+    for ms in [0, 9000, 60_000] {
+        stage.play(&format!("advance {ms}\nA: PTTL 1\nA= :10000\nA: PTTL 30000\nA= :10000\nA: DBSIZE\nA= :30000"));
+    }
+    assert_eq!(stage.engine.replica.state.next_deadline(), None, "idle locks need no timer");
+}
+
+#[test]
+fn other_commands_do_not_shorten_the_lease_of_a_session_lock() {
+    for request in ["PEXPIRE lock 100", "PEXPIREAT lock 1700000060100", "PERSIST lock"] {
+        let take = "A: LOCK lock a SESSION\nA~ :\nadvance 60000";
+        let renew = "advance 60000\nB: PTTL lock\nB= :10000\nA: LOCK lock a SESSION XX\nA= :1700000000000000";
+        replay(&format!("{take}\nB: {request}\nB= :1\n{renew}\nA.close\nB: DBSIZE\nB= :0"));
+    }
+}
+
+#[test]
+fn a_key_that_leaves_its_session_expires_after_one_more_lease() {
+    for request in ["RENAME lock new", "HDEL lock mode", "SET lock a KEEPTTL"] {
+        let take = "A: LOCK lock a SESSION\nA~ :\nadvance 60000";
+        let expire = "A.close\nadvance 10000\nB: DBSIZE\nB= :1\nadvance 1\nB: DBSIZE\nB= :0";
+        replay(&format!("{take}\nB: {request}\nB~ .*\n{expire}"));
+    }
+}
+
+#[test]
+fn a_session_releases_no_key_that_has_replaced_its_lock() {
+    for request in ["DEL lock", "FLUSHDB", "FLUSHALL", "SET lock b", "PEXPIRE lock 0"] {
+        let keep = "B: SET lock b PX 5000\nB= +OK\nB: PTTL lock\nB= :5000\nA.close\nB: DBSIZE\nB= :1";
+        replay(&format!("A: LOCK lock a SESSION\nA~ :\nB: {request}\nB~ .*\n{keep}"));
+    }
 }
 
 #[test]
@@ -159,7 +179,7 @@ fn many_session_locks_get_the_shortest_lease_after_a_restart() {
     let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
     stage.play(r#"A: EVAL "for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end" 0"#);
     journal.commit_all();
-    stage.play("A= nil\nA: PTTL 30000\nA= :30000");
+    stage.play("A= nil\nA: PTTL 30000\nA= :10000");
     journal.lose();
     stage.engine.tick();
     stage.play("B: PTTL 30000\nB= :10000");
@@ -244,21 +264,23 @@ fn a_session_lock_survives_swapdb() {
 
 #[test]
 fn a_session_lock_survives_debug_reload() {
-    let dir = Scratch::new();
-    let mut stage = Stage::with_options(&["--enable-debug-command", "yes", "--dir", dir.text()]);
-    stage.play(
-        r#"
+    for command in ["RELOAD", "LOADAOF"] {
+        let dir = Scratch::new();
+        let mut stage = Stage::with_options(&["--enable-debug-command", "yes", "--dir", dir.text()]);
+        let script = r#"
         A: LOCK lock a SESSION
         A= :1700000000000000
-        B: DEBUG RELOAD
+        advance 30000
+        B: DEBUG COMMAND
         B= +OK
-        advance 60000
+        advance 30000
         B: LOCK lock b PX 1000 BLOCK 0
         B! nothing
         A.close
         B= :1700000060000000
-        "#,
-    );
+        "#;
+        stage.play(&script.replace("COMMAND", command));
+    }
 }
 
 #[test]
@@ -325,7 +347,7 @@ fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
     let mut stage = Stage::new();
     (0..1500).for_each(|nth| stage.play(&format!("W: LOCK job:{nth} w SESSION\nW~ :")));
     stage.play("W.close");
-    stage.engine.run_session_timer();
+    stage.engine.replica.state.sessions.run_timers(stage.engine.replica.now, false);
     stage.pipeline("B", &["UNKNOWN", "LOCK job:1499 b PX 1000 BLOCK 1000"]);
     stage.play("B~ -ERR unknown\nB~ :");
 }
@@ -334,7 +356,7 @@ fn lock_that_is_granted_in_the_turn_of_its_request_overtakes_no_reply() {
 fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
     let mut stage = Stage::with_options(&["--lock-session-timeout", "60"]);
     stage.play("A: LOCK lock a SESSION\nA~ :\nB: CONFIG SET lock-session-timeout 1\nB= +OK");
-    stage.engine.restart_session_locks();
+    stage.engine.replica.restart_session_locks();
     stage.play("advance 5000\nB: LOCK lock b PX 1000\nB= nil");
 }
 
@@ -344,7 +366,7 @@ fn restart_with_a_shorter_timeout_keeps_the_logged_lease() {
         let mut stage = Stage::with_options(&["--lock-session-timeout", "60"]);
         stage.play("A: LOCK lock a SESSION\nA~ :\nA: CONFIG SET lock-session-timeout 1\nA= +OK");
         stage.engine.close_connections(false);
-        stage.engine.restart_session_locks();
+        stage.engine.replica.restart_session_locks();
         stage.play(attempt);
         stage.play("advance 59999\nC: LOCK lock c PX 1000\nC= nil\nadvance 2\nC: LOCK lock c PX 1000\nC~ :");
     }
@@ -354,7 +376,7 @@ fn restart_with_a_shorter_timeout_keeps_the_logged_lease() {
 fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
     let mut stage = Stage::new();
     (0..500).for_each(|nth| stage.play(&format!("A: LOCK {nth}{} a SESSION\nA~ :", "k".repeat(4000))));
-    stage.engine.local.session_locks.end_client(1, None);
+    stage.engine.replica.state.sessions.end_client(1, Ending::Closed, stage.engine.replica.now);
     stage.engine.finish_command();
     assert!((400..500).contains(&stage.engine.replica.state.key_count()));
     (0..10).for_each(|_| stage.advance(1));
@@ -365,10 +387,10 @@ fn long_keys_of_an_ended_connection_are_released_in_several_entries() {
 fn deleted_session_locks_do_not_accumulate() {
     let mut stage = crate::transcript::Stage::new();
     stage.play("A: LOCK held a SESSION");
-    for _ in 0..12_000 {
+    for _ in 0..100 {
         stage.play("B: LOCK key b SESSION\nB~ :\nB: DEL key\nB= :1");
     }
-    assert_eq!(stage.engine.session_lease_ms(), 10_000, "the lease grows with the number of locks");
+    assert_eq!(stage.engine.replica.state.sessions.holds().count(), 1);
     stage.advance(60_000);
     stage.play("C: EXISTS held\nC= :1");
 }
@@ -377,7 +399,7 @@ fn deleted_session_locks_do_not_accumulate() {
 fn disconnect_visits_only_some_of_many_session_locks() {
     let mut stage = Stage::new();
     stage.play("A: EVAL \"for i = 1, 30000 do redis.call('lock', i, 'a', 'SESSION') end\" 0\nA= nil\nA.close");
-    assert!(stage.engine.session_lease_ms() > 20_000, "the lease shows how many locks the engine still knows");
+    assert!(stage.engine.replica.state.sessions.holds().count() > 20_000);
     (0..40).for_each(|_| stage.advance(1));
     stage.play("B: DBSIZE\nB= :0");
 }

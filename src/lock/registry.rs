@@ -1,9 +1,14 @@
-//! [`FreedLocks`]: the recently freed locks of Spring Integration's `RedisLockRegistry`. Its clients wait on one
-//! channel for all locks of a registry, so only this list can tell a new subscriber what it has missed.
+//! The conventions of Spring Integration's `RedisLockRegistry`. Its clients wait on one channel for all locks of a
+//! registry, so only a list of recently freed locks can tell a new subscriber what it has missed.
+//!
+//! Other programs also use channels with such names, and must get no messages. So a key counts only if it has the
+//! format of such a lock, and if a script has written it. Entries and images do not say who wrote a key: there the
+//! format decides.
 
-use crate::lock::channels::is_registry_lock;
+use super::redisson::UUID_BYTES;
+use crate::limits::NAME_BYTES_MAX;
 use crate::time::Millis;
-use crate::value::Value;
+use crate::value::{IntBuffer, Value};
 use indexmap::IndexMap;
 
 /// The list contains at least this many different keys, if so many were freed, and at most twice as many.
@@ -39,4 +44,23 @@ impl FreedLocks {
         let all = self.older.iter().filter(|(name, _)| !self.newer.contains_key(*name)).chain(&self.newer);
         all.filter(move |(_, freed)| now.since(**freed) < RECENT_MS).map(|((db, key), _)| (*db, &**key))
     }
+}
+
+/// The names of the registries to which the lock `key` may belong.
+pub(crate) fn registries_of(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    memchr::memchr_iter(b':', key).map(|colon| &key[..colon])
+}
+
+/// Whether a key with a deadline has the format of a registry's lock. Its owner is a random UUID as Java prints it.
+pub(crate) fn is_registry_lock(key: &[u8], value: &Value) -> bool {
+    const FORM: &[u8; UUID_BYTES] = b"xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx";
+    let fits = |(byte, form): (&u8, &u8)| match form {
+        b'x' => matches!(byte, b'0'..=b'9' | b'a'..=b'f'),
+        _ => byte == form,
+    };
+    let Value::String(owner) = value else { return false };
+    owner.len() == UUID_BYTES
+        && key.len() <= NAME_BYTES_MAX
+        && key.contains(&b':')
+        && owner.bytes(&mut IntBuffer::new()).iter().zip(FORM).all(fits)
 }

@@ -23,7 +23,7 @@ const _: () = assert!(STEP_MS.count_ones() == 1 && STEPS.count_ones() == 1);
 
 impl LeaseInfo {
     /// For a key that gets its first deadline at `now`.
-    pub(super) fn begin(client: u64, now: Millis, deadline: Deadline, lock: bool) -> Self {
+    pub(crate) fn begin(client: u64, now: Millis, deadline: Deadline, lock: bool) -> Self {
         let client = client & ((1 << CLIENT_BITS) - 1);
         let since = ((now.0 >> STEP_MS.ilog2()) & (STEPS - 1)) as u64;
         let mut info = Self::from_bits(client | since << SINCE_SHIFT | if lock { LOCK } else { 0 });
@@ -31,19 +31,19 @@ impl LeaseInfo {
         info
     }
 
-    /// Must be called when the key gets another deadline at `now`.
-    pub(super) fn renew(&mut self, now: Millis, deadline: Deadline) {
+    /// Notes that the key gets another deadline at `now`.
+    pub(crate) fn renew(&mut self, now: Millis, deadline: Deadline) {
         const LEASE: u64 = ((1 << LEASE_BITS) - 1) << CLIENT_BITS;
         let lease_ms = deadline.at.since(now).max(0) as u64;
         *self = Self::from_bits(self.bits() & !LEASE | pack(lease_ms) << CLIENT_BITS);
     }
 
-    /// Whether [`LeaseInfo::begin`] must be called if the key has a deadline: it is new, or the lock has another owner.
-    pub(super) fn is_empty(self) -> bool {
+    /// Whether the next deadline begins a hold: the key is new, or the lock has another owner.
+    pub(crate) fn is_empty(self) -> bool {
         self.bits() == 0
     }
 
-    pub(super) fn set_lock(&mut self, lock: bool) {
+    pub(crate) fn set_lock(&mut self, lock: bool) {
         *self = Self::from_bits(self.bits() & !LOCK | if lock { LOCK } else { 0 });
     }
 
@@ -73,7 +73,7 @@ impl LeaseInfo {
     }
 
     /// Reduces an age of more than 24 days to 24 days, before the time wraps.
-    pub(super) fn limit_age(&mut self, now: Millis) {
+    pub(crate) fn limit_age(&mut self, now: Millis) {
         let oldest = now.0.div_euclid(STEP_MS) - STEPS / 2;
         if self.age_ms(now) > STEPS / 2 * STEP_MS {
             let since = oldest.rem_euclid(STEPS) as u64;

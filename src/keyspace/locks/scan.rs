@@ -1,8 +1,6 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
-use super::db::{Db, Item};
-use super::lease_info::LeaseInfo;
-use super::state::State;
+use crate::keyspace::{Db, LeaseInfo, State};
 use crate::lock::{self, LockNames};
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
@@ -45,13 +43,6 @@ impl LockCursor {
     }
 }
 
-impl Item {
-    fn as_lock(&self, db: usize, wall_offset_ms: i64) -> Option<HeldLock<'_>> {
-        let deadline = self.deadline(wall_offset_ms).filter(|_| self.lease.is_lock())?;
-        Some(HeldLock { db, key: self.key.as_bytes(), value: &self.value, deadline, lease: self.lease })
-    }
-}
-
 impl State {
     /// The number of locks in all databases. Includes expired locks that are not deleted yet.
     pub fn lock_count(&self) -> usize {
@@ -60,8 +51,13 @@ impl State {
 
     /// The lock `key`; `None` if the key is missing or is not a lock.
     pub fn lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
-        let database = &self.dbs[db];
-        database.items[database.find(self.hash(key), key)?].as_lock(db, self.wall_offset_ms())
+        self.item_as_lock(db, self.dbs[db].find(self.hash(key), key)?)
+    }
+
+    fn item_as_lock(&self, db: usize, handle: u32) -> Option<HeldLock<'_>> {
+        let item = self.dbs[db].items.get(handle).filter(|item| item.lease.is_lock())?;
+        let deadline = self.deadline(db, handle)?;
+        Some(HeldLock { db, key: item.key.as_bytes(), value: &item.value, deadline, lease: item.lease })
     }
 
     /// Visits the locks among the next `count` handles. Returns false when the scan is complete.
@@ -75,8 +71,7 @@ impl State {
             if db.lock_count == 0 {
                 *cursor = LockCursor { db: cursor.db + 1, next_handle: 0 };
             } else if let Some(handles) = cursor.next_handles(db, count) {
-                let items = handles.filter_map(|handle| db.items.get(handle));
-                items.filter_map(|item| item.as_lock(cursor.db, self.wall_offset_ms())).for_each(&mut visit);
+                handles.filter_map(|handle| self.item_as_lock(cursor.db, handle)).for_each(&mut visit);
                 return true;
             }
         }

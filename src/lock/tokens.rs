@@ -24,33 +24,39 @@ impl Token {
     }
 }
 
+/// The token after `last`. It is at least the Unix time in microseconds. So tokens grow even after a backup was restored
+/// or the data was lost, unless the wall clock was set back.
+pub(crate) fn next_token(last: u64, unix_ms: i64) -> u64 {
+    (last + 1).max(u64::try_from(unix_ms.saturating_mul(1000)).unwrap_or(0))
+}
+
 /// The tokens of one database, by the handles of their items.
 #[derive(Default)]
-pub(super) struct Tokens(AHashMap<u32, u64>);
+pub(crate) struct Tokens(AHashMap<u32, u64>);
 
 impl Tokens {
-    pub(super) fn get(&self, handle: u32) -> Option<Token> {
+    pub(crate) fn get(&self, handle: u32) -> Option<Token> {
         let packed = if self.0.is_empty() { None } else { self.0.get(&handle) };
         packed.map(|packed| Token { number: packed >> 1, session: packed & 1 == 1 })
     }
 
-    pub(super) fn set(&mut self, handle: u32, token: Token) {
+    pub(crate) fn set(&mut self, handle: u32, token: Token) {
         self.0.insert(handle, token.number << 1 | u64::from(token.session));
     }
 
-    pub(super) fn remove(&mut self, handle: u32) {
+    pub(crate) fn remove(&mut self, handle: u32) {
         if !self.0.is_empty() {
             self.0.remove(&handle);
             self.0.shrink_if_sparse();
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The handles and numbers of locks that last as long as a connection.
-    pub(super) fn sessions(&self) -> impl Iterator<Item = (u32, u64)> {
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = (u32, u64)> {
         self.0.iter().filter(|(_, packed)| **packed & 1 == 1).map(|(handle, packed)| (*handle, packed >> 1))
     }
 }

@@ -1,11 +1,24 @@
-//! [`MixedTokens`]: warns when one key gets fencing tokens both from LOCK and from Redisson's `RFencedLock`.
+//! Keeps the fencing tokens of LOCK and of Redisson's `RFencedLock` in one order, or warns that they are not.
+//!
+//! Redisson counts the tokens of each lock with INCR in a separate key. With `lock-shared-tokens`, that INCR moves the
+//! counter to the next token of the server.
+
+use crate::limits::{SHARED_TOKEN_MAX, SHOWN_NAME_BYTES_MAX};
 
 /// The number of keys for which the server remembers that LOCK has taken them.
 const RECENT_KEYS: usize = 4096;
 
-/// LOCK leaves nothing behind after a release, so this remembers its recent keys.
+/// The token that follows both a counter of Redisson and the tokens of the server, whose next one is `next`. `None` if
+/// the counter is too large.
+pub(crate) fn shared_token(next: u64, count: i64) -> Option<u64> {
+    let count = u64::try_from(count).unwrap_or(0);
+    (count < next.max(SHARED_TOKEN_MAX)).then_some(next.max(count + 1))
+}
+
+/// Warns when one key gets tokens of both kinds. LOCK leaves nothing behind after a release, so this remembers its
+/// recent keys.
 #[derive(Default)]
-pub(super) struct MixedTokens {
+pub(crate) struct MixedTokens {
     /// Keys that LOCK has taken, at an index that their hash determines. Empty before the first one.
     recent: Vec<RecentKey>,
 }
@@ -18,19 +31,18 @@ struct RecentKey {
 }
 
 impl MixedTokens {
-    /// Must be called when LOCK gives a token for the lock whose counter would have this id.
-    pub(super) fn remember(&mut self, id: u64) {
+    /// Event: LOCK gives a token for the lock whose counter would have this id.
+    pub(crate) fn remember(&mut self, id: u64) {
         self.recent.resize(RECENT_KEYS, RecentKey::default());
         let key = &mut self.recent[id as usize % RECENT_KEYS];
         *key = RecentKey { id, has_warned: key.has_warned && key.id == id };
     }
 
     /// Logs a warning if LOCK has recently taken the lock to which `counter` belongs, once for each lock.
-    pub(super) fn warn_if_mixed(&mut self, id: u64, counter: &[u8]) {
-        const SHOWN_BYTES_MAX: usize = 200;
+    pub(crate) fn warn_if_mixed(&mut self, id: u64, counter: &[u8]) {
         let key = self.recent.get_mut(id as usize % RECENT_KEYS).filter(|key| key.id == id);
         if key.is_some_and(|key| !std::mem::replace(&mut key.has_warned, true)) {
-            let counter = counter[..counter.len().min(SHOWN_BYTES_MAX)].escape_ascii();
+            let counter = counter[..counter.len().min(SHOWN_NAME_BYTES_MAX)].escape_ascii();
             tracing::warn!(
                 limited = true,
                 "LOCK and RFencedLock give unrelated fencing tokens for the lock of \"{counter}\". Set \

@@ -1,35 +1,28 @@
 //! Remembers owners that failed to take a lock, because they probably wait for it. Clients of Redis wait for a lock in
 //! two ways: they try again every few milliseconds, or they subscribe to a channel and try again after each message.
 
+use crate::limits::{POLLING_WAITER_MS_MAX, REMEMBERED_CLIENTS_MAX, REMEMBERED_OWNER_BYTES_MAX};
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::Millis;
 use ahash::AHashMap;
 use indexmap::IndexMap;
 
-/// A client that does not try again for this time has given up, unless it waits for a message.
-const RETRY_MS_MAX: i64 = 1000;
-
-/// The maximum number of owners that are remembered.
-const OWNERS_MAX: usize = 10_000;
-/// The maximum size of their names and of their keys together.
-const BYTES_MAX: usize = 16 << 20;
-
 /// The failed attempts of one owner to take one lock.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Attempts {
-    pub(super) db: usize,
-    pub(super) client: ClientId,
-    pub(super) first: Millis,
+pub(crate) struct Attempts {
+    pub(crate) db: usize,
+    pub(crate) client: ClientId,
+    pub(crate) first: Millis,
     last: Millis,
     retries: Retries,
     /// Whether the owner is a value that the client tries to store in a string.
-    pub(super) owner_is_value: bool,
+    pub(crate) owner_is_value: bool,
 }
 
 /// When an owner will try again to take a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Retries {
+pub(crate) enum Retries {
     /// After a short time.
     Soon,
     /// After a message on the channel of the lock, or when the lease ends after this many milliseconds.
@@ -39,16 +32,16 @@ pub(super) enum Retries {
 }
 
 impl Attempts {
-    pub(super) fn new(db: usize, client: ClientId, now: Millis, retries: Retries) -> Self {
+    pub(crate) fn new(db: usize, client: ClientId, now: Millis, retries: Retries) -> Self {
         Self { db, client, first: now, last: now, retries, owner_is_value: true }
     }
 
     /// Whether the owner still tries to take the lock; false if it waits in the queue of LOCK. `has_subscribers`: a
     /// client subscribes to the channel of the lock.
-    pub(super) fn is_trying(&self, now: Millis, has_subscribers: bool) -> bool {
+    pub(crate) fn is_trying(&self, now: Millis, has_subscribers: bool) -> bool {
         let timeout_ms = match self.retries {
-            Retries::AfterMessage(left_ms) if has_subscribers => RETRY_MS_MAX + left_ms,
-            Retries::AfterMessage(_) | Retries::Soon => RETRY_MS_MAX,
+            Retries::AfterMessage(left_ms) if has_subscribers => POLLING_WAITER_MS_MAX + left_ms,
+            Retries::AfterMessage(_) | Retries::Soon => POLLING_WAITER_MS_MAX,
             Retries::Queued => return false,
         };
         now.since(self.last) <= timeout_ms
@@ -59,7 +52,7 @@ type Owners = IndexMap<Box<[u8]>, Attempts, ahash::RandomState>;
 
 /// The failed attempts by key, and then by owner in the order of the first attempts.
 #[derive(Default)]
-pub(super) struct FailedAttempts {
+pub(crate) struct FailedAttempts {
     by_key: AHashMap<Box<[u8]>, Owners>,
     len: usize,
     /// The sizes of all owners, each with its key.
@@ -67,14 +60,14 @@ pub(super) struct FailedAttempts {
 }
 
 impl FailedAttempts {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Adds an attempt. A later attempt of the same owner keeps the time of the first one.
-    pub(super) fn add(&mut self, key: Box<[u8]>, owner: Box<[u8]>, attempt: Attempts) {
+    pub(crate) fn add(&mut self, key: Box<[u8]>, owner: Box<[u8]>, attempt: Attempts) {
         let bytes = key.len() + owner.len();
-        let full = self.len >= OWNERS_MAX || self.bytes + bytes > BYTES_MAX;
+        let full = self.len >= REMEMBERED_CLIENTS_MAX || self.bytes + bytes > REMEMBERED_OWNER_BYTES_MAX;
         if full && !self.by_key.contains_key(&key) {
             return;
         }
@@ -91,7 +84,7 @@ impl FailedAttempts {
     }
 
     /// Removes and returns the attempts of an owner, which has taken the lock now.
-    pub(super) fn remove(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Option<Attempts> {
+    pub(crate) fn remove(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Option<Attempts> {
         let owners = self.by_key.get_mut(key)?;
         let found = owners.get(owner).copied().filter(|found| found.db == db)?;
         owners.shift_remove(owner);
@@ -105,28 +98,28 @@ impl FailedAttempts {
     }
 
     /// The owners that tried to take a lock, in the order of their first attempts.
-    pub(super) fn of(&self, db: usize, key: &[u8]) -> impl Iterator<Item = (&[u8], &Attempts)> {
+    pub(crate) fn of(&self, db: usize, key: &[u8]) -> impl Iterator<Item = (&[u8], &Attempts)> {
         let owners = self.by_key.get(key).into_iter().flatten();
         owners.filter(move |(_, attempts)| attempts.db == db).map(|(owner, attempts)| (&**owner, attempts))
     }
 
     /// The attempts of one owner to take a lock.
-    pub(super) fn get(&self, db: usize, key: &[u8], owner: &[u8]) -> Option<&Attempts> {
+    pub(crate) fn get(&self, db: usize, key: &[u8], owner: &[u8]) -> Option<&Attempts> {
         self.by_key.get(key)?.get(owner).filter(|found| found.db == db)
     }
 
     /// The keys of all these locks, each with the database of the first owner.
-    pub(super) fn keys(&self) -> impl Iterator<Item = (usize, &[u8])> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = (usize, &[u8])> {
         self.by_key.iter().filter_map(|(key, owners)| Some((owners.values().next()?.db, &**key)))
     }
 
     /// The key, owner and attempts of all owners.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8], &Attempts)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8], &Attempts)> {
         self.by_key.iter().flat_map(|(key, owners)| owners.iter().map(|(owner, found)| (&**key, &**owner, found)))
     }
 
     /// Removes the owners that have given up. `is_queued` returns whether an owner is in the queue of LOCK.
-    pub(super) fn remove_old(&mut self, now: Millis, is_queued: impl Fn(usize, &[u8], &[u8]) -> bool) {
+    pub(crate) fn remove_old(&mut self, now: Millis, is_queued: impl Fn(usize, &[u8], &[u8]) -> bool) {
         self.by_key.retain(|key, owners| {
             owners.retain(|owner, attempts| attempts.is_trying(now, true) || is_queued(attempts.db, key, owner));
             owners.shrink_if_sparse();
@@ -162,11 +155,11 @@ mod tests {
     #[test]
     fn memory_is_limited_however_many_owners_try() {
         let mut attempts = FailedAttempts::default();
-        (0..2 * OWNERS_MAX).for_each(|n| try_at(&mut attempts, 0, &format!("k{}", n % 3), &n.to_string()));
-        (0..OWNERS_MAX).for_each(|n| try_at(&mut attempts, 0, &format!("other{n}"), "a"));
-        assert_eq!((attempts.iter().count(), attempts.len), (OWNERS_MAX, OWNERS_MAX));
+        (0..2 * REMEMBERED_CLIENTS_MAX).for_each(|n| try_at(&mut attempts, 0, &format!("k{}", n % 3), &n.to_string()));
+        (0..REMEMBERED_CLIENTS_MAX).for_each(|n| try_at(&mut attempts, 0, &format!("other{n}"), "a"));
+        assert_eq!((attempts.iter().count(), attempts.len), (REMEMBERED_CLIENTS_MAX, REMEMBERED_CLIENTS_MAX));
         assert!(attempts.remove(0, b"k1", b"1").is_some() && attempts.remove(0, b"k1", b"1").is_none());
-        assert_eq!(attempts.len, OWNERS_MAX - 1);
+        assert_eq!(attempts.len, REMEMBERED_CLIENTS_MAX - 1);
         attempts.remove_old(Millis(100_000), |_, _, owner| owner == b"0");
         assert!(attempts.by_key[&b"k0"[..]].capacity() < 100);
     }
@@ -174,7 +167,7 @@ mod tests {
     #[test]
     fn memory_is_limited_however_long_the_names_are() {
         let mut attempts = FailedAttempts::default();
-        let long = "k".repeat(BYTES_MAX / 4);
+        let long = "k".repeat(REMEMBERED_OWNER_BYTES_MAX / 4);
         (0..9).for_each(|n| try_at(&mut attempts, 0, &format!("{long}{n}"), "a"));
         assert_eq!(attempts.iter().count(), 3);
         attempts.remove_old(Millis(100_000), |_, _, _| false);

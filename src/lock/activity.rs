@@ -3,7 +3,10 @@
 //! Taking and releasing a lock usually only changes counters, which is cheap. There are events for what is rare: failed
 //! attempts, long holds, and locks that clients have waited for.
 
-use crate::lock::{self, LockNames, NAME_BYTES_MAX};
+use super::NAME_BYTES_MAX;
+use super::format::holders;
+use super::names::LockNames;
+use crate::limits::EVENTS_PER_COMMAND_MAX;
 use crate::value::Value;
 
 /// How a hold ended.
@@ -42,7 +45,7 @@ pub enum LockEvent {
         key: Box<[u8]>,
         /// The owner that held the lock. Empty if Redisson has removed it before the key.
         owner: Vec<u8>,
-        /// [`LeaseInfo::client`](super::LeaseInfo::client).
+        /// [`LeaseInfo::client`](crate::keyspace::LeaseInfo::client).
         client: u64,
         /// The duration of the hold.
         held_ms: i64,
@@ -97,30 +100,27 @@ pub struct LockActivity {
     pub events: Vec<LockEvent>,
 }
 
-/// The maximum number of events for one command. A script may fail to take a million locks.
-const EVENTS_MAX: usize = 1000;
-
 impl LockActivity {
-    pub(super) fn count_taken(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn count_taken(&mut self, db: usize, key: &[u8]) {
         self.taken += 1;
         if self.reports_taken && self.accepts(key, b"") {
             self.events.push(LockEvent::Taken { db, key: key.into() });
         }
     }
 
-    pub(super) fn count_refused(&mut self, db: usize, key: &[u8], owner: &[u8]) {
+    pub(crate) fn count_refused(&mut self, db: usize, key: &[u8], owner: &[u8]) {
         self.refused += 1;
         if self.accepts(key, owner) {
             self.events.push(LockEvent::Refused { db, key: key.into(), owner: owner.into() });
         }
     }
 
-    pub(super) fn end_hold(&mut self, db: usize, key: &[u8], value: &Value, client: u64, held_ms: i64, end: HoldEnd) {
+    pub(crate) fn end_hold(&mut self, db: usize, key: &[u8], value: &Value, client: u64, held_ms: i64, end: HoldEnd) {
         self.holds.record(held_ms);
         let lease_expired = end == HoldEnd::Expired && matches!(value, Value::Hash(_));
         self.expired += u64::from(lease_expired);
         if held_ms >= self.slow_ms || lease_expired && self.slow_ms != i64::MAX {
-            let owner = lock::holders(key, value, &self.names).map_or(Vec::new(), |found| found.owner);
+            let owner = holders(key, value, &self.names).map_or(Vec::new(), |found| found.owner);
             if self.accepts(key, &owner) {
                 self.events.push(LockEvent::Ended { db, key: key.into(), owner, client, held_ms, end });
             }
@@ -128,7 +128,7 @@ impl LockActivity {
     }
 
     fn accepts(&self, key: &[u8], owner: &[u8]) -> bool {
-        self.events.len() < EVENTS_MAX && key.len() + owner.len() <= NAME_BYTES_MAX
+        self.events.len() < EVENTS_PER_COMMAND_MAX && key.len() + owner.len() <= NAME_BYTES_MAX
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
         let long = vec![b'x'; NAME_BYTES_MAX];
         activity.count_refused(0, &long, b"me");
         assert!(activity.events.is_empty() && activity.refused == 1);
-        (0..2 * EVENTS_MAX).for_each(|_| activity.count_refused(0, &long, b""));
-        assert_eq!(activity.events.len(), EVENTS_MAX);
+        (0..2 * EVENTS_PER_COMMAND_MAX).for_each(|_| activity.count_refused(0, &long, b""));
+        assert_eq!(activity.events.len(), EVENTS_PER_COMMAND_MAX);
     }
 }

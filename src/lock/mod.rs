@@ -1,0 +1,74 @@
+//! Locks: their formats, who gets them and in which order, the sessions that hold them, their fencing tokens, and the
+//! conventions of the client libraries.
+//!
+//! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a
+//! connection: a client is a number. `keyspace/locks/` connects it to the keys. `engine/lock/` has LOCK and UNLOCK, and
+//! carries out the decisions. `server_commands/locks/` has the view.
+//!
+//! # Structures
+//!
+//! | What | Where | Belongs to | Survives |
+//! |---|---|---|---|
+//! | A *hold*: a key with an owner and a deadline | `format.rs` | a database | everything: it is in the journal |
+//! | Its *token*, and the largest token so far | `tokens.rs` | a database | everything |
+//! | A *session*: a connection with its holds | `sessions.rs` | the leader | a planned change of the leader |
+//! | A *queue*: a *place* for each owner that waits | `queue.rs` | the leader | a planned change of the leader |
+//! | A *call*: a connection that waits for an owner | `queue.rs` | a place | a planned change of the leader |
+//!
+//! A lock is free if its key is missing. So each command can take or end a lock, and a lock of LOCK, of Redisson and of
+//! `SET NX` exclude each other. Only LOCK knows the queue.
+//!
+//! # Rules
+//!
+//! 1. **A request** (`request.rs`). The holder renews at once, and keeps its token. Another owner takes a free lock
+//!    unless the lock is reserved: a call waits for it, or it is the turn of Redisson's clients.
+//! 2. **A free lock** (`queue.rs`) goes to the first place with a call on an open connection. All calls of that owner
+//!    get the same token. If Redisson's clients wait too, their turn alternates with these grants (`turns.rs`).
+//! 3. **A place** belongs to an owner, and lasts one second longer than its last call. So a client that repeats its
+//!    request keeps its place.
+//! 4. **A session** (`sessions.rs`) keeps its holds from expiring. A hold is released when its last session has ended.
+//!    Without its sessions, as after a crash, it lasts for one more lease, in which its owner can take it again.
+//!
+//! # Invariants
+//!
+//! - A hold ends only by a command, by the end of its last session, or after its deadline has passed.
+//! - A later hold has a larger token than each earlier one, under any key.
+//! - Each call belongs to a place, and each place without a call has a timer.
+//! - Each hold of a session has a token with [`Token::session`](crate::keyspace::Token::session). The keyspace reports
+//!   each hold that it deletes or changes, so sessions never search for them.
+//!
+//! # Other libraries, and the view
+//!
+//! `redisson.rs`, `registry.rs` (Spring Integration) and `channels.rs` know how these libraries name things.
+//! `wakeups.rs` has the messages for their waiting clients, and `token_sharing.rs` joins Redisson's tokens with ours.
+//! `names.rs` says which strings are locks. `lease_info.rs`, `activity.rs` and `attempts.rs` record what LOCKS and the
+//! metrics show.
+
+pub(crate) mod activity;
+pub(crate) mod attempts;
+pub(crate) mod channels;
+mod format;
+pub(crate) mod lease_info;
+mod names;
+pub(crate) mod queue;
+pub(crate) mod redisson;
+pub(crate) mod registry;
+pub(crate) mod request;
+pub(crate) mod sessions;
+pub(crate) mod token_sharing;
+pub(crate) mod tokens;
+mod turns;
+pub(crate) mod wakeups;
+
+pub use format::{Holders, LockKind, holders, is_lock, shorten_owner};
+pub use names::LockNames;
+pub use redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
+
+pub(crate) use format::{Holder, fields, is_valid_owner};
+pub(crate) use sessions::HoldId;
+
+/// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.
+pub const NAME_BYTES_MAX: usize = crate::limits::NAME_BYTES_MAX;
+
+/// The database and the key of a lock.
+pub(crate) type LockName = (usize, Box<[u8]>);

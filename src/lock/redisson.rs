@@ -1,0 +1,76 @@
+//! The conventions of Redisson: how it names owners, channels and the keys beside a lock.
+
+use super::NAME_BYTES_MAX;
+use crate::request::Argv;
+use smallvec::SmallVec;
+
+/// Redisson stores the result of a release under a key with this prefix.
+pub const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
+/// The prefix for [`redisson_name`] of the key in which Redisson counts the fencing tokens of a lock.
+const TOKEN_COUNTER_PREFIX: &str = "redisson_lock_token";
+/// The length of the UUID in the name of each client of Redisson.
+pub(super) const UUID_BYTES: usize = 36;
+
+/// The name that Redisson gives to a channel or key that belongs to the lock `key`. Both have the same cluster slot.
+pub fn redisson_name(prefix: &str, key: &[u8]) -> Vec<u8> {
+    redisson_name_parts(prefix, key).concat()
+}
+
+/// [`redisson_name`] without an allocation.
+fn redisson_name_parts<'a>(prefix: &'a str, key: &'a [u8]) -> [&'a [u8]; 5] {
+    let (open, close): (&[u8], &[u8]) = if key.contains(&b'{') { (b"", b"") } else { (b"{", b"}") };
+    [prefix.as_bytes(), b":", open, key, close]
+}
+
+/// The keys for which [`redisson_name`] may have returned `channel`. The channel of a fair lock also ends with the
+/// owner, which is `:UUID:THREAD`.
+pub fn keys_of_channel(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let name = memchr::memchr(b':', channel).map_or(channel, |colon| &channel[colon + 1..]);
+    let names = memchr::memrchr_iter(b':', name).take(2).map(|colon| &name[..colon]).chain([name]);
+    names.flat_map(|name| [Some(name), name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"))]).flatten()
+}
+
+/// Whether the name of a field begins with `<UUID>:<thread>`.
+pub(super) fn is_redisson_owner(field: &[u8]) -> bool {
+    field.len() > 37
+        && field[36] == b':'
+        && field[37].is_ascii_digit()
+        && [8, 13, 18, 23].iter().all(|&dash| field[dash] == b'-')
+}
+
+/// The keys that the name in a channel of Redisson can stand for. Redisson puts braces around a key, unless the key
+/// contains one.
+pub(super) fn redisson_keys(name: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let inner = name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"));
+    inner.filter(|key| !key.contains(&b'{')).into_iter().chain(name.contains(&b'{').then_some(name))
+}
+
+/// The name in the channel of a fair lock without its end, which is the owner that waits. `None` for other names.
+pub(super) fn without_owner(name: &[u8]) -> Option<&[u8]> {
+    let colon = memchr::memrchr_iter(b':', name).nth(1)?;
+    is_redisson_owner(&name[colon + 1..]).then_some(&name[..colon])
+}
+
+/// The key in which `RFencedLock` counts the fencing tokens of the lock `key`.
+pub(crate) fn token_counter(key: &[u8]) -> SmallVec<[u8; 128]> {
+    let mut counter = SmallVec::new();
+    redisson_name_parts(TOKEN_COUNTER_PREFIX, key).iter().for_each(|part| counter.extend_from_slice(part));
+    counter
+}
+
+/// Whether [`token_counter`] returns such keys.
+pub(crate) fn is_token_counter(key: &[u8]) -> bool {
+    key.strip_prefix(TOKEN_COUNTER_PREFIX.as_bytes()).is_some_and(|rest| rest.starts_with(b":"))
+}
+
+/// The key of the list of the owners that wait for the fair lock `key`.
+pub(crate) fn fair_queue(key: &[u8]) -> Vec<u8> {
+    redisson_name("redisson_lock_queue", key)
+}
+
+/// The second argument of an EVAL or EVALSHA after the keys, which is the owner in Redisson's scripts. `None` if it
+/// is too long to be copied for each event.
+pub(crate) fn script_owner(argv: Argv<'_>) -> Option<&[u8]> {
+    let keys: usize = str::from_utf8(argv.get(2)?).ok()?.parse().ok()?;
+    argv.get(keys.checked_add(4)?).copied().filter(|owner| owner.len() <= NAME_BYTES_MAX)
+}

@@ -1,0 +1,152 @@
+//! The messages that wake clients which wait for a lock on a channel.
+//!
+//! Their libraries publish a message when they release a lock, and the waiting clients try again. The server adds the
+//! messages that would be missing: when a lock expires or another command deletes it ([`Wakeups`]), and when a client
+//! had no connection at the release ([`missed_message`]). Without them a client would sleep until the end of the lease
+//! that it knows of, or forever. Such a message gives nothing to a client: it only makes the client send its request
+//! again.
+//!
+//! `peek` returns the value of a key that has not expired.
+
+use super::channels::Awaited;
+use super::format::{LockKind, kind_of};
+use super::redisson::{fair_queue, redisson_keys, without_owner};
+use super::{LockName, NAME_BYTES_MAX};
+use crate::value::{IntBuffer, Value};
+use indexmap::IndexSet;
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+/// The greatest number of messages about one semaphore. Each wakes one client.
+const SEMAPHORE_MESSAGES_MAX: i64 = 100;
+/// After so many channels in one command, the server may publish a second message for a release.
+const PUBLISHED_MAX: usize = 10_000;
+
+/// The keys that the running command has deleted, until Redisson's clients know of them.
+#[derive(Default)]
+pub(crate) struct Wakeups {
+    freed: Vec<LockName>,
+    /// The channels to which clients have published since the first deletion.
+    published: BTreeSet<Box<[u8]>>,
+}
+
+impl Wakeups {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.freed.is_empty()
+    }
+
+    /// Event: a key without a queue was deleted.
+    pub(crate) fn key_deleted(&mut self, db: usize, key: &[u8]) {
+        if key.len() <= NAME_BYTES_MAX {
+            self.freed.push((db, key.into()));
+        }
+    }
+
+    /// Event: a client has published to `channel`, as Redisson does when it releases a lock.
+    pub(crate) fn client_published(&mut self, channel: &[u8]) {
+        // Redisson's prefixes are shorter than a name.
+        if !self.is_empty() && self.published.len() < PUBLISHED_MAX && channel.len() <= 2 * NAME_BYTES_MAX {
+            self.published.insert(channel.into());
+        }
+    }
+
+    /// Forgets all events. Returns the deleted keys about which no client has published a message, each once.
+    pub(crate) fn take_unannounced(&mut self) -> impl Iterator<Item = LockName> + use<> {
+        let Self { freed, published } = std::mem::take(self);
+        let freed: IndexSet<_, ahash::RandomState> = freed.into_iter().collect();
+        freed.into_iter().filter(move |(_, key)| published.is_empty() || !announces(&published, key))
+    }
+}
+
+/// Whether one of these channels is for clients of Redisson that wait for the lock `key`.
+fn announces(published: &BTreeSet<Box<[u8]>>, key: &[u8]) -> bool {
+    let plain = Awaited::Lock.redisson_channel(key);
+    published.range(plain.clone().into_boxed_slice()..).next().is_some_and(|name| name.starts_with(&plain))
+        || published.contains(Awaited::ReadWriteLock.redisson_channel(key).as_slice())
+}
+
+/// A channel, and the message that makes its subscribers try again.
+pub(crate) type Wakeup = (Vec<u8>, &'static [u8]);
+
+/// What tells Redisson's clients that the lock `key` is free: as a plain lock, as a read-write lock, and as a fair lock
+/// to the first owner in its queue.
+pub(crate) fn redisson_wakeups<'a>(key: &[u8], peek: impl Fn(&[u8]) -> Option<&'a Value>) -> Vec<Wakeup> {
+    let mut wakeups: Vec<Wakeup> =
+        vec![(Awaited::Lock.redisson_channel(key), b"0"), (Awaited::ReadWriteLock.redisson_channel(key), b"1")];
+    if let Some(Value::List(queue)) = peek(&fair_queue(key))
+        && let Some(first) = queue.iter().next()
+        && first.len() <= NAME_BYTES_MAX
+    {
+        wakeups.push(([&wakeups[0].0, &b":"[..], first.bytes(&mut IntBuffer::new())].concat(), b"0"));
+    }
+    wakeups
+}
+
+/// The message for a new subscriber whose next attempt could succeed, and how often it gets it. `name` is the name in
+/// its channel. `None` for a registry, whose messages name single locks.
+pub(crate) fn missed_message<'a>(
+    (awaited, name): (Awaited, &[u8]),
+    unix_ms: i64,
+    peek: impl Fn(&[u8]) -> Option<&'a Value>,
+) -> Option<(&'static [u8], i64)> {
+    let may_be_taken = || {
+        let keys = without_owner(name).into_iter().chain([name]).flat_map(redisson_keys);
+        i64::from(!keys.filter_map(&peek).any(|value| excludes(value, awaited)))
+    };
+    Some(match awaited {
+        // One client tries again. When it releases the lock, it notifies the next one itself.
+        Awaited::Lock => (b"0", may_be_taken()),
+        // All clients try again, because several can read.
+        Awaited::ReadWriteLock => (b"1", may_be_taken()),
+        // The message of one released permit, for each free permit.
+        Awaited::Semaphore => (b"1", free_permits(name, unix_ms, &peek).min(SEMAPHORE_MESSAGES_MAX)),
+        // 0 opens the latch in the client, and 1 closes it. If it were open while the count is above 0, the client
+        // would ask for the count in a loop without a pause.
+        Awaited::Latch => (if peek(name).is_some() { b"1" } else { b"0" }, 1),
+        Awaited::Registry => return None,
+    })
+}
+
+/// Whether no client can take this kind of lock while its key has `value`.
+fn excludes(value: &Value, awaited: Awaited) -> bool {
+    let Value::Hash(hash) = value else { return true };
+    match kind_of(hash) {
+        Some(LockKind::Read) => awaited != Awaited::ReadWriteLock,
+        Some(_) => true,
+        // `getMultiLock(group, values)` stores many locks in one hash, each in three fields. Others may be free.
+        None => hash.len() == 1,
+    }
+}
+
+/// The number of free permits of the semaphore that has this name in its channel. That includes permits whose lease has
+/// ended: only the next attempt of a client returns them to the counter.
+fn free_permits<'a>(name: &[u8], unix_ms: i64, peek: impl Fn(&[u8]) -> Option<&'a Value>) -> i64 {
+    let counts = redisson_keys(name).filter_map(|key| match peek(key)? {
+        Value::String(count) => count.as_int(),
+        _ => None,
+    });
+    let expired = match peek(&[name, b":timeout"].concat()) {
+        Some(Value::SortedSet(ends)) => ends.ranks_by_score(Bound::Unbounded, Bound::Included(unix_ms as f64)).len(),
+        _ => 0,
+    };
+    counts.max().unwrap_or(0).saturating_add(expired as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_deleted_key_is_announced_once_unless_a_client_has_done_so() {
+        let mut wakeups = Wakeups::default();
+        wakeups.client_published(b"redisson_lock__channel:{early}");
+        ["early", "plain", "fair", "shared", "early"].iter().for_each(|key| wakeups.key_deleted(0, key.as_bytes()));
+        for channel in
+            ["redisson_lock__channel:{plain}", "redisson_lock__channel:{fair}:a:1", "redisson_rwlock:{shared}"]
+        {
+            wakeups.client_published(channel.as_bytes());
+        }
+        assert!(wakeups.take_unannounced().eq([(0, b"early"[..].into())]));
+        assert!(wakeups.is_empty());
+    }
+}
