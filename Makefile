@@ -1,6 +1,6 @@
 # `make run` and `make test` need only Rust and a C compiler.
 
-.PHONY: run cluster test check bench redis-tests
+.PHONY: run cluster test check reference bench redis-tests
 
 # Options of the server: make run ARGS="--port 7777"
 run:
@@ -31,6 +31,10 @@ check:
 	.ci/lint/run
 	cargo clippy --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --document-private-items
+
+# Writes docs/reference/{commands,options,limits,metrics}.md from the declarations in the code.
+reference:
+	UPDATE_REFERENCE=1 cargo test --profile ci --lib --test integration reference::
 
 bench:
 	benches/run

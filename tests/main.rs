@@ -26,6 +26,7 @@ mod node_failures;
 mod planned_changes;
 mod process;
 mod recipes;
+mod reference;
 mod saving;
 #[path = "../src/transcript/text.rs"]
 mod text;

@@ -13,7 +13,7 @@ const SENTINEL_PORT_OFFSET: u16 = 20_000;
 const REQUIRED: [(&str, &[u8]); 2] = [("appendonly", b"yes"), ("appendfsync", b"always")];
 
 /// What CONFIG SET cannot change on a node of a cluster: other nodes know it, or safety depends on it.
-const FIXED: [&str; 10] = [
+pub(super) const FIXED: [&str; 10] = [
     "appendonly",
     "appendfsync",
     "bind",

@@ -1,5 +1,6 @@
 //! Settings that have an effect. Ranges, defaults and flags are those of Redis 7.0.15, except the defaults of `save`
-//! (never), `appendfsync` (`always`) and `supervised` (`auto`).
+//! (never), `appendfsync` (`always`) and `supervised` (`auto`). `make reference` copies the descriptions to
+//! `docs/reference/options.md`.
 
 use super::discovery::master_name;
 use super::inert::appenddirname;
@@ -9,170 +10,480 @@ use super::title;
 use super::value::{Kind, Value};
 use std::path::PathBuf;
 
-pub(super) static EFFECTIVE: &[Row] = &[
-    // Network
-    int("port", "6379", 0, 65535).effect(|s, v| s.port = v.int() as u16),
-    row("bind", "* -::*", Kind::Bind).effect(|s, v| s.bind = addresses(v)),
-    int("http-port", "0", 0, 65535).effect(|s, v| s.http_port = v.int() as u16),
-    row("http-bind", "127.0.0.1 -::1", Kind::Bind).effect(|s, v| s.http_bind = addresses(v)),
-    text("unixsocket", "").immutable().effect(|s, v| s.unixsocket = v.path_if_any()),
-    row("unixsocketperm", "0", Kind::Octal { max: 0o777 }).immutable().effect(|s, v| s.unixsocketperm = v.int() as u32),
-    yes_no("protected-mode", "yes").effect(|s, v| s.protected_mode = v.bool()),
-    int("tcp-backlog", "511", 0, I32).immutable().effect(|s, v| s.tcp_backlog = v.int() as i32),
-    int("timeout", "0", 0, I32).replicated().effect(|s, v| s.timeout_s = v.int() as u32),
-    int("tcp-keepalive", "300", 0, I32).replicated().effect(|s, v| s.tcp_keepalive_s = v.int() as u32),
-    int("maxclients", "10000", 1, U32).effect(|s, v| s.maxclients = v.int() as u32),
-    int("io-threads", "1", 1, 128).immutable().effect(|s, v| s.io_threads = v.int() as usize),
+/// The settings by topic.
+pub(super) static EFFECTIVE: &[(&str, &[Row])] = &[
+    ("Network", NETWORK),
+    ("TLS", TLS),
+    ("Process", PROCESS),
+    ("Saving to dump.rdb", SAVING),
+    ("Replicas", REPLICAS),
+    ("Access control", ACCESS),
+    ("Memory and data", DATA),
+    ("Journal", JOURNAL),
+    ("Cluster", CLUSTER),
+    ("Locks", LOCKS),
+    ("Scripts, events and tracking", SCRIPTS),
+    ("Observation", OBSERVATION),
+];
+
+const NETWORK: &[Row] = &[
+    int("port", "6379", 0, 65535).effect(|s, v| s.port = v.int() as u16).about("The TCP port; 0: none."),
+    row("bind", "* -::*", Kind::Bind).effect(|s, v| s.bind = addresses(v)).about(
+        "The addresses to listen on. `*` is all of IPv4 and `::*` all of IPv6; a leading `-` skips an address that the \
+         machine does not have.",
+    ),
+    int("http-port", "0", 0, 65535).effect(|s, v| s.http_port = v.int() as u16).about(
+        "The port for the page, the metrics and the health checks; 0: none. If `tls-port` is set, it uses HTTPS with \
+         the same certificates, and `tls-auth-clients` applies. Only in holdfast.",
+    ),
+    row("http-bind", "127.0.0.1 -::1", Kind::Bind).effect(|s, v| s.http_bind = addresses(v)).about(
+        "The addresses for `http-port`, as in `bind`. `0.0.0.0` opens the port to other machines. Only in holdfast.",
+    ),
+    text("unixsocket", "")
+        .immutable()
+        .effect(|s, v| s.unixsocket = v.path_if_any())
+        .about("The path of a Unix socket."),
+    row("unixsocketperm", "0", Kind::Octal { max: 0o777 })
+        .immutable()
+        .effect(|s, v| s.unixsocketperm = v.int() as u32)
+        .about("The file mode of the Unix socket; 0: the umask decides."),
+    yes_no("protected-mode", "yes")
+        .effect(|s, v| s.protected_mode = v.bool())
+        .about("While the user `default` has no password, the server accepts only clients on the same machine."),
+    int("tcp-backlog", "511", 0, I32)
+        .immutable()
+        .effect(|s, v| s.tcp_backlog = v.int() as i32)
+        .about("The length of the queue of connections that the server has not accepted yet."),
+    int("timeout", "0", 0, I32)
+        .replicated()
+        .effect(|s, v| s.timeout_s = v.int() as u32)
+        .about("The seconds after which the server disconnects an idle client; 0: never."),
+    int("tcp-keepalive", "300", 0, I32)
+        .replicated()
+        .effect(|s, v| s.tcp_keepalive_s = v.int() as u32)
+        .about("The seconds of silence after which TCP checks whether a client still exists; 0: never."),
+    int("maxclients", "10000", 1, U32).effect(|s, v| s.maxclients = v.int() as u32).about(
+        "The limit on connections. Each needs an open file, in a cluster two; the server lowers the value if it may \
+         not open as many.",
+    ),
+    int("io-threads", "1", 1, 128)
+        .immutable()
+        .effect(|s, v| s.io_threads = v.int() as usize)
+        .about("The threads that read and write sockets. Commands still run one at a time."),
     memory("client-query-buffer-limit", "1073741824", 1 << 20, I64)
         .replicated()
-        .effect(|s, v| s.client_query_buffer_limit_bytes = v.size()),
-    row("client-output-buffer-limit", OUTPUT_LIMITS, Kind::OutputLimits).replicated().effect(set_output_limits),
+        .effect(|s, v| s.client_query_buffer_limit_bytes = v.size())
+        .about(
+            "A client with more requests that have not run yet is disconnected. A script fails when one of its writes \
+             is larger; with a journal, all writes of the script or its transaction count together, and the earlier \
+             ones are kept.",
+        ),
+    row("client-output-buffer-limit", OUTPUT_LIMITS, Kind::OutputLimits).replicated().effect(set_output_limits).about(
+        "A client is disconnected when its unread output reaches the hard limit, or stays above the soft limit for the \
+         seconds; 0: none. `pubsub` also applies to `MONITOR`.",
+    ),
     memory("proto-max-bulk-len", "536870912", 1 << 20, I64)
         .replicated()
-        .effect(|s, v| s.proto_max_bulk_len_bytes = v.size()),
-    // TLS
-    int("tls-port", "0", 0, 65535).effect(|s, v| s.tls.port = v.int() as u16),
-    text("tls-cert-file", "").names_file().effect(|s, v| s.tls.cert_file = v.path_if_any()),
-    text("tls-key-file", "").names_file().effect(|s, v| s.tls.key_file = v.path_if_any()),
-    text("tls-key-file-pass", "").sensitive().effect(|s, v| s.tls.key_file_pass = v.text().to_vec()),
-    text("tls-ca-cert-file", "").names_file().effect(|s, v| s.tls.ca_cert_file = v.path_if_any()),
-    text("tls-ca-cert-dir", "").names_file().effect(|s, v| s.tls.ca_cert_dir = v.path_if_any()),
-    one_of("tls-auth-clients", "yes", &["no", "yes", "optional"]).effect(set_tls_auth_clients),
-    text("tls-protocols", "").effect(|s, v| s.tls.protocols = String::from_utf8_lossy(v.text()).into_owned()),
-    // Process
-    yes_no("daemonize", "no").immutable().effect(|s, v| s.daemonize = v.bool()),
-    one_of("supervised", "auto", &["upstart", "systemd", "auto", "no"]).immutable().effect(set_supervised),
-    text("pidfile", "").immutable().effect(|s, v| s.pidfile = v.path_if_any()),
-    one_of("loglevel", "notice", &["debug", "verbose", "notice", "warning"]).effect(set_loglevel),
-    text("logfile", "").immutable().effect(|s, v| s.logfile = v.path_if_any()),
-    row("dir", "", Kind::Dir).protected().effect(|s, v| s.dir = v.path()),
-    yes_no("set-proc-title", "yes").immutable().effect(|s, v| s.set_proc_title = v.bool()),
+        .effect(|s, v| s.proto_max_bulk_len_bytes = v.size())
+        .about("The longest argument of a request."),
+];
+
+const TLS: &[Row] = &[
+    int("tls-port", "0", 0, 65535)
+        .effect(|s, v| s.tls.port = v.int() as u16)
+        .about("The port for TLS; 0: none. `port` stays open unless it is 0."),
+    text("tls-cert-file", "").names_file().effect(|s, v| s.tls.cert_file = v.path_if_any()).about(
+        "The certificate chain of the server, in PEM format. A node of a cluster notices a renewed file itself; on a \
+         single server, set this and `tls-key-file` again, even to the same names.",
+    ),
+    text("tls-key-file", "")
+        .names_file()
+        .effect(|s, v| s.tls.key_file = v.path_if_any())
+        .about("The private key of the server, in PEM format."),
+    text("tls-key-file-pass", "")
+        .sensitive()
+        .effect(|s, v| s.tls.key_file_pass = v.text().to_vec())
+        .about("The password of the private key."),
+    text("tls-ca-cert-file", "")
+        .names_file()
+        .effect(|s, v| s.tls.ca_cert_file = v.path_if_any())
+        .about("The certificates of the authorities that sign client certificates."),
+    text("tls-ca-cert-dir", "")
+        .names_file()
+        .effect(|s, v| s.tls.ca_cert_dir = v.path_if_any())
+        .about("A directory with more certificates of such authorities."),
+    one_of("tls-auth-clients", "yes", &["no", "yes", "optional"]).effect(set_tls_auth_clients).about(
+        "`yes`: a client needs a certificate (X.509 version 3); `optional`: it is checked if the client sends one; \
+         `no`: it is ignored.",
+    ),
+    text("tls-protocols", "").effect(|s, v| s.tls.protocols = String::from_utf8_lossy(v.text()).into_owned()).about(
+        "The versions; none means `TLSv1.2 TLSv1.3`, and older ones are not supported. With TLS 1.2 and AES-GCM, the \
+         server closes a connection after about 16 million replies.",
+    ),
+];
+
+const PROCESS: &[Row] = &[
+    yes_no("daemonize", "no")
+        .immutable()
+        .effect(|s, v| s.daemonize = v.bool())
+        .about("The server runs in the background, except under systemd."),
+    one_of("supervised", "auto", &["upstart", "systemd", "auto", "no"]).immutable().effect(set_supervised).about(
+        "`auto` and `systemd` notify systemd if it has started the server; `upstart` acts as `no`. The default of \
+         Redis is `no`.",
+    ),
+    text("pidfile", "")
+        .immutable()
+        .effect(|s, v| s.pidfile = v.path_if_any())
+        .about("The file for the process id; with `daemonize yes` and no name, `/var/run/redis.pid`."),
+    one_of("loglevel", "notice", &["debug", "verbose", "notice", "warning"])
+        .effect(set_loglevel)
+        .about("The least severe lines in the log. `verbose` also shows each connection, without a limit."),
+    text("logfile", "").immutable().effect(|s, v| s.logfile = v.path_if_any()).about(
+        "The file for the log; none: standard output, which also gets the lines if the file cannot be written. The \
+         server creates a new file after log rotation has renamed it.",
+    ),
+    row("dir", "", Kind::Dir).protected().effect(|s, v| s.dir = v.path()).about(
+        "The directory for the files of the server. It must exist, and only one server can use it. `CONFIG REWRITE` \
+         writes it as an absolute path, from which a relative `--dir` or `include` then starts, so use absolute paths \
+         with a config file.",
+    ),
+    yes_no("set-proc-title", "yes")
+        .immutable()
+        .effect(|s, v| s.set_proc_title = v.bool())
+        .about("The server sets the title of its process, which `ps` shows."),
     checked("proc-title-template", "{title} {listen-addr} {server-mode}", title::check)
-        .effect(|s, v| s.proc_title_template = String::from_utf8_lossy(v.text()).into_owned()),
-    int("databases", "16", 1, I32).immutable().effect(|s, v| s.databases = v.int() as usize),
+        .effect(|s, v| s.proc_title_template = String::from_utf8_lossy(v.text()).into_owned())
+        .about("That title. It can also contain `{port}`, `{tls-port}`, `{unixsocket}` and `{config-file}`."),
+    int("databases", "16", 1, I32).immutable().effect(|s, v| s.databases = v.int() as usize).about(
+        "The number of databases. Use at most 1,000, because the expiry of keys looks at each. A cluster keeps the \
+         number with which it was founded.",
+    ),
     row("shutdown-on-sigint", "default", Kind::ShutdownOptions)
-        .effect(|s, v| s.shutdown_on_sigint = shutdown_options(v)),
+        .effect(|s, v| s.shutdown_on_sigint = shutdown_options(v))
+        .about("The options of `SHUTDOWN` that apply after SIGINT."),
     row("shutdown-on-sigterm", "default", Kind::ShutdownOptions)
-        .effect(|s, v| s.shutdown_on_sigterm = shutdown_options(v)),
-    // Saving
-    row("save", "", Kind::Save).effect(set_save),
-    checked("dbfilename", "dump.rdb", dbfilename).protected().effect(|s, v| s.dbfilename = v.path()),
-    yes_no("rdbcompression", "yes").effect(|s, v| s.rdbcompression = v.bool()),
-    yes_no("rdbchecksum", "yes").immutable().effect(|s, v| s.rdbchecksum = v.bool()),
-    int("rdb-key-save-delay", "0", -I32 - 1, I32).hidden().effect(|s, v| s.rdb_key_save_delay_us = v.int()),
-    yes_no("stop-writes-on-bgsave-error", "yes").effect(|s, v| s.stop_writes_on_bgsave_error = v.bool()),
-    // Replicas
+        .effect(|s, v| s.shutdown_on_sigterm = shutdown_options(v))
+        .about("The options of `SHUTDOWN` that apply after SIGTERM."),
+];
+
+const SAVING: &[Row] = &[
+    row("save", "", Kind::Save).effect(set_save).about(
+        "The server writes `dbfilename` when the seconds and changes of one pair are reached. If it has loaded that \
+         file and `save` is not given, it uses the default of Redis, `3600 1 300 100 60 10000`; `save \"\"` prevents \
+         that.",
+    ),
+    checked("dbfilename", "dump.rdb", dbfilename)
+        .protected()
+        .effect(|s, v| s.dbfilename = v.path())
+        .about("The file in `dir` for `SAVE` and `BGSAVE`. A server without `appendonly yes` loads it at its start."),
+    yes_no("rdbcompression", "yes")
+        .effect(|s, v| s.rdbcompression = v.bool())
+        .about("Strings in that file are compressed."),
+    yes_no("rdbchecksum", "yes")
+        .immutable()
+        .effect(|s, v| s.rdbchecksum = v.bool())
+        .about("That file ends with a checksum."),
+    int("rdb-key-save-delay", "0", -I32 - 1, I32).hidden().effect(|s, v| s.rdb_key_save_delay_us = v.int()).about(
+        "For tests: the microseconds of pause after each saved key. A negative value is the number of keys between \
+         pauses of one microsecond.",
+    ),
+    yes_no("stop-writes-on-bgsave-error", "yes").effect(|s, v| s.stop_writes_on_bgsave_error = v.bool()).about(
+        "If `save` is given and the last background save has failed, writes are refused. `PING`, renewals and releases \
+         still work.",
+    ),
+];
+
+const REPLICAS: &[Row] = &[
     int("min-replicas-to-write", "0", 0, I32)
         .alias("min-slaves-to-write")
         .replicated()
-        .effect(|s, v| s.min_replicas_to_write = v.int() as u32),
+        .effect(|s, v| s.min_replicas_to_write = v.int() as u32)
+        .about(
+            "Writes are refused with fewer replicas. A cluster counts the other nodes that have answered in the last \
+             second; you do not need it, because each reply waits for a majority.",
+        ),
     int("min-replicas-max-lag", "10", 0, I32)
         .alias("min-slaves-max-lag")
         .replicated()
-        .effect(|s, v| s.min_replicas_max_lag_s = v.int() as u32),
-    // Access control
-    text("requirepass", "").sensitive().effect(|s, v| s.requirepass = v.text().to_vec()),
-    text("aclfile", "").immutable().effect(|s, v| s.aclfile = v.path_if_any()),
-    int("acllog-max-len", "128", 0, i64::MAX).replicated().effect(|s, v| s.acllog_max_len = v.int() as usize),
+        .effect(|s, v| s.min_replicas_max_lag_s = v.int() as u32)
+        .about("0 turns `min-replicas-to-write` off. Other values make no difference."),
+];
+
+const ACCESS: &[Row] = &[
+    text("requirepass", "").sensitive().effect(|s, v| s.requirepass = v.text().to_vec()).about(
+        "The password of the user `default`. In a cluster, `CONFIG GET` shows the one in the files of the leader, \
+         which may be older.",
+    ),
+    text("aclfile", "").immutable().effect(|s, v| s.aclfile = v.path_if_any()).about(
+        "A file with users and their permissions, as in Redis. Lines `user NAME RULE ...` in the config file are the \
+         alternative.",
+    ),
+    int("acllog-max-len", "128", 0, i64::MAX)
+        .replicated()
+        .effect(|s, v| s.acllog_max_len = v.int() as usize)
+        .about("The number of entries that `ACL LOG` keeps."),
     one_of("acl-pubsub-default", "resetchannels", &["allchannels", "resetchannels"])
         .replicated()
-        .effect(|s, v| s.acl_pubsub_default_all_channels = v.choice() == "allchannels"),
-    one_of("enable-debug-command", "no", PERMISSIONS).immutable().effect(|s, v| s.enable_debug_command = permission(v)),
+        .effect(|s, v| s.acl_pubsub_default_all_channels = v.choice() == "allchannels")
+        .about("Whether a new user may use all channels or none."),
+    one_of("enable-debug-command", "no", PERMISSIONS)
+        .immutable()
+        .effect(|s, v| s.enable_debug_command = permission(v))
+        .about("Who may use `DEBUG`; `local`: clients on the Unix socket or a loopback address."),
     one_of("enable-protected-configs", "no", PERMISSIONS)
         .immutable()
-        .effect(|s, v| s.enable_protected_configs = permission(v)),
-    // Data
-    memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()),
+        .effect(|s, v| s.enable_protected_configs = permission(v))
+        .about("Who may change protected settings with `CONFIG SET`; `local` as above."),
+];
+
+const DATA: &[Row] = &[
+    memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
+        "Above it, commands that need memory fail with `OOM`, and nothing is evicted; 0: no limit. Clients can still \
+         renew and release locks: scripts with `#!lua` and functions need the flag `allow-oom`, a token may have 1 KB, \
+         `HSET` may set one field, `MSET` and `MSETNX` count as new data, and a transaction may have 4 MB, must begin \
+         with its write, and can read only in its first 4 KB. A script or transaction that has begun to write can \
+         exceed it by 512 MB, and a compaction can copy large values.",
+    ),
     row("maxmemory-clients", "0", Kind::MemoryOrPercent)
         .replicated()
-        .effect(|s, v| s.maxmemory_clients = client_share(v)),
+        .effect(|s, v| s.maxmemory_clients = client_share(v))
+        .about(
+            "The memory of all connections; 0: no limit. Above it, the server disconnects clients that have not logged \
+             in, then those with large buffers, then those of the user who takes most memory, holders of session locks \
+             last.",
+        ),
     int("hash-max-listpack-entries", "512", 0, i64::MAX)
         .alias("hash-max-ziplist-entries")
         .replicated()
-        .effect(|s, v| s.hash_max_listpack_entries = v.int() as u64),
+        .effect(|s, v| s.hash_max_listpack_entries = v.int() as u64)
+        .about("The fields of a small hash. Above it, `OBJECT ENCODING` reports `hashtable`."),
     memory("hash-max-listpack-value", "64", 0, I64)
         .alias("hash-max-ziplist-value")
         .replicated()
-        .effect(|s, v| s.hash_max_listpack_value = v.size()),
+        .effect(|s, v| s.hash_max_listpack_value = v.size())
+        .about("The longest field or value of a small hash."),
     int("set-max-intset-entries", "512", 0, i64::MAX)
         .replicated()
-        .effect(|s, v| s.set_max_intset_entries = v.int() as u64),
+        .effect(|s, v| s.set_max_intset_entries = v.int() as u64)
+        .about("The members of a small set of integers. Above it, `OBJECT ENCODING` reports `hashtable`."),
     int("zset-max-listpack-entries", "128", 0, i64::MAX)
         .alias("zset-max-ziplist-entries")
         .replicated()
-        .effect(|s, v| s.zset_max_listpack_entries = v.int() as u64),
+        .effect(|s, v| s.zset_max_listpack_entries = v.int() as u64)
+        .about("The members of a small sorted set. Above it, `OBJECT ENCODING` reports `skiplist`."),
     memory("zset-max-listpack-value", "64", 0, I64)
         .alias("zset-max-ziplist-value")
         .replicated()
-        .effect(|s, v| s.zset_max_listpack_value = v.size()),
+        .effect(|s, v| s.zset_max_listpack_value = v.size())
+        .about("The longest member of a small sorted set."),
     int("list-max-listpack-size", "-2", i32::MIN as i64, I32)
         .alias("list-max-ziplist-size")
         .replicated()
-        .effect(|s, v| s.list_max_listpack_size = v.int() as i32),
-    yes_no("lazyfree-lazy-expire", "no").replicated().effect(|s, v| s.lazyfree_lazy_expire = v.bool()),
-    yes_no("lazyfree-lazy-server-del", "no").replicated().effect(|s, v| s.lazyfree_lazy_server_del = v.bool()),
-    yes_no("lazyfree-lazy-user-del", "no").replicated().effect(|s, v| s.lazyfree_lazy_user_del = v.bool()),
-    yes_no("lazyfree-lazy-user-flush", "no").replicated().effect(|s, v| s.lazyfree_lazy_user_flush = v.bool()),
-    // The log
-    yes_no("appendonly", "no").effect(|s, v| s.appendonly = v.bool()),
-    checked("appenddirname", "appendonlydir", appenddirname).immutable().effect(|s, v| s.appenddirname = v.path()),
-    one_of("appendfsync", "always", &["everysec", "always", "no"]).effect(set_appendfsync),
-    memory("auto-aof-rewrite-min-size", "67108864", 0, I64).effect(|s, v| s.auto_aof_rewrite_min_bytes = v.size()),
-    int("auto-aof-rewrite-percentage", "100", 0, I32).effect(|s, v| s.auto_aof_rewrite_percentage = v.int() as u64),
-    int("auto-aof-rewrite-min-interval", "10", 0, I32).effect(|s, v| s.auto_aof_rewrite_min_interval_s = v.int()),
-    int("restart-lease-grace", "0", 0, U32).effect(|s, v| s.restart_lease_grace_ms = v.int()),
-    // Cluster
-    row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)),
-    int("cluster-port", "0", 0, 65535).immutable().effect(|s, v| s.cluster.port = v.int() as u16),
+        .effect(|s, v| s.list_max_listpack_size = v.int() as i32)
+        .about("The size of a node of a list in Redis: a number of elements, or -1 to -5 for 4 to 64 KB."),
+    yes_no("lazyfree-lazy-expire", "no")
+        .replicated()
+        .effect(|s, v| s.lazyfree_lazy_expire = v.bool())
+        .about("Expired values are freed in the background."),
+    yes_no("lazyfree-lazy-server-del", "no")
+        .replicated()
+        .effect(|s, v| s.lazyfree_lazy_server_del = v.bool())
+        .about("Overwritten values are freed in the background."),
+    yes_no("lazyfree-lazy-user-del", "no")
+        .replicated()
+        .effect(|s, v| s.lazyfree_lazy_user_del = v.bool())
+        .about("`DEL` acts as `UNLINK`."),
+    yes_no("lazyfree-lazy-user-flush", "no")
+        .replicated()
+        .effect(|s, v| s.lazyfree_lazy_user_flush = v.bool())
+        .about("`FLUSHDB`, `FLUSHALL` and `SCRIPT FLUSH` without an option act as with `ASYNC`."),
+];
+
+const JOURNAL: &[Row] = &[
+    yes_no("appendonly", "no").effect(|s, v| s.appendonly = v.bool()).about(
+        "The server keeps all data in a journal on disk; always `yes` in a cluster. `CONFIG SET appendonly yes` \
+         replaces an old journal, and replies when the new one has all data, but in a transaction at once.",
+    ),
+    checked("appenddirname", "appendonlydir", appenddirname)
+        .immutable()
+        .effect(|s, v| s.appenddirname = v.path())
+        .about("The directory of the journal, inside `dir`."),
+    one_of("appendfsync", "always", &["everysec", "always", "no"]).effect(set_appendfsync).about(
+        "`always`: replies wait for the disk; a cluster always does. `everysec`, `no`: they wait for the operating \
+         system, and for the disk only after each 32 MB, after a compaction and during `WAITAOF`, so a crash of the \
+         machine can lose locks. **The `redis.conf` that comes with Redis contains `everysec`: remove that line.**",
+    ),
+    memory("auto-aof-rewrite-min-size", "67108864", 0, I64)
+        .effect(|s, v| s.auto_aof_rewrite_min_bytes = v.size())
+        .about(
+            "The server does not compact a smaller journal. A smaller value saves memory in a cluster, where each node \
+             also keeps the changes since its last compaction in memory.",
+        ),
+    int("auto-aof-rewrite-percentage", "100", 0, I32)
+        .effect(|s, v| s.auto_aof_rewrite_percentage = v.int() as u64)
+        .about(
+            "The server compacts the journal when it has grown by this much; 0: never. `BGREWRITEAOF` does it at once. \
+             On a small or full disk, the server compacts regardless of the three `auto-aof` settings.",
+        ),
+    int("auto-aof-rewrite-min-interval", "10", 0, I32)
+        .effect(|s, v| s.auto_aof_rewrite_min_interval_s = v.int())
+        .about("The least number of seconds between two automatic compactions. Only in holdfast."),
+    int("restart-lease-grace", "0", 0, U32).effect(|s, v| s.restart_lease_grace_ms = v.int()).about(
+        "After a restart, a lock lasts up to this many milliseconds longer than its lease, so that its holder can \
+         renew it. Choose more than a restart takes. Only in holdfast.",
+    ),
+];
+
+const CLUSTER: &[Row] = &[
+    row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)).about(
+        "The addresses of all nodes; the cluster is founded when all of them run. Later changes add and remove no \
+         nodes: `CLUSTER MEET` and `CLUSTER FORGET` do that. Only in holdfast.",
+    ),
+    int("cluster-port", "0", 0, 65535)
+        .immutable()
+        .effect(|s, v| s.cluster.port = v.int() as u16)
+        .about("The port for the other nodes; 0: `port` + 10000."),
     int("sentinel-port", "-1", -1, 65535)
         .immutable()
-        .effect(|s, v| s.cluster.sentinel_port = u16::try_from(v.int()).ok()),
+        .effect(|s, v| s.cluster.sentinel_port = u16::try_from(v.int()).ok())
+        .about(
+            "The port for clients that use Redis Sentinel to find the leader, and for `FAILOVER` and `CLUSTER`; -1: \
+             `port` + 20000; 0: none. All nodes need the same distance between it and `port`. Only in holdfast.",
+        ),
     // `discovery.rs` reads the values of these three.
-    checked("sentinel-master-name", "mymaster", master_name).immutable().effect(|_, _| ()),
-    yes_no("tls-sentinel", "no").immutable().effect(|_, _| ()),
-    yes_no("cluster-always-master", "no").immutable().effect(|_, _| ()),
+    checked("sentinel-master-name", "mymaster", master_name)
+        .immutable()
+        .effect(|_, _| ())
+        .about("The name by which these clients ask for the leader; the same on all nodes. Only in holdfast."),
+    yes_no("tls-sentinel", "no").immutable().effect(|_, _| ()).about(
+        "The Sentinel port uses TLS, and sends clients to `tls-port`; `port 0` implies it. All nodes need the same \
+         distance between `tls-port` and `port`. Only in holdfast.",
+    ),
+    yes_no("cluster-always-master", "no").immutable().effect(|_, _| ()).about(
+        "`ROLE`, `INFO` and `HELLO` say `master` on each node, for clients that use a load balancer and refuse a \
+         replica. Set it on all nodes: the value of the leader counts. Only in holdfast.",
+    ),
     text("cluster-announce-ip", "")
-        .effect(|s, v| s.cluster.announce_ip = String::from_utf8_lossy(v.text()).into_owned()),
-    int("cluster-announce-port", "0", 0, 65535).effect(|s, v| s.cluster.announce_port = v.int() as u16),
-    int("cluster-announce-bus-port", "0", 0, 65535).effect(|s, v| s.cluster.announce_bus_port = v.int() as u16),
-    text("cluster-config-file", "nodes.conf").immutable().effect(|s, v| s.cluster.config_file = v.path()),
-    text("masterauth", "").sensitive().effect(|s, v| s.cluster.secret = v.text().to_vec()),
-    yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()),
+        .effect(|s, v| s.cluster.announce_ip = String::from_utf8_lossy(v.text()).into_owned())
+        .about(
+            "The host by which others reach this node, for example if it runs in a container; none: the other nodes \
+             find it.",
+        ),
+    int("cluster-announce-port", "0", 0, 65535)
+        .effect(|s, v| s.cluster.announce_port = v.int() as u16)
+        .about("The same for the port for clients; 0: the other nodes find it."),
+    int("cluster-announce-bus-port", "0", 0, 65535)
+        .effect(|s, v| s.cluster.announce_bus_port = v.int() as u16)
+        .about("The same for `cluster-port`."),
+    text("cluster-config-file", "nodes.conf").immutable().effect(|s, v| s.cluster.config_file = v.path()).about(
+        "The file in `dir` with the id of the node and the members of its cluster. Never copy it to another node.",
+    ),
+    text("masterauth", "")
+        .sensitive()
+        .effect(|s, v| s.cluster.secret = v.text().to_vec())
+        .about("The secret that all nodes share. Without it, a node accepts every program at a listed address."),
+    yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()).about(
+        "The nodes encrypt their connections with the certificates of `tls-cert-file`, which must be valid for clients \
+         and for servers. Without it, a node that does not lead refuses clients with TLS.",
+    ),
     // `transition.rs` reads the values of these three.
-    text("masterauth-alternate", "").sensitive().immutable().effect(|_, _| ()),
-    yes_no("tls-cluster-optional", "no").immutable().effect(|_, _| ()),
-    int("cluster-feature-level-max", "-1", -1, 65535).immutable().effect(|_, _| ()),
-    // Locks
-    int("lock-session-timeout", "10", 1, U32).replicated().effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000),
-    yes_no("lock-shared-tokens", "no").replicated().needs_level(1).effect(|_, _| ()),
-    // Scripts, events, tracking
+    text("masterauth-alternate", "").sensitive().immutable().effect(|_, _| ()).about(
+        "The node also accepts this secret, while you change `masterauth`; `nopass` stands for nodes without a secret. \
+         Only in holdfast.",
+    ),
+    yes_no("tls-cluster-optional", "no")
+        .immutable()
+        .effect(|_, _| ())
+        .about("The node accepts other nodes with and without TLS, while you change `tls-cluster`. Only in holdfast."),
+    int("cluster-feature-level-max", "-1", -1, 65535).immutable().effect(|_, _| ()).about(
+        "Keeps the cluster at this feature level, so that you can return to the old version after an upgrade; -1: no \
+         limit. Only in holdfast.",
+    ),
+];
+
+const LOCKS: &[Row] = &[
+    int("lock-session-timeout", "10", 1, U32)
+        .replicated()
+        .effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000)
+        .about(
+            "The seconds after which a lock of `LOCK .. SESSION` becomes free if the machine of its client has \
+             disappeared; twice as many through a follower. A new value applies to a connection from its next `LOCK`, \
+             but on a follower only to new connections. After a restart or a change of the leader it applies to all \
+             locks, but shortens no lease. Only in holdfast.",
+        ),
+    yes_no("lock-shared-tokens", "no").replicated().needs_level(1).effect(|_, _| ()).about(
+        "`LOCK` and Redisson's `RFencedLock` draw their fencing tokens from one counter. This applies to every \
+         `RFencedLock`, so your storage needs 64 bits for a token. Only in holdfast.",
+    ),
+];
+
+const SCRIPTS: &[Row] = &[
     int("busy-reply-threshold", "5000", 0, i64::MAX)
         .alias("lua-time-limit")
         .replicated()
-        .effect(|s, v| s.busy_reply_threshold_ms = v.int() as u64),
-    memory("lua-memory-limit", "536870912", 0, I64).replicated().effect(|s, v| s.lua_memory_limit_bytes = v.size()),
+        .effect(|s, v| s.busy_reply_threshold_ms = v.int() as u64)
+        .about(
+            "When a script runs for more milliseconds, other clients get `BUSY`, and `SCRIPT KILL` can stop it; 0: \
+             never.",
+        ),
+    memory("lua-memory-limit", "536870912", 0, I64)
+        .replicated()
+        .effect(|s, v| s.lua_memory_limit_bytes = v.size())
+        .about(
+            "A script that needs more memory fails; 0: no limit. All functions share this memory, also what a library \
+             keeps between calls. Cached scripts take at most half of it, then old ones give `NOSCRIPT`. Only in \
+             holdfast.",
+        ),
     yes_no("lua-enable-deprecated-api", "no")
         .immutable()
         .hidden()
-        .effect(|s, v| s.lua_enable_deprecated_api = v.bool()),
-    row("notify-keyspace-events", "", Kind::Events).replicated().effect(set_events),
+        .effect(|s, v| s.lua_enable_deprecated_api = v.bool())
+        .about("Scripts have `getfenv`, `setfenv` and `newproxy`."),
+    row("notify-keyspace-events", "", Kind::Events)
+        .replicated()
+        .effect(set_events)
+        .about("The events to publish. `Ex` publishes a message when a key expires."),
     int("tracking-table-max-keys", "1000000", 0, i64::MAX)
         .replicated()
-        .effect(|s, v| s.tracking_table_max_keys = v.int() as usize),
-    // Observation
+        .effect(|s, v| s.tracking_table_max_keys = v.int() as usize)
+        .about(
+            "The keys that the server tracks for client-side caching. Above it, the server invalidates keys; 0: no \
+             limit.",
+        ),
+];
+
+const OBSERVATION: &[Row] = &[
     int("slowlog-log-slower-than", "10000", -1, i64::MAX)
         .replicated()
-        .effect(|s, v| s.slowlog_log_slower_than_us = v.int()),
-    int("slowlog-max-len", "128", 0, i64::MAX).replicated().effect(|s, v| s.slowlog_max_len = v.int() as usize),
+        .effect(|s, v| s.slowlog_log_slower_than_us = v.int())
+        .about("`SLOWLOG` records commands that take at least this many microseconds; -1: none."),
+    int("slowlog-max-len", "128", 0, i64::MAX)
+        .replicated()
+        .effect(|s, v| s.slowlog_max_len = v.int() as usize)
+        .about("The number of entries that `SLOWLOG` keeps."),
     int("latency-monitor-threshold", "0", 0, i64::MAX)
         .replicated()
-        .effect(|s, v| s.latency_monitor_threshold_ms = v.int() as u64),
-    yes_no("latency-tracking", "yes").replicated().effect(|s, v| s.latency_tracking = v.bool()),
-    row("latency-tracking-info-percentiles", "50 99 99.9", Kind::Percentiles).replicated().effect(set_percentiles),
-    text("lock-names", "*lock*").replicated().effect(|s, v| s.lock_names = v.text().to_vec()),
+        .effect(|s, v| s.latency_monitor_threshold_ms = v.int() as u64)
+        .about("`LATENCY` records events that take at least this many milliseconds; 0: none."),
+    yes_no("latency-tracking", "yes")
+        .replicated()
+        .effect(|s, v| s.latency_tracking = v.bool())
+        .about("The server counts the durations of each command, for `LATENCY HISTOGRAM` and `INFO latencystats`."),
+    row("latency-tracking-info-percentiles", "50 99 99.9", Kind::Percentiles)
+        .replicated()
+        .effect(set_percentiles)
+        .about("The percentiles in `INFO latencystats`."),
+    text("lock-names", "*lock*").replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
+        "Patterns, separated by spaces. `LOCKS` shows a string as a lock if it has a TTL and its key matches one; it \
+         recognizes locks of `LOCK` and Redisson under any key. Only in holdfast.",
+    ),
     int("lock-log-slower-than", "10000", -1, i64::MAX)
         .replicated()
-        .effect(|s, v| s.lock_log_slower_than_ms = Some(v.int()).filter(|ms| *ms >= 0)),
+        .effect(|s, v| s.lock_log_slower_than_ms = Some(v.int()).filter(|ms| *ms >= 0))
+        .about(
+            "Holds and waits that take more milliseconds appear in the log, in `LOCKS SLOW` and in the metrics; -1: \
+             none. Only in holdfast.",
+        ),
 ];
 
 const OUTPUT_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60";

@@ -3,7 +3,7 @@
 //! In reading order: `table` declares what a setting is, `effective` and `inert` list all settings, `value` parses and
 //! formats values, `settings` has the typed fields, `cluster` those of a node of a cluster, `replicated` selects and
 //! adopts the settings that all nodes share, `source` reads files, `command_line` reads arguments, `rewrite` writes
-//! files, `title` makes the title of the process.
+//! files, `title` makes the title of the process. In tests, `reference` generates the reference of the manual.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
 //! the ACL file, to check the directory `dir`, and to check at the end of a load that the log file can be opened.
@@ -15,6 +15,8 @@ mod effective;
 mod error;
 mod implicit_save;
 mod inert;
+#[cfg(test)]
+mod reference;
 mod replicated;
 mod rewrite;
 mod settings;

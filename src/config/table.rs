@@ -1,4 +1,4 @@
-//! How a setting is declared: name, kind of value, default, effect. The current values are in `Config`.
+//! How a setting is declared: name, kind of value, default, effect, description. `Config` has the current values.
 
 use super::effective::EFFECTIVE;
 use super::inert::INERT;
@@ -31,6 +31,8 @@ pub(super) struct Row {
     pub(super) level: u16,
     /// The value names a file. CONFIG SET reads the file again even if the name is the same.
     pub(super) names_file: bool,
+    /// The description for users, in Markdown. Each setting with an effect has one.
+    pub(super) about: &'static str,
 }
 
 impl Row {
@@ -84,6 +86,11 @@ impl Row {
         self
     }
 
+    pub(super) const fn about(mut self, about: &'static str) -> Self {
+        self.about = about;
+        self
+    }
+
     /// The name, then the alias if there is one.
     pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.alias)
@@ -110,6 +117,7 @@ pub(super) const fn row(name: &'static str, default: &'static str, kind: Kind) -
         replicated: false,
         level: 0,
         names_file: false,
+        about: "",
     }
 }
 
@@ -143,7 +151,7 @@ pub(super) const fn checked(
 
 /// All rows, with their index.
 pub(super) fn rows() -> impl Iterator<Item = (usize, &'static Row)> {
-    EFFECTIVE.iter().chain(INERT).enumerate()
+    EFFECTIVE.iter().flat_map(|(_, rows)| *rows).chain(INERT).enumerate()
 }
 
 /// Finds a setting by its name or alias in any case. Also returns the index of its value and the spelling in the table.

@@ -67,7 +67,7 @@ pub(super) enum Kind {
     Percentiles,
 }
 
-const SHUTDOWN_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
+pub(super) const SHUTDOWN_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
 
 impl Kind {
     /// Whether a value may be several words.

@@ -1,0 +1,40 @@
+//! The page of limits, from the declarations in `limits.rs`.
+
+use super::page::Page;
+use crate::limits::{Limit, TOPICS};
+
+const INTRODUCTION: &str = "\
+These limits are fixed. Each row says what is limited, what happens at the limit, and why. The names are those in the
+code; 1 KB is 1,024 bytes. Limits that you can change, such as `maxmemory`, are [options](options.md).";
+
+#[test]
+fn page_is_current() {
+    let mut page = Page::new("Limits", "src/limits.rs");
+    page.block(INTRODUCTION);
+    for (topic, limits) in TOPICS {
+        page.block(&format!("## {topic}"));
+        let row = |limit: &Limit| [format!("`{}`", limit.name), value(limit), limit.doc.trim().to_owned()];
+        page.table(["limit", "value", "meaning"], limits.iter().map(row));
+    }
+    page.assert_current("limits.md");
+}
+
+/// The value in the largest unit that divides it.
+fn value(limit: &Limit) -> String {
+    let text = format!("{:?}", limit.value);
+    let Ok(number) = text.parse::<i64>() else {
+        // A duration, such as `4.7s`.
+        let (number, unit) = text.split_at(text.find(char::is_alphabetic).expect("a unit"));
+        return format!("{number} {unit}");
+    };
+    let has = |word| limit.name.split('_').any(|part| part == word);
+    let units: &[(i64, &str)] = match number {
+        _ if has("BYTES") => &[(1 << 30, "GB"), (1 << 20, "MB"), (1 << 10, "KB"), (1, "bytes")],
+        _ if has("MS") => &[(1000, "s"), (1, "ms")],
+        _ if has("US") => &[(1_000_000, "s"), (1000, "ms"), (1, "us")],
+        _ if number > i64::from(u32::MAX) && number.count_ones() == 1 => return format!("2^{}", number.ilog2()),
+        _ => return text,
+    };
+    let (factor, unit) = units.iter().find(|(factor, _)| number % factor == 0).expect("the last factor is 1");
+    format!("{} {unit}", number / factor)
+}

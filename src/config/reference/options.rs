@@ -1,0 +1,123 @@
+//! The page of options, from the declarations of the settings and the text of `--help`.
+
+use super::page::{Page, code_list};
+use crate::config::cluster::FIXED;
+use crate::config::effective::EFFECTIVE;
+use crate::config::inert::INERT;
+use crate::config::table::{I32, Row};
+use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
+
+const INTRODUCTION: &str = "\
+holdfast uses the names and the file format of `redis.conf`, also `include`, `rename-command` and `user`.
+[`holdfast.conf`](../../src/config/holdfast.conf) is a sample. Options on the [command line](#command-line) override the
+file. If an option is unknown, or has a value that holdfast does not support, holdfast does not start and prints the
+reason. A size is a number of bytes, or has a unit such as `kb`, `mb` or `gb`.
+
+`CONFIG SET` changes a setting while the server runs, and `CONFIG REWRITE` writes the settings back to the file. The
+column `CONFIG SET` says where a change applies:";
+
+const CHANGES: [[&str; 2]; 5] = [
+    ["no", "The setting changes only with a restart."],
+    ["all nodes", "A cluster replicates the change. It replaces the value in the config files, also after a restart."],
+    ["one node", "In a cluster, only the leader changes. Change the config file of each node, too."],
+    ["single server", "A node of a cluster refuses the change."],
+    ["protected", "As *one node*, but only if `enable-protected-configs` allows it."],
+];
+
+const WITHOUT_EFFECT: &str = "\
+holdfast accepts these settings, so that a `redis.conf` works unchanged, and `CONFIG GET` returns them. If you set one,
+the log names it at the start. `tls-ciphers` and `tls-ciphersuites` are among them: holdfast offers only strong
+ciphers.";
+
+#[test]
+fn page_is_current() {
+    let mut page = Page::new("Options", "src/config/");
+    page.block(INTRODUCTION);
+    page.table(["`CONFIG SET`", "meaning"], CHANGES.map(|row| row.map(str::to_owned)));
+    for (topic, rows) in EFFECTIVE {
+        page.block(&format!("## {topic}"));
+        page.table(["option", "default", "values", "`CONFIG SET`", "meaning"], rows.iter().map(describe));
+    }
+    page.block("## Options with only one value");
+    let only = INERT.iter().filter_map(|row| Some((row, row.only?.1)));
+    let only = only.map(|(row, error)| [code_list(row.names()), default(row), error.to_owned()]);
+    page.table(["option", "value", "error for other values"], only);
+    page.block("## Options without effect");
+    page.block(WITHOUT_EFFECT);
+    let mut inert: Vec<_> = INERT.iter().filter(|row| row.only.is_none()).flat_map(Row::names).collect();
+    inert.sort_unstable();
+    page.block(&code_list(inert));
+    page.block("## Command line");
+    page.block(&format!("```text\n{}```", help()));
+    page.assert_current("options.md");
+}
+
+fn describe(row: &Row) -> [String; 5] {
+    assert!(!row.about.is_empty(), "`{}` needs a description: call `about`", row.name);
+    let mut about = row.about.to_owned();
+    if row.level > 0 {
+        about += &format!(" In a cluster, `CONFIG SET` needs feature level {}.", row.level);
+    }
+    [code_list(row.names()), default(row), values(row.kind), change(row).to_owned(), about]
+}
+
+fn default(row: &Row) -> String {
+    match (row.kind, row.default) {
+        (Kind::Dir, _) => "current directory".to_owned(),
+        (_, "") => "none".to_owned(),
+        (Kind::Memory { .. }, bytes) => code_list([size(bytes.parse().expect("a number"))]),
+        (_, text) => code_list([text]),
+    }
+}
+
+/// A size as a config file can have it.
+fn size(bytes: u64) -> String {
+    let unit = [(30, "gb"), (20, "mb")].into_iter().find(|(bits, _)| bytes > 0 && bytes.trailing_zeros() >= *bits);
+    unit.map_or(bytes.to_string(), |(bits, unit)| format!("{}{unit}", bytes >> bits))
+}
+
+/// Omits bounds that are only those of an integer type.
+fn values(kind: Kind) -> String {
+    let text = match kind {
+        Kind::Int { min, .. } if min < -I32 => "integer",
+        Kind::Int { min, max } if max >= I32 => &format!("{min} or more"),
+        Kind::Int { min, max } => &format!("{min} to {max}"),
+        Kind::Octal { max } => &format!("octal, up to {max:o}"),
+        Kind::Memory { min: 0, .. } => "size",
+        Kind::Memory { min, .. } => &format!("size, `{}` or more", size(min)),
+        Kind::MemoryOrPercent => "size, or a part of `maxmemory` such as `10%`",
+        Kind::YesNo => "`yes`, `no`",
+        Kind::OneOf(choices) => &code_list(choices),
+        Kind::ShutdownOptions => &format!("some of {}", code_list(SHUTDOWN_OPTIONS)),
+        Kind::Text(_) => "text",
+        Kind::Dir => "path",
+        Kind::Bind => "addresses",
+        Kind::Nodes => "`host[:port][@cluster-port],...`",
+        Kind::Save => "`seconds changes ...`",
+        Kind::OutputLimits => "`class hard soft seconds ...`",
+        Kind::Events => "letters, as in Redis",
+        Kind::Percentiles => "numbers from 0 to 100",
+        Kind::Hz | Kind::ReplicaOf | Kind::OomScores => unreachable!("no setting of this kind has an effect"),
+    };
+    text.to_owned()
+}
+
+/// A word of [`CHANGES`].
+fn change(row: &Row) -> &'static str {
+    match row.name {
+        _ if row.immutable => "no",
+        _ if row.protected => "protected",
+        _ if row.replicated => "all nodes",
+        // A cluster replicates it as the password of a user.
+        "requirepass" => "all nodes",
+        name if FIXED.contains(&name) => "single server",
+        _ => "one node",
+    }
+}
+
+/// The text of `--help`, from its usage on.
+fn help() -> &'static str {
+    let main = include_str!("../../main.rs");
+    let usage = &main[main.find("Usage: ").expect("the help has a usage")..];
+    usage.split_once("\";").expect("the help ends").0
+}
