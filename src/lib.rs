@@ -50,7 +50,9 @@
 //!   refused and never cost more memory than their length.
 //! - [`pubsub`]: the subscriptions. [`tracking`]: which client caches which key. **Invariant:** both only
 //!   determine which clients must get a message; they send nothing.
-//! - [`journal`]: the log of effects. **Invariant:** no keys, no clients, no clock; it never makes the engine wait.
+//! - [`journal`]: the log of effects. **Invariant:** no keys, no clients, no Raft decision; appending an entry never
+//!   waits for the disk.
+//! - `replication`: one Raft group on that log. **Invariant:** no sockets, no threads; only it uses the crate `raft`.
 //! - [`keyspace`]: the databases. **Invariant:** no commands, no clients; every change goes through a database handle.
 //! - [`command`]: data commands, and how commands are declared. **Invariant:** they reach no client, no script, no
 //!   journal. Only `apply`, which replays entries, knows what an entry is.
@@ -114,13 +116,13 @@
 //! changes. [`command::apply`] reads no clock, uses no randomness and expires nothing, so the same entries always make
 //! the same State.
 //!
-//! The log can also be that of a Raft node (`journal/raft/`): an entry is then committed once a majority of the nodes
+//! The log can also be that of a Raft node (`replication/`): an entry is then committed once a majority of the nodes
 //! has it on disk. Replies that depend on no new entry wait until the other nodes have confirmed that the leader still
 //! leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
 //! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
 //! a planned change of the leader, the old leader sends all replies and ends its leadership itself, so that nothing is
 //! lost (`engine/leader_transfer.rs`). It hands its sessions to the successor, where their connections continue
-//! (`engine/handover/`). Entries of the log also add and remove nodes (`journal/raft/members.rs`).
+//! (`engine/handover/`). Entries of the log also add and remove nodes (`replication/members.rs`).
 //! `server/cluster/` connects the nodes, and forwards clients of a follower to the leader. `simulation/` runs three
 //! nodes with real engines.
 //!
@@ -178,6 +180,7 @@ pub mod pubsub;
 mod quota;
 pub mod rdb;
 pub mod replica;
+mod replication;
 pub mod reply;
 pub mod request;
 pub mod resp;

@@ -1,9 +1,7 @@
 //! The suite that every kind of journal passes.
 
-use super::{
-    Entry, Flaky, FsyncPolicy, Journal, Membership, Memory, Position, Progress, RaftOptions, Wal, WalError, WalOptions,
-    WriteClass,
-};
+use super::{Entry, Flaky, FsyncPolicy, Journal, Memory, Position, Progress, Wal, WalError, WalOptions, WriteClass};
+use crate::replication::{Members, Membership, RaftOptions};
 use crate::time::Millis;
 use std::sync::Arc;
 
@@ -100,8 +98,7 @@ fn directory_that_cannot_be_read_may_contain_a_log() {
 #[test]
 fn the_log_of_a_cluster_with_one_node_conforms() {
     let dir = std::env::temp_dir().join(format!("holdfast-member-{}", std::process::id()));
-    let membership =
-        Membership { options: RaftOptions::new(7, crate::journal::Members::voting([7]), 1), send: Arc::new(|_, _| ()) };
+    let membership = Membership { options: RaftOptions::new(7, Members::voting([7]), 1), send: Arc::new(|_, _| ()) };
     let open = || {
         let mut log = Wal::open_member(&dir, &WalOptions::default(), membership.clone()).expect("a directory");
         while log.try_lead().is_none() {

@@ -5,34 +5,33 @@
 //! entries as lists of effects and bytes; it has no keys, no clock and no clients.
 //!
 //! Kinds: [`Memory`] commits at once and keeps nothing. [`Wal`] commits an entry when it is on disk, or, as the log of
-//! a Raft node, when it is on the disks of a majority. All pass one conformance suite (`conformance`). [`Flaky`] is a
-//! test double that loses entries on purpose.
+//! a Raft node, when `replication` says so. All pass one conformance suite (`conformance`). [`Flaky`] is a test double
+//! that loses entries on purpose.
 
+mod compat;
 mod entry;
-mod feature_level;
 mod flaky;
 mod memory;
-pub(crate) mod mistake;
-mod raft;
 mod wal;
 
 #[cfg(test)]
 mod conformance;
 
+pub use compat::*;
 pub use entry::{Effect, Effects, Entry};
-pub(crate) use feature_level::{FeatureLevel, LevelSupport};
 pub use flaky::Flaky;
 pub use memory::Memory;
-pub use raft::{Leader, MemberChange, Members, NodeId, Options as RaftOptions, carries_data};
-pub use wal::{
-    FsyncPolicy, Membership, NodeHandle, PeerStatus, SendMessage, Wal, WalError, WalOptions, WalReader, WalStatus,
-};
+pub(crate) use wal::replicated::*;
+pub use wal::{FsyncPolicy, PeerStatus, Wal, WalError, WalOptions, WalReader, WalStatus};
 #[cfg(test)]
-pub(crate) use wal::{Next, Simulated, Stepper, Task};
+pub(crate) use wal::{Next, Simulated, Task, push_record, tests as wal_tests};
 
 use crate::time::ClockAnchor;
 use std::io;
 use std::sync::Arc;
+
+/// Identifies a node of a cluster. Never 0.
+pub type NodeId = u64;
 
 /// A place in the journal. Ordered: a later term wins, then a later index. The zero position precedes every entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -2,7 +2,8 @@
 
 use super::World;
 use super::members::add;
-use crate::journal::{FeatureLevel, NodeId};
+use crate::journal::NodeId;
+use crate::replication::FeatureLevel;
 
 const NEW_SETTING: &str = "CONFIG SET lock-shared-tokens yes";
 

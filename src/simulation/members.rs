@@ -1,7 +1,8 @@
 //! Nodes join and leave the cluster.
 
 use super::World;
-use crate::journal::{MemberChange, NodeId};
+use crate::journal::NodeId;
+use crate::replication::MemberChange;
 
 pub(super) fn add(node: NodeId, replaces: Option<NodeId>) -> MemberChange {
     MemberChange::Add { node, address: format!("host{node}"), replaces }

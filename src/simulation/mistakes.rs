@@ -3,8 +3,9 @@
 use super::World;
 use super::members::add;
 use super::world::ENTRIES_STORED;
-use crate::journal::mistake::{Mistake, make};
-use crate::journal::{MemberChange, Simulated};
+use crate::journal::Simulated;
+use crate::replication::MemberChange;
+use crate::replication::mistake::{Mistake, make};
 
 /// Plays `schedule` without the mistake and with it.
 fn reveals(mistake: Mistake, schedule: fn(&mut World)) {

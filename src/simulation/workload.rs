@@ -2,7 +2,8 @@
 
 use super::World;
 use super::members::add;
-use crate::journal::{FeatureLevel, MemberChange, NodeId};
+use crate::journal::NodeId;
+use crate::replication::{FeatureLevel, MemberChange};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 

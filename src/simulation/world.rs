@@ -3,9 +3,8 @@
 
 use crate::config::Config;
 use crate::engine::Environment;
-use crate::journal::{
-    FeatureLevel, Members, Membership, Next, NodeId, RaftOptions, Simulated, Stepper, Task, WalOptions,
-};
+use crate::journal::{Next, NodeId, Simulated, Task, WalOptions};
+use crate::replication::{FeatureLevel, Members, Membership, RaftOptions, Stepper};
 use crate::time::{Clock, LoggedTime, Machine, Millis};
 use crate::transcript::{BEGINNING, Stage, split};
 use parking_lot::Mutex;

@@ -26,6 +26,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("pubsub", &["glob", "shrink", "request", "lock"]),
     ("tracking", &["shrink", "reply", "request"]),
     ("journal", &["time"]),
+    ("replication", &["time", "journal"]),
     ("keyspace", &["event", "shrink", "time", "wheel", "value", "lock", "journal"]),
     // `journal` declares `Entry`, which `apply` runs as commands.
     ("command", &["number", "event", "glob", "time", "reply", "request", "value", "rdb", "journal", "keyspace"]),
@@ -58,6 +59,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "resp",
             "config",
             "journal",
+            "replication",
             "keyspace",
             "command",
             "session",
@@ -88,6 +90,7 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
         allowed_in: &["src/server/", "src/journal/"],
         why: "all other modules run without an async runtime",
     },
+    RestrictedWord { word: "raft", allowed_in: &["src/replication/"], why: "no other module makes a Raft decision" },
     RestrictedWord { word: "hyper", allowed_in: &["src/server/http/"], why: "all other clients speak RESP" },
     RestrictedWord {
         word: "rustls",
@@ -103,6 +106,14 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
     RestrictedWord { word: "eprint", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
 ];
 
+/// The crates, modules and types through which code reaches a socket.
+const SOCKET_WORDS: &[&str] =
+    &["net", "socket2", "tokio", "TcpListener", "TcpStream", "UdpSocket", "UnixDatagram", "UnixListener", "UnixStream"];
+
+/// Modules, each with words that not even its tests may use.
+const FORBIDDEN_WORDS: &[(&str, &[&str])] =
+    &[("lock", &["Engine", "engine"]), ("lock", SOCKET_WORDS), ("replication", SOCKET_WORDS)];
+
 pub(crate) const RULES: &[Rule] = &[
     Rule {
         name: "A module uses only the modules that the table of tests/tidy/layers.rs allows it",
@@ -114,10 +125,13 @@ pub(crate) const RULES: &[Rule] = &[
             &[("src/value/list.rs", "fn f() { crate::keyspace::State::new() }")],
             &[("src/main.rs", "use holdfast::engine::Engine;")],
             &[("src/attic/mod.rs", "")],
+            &[("src/journal/mod.rs", "pub use crate::replication::Members;")],
+            &[("src/journal/compat.rs", "pub use crate::replication::Members;\npub fn f() {}")],
         ],
         good: &[
             &[("src/resp/mod.rs", "use crate::reply::Sink; // not crate::server\nuse crate::resp::Parser;")],
             &[("src/glob.rs", "#[cfg(test)]\nmod tests {\n use crate::transcript::check;\n}")],
+            &[("src/journal/compat.rs", "//! Old paths.\npub use crate::replication::{\n    Leader, Members,\n};")],
         ],
     },
     Rule {
@@ -171,6 +185,21 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     },
     Rule {
+        name: "`lock` names neither the engine nor sockets, and `replication` names no sockets",
+        why: "their tests and the simulator drive them with plain values",
+        check: forbidden_words,
+        bad: &[
+            &[("src/lock/table.rs", "fn grant(_: &mut Engine) {}")],
+            &[("src/lock/table.rs", "#[cfg(test)]\nmod tests {\n use crate::engine::Flow;\n}")],
+            &[("src/lock/mod.rs", "use std::os::unix::net::UnixStream;")],
+            &[("src/replication/node.rs", "use std::net::SocketAddr;")],
+        ],
+        good: &[
+            &[("src/lock/table.rs", "// The Engine calls this.\nfn grant() {}")],
+            &[("src/server/listener.rs", "use std::net::TcpListener;")],
+        ],
+    },
+    Rule {
         name: "A SAFETY comment directly before each unsafe block explains why it is sound",
         why: "the compiler does not check unsafe code, so readers must be able to",
         check: safety,
@@ -186,6 +215,7 @@ const RESTRICTED_SAMPLES: &[Sample] = &[
     &[("src/value/blob.rs", "fn f() { unsafe { g() } }")],
     &[("src/engine/scripting.rs", "use mlua::Lua;")],
     &[("src/session/mod.rs", "use tokio::net::TcpStream;")],
+    &[("src/journal/wal/log.rs", "use raft::eraftpb::Entry;")],
     &[("src/server/listener.rs", "use hyper::Request;")],
     &[("src/server/listener.rs", "use rustls::ServerConfig;")],
     &[("src/wheel/mod.rs", "fn f() { std::time::Instant::now() }")],
@@ -239,9 +269,16 @@ fn imported(code: &str) -> Vec<(usize, &str)> {
     found
 }
 
+/// Whether the file is a `compat.rs` with nothing but re-exports. These keep old paths valid, and may name any module.
+fn only_keeps_old_paths(file: &File) -> bool {
+    let is_re_export =
+        |item: &str| item.is_empty() || item.starts_with("pub use ") || item.starts_with("pub(crate) use ");
+    file.path.ends_with("/compat.rs") && file.shipped.split(';').map(str::trim).all(is_re_export)
+}
+
 fn imports(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
-    for (module, file) in module_files(tree) {
+    for (module, file) in module_files(tree).filter(|(_, file)| !only_keeps_old_paths(file)) {
         let Some((_, allowed)) = MODULES.iter().find(|(name, _)| *name == module) else {
             violations.push(format!("{}: the module `{module}` is not in the table", file.path));
             continue;
@@ -359,6 +396,17 @@ fn restricted_words(tree: &Tree) -> Vec<String> {
             {
                 violations.push(format!("{}:{}: `{word}`: {}", file.path, line_of(&file.code, at), rule.why));
             }
+        }
+    }
+    violations
+}
+
+fn forbidden_words(tree: &Tree) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (name, forbidden) in FORBIDDEN_WORDS {
+        for file in tree.rust().filter(|file| module(&file.path) == Some(name)) {
+            let found = words(&file.code).filter(|(_, word)| forbidden.contains(word));
+            violations.extend(found.map(|(at, word)| format!("{}:{}: `{word}`", file.path, line_of(&file.code, at))));
         }
     }
     violations

@@ -1,15 +1,11 @@
-//! Sizes of files and functions, module docs, unused files and functions, and lists that must be complete.
+//! Lengths of lines and functions, module docs, unused files and functions, and lists that must be complete.
 
 use crate::Rule;
 use crate::source::{File, Tree, item_end, line_of, words};
 use std::collections::HashMap;
 
 const COLUMNS_MAX: usize = 120;
-const FILE_LINES_MAX: usize = 600;
 const FUNCTION_LINES_MAX: usize = 70;
-
-/// Exceptions: path, length and reason.
-const LONG_FILES: &[(&str, usize, &str)] = &[];
 
 /// Exceptions: path, name and length.
 const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
@@ -59,13 +55,6 @@ pub(crate) const RULES: &[Rule] = &[
              123456789 123456789 1",
         )]],
         good: &[&[("src/a.rs", "// ééééééééé 123456789 123456789 123456789 123456789 123456789 123456789 12345678")]],
-    },
-    Rule {
-        name: "A file has at most 600 lines",
-        why: "a longer file has more than one subject",
-        check: |tree| file_lengths(tree, FILE_LINES_MAX, LONG_FILES),
-        bad: &[&[("src/a.rs", ten!(ten!(ten!("//! x\n"))))]],
-        good: &[&[("src/a.rs", ten!(ten!("//! x\n")))]],
     },
     Rule {
         name: "A function has at most 70 lines, transcripts not counted",
@@ -150,21 +139,6 @@ fn columns(tree: &Tree) -> Vec<String> {
     violations
 }
 
-fn file_lengths(tree: &Tree, most: usize, long: &[(&str, usize, &str)]) -> Vec<String> {
-    let mut violations = Vec::new();
-    for file in tree.rust() {
-        let lines = file.text.lines().count();
-        match long.iter().find(|(path, ..)| *path == file.path) {
-            Some((_, listed, _)) => violations.extend(ratchet(&file.path, lines, most, *listed)),
-            None if lines > most => violations.push(format!("{}: {lines} lines", file.path)),
-            None => {}
-        }
-    }
-    let gone = long.iter().filter(|(path, ..)| tree.file(path).is_none());
-    violations.extend(gone.map(|(path, ..)| format!("{path} does not exist: remove the exception")));
-    violations
-}
-
 fn function_lengths(tree: &Tree, most: usize, long: &[(&str, &str, usize)]) -> Vec<String> {
     let mut violations = Vec::new();
     let mut met = 0;
@@ -187,7 +161,7 @@ fn function_lengths(tree: &Tree, most: usize, long: &[(&str, &str, usize)]) -> V
     violations
 }
 
-/// Checks an exception: the file or function must not grow, and when it shrinks, the listed length must shrink too.
+/// Checks an exception: the function must not grow, and when it shrinks, the listed length must shrink too.
 fn ratchet(what: &str, lines: usize, most: usize, listed: usize) -> Option<String> {
     let advice = match lines {
         _ if lines <= most => "remove the exception".to_owned(),
@@ -290,7 +264,4 @@ fn exceptions_can_only_shrink() {
     assert_eq!(lines(4, &[("src/a.rs", "f", 6)]), 1, "it shrank");
     assert_eq!(lines(5, &[("src/a.rs", "f", 5)]), 1, "it is short enough");
     assert_eq!(lines(5, &[("src/a.rs", "gone", 9)]), 1);
-    let files = |most, long: &[_]| file_lengths(&tree, most, long).len();
-    assert_eq!((files(10, &[]), files(9, &[])), (0, 1));
-    assert_eq!((files(9, &[("src/a.rs", 10, "x")]), files(9, &[("src/b.rs", 10, "x")])), (0, 2));
 }

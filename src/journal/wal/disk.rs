@@ -346,7 +346,7 @@ pub(super) fn lacks_space(error: &io::Error) -> bool {
 
 /// Whether an operation failed because it [lacks space](lacks_space), or because too many files are open. It can
 /// succeed later.
-pub(super) fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_full(error: &io::Error) -> bool {
     lacks_space(error) || lacks_descriptors(error)
 }
 

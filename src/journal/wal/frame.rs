@@ -20,7 +20,6 @@
 //! A single server writes the same bytes as the versions before there were clusters, so those can still open its log,
 //! unless its snapshot has padding. Each change that they could misread needs a new version of the segment's magic.
 
-use crate::journal::raft::changes_members;
 use crate::journal::{Effects, Entry};
 use crate::time::Millis;
 
@@ -73,7 +72,7 @@ pub(super) fn is_of_later_version(segment: &[u8]) -> bool {
 }
 
 /// Adds a record to a body.
-pub(super) fn push_record(body: &mut Vec<u8>, entry: &Entry) {
+pub(crate) fn push_record(body: &mut Vec<u8>, entry: &Entry) {
     let effects = entry.effects.as_bytes();
     body.extend_from_slice(&(effects.len() as u64).to_le_bytes());
     body.extend_from_slice(&entry.at.0.to_le_bytes());
@@ -82,12 +81,12 @@ pub(super) fn push_record(body: &mut Vec<u8>, entry: &Entry) {
 
 /// The place of a batch in the Raft log. All zero in a mark, and on a single server, which does not write it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Place {
-    pub(super) term: u64,
+pub(crate) struct Place {
+    pub(crate) term: u64,
     /// Index of the Raft entry.
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// The number up to which entries were committed when the batch was written: at most its own.
-    pub(super) committed: u64,
+    pub(crate) committed: u64,
 }
 
 impl Place {
@@ -159,6 +158,25 @@ pub(super) fn split_record(bytes: &[u8]) -> Option<(Entry, &[u8])> {
     let (length, at) = record_head(head);
     let (effects, rest) = rest.split_at_checked(length)?;
     Some((Entry { at, effects: Effects::from_bytes(effects.to_vec())? }, rest))
+}
+
+/// The body of a batch that lists the members of a cluster begins with this instead of the length of a record.
+pub(crate) const MEMBERS_MARK: [u8; 8] = [0xff; 8];
+
+/// Whether the batch with this body changes the members, so that it has no records.
+pub(crate) fn changes_members(body: &[u8]) -> bool {
+    body.starts_with(&MEMBERS_MARK)
+}
+
+/// The entries in the records of `body`; `None` if one is invalid.
+pub(crate) fn entries_of_batch(body: &[u8]) -> Option<Vec<Entry>> {
+    let (mut entries, mut rest) = (Vec::new(), if changes_members(body) { &[] } else { body });
+    while !rest.is_empty() {
+        let (entry, after) = split_record(rest)?;
+        entries.push(entry);
+        rest = after;
+    }
+    Some(entries)
 }
 
 /// How many records `body` consists of; `None` if it is invalid.

@@ -19,7 +19,7 @@ use std::thread::{self, JoinHandle};
 const LARGER: &str = "holdfast.larger.part";
 
 /// Bytes that [`Log::write_in_pieces`] writes at once. Even a slow disk needs less than 0.2 seconds for them.
-pub(super) const PIECE_BYTES: usize = 2 << 20;
+pub(crate) const PIECE_BYTES: usize = 2 << 20;
 
 /// The smallest segment that a new log begins with.
 const LEAST_BYTES: u64 = 64 << 10;
@@ -493,6 +493,10 @@ impl Log {
 
     pub(super) fn disk(&self) -> &dyn Disk {
         &*self.disk
+    }
+
+    pub(super) fn manifest(&self) -> &Manifest {
+        &self.manifest
     }
 
     pub(super) fn shared_disk(&self) -> Arc<dyn Disk> {

@@ -3,8 +3,8 @@
 //! A directory holds *segments*, *snapshots* and the *manifest*. Segments are preallocated files of records in order. A
 //! snapshot is a file of entries that replaces all records up to one. The manifest names the newest of both. One thread
 //! ([`writer`]) waits for the disk; the engine never does. `frame.rs` describes the records, `contents.rs` and
-//! `files.rs` read a log, `log.rs` writes it, and `disk.rs` is the interface to the disk. With `appendfsync everysec`
-//! a second thread syncs.
+//! `files.rs` read a log, `opening.rs` opens it, `log.rs` writes it, and `disk.rs` is the interface to the disk. With
+//! `appendfsync everysec` a second thread syncs.
 //!
 //! A crash may leave an unfinished write at the end of the newest segment. The next start removes it and logs that: no
 //! reply depended on it. Damage is something else. Each batch notes what was durable when it was written. If a later
@@ -26,122 +26,63 @@
 //! the log discards it and all later records, and reports [`Progress::Lost`]: no reply has depended on them, and
 //! renewals must not wait for space. If the reserve is used up anyway, the batch waits for space instead.
 //!
-//! In a cluster (`member.rs`) each node compacts its log by itself, leader or follower. It also keeps the entries since
-//! the newest snapshot in memory, and some before them, for followers that lag. A follower that lags more gets the
-//! snapshot (`member/transfer.rs`). The log of a single server becomes that of the first node (`founding.rs`).
+//! The log of a Raft node has the same files and the same thread, but `replication` decides what it writes and what is
+//! committed. `replicated.rs` is the whole interface between the two.
 //!
 //! After a failed sync the server ends: the state of the written pages is unknown, and a second sync would report
 //! success.
 
-mod cluster;
 mod contents;
 mod data_size;
 mod disk;
 mod error;
 mod files;
-mod founding;
 mod frame;
-mod handle;
 mod log;
-mod majority;
 mod manifest;
-mod member;
+mod opening;
+mod options;
 mod queue;
 mod reader;
 mod repair;
+pub(super) mod replicated;
 mod reserve;
 mod reuse;
 mod shared;
 mod snapshot;
+mod status;
+mod storage;
 mod writer;
 
 #[cfg(test)]
 mod simulated;
 #[cfg(test)]
-mod stepper;
-#[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
-pub use cluster::PeerStatus;
 pub use error::WalError;
-pub use handle::NodeHandle;
-pub use member::{Membership, SendMessage};
+pub use options::{FsyncPolicy, WalOptions};
 pub use reader::WalReader;
-pub use shared::WalStatus;
+pub use status::{PeerStatus, WalStatus};
 
 #[cfg(test)]
 pub(crate) use {
+    frame::push_record,
     simulated::Simulated,
-    stepper::Stepper,
     writer::{Next, Task},
 };
 
-use super::mistake::{Mistake, is_made};
-use super::raft::{NodeId, Options as RaftOptions};
-use super::{Callback, Entry, Full, Journal, Position, Progress, ReadCommitted, Snapshot, Ticket, WriteClass};
-use crate::time::{Clock, ClockAnchor, LoggedTime};
-use cluster::Cluster;
-use contents::{Contents, check_usable};
-use disk::{Directory, Disk, is_gone};
-use files::{End, Files, drop_cached_tail, segment_name};
-use log::Log;
-use manifest::{MANIFEST, Manifest, Parts};
-use member::{FoundEntries, Member};
+use super::{Callback, Entry, Full, Journal, NodeId, Position, Progress, ReadCommitted, Snapshot, Ticket, WriteClass};
+use crate::time::{ClockAnchor, LoggedTime};
+use contents::Contents;
+use disk::Disk;
+use manifest::{MANIFEST, Manifest};
+use replicated::Consensus;
 use shared::Shared;
-use snapshot::{SnapshotWriter, SoundSnapshot, restore_reserve};
-use std::path::Path;
+use snapshot::{SnapshotWriter, SoundSnapshot};
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use writer::Writer;
 
 pub(super) const NO_SPACE: &str = "No space left on device";
-
-/// When records are synced. With each policy, replies wait until the operating system has their records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum FsyncPolicy {
-    /// Before any reply that depends on them.
-    #[default]
-    Always,
-    /// Each second; a crash of the machine can lose the records since the last sync.
-    EverySecond,
-    /// When the operating system writes them.
-    Never,
-}
-
-impl FsyncPolicy {
-    fn from_number(number: u8) -> Self {
-        [Self::Always, Self::EverySecond, Self::Never][usize::from(number)]
-    }
-}
-
-/// Options for opening a log.
-#[derive(Debug, Clone)]
-pub struct WalOptions {
-    /// When records are synced.
-    pub fsync: FsyncPolicy,
-    /// Space that is reserved for records at once.
-    pub segment_bytes: u64,
-    /// Remove everything after the first damage, instead of refusing the log.
-    pub repair: bool,
-    /// The server has other data than the log: appended records count once a snapshot of these data is finished. Until
-    /// then a restart uses the earlier contents of the log, and no reply waits for the appended records.
-    pub other_data: bool,
-    /// With `other_data`: files of the log were deleted or damaged. The server repairs the rest, and marks it as
-    /// incomplete.
-    pub replaces_deleted: bool,
-}
-
-impl Default for WalOptions {
-    fn default() -> Self {
-        Self {
-            fsync: FsyncPolicy::Always,
-            segment_bytes: 32 << 20,
-            repair: false,
-            other_data: false,
-            replaces_deleted: false,
-        }
-    }
-}
 
 /// A log on a disk.
 pub struct Wal {
@@ -160,126 +101,20 @@ pub struct Wal {
     checked: Option<SoundSnapshot>,
     records: u64,
     /// `None` on a single server.
-    cluster: Option<Arc<Cluster>>,
+    consensus: Option<Arc<dyn Consensus>>,
     /// Dropped last.
     lock: Option<Arc<dyn Send + Sync>>,
 }
 
 impl Wal {
-    /// Whether there is a log in the directory `dir`. Also true if `dir` cannot be read: opening the log reports that.
-    pub fn exists(dir: &Path) -> bool {
-        let has_log = |disk: Directory| {
-            let files = Files::list(&disk)?;
-            Ok(!files.segments.is_empty() || !files.snapshots.is_empty() || !matches!(Parts::read(&disk), Ok(None)))
-        };
-        // `Directory::open` alone would create the directory.
-        dir.read_dir().and_then(|_| Directory::open(dir)).and_then(has_log).unwrap_or_else(|error| !is_gone(&error))
-    }
-
-    /// Opens the log in the directory `dir`, or makes one. Its positions come after those of all terms before `term`.
-    ///
-    /// # Errors
-    /// [`WalError`]
-    pub fn open(dir: &Path, options: &WalOptions, term: u32) -> Result<Self, WalError> {
-        let directory = Directory::open_synced(dir).map_err(WalError::Directory)?;
-        Self::on_disk(Arc::new(directory), options, term, None)
-    }
-
-    /// Opens the log of a Raft node in the directory `dir`, or makes one.
-    ///
-    /// # Errors
-    /// [`WalError`]
-    pub fn open_member(dir: &Path, options: &WalOptions, membership: Membership) -> Result<Self, WalError> {
-        let directory = Directory::open_synced(dir).map_err(WalError::Directory)?;
-        Self::on_disk(Arc::new(directory), options, 0, Some(membership))
-    }
-
-    fn on_disk(
-        disk: Arc<dyn Disk>,
-        options: &WalOptions,
-        term: u32,
-        membership: Option<Membership>,
-    ) -> Result<Self, WalError> {
-        let (mut wal, writer) = Self::without_thread(disk, options, term, Clock::system(), membership)?;
-        let thread = std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run());
-        wal.thread = Some(thread.map_err(WalError::io("the log's thread"))?);
-        Ok(wal)
-    }
-
-    /// Opens the log on `disk`, and returns the writer that a thread or a simulator must run.
-    fn without_thread(
-        disk: Arc<dyn Disk>,
-        options: &WalOptions,
-        term: u32,
-        clock: Clock,
-        membership: Option<Membership>,
-    ) -> Result<(Self, Writer), WalError> {
-        let io = WalError::io;
-        prepare_directory(&disk, options, membership.as_ref())?;
-        let (mut contents, clock) = (Contents::find(&*disk, None)?, Arc::new(clock));
-        let mut found = FoundEntries::after(contents.snapshot.clone());
-        let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
-        let end = contents.read_segments(&*disk, &mut |batch| {
-            let newer = (batch.next_index() - 1).saturating_sub(after).min(batch.head.records.into());
-            records += newer;
-            log_bytes += if newer > 0 { batch.body().len() as u64 } else { 0 };
-            if membership.is_some() && batch.head.place.number > 0 { found.add(batch) } else { Ok(()) }
-        })?;
-        let logged_time = contents.logged_time(&end);
-        let End { mut last, mut tail, last_batches, .. } = end;
-        let resumes = tail.is_some() && !options.other_data;
-        if tail.is_some() && !options.replaces_deleted && membership.is_none() {
-            reserve::reuse_unfinished_snapshot(&*disk, &mut contents.files, options.segment_bytes);
-        }
-        contents.prepare_files(&*disk, resumes, membership.is_some())?;
-        let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
-        let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
-        let is_new = last == 0 && contents.snapshot.is_none();
-        if options.other_data {
-            manifest.begin_other_data(last, options.replaces_deleted).map_err(io(MANIFEST))?;
-            // Its snapshot must not take the name of one that the log has.
-            (last, tail) = (last + 1, None);
-        }
-        contents.name_snapshot(&manifest).map_err(io(MANIFEST))?;
-        repair::rename_snapshots_after(&*disk, end.last).map_err(io("a damaged snapshot"))?;
-        let snapshot = contents.snapshot;
-        manifest.expect_snapshot(snapshot.as_ref().map(|snapshot| (snapshot.index, snapshot.bytes)));
-        let (snapshot_index, snapshot_bytes) = snapshot.as_ref().map_or((0, 0), |found| (found.index, found.bytes));
-        let shared = Arc::new(Shared::new(options, membership.is_some(), Position { term, index: last }, log_bytes));
-        shared.data_size.set_snapshot(snapshot_index, snapshot_bytes, Default::default());
-        let open_member = |membership| {
-            Member::open(membership, Arc::clone(&shared), Arc::clone(&manifest), found, is_new, Arc::clone(&clock))
-        };
-        let member = membership.map(open_member).transpose().map_err(WalError::Membership)?;
-        let (on_disk, named, bytes) = (Arc::clone(&disk), Arc::clone(&manifest), options.segment_bytes);
-        let log = match &tail {
-            Some(tail) => Log::resume(on_disk, named, bytes, last + 1, tail, last_batches),
-            None => Log::begin(on_disk, named, bytes, last + 1),
-        };
-        let log = log.map_err(io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
-        shared.set_has_spare_files(!contents.files.snapshots.is_empty());
-        let cluster = member.as_ref().map(Member::cluster);
-        reserve::remove_unwritable_reserves(&*disk);
-        restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk));
-        let mut writer = Writer::new(Arc::clone(&shared), log, clock, member);
-        writer.prepare().map_err(io("the newest segment"))?;
-        let (thread, checked, anchor, lock) = (None, snapshot, logged_time.anchor, None);
-        // A node of a cluster counts only what is committed.
-        let last = cluster.as_ref().map_or(last, |cluster| cluster.revealed().index);
-        let wal =
-            Self { disk, manifest, shared, thread, term, last, logged_time, anchor, checked, records, cluster, lock };
-        Ok((wal, writer))
-    }
-
     /// Keeps `lock` until the log is closed and no thread uses its files.
     pub fn keep(&mut self, lock: impl Send + Sync + 'static) {
         self.lock = Some(Arc::new(lock));
     }
 
-    /// The Raft node of this log, for other threads; `None` on a single server.
-    pub fn node(&self) -> Option<NodeHandle> {
-        let cluster = self.cluster.clone()?;
-        Some(NodeHandle { shared: Arc::clone(&self.shared), cluster })
+    /// What decides about the entries of this log; `None` on a single server.
+    pub(crate) fn consensus(&self) -> Option<Arc<dyn Consensus>> {
+        self.consensus.clone()
     }
 
     /// The server time that was logged when the log was opened.
@@ -305,11 +140,9 @@ impl Journal for Wal {
     }
 
     fn check_space(&self, class: WriteClass) -> Result<(), Full> {
-        let follows = self.cluster.as_ref().is_some_and(|cluster| cluster.leads_in().is_none());
-        if follows && !is_made(Mistake::ExecuteUnasked) {
-            return Err(Full("this node does not lead its cluster".to_owned()));
-        }
-        self.shared.check_space(class)?;
+        let consensus = self.consensus.as_deref();
+        consensus.map_or(Ok(()), Consensus::check_leadership)?;
+        self.shared.check_space(class, consensus)?;
         // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve,
         // or so much of it that the writer discards them.
         let (backlog, segment) = (self.shared.backlog_bytes(), self.shared.segment_bytes());
@@ -326,7 +159,9 @@ impl Journal for Wal {
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
         let (entries, space) = (bytes as u64 + self.shared.backlog_bytes(), self.shared.space());
-        self.shared.majority.check(self.shared.segment_bytes() / 4, entries)?;
+        if let Some(consensus) = &self.consensus {
+            consensus.check_space(self.shared.segment_bytes() / 4, entries)?;
+        }
         if entries < self.shared.segment_bytes().min(space) / 4 {
             return Ok(());
         }
@@ -361,7 +196,7 @@ impl Journal for Wal {
 
     fn append(&mut self, entry: &Entry) -> Position {
         assert!(
-            self.cluster.as_ref().is_none_or(|cluster| cluster.leads_in().is_some() || cluster.is_lost()),
+            self.consensus.as_ref().is_none_or(|consensus| consensus.leads_in().is_some() || consensus.is_lost()),
             "a follower decides"
         );
         self.last = self.shared.append(entry);
@@ -373,10 +208,10 @@ impl Journal for Wal {
     }
 
     fn progress(&self) -> Progress {
-        if let Some(cluster) = &self.cluster {
-            let committed = cluster.revealed().min(self.last());
+        if let Some(consensus) = &self.consensus {
+            let committed = consensus.committed().position.min(self.last());
             let good = Progress::Good { committed, durable: committed };
-            return if cluster.is_lost() { Progress::Lost { after: committed } } else { good };
+            return if consensus.is_lost() { Progress::Lost { after: committed } } else { good };
         }
         let at = |index| Position { term: self.term, index };
         if self.shared.is_lost() {
@@ -392,17 +227,13 @@ impl Journal for Wal {
     }
 
     fn is_lost(&self) -> bool {
-        self.cluster.as_ref().map_or_else(|| self.shared.is_lost(), |cluster| cluster.is_lost())
+        self.consensus.as_ref().map_or_else(|| self.shared.is_lost(), |consensus| consensus.is_lost())
     }
 
     fn recover(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
-        let committed = if let Some(cluster) = &self.cluster {
-            let last = self.last();
-            let is_done = || cluster.is_lost() || cluster.leads_in().is_none() || cluster.revealed() >= last;
-            self.shared.wait_until(is_done).map_err(|error| error.to_string())?;
-            let (number, last) = cluster.recover();
+        let committed = if let Some(consensus) = &self.consensus {
+            let (number, last) = consensus.recover(self.last()).map_err(|error| error.to_string())?;
             (self.term, self.last) = (last.term, last.index);
-            self.shared.restart(last);
             Some(number)
         } else {
             if self.shared.is_lost() {
@@ -412,8 +243,10 @@ impl Journal for Wal {
             self.shared.wait_until_durable(self.last()).map_err(|error| error.to_string())?;
             None
         };
-        let mut read = || Contents::find(&*self.disk, self.checked.take())?.read(&*self.disk, committed, take);
-        let last = if let Some(cluster) = &self.cluster { cluster.while_reading(read) } else { read() };
+        self.consensus.as_ref().inspect(|consensus| consensus.set_reading(true));
+        let contents = Contents::find(&*self.disk, self.checked.take());
+        let last = contents.and_then(|contents| contents.read(&*self.disk, committed, take));
+        self.consensus.as_ref().inspect(|consensus| consensus.set_reading(false));
         let last = last.map_err(|error| error.to_string())?;
         if committed.is_none() && last != self.last {
             return Err(format!("someone has changed the log: it ends with record {last}, not {}", self.last));
@@ -422,45 +255,36 @@ impl Journal for Wal {
     }
 
     fn take_committed(&mut self, take: &mut dyn FnMut(Entry) -> Result<(), String>) -> Result<(), String> {
-        let Some(cluster) = &self.cluster else { return Ok(()) };
-        cluster.take_committed(&mut |position, entry| {
+        let Some(consensus) = &self.consensus else { return Ok(()) };
+        consensus.take_committed(&mut |position, entry| {
             self.last = position.index;
             take(entry)
         })
     }
 
     fn try_lead(&mut self) -> Option<u64> {
-        let Some(cluster) = &self.cluster else { return Some(0) };
-        if let Some(last) = cluster.try_lead() {
+        let Some(consensus) = &self.consensus else { return Some(0) };
+        if let Some(last) = consensus.try_lead() {
             self.last = last.index;
-            self.shared.restart(last);
         }
-        cluster.leads_in()
+        consensus.leads_in()
     }
 
     fn transfer_leadership(&mut self, to: NodeId) -> bool {
-        let is_started = self.cluster.as_ref().is_some_and(|cluster| cluster.resign(self.last()));
-        if is_started {
-            self.shared.transfer_leadership(to);
-        }
-        is_started
+        self.consensus.as_ref().is_some_and(|consensus| consensus.transfer_leadership(self.last(), to))
     }
 
     fn confirm_leadership(&self) -> u64 {
-        self.cluster.as_ref().map_or(0, |cluster| {
-            let question = cluster.ask();
-            self.shared.ask(question);
-            question
-        })
+        self.consensus.as_ref().map_or(0, |consensus| consensus.confirm_leadership())
     }
 
     fn confirmed(&self) -> u64 {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.confirmed())
+        self.consensus.as_ref().map_or(0, |consensus| consensus.committed().question)
     }
 
     fn read_committed(&self) -> Option<ReadCommitted> {
-        if let Some(cluster) = self.cluster.clone() {
-            return Some(Arc::new(move || cluster.ticket()));
+        if let Some(consensus) = self.consensus.clone() {
+            return Some(Arc::new(move || consensus.committed()));
         }
         let shared = Arc::clone(&self.shared);
         let position = move || Position { term: shared.term(), index: shared.committed(u64::MAX) };
@@ -481,7 +305,7 @@ impl Journal for Wal {
     }
 
     fn check_files(&self) {
-        if self.cluster.is_none() {
+        if self.consensus.is_none() {
             self.shared.check_files();
         }
     }
@@ -491,9 +315,9 @@ impl Journal for Wal {
             return None;
         }
         let mut last = self.last;
-        if let Some(cluster) = &self.cluster {
+        if let Some(consensus) = &self.consensus {
             self.shared.end_batch();
-            let Some(index) = cluster.begin_snapshot(last) else {
+            let Some(index) = consensus.begin_snapshot(last) else {
                 self.shared.end_snapshot();
                 return None;
             };
@@ -534,7 +358,7 @@ impl Journal for Wal {
     }
 
     fn memory_bytes(&self) -> u64 {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.status().memory_bytes)
+        self.consensus.as_ref().map_or(0, |consensus| consensus.memory_bytes())
     }
 
     fn sync_soon(&mut self) {
@@ -542,7 +366,7 @@ impl Journal for Wal {
     }
 
     fn wait_until_durable(&self) -> bool {
-        self.cluster.is_some() || self.shared.wait_unless_full(self.last())
+        self.consensus.is_some() || self.shared.wait_unless_full(self.last())
     }
 
     fn set_fsync(&mut self, policy: FsyncPolicy) {
@@ -550,11 +374,11 @@ impl Journal for Wal {
     }
 
     fn followers_with(&self, position: Position) -> usize {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.followers_with(position.index))
+        self.consensus.as_ref().map_or(0, |consensus| consensus.followers_with(position.index))
     }
 
     fn status(&self) -> Option<WalStatus> {
-        let peers = self.cluster.as_ref().map_or(Vec::new(), |cluster| cluster.peers());
+        let peers = self.consensus.as_ref().map_or(Vec::new(), |consensus| consensus.peers());
         Some(WalStatus { peers, ..self.shared.status() })
     }
 }
@@ -564,24 +388,6 @@ impl Drop for Wal {
         // The thread has logged an error.
         let _ = self.close();
     }
-}
-
-/// The steps of a start before the log is read: checks, repairs, and the founding of a cluster.
-fn prepare_directory(
-    disk: &Arc<dyn Disk>,
-    options: &WalOptions,
-    membership: Option<&Membership>,
-) -> Result<(), WalError> {
-    check_usable(&**disk, options, membership.is_some())?;
-    repair::undo_unfinished_start(disk, options.segment_bytes)?;
-    drop_cached_tail(&**disk).map_err(WalError::io("the newest segment"))?;
-    if options.repair || options.replaces_deleted {
-        repair::repair(disk, options.replaces_deleted)?;
-    }
-    if let Some(Membership { options: RaftOptions { node, is_founder: true, former, .. }, .. }) = membership {
-        founding::found_cluster(disk, options, *node, *former)?;
-    }
-    Ok(())
 }
 
 /// Writes a line to the server's log.

@@ -5,7 +5,6 @@
 
 use super::frame::BATCH_HEAD;
 use super::snapshot::SnapshotWriter;
-use crate::journal::raft::{MemberChange, NodeId};
 use bytes::Bytes;
 
 /// The thread writes a queue of this size without waiting for [`Shared::flush`](super::shared::Shared::flush).
@@ -37,16 +36,6 @@ pub(super) struct Queue {
     pub(super) has_snapshot_under_way: bool,
     /// The snapshot of a Raft node that only has to be committed.
     pub(super) snapshot: Option<Box<SnapshotWriter>>,
-    /// Messages of other nodes.
-    pub(super) messages: Vec<(NodeId, Bytes)>,
-    /// An estimate of the memory that `messages` take, while there are any.
-    pub(super) message_bytes: usize,
-    /// The newest question whether this node still leads.
-    pub(super) question: Option<u64>,
-    /// The node to which this one transfers the leadership.
-    pub(super) successor: Option<NodeId>,
-    /// Changes of the cluster's members, for the leader.
-    pub(super) changes: Vec<MemberChange>,
 }
 
 impl Queue {
@@ -55,35 +44,8 @@ impl Queue {
         self.batch.len() - BATCH_HEAD
     }
 
-    /// Drops the message if too many wait, because a disk can hang for days. Other nodes repeat lost messages.
-    pub(super) fn push_message(&mut self, from: NodeId, message: Bytes) {
-        const MESSAGE_BYTES_MAX: usize = 256 << 20;
-        const OVERHEAD_BYTES: usize = 128;
-        if self.messages.is_empty() {
-            self.message_bytes = 0;
-        }
-        if self.message_bytes < MESSAGE_BYTES_MAX {
-            self.message_bytes += message.len() + OVERHEAD_BYTES;
-            self.messages.push((from, message));
-        }
-    }
-
     /// Whether its records are to be written now.
     pub(super) fn is_due(&self) -> bool {
         !self.full_batches.is_empty() || self.records > 0 && (self.flush_wanted || self.batch.len() > FLUSHED_BYTES)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_are_dropped_while_too_many_wait() {
-        let (mut queue, message) = (Queue::default(), Bytes::from(vec![0; 1 << 20]));
-        for _ in 0..2 {
-            (0..1000).for_each(|_| queue.push_message(1, message.clone()));
-            assert_eq!(std::mem::take(&mut queue.messages).len(), 256);
-        }
     }
 }

@@ -1,14 +1,13 @@
 //! What the engine and the log's thread share: the queue of records, and how far they are written.
 
-use super::cluster::PeerStatus;
 use super::data_size::DataSize;
 use super::frame::{BATCH_HEAD, push_record};
-use super::majority::MajoritySpace;
 use super::queue::{FLUSHED_BYTES, Queue};
+use super::replicated::Consensus;
 use super::reserve::Reserve;
 use super::snapshot::SnapshotWriter;
+use super::status::WalStatus;
 use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
-use crate::journal::raft::{MemberChange, NodeId};
 use crate::journal::{Callback, Entry, Full, Position, WriteClass};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -48,7 +47,6 @@ pub(super) struct Shared {
     free_bytes: AtomicU64,
     /// See [`Shared::backlog_bytes`]. Changes only while the queue is locked.
     backlog_bytes: AtomicU64,
-    pub(super) majority: MajoritySpace,
     segment_bytes: u64,
     /// There are files besides the newest snapshot and the log since then.
     has_spare_files: AtomicBool,
@@ -67,31 +65,6 @@ pub(super) struct Shared {
     pub(super) replaces_deleted: bool,
     syncs: AtomicU64,
     sync_us: AtomicU64,
-}
-
-/// Figures of a log, for INFO.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WalStatus {
-    /// Bytes of records since the newest snapshot began.
-    pub log_bytes: u64,
-    /// Bytes of the newest snapshot; 0 without one.
-    pub snapshot_bytes: u64,
-    /// How often the disk has synced.
-    pub syncs: u64,
-    /// The total time of these syncs.
-    pub sync_us: u64,
-    /// Whether something written has not been synced.
-    pub unsynced: bool,
-    /// Bytes that wait to be written.
-    pub queued_bytes: usize,
-    /// Why writes are refused.
-    pub write_error: Option<String>,
-    /// A snapshot would free space that is needed: on the disk, or in the memory of a Raft node.
-    pub wants_snapshot: bool,
-    /// Whether the last snapshot is still being written, published or removed.
-    pub has_snapshot_under_way: bool,
-    /// The other nodes of the cluster, if this one leads.
-    pub peers: Vec<PeerStatus>,
 }
 
 impl Shared {
@@ -115,7 +88,6 @@ impl Shared {
             waits_for_space: AtomicBool::new(false),
             free_bytes: AtomicU64::new(0),
             backlog_bytes: AtomicU64::new(0),
-            majority: MajoritySpace::new(options.segment_bytes),
             segment_bytes: options.segment_bytes,
             has_spare_files: AtomicBool::new(false),
             deleted_file: Mutex::new(None),
@@ -141,11 +113,8 @@ impl Shared {
 
     /// Syncs records by this policy from now on. Committed records stay committed.
     pub(super) fn set_policy(&self, policy: FsyncPolicy) {
-        // Under the lock, so that the thread does not miss the change before it waits.
-        let queue = self.queue.lock();
         self.policy.store(policy as u8, Ordering::Relaxed);
-        drop(queue);
-        self.work.notify_one();
+        self.wake_writer();
     }
 
     pub(super) fn set_on_progress(&self, on_progress: Callback) {
@@ -257,6 +226,13 @@ impl Shared {
         self.notify_progress();
     }
 
+    /// Has the thread look for work again.
+    pub(super) fn wake_writer(&self) {
+        // Under the lock, so that the thread does not miss the change before it waits.
+        drop(self.queue.lock());
+        self.work.notify_one();
+    }
+
     /// Wakes the threads in [`Shared::wait_until`].
     pub(super) fn wake_waiting_threads(&self) {
         // Under the lock, so that a thread which looks before it waits does not miss the change.
@@ -283,7 +259,7 @@ impl Shared {
     /// Whether a write of this class may append another record. When the disk is full, the last half segment of the
     /// log is reserved for releases; updates and expiries may use a part of it. The same applies when the disks of so
     /// many nodes are full that the others are no majority.
-    pub(super) fn check_space(&self, class: WriteClass) -> Result<(), Full> {
+    pub(super) fn check_space(&self, class: WriteClass, consensus: Option<&dyn Consensus>) -> Result<(), Full> {
         if class == WriteClass::Growth && self.exceeds_data_limit() {
             return Err(Full::no_space());
         }
@@ -294,7 +270,7 @@ impl Shared {
             WriteClass::Deletion => self.release_bytes_min() / 2,
         };
         if self.space() >= needed {
-            return if self.is_cluster { self.majority.check(needed, self.backlog_bytes()) } else { Ok(()) };
+            return consensus.map_or(Ok(()), |consensus| consensus.check_space(needed, self.backlog_bytes()));
         }
         self.refusal.lock().clone().map_or(Ok(()), |text| Err(Full(text)))
     }
@@ -561,32 +537,6 @@ impl Shared {
         queue.last_before_refusal = queue.last_before_refusal.min(last.index);
         self.term.store(last.term, Ordering::Release);
         self.is_lost.store(false, Ordering::Release);
-        // What was read before must not be confirmed by a later leadership.
-        queue.question = None;
-    }
-
-    /// Takes a message of another node.
-    pub(super) fn receive(&self, from: NodeId, message: Bytes) {
-        self.queue.lock().push_message(from, message);
-        self.work.notify_one();
-    }
-
-    /// Proposes a change of the members, if this node leads.
-    pub(super) fn change_members(&self, change: MemberChange) {
-        self.queue.lock().changes.push(change);
-        self.work.notify_one();
-    }
-
-    /// Asks the other nodes whether this one still leads.
-    pub(super) fn ask(&self, question: u64) {
-        self.queue.lock().question = Some(question);
-        self.work.notify_one();
-    }
-
-    /// Transfers the leadership to another node.
-    pub(super) fn transfer_leadership(&self, to: NodeId) {
-        self.queue.lock().successor = Some(to);
-        self.work.notify_one();
     }
 
     /// Has the thread write and sync all records, and end.

@@ -2,7 +2,10 @@
 //! it was written, and names that were not synced are kept up to some point. It can also run out of room, and fail.
 
 use super::disk::{Disk, DiskFile};
+use super::files::Files;
+use super::opening::ClosedLog;
 use super::{Wal, WalError, WalOptions};
+use crate::journal::{Entry, Journal};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -133,9 +136,32 @@ impl Renaming {
 }
 
 impl Simulated {
+    /// A disk with the log of a single server.
+    pub(crate) fn with_log(entries: &[Entry]) -> Self {
+        let disk = Self::default();
+        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &WalOptions::default(), 0).expect("an empty disk");
+        entries.iter().for_each(|entry| _ = wal.append(entry));
+        disk
+    }
+
+    /// The log of a Raft node on this disk.
+    pub(crate) fn log_of_node(&self, options: &WalOptions) -> Result<ClosedLog, WalError> {
+        ClosedLog::on_disk(Arc::new(self.clone()), options, true)
+    }
+
+    /// The last records of the snapshots, newest first.
+    pub(crate) fn snapshots(&self) -> Vec<u64> {
+        Files::list(self).expect("a directory").snapshots
+    }
+
+    /// The first records of the segments, oldest first.
+    pub(crate) fn segments(&self) -> Vec<u64> {
+        Files::list(self).expect("a directory").segments
+    }
+
     /// Opens the log of a single server on this disk.
     pub(crate) fn open_log(&self, segment_bytes: u64) -> Result<Wal, WalError> {
-        Wal::on_disk(Arc::new(self.clone()), &WalOptions { segment_bytes, ..WalOptions::default() }, 0, None)
+        Wal::on_disk(Arc::new(self.clone()), &WalOptions { segment_bytes, ..WalOptions::default() }, 0)
     }
 
     /// The power fails after so many operations.
@@ -217,7 +243,7 @@ impl Simulated {
     }
 
     /// A disk of its own with the same files.
-    pub(super) fn copy(&self) -> Self {
+    pub(crate) fn copy(&self) -> Self {
         let inner = self.0.lock();
         let contents = inner.contents.iter().map(|content| Content {
             now: content.now.clone(),

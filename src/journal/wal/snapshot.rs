@@ -13,15 +13,15 @@
 use super::data_size::Totals;
 use super::disk::{Disk, DiskFile, SYNC_INTERVAL_BYTES, is_full};
 use super::files::{Discard, Files, PADDING_MARK, PART, keep_snapshots, snapshot_name};
-use super::frame::{push_record, split_record};
+use super::frame::{changes_members, push_record, split_record};
 use super::manifest::{Manifest, Parts};
 use super::reserve::LockedReserve;
 use super::reuse::SECOND_RESERVE;
 use super::shared::Shared;
 use super::{WalError, log_warning};
-use crate::journal::raft::{EntryId, Members};
 use crate::journal::{Entry, Position, Snapshot};
 use crate::time::{ClockAnchor, Millis};
+use bytes::Bytes;
 use std::io::{self, BufRead, BufReader, Read};
 use std::sync::Arc;
 
@@ -52,22 +52,29 @@ fn is_old_head(found: &[u8], index: u64) -> bool {
     found[..16] == head(index, None)[..16] && found[24..] == sum.to_le_bytes()
 }
 
+/// An entry of the Raft log. Two nodes that have it have the same entries before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct EntryId {
+    pub(crate) term: u64,
+    pub(crate) number: u64,
+}
+
 /// A snapshot without damage.
 #[derive(Debug, Clone)]
-pub(super) struct SoundSnapshot {
+pub(crate) struct SoundSnapshot {
     /// Index of the last record that it covers.
-    pub(super) index: u64,
+    pub(crate) index: u64,
     /// In a cluster, the last Raft entry that it covers.
-    pub(super) last: EntryId,
-    pub(super) time: Millis,
+    pub(crate) last: EntryId,
+    pub(crate) time: Millis,
     /// Its length without padding.
-    pub(super) bytes: u64,
-    /// The members of the cluster as of this entry; `None` if they never changed.
-    pub(super) members: Option<Members>,
+    pub(crate) bytes: u64,
+    /// The list of the cluster's members as of this entry; `None` if they never changed.
+    pub(crate) members: Option<Bytes>,
 }
 
 /// A snapshot that is being written.
-pub(super) struct SnapshotWriter {
+pub(crate) struct SnapshotWriter {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
     shared: Arc<Shared>,
@@ -249,7 +256,7 @@ impl Snapshot for SnapshotWriter {
 
 impl SnapshotWriter {
     /// Index of the last record that the snapshot covers.
-    pub(super) fn index(&self) -> u64 {
+    pub(crate) fn index(&self) -> u64 {
         self.index
     }
 
@@ -277,27 +284,30 @@ impl SnapshotWriter {
     }
 
     /// Publishes the snapshot of a Raft node, whose State consists of the entries up to `last`. They are committed.
-    /// `members` are those of this moment, if they have ever changed.
-    pub(super) fn publish_in_cluster(
+    /// `members` lists those of this moment, if they have ever changed.
+    pub(crate) fn publish_in_cluster(self, last: EntryId, members: Option<Bytes>) -> io::Result<SoundSnapshot> {
+        self.publish_with(last, members, |_| ())
+    }
+
+    /// Like [`SnapshotWriter::publish_in_cluster`]. `change` changes the manifest in the same write.
+    pub(super) fn publish_with(
         mut self,
         last: EntryId,
-        members: Option<&Members>,
+        members: Option<Bytes>,
         change: impl FnOnce(&mut Parts),
     ) -> io::Result<SoundSnapshot> {
-        if let Some(members) = members {
-            let list = members.to_body();
-            for number in [list.len() as u32, crc32c::crc32c(&list)] {
+        if let Some(list) = &members {
+            for number in [list.len() as u32, crc32c::crc32c(list)] {
                 self.bytes.extend(number.to_le_bytes());
             }
-            self.bytes.extend(list);
+            self.bytes.extend_from_slice(list);
             self.flush()?;
         }
         let file = self.file.as_mut().expect("the file is complete");
         file.write_at(&head(self.index, Some(last)), 0)?;
         file.sync()?;
         self.publish(change)?;
-        let (index, time, bytes, members) = (self.index, self.time, self.written, members.cloned());
-        Ok(SoundSnapshot { index, last, time, bytes, members })
+        Ok(SoundSnapshot { index: self.index, last, time: self.time, bytes: self.written, members })
     }
 
     /// Makes the snapshot the one that a recovery begins with. `change` changes the manifest in the same write.
@@ -455,10 +465,10 @@ impl<R: Read> Frames<R> {
     }
 
     /// Reads the list of members after its `length`, which was at the offset `start`.
-    fn members(&mut self, start: u64, length: u32) -> Result<Members, WalError> {
+    fn members(&mut self, start: u64, length: u32) -> Result<Bytes, WalError> {
         let sum = self.number()?;
         let list = self.bytes(length as usize)?;
-        let members = Members::from_body(&list).filter(|_| crc32c::crc32c(&list) == sum);
+        let members = Some(Bytes::from(list)).filter(|list| changes_members(list) && crc32c::crc32c(list) == sum);
         members.ok_or_else(|| self.corrupt(start, "the list of members is damaged"))
     }
 

@@ -6,10 +6,11 @@
 use super::disk::{is_full, is_gone, lacks_space, refuses_new_files, unless_full};
 use super::frame::{BATCH_HEAD, Place};
 use super::log::Log;
-use super::member::{Input, Member};
 use super::queue::Queue;
+use super::replicated::{Appended, LogDriver};
 use super::reserve::LockedReserve;
 use super::shared::Shared;
+use super::storage::Storage;
 use super::{FsyncPolicy, error_text, log_warning};
 use crate::time::Clock;
 use bytes::Bytes;
@@ -30,12 +31,11 @@ const SECOND_US: i64 = 1_000_000;
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 /// Time between two checks whether a background sync or a compaction has ended.
 const POLL_US: i64 = 5_000;
-/// If the engine of a Raft node has asked for no [`Task::Check`] for so long, it may be waiting for a disk that hangs.
-const ENGINE_SILENCE_US: i64 = 1_500_000;
 /// Larger buffers are freed after use.
 const KEPT_BYTES: usize = 4 << 20;
 
-pub(super) struct Writer {
+/// What the log's thread owns.
+pub(crate) struct Writer {
     shared: Arc<Shared>,
     log: Log,
     clock: Arc<Clock>,
@@ -45,8 +45,6 @@ pub(super) struct Writer {
     last_full_us: i64,
     /// When the writer last discarded a batch.
     last_loss_us: i64,
-    /// When the engine last asked for a [`Task::Check`], or the writer probed the disk instead.
-    last_check_us: i64,
     /// Whether the data had reached their limit at the last measurement of the disk.
     is_at_limit: bool,
     /// The estimated size of the data when the writer last adapted the reserve to it; at first `u64::MAX`.
@@ -58,7 +56,7 @@ pub(super) struct Writer {
     /// An attempt to write `batch` may have changed files of the log.
     has_begun_batch: bool,
     /// In a cluster, the Raft node that decides what is written.
-    member: Option<Member>,
+    driver: Option<Box<dyn LogDriver>>,
 }
 
 /// What the writer does next.
@@ -87,7 +85,7 @@ pub(crate) enum Task {
 }
 
 impl Writer {
-    pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, member: Option<Member>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, driver: Option<Box<dyn LogDriver>>) -> Self {
         let (synced_us, last_full_us, last_loss_us) = (clock.now_us(), i64::MIN, i64::MIN);
         shared.data_size.set_newest_segment(log.newest_segment(), log.prepared_bytes());
         let mut writer = Self {
@@ -97,13 +95,12 @@ impl Writer {
             synced_us,
             last_full_us,
             last_loss_us,
-            last_check_us: synced_us,
             is_at_limit: false,
             last_estimate_bytes: u64::MAX,
             batch: vec![0; BATCH_HEAD],
             unwritten: 0,
             has_begun_batch: false,
-            member,
+            driver,
         };
         writer.measure_disk();
         writer
@@ -140,7 +137,7 @@ impl Writer {
 
     /// What to do next, for a caller that is no thread of its own.
     #[cfg(test)]
-    pub(super) fn next(&mut self) -> Next {
+    pub(crate) fn next(&mut self) -> Next {
         let shared = Arc::clone(&self.shared);
         self.next_task(&mut shared.queue())
     }
@@ -149,8 +146,8 @@ impl Writer {
         if std::mem::take(&mut queue.check_wanted) {
             return Next::Perform(Task::Check);
         }
-        if let Some(member) = &self.member {
-            return self.next_member_task(member, queue);
+        if let Some(driver) = &self.driver {
+            return self.next_driver_task(&**driver, queue);
         }
         if self.unwritten > 0 {
             let left_us = self.left_us(self.last_full_us, RETRY_US);
@@ -190,7 +187,7 @@ impl Writer {
     }
 
     /// What the Raft node does next. It takes all input that has arrived, then syncs, and so on.
-    fn next_member_task(&self, member: &Member, queue: &Queue) -> Next {
+    fn next_driver_task(&self, driver: &dyn LogDriver, queue: &Queue) -> Next {
         if self.log.wants_sync() {
             return Next::Perform(Task::Sync);
         }
@@ -199,14 +196,9 @@ impl Writer {
         if queue.is_closing && !has_records && queue.snapshot.is_none() {
             return Next::Perform(Task::End);
         }
-        let has_input = has_records
-            || !queue.messages.is_empty()
-            || queue.question.is_some()
-            || queue.successor.is_some()
-            || queue.snapshot.is_some()
-            || !queue.changes.is_empty();
-        let wants_space = member.wants_space() && self.left_us(self.last_full_us, RETRY_US) <= 0;
-        let tick_us = member.next_tick_us() - self.clock.now_us();
+        let has_input = has_records || queue.snapshot.is_some() || driver.has_input();
+        let wants_space = driver.wants_space() && self.left_us(self.last_full_us, RETRY_US) <= 0;
+        let tick_us = driver.next_tick_us() - self.clock.now_us();
         if has_input || wants_space || tick_us <= 0 {
             return Next::Perform(Task::Step);
         }
@@ -241,7 +233,7 @@ impl Writer {
     }
 
     /// Does the next task. Returns false when the log is closed or has failed.
-    pub(super) fn perform(&mut self, task: Task) -> bool {
+    pub(crate) fn perform(&mut self, task: Task) -> bool {
         self.log.prepare_reused_segment(&self.shared.reserve.reused_segment);
         let done = match task {
             Task::Write { sync } => self.write(sync),
@@ -260,7 +252,7 @@ impl Writer {
         let continues = done.is_ok() && task != Task::End;
         // A node of a cluster stops, and writes no new log.
         if !continues
-            && self.member.is_none()
+            && self.driver.is_none()
             && let Err(error) = self.log.mark_if_moved()
         {
             log_warning(&format!("Cannot mark the moved log as incomplete: {error}"));
@@ -270,10 +262,11 @@ impl Writer {
 
     fn check(&mut self) -> io::Result<()> {
         self.log.forget_damaged_prepared_file();
-        if self.member.is_some() {
+        if self.driver.is_some() {
             self.measure_disk();
-            self.last_check_us = self.clock.now_us();
-            return Member::fail_if_deleted(self.log.deleted_file());
+        }
+        if let Some(driver) = &mut self.driver {
+            return driver.check_files(self.log.deleted_file());
         }
         if self.left_us(self.last_loss_us, AFTER_LOSS_US) <= 0 {
             self.shared.admit_large_entries();
@@ -408,37 +401,10 @@ impl Writer {
 
     /// Passes all input to the Raft node.
     fn step(&mut self) -> io::Result<()> {
-        let member = self.member.as_mut().expect("only a node of a cluster takes steps");
-        if self.clock.now_us() - self.last_check_us > ENGINE_SILENCE_US {
-            self.last_check_us = self.clock.now_us();
-            member.probe_disk()?;
-        }
-        let mut input = Input::default();
-        {
-            let mut queue = self.shared.queue();
-            (queue.flush_wanted, queue.sync_wanted) = (false, false);
-            std::mem::swap(&mut input.messages, &mut queue.messages);
-            input.question = queue.question.take();
-            input.successor = queue.successor.take();
-            input.snapshot = queue.snapshot.take();
-            input.changes = std::mem::take(&mut queue.changes);
-            (input.term, input.last) = (self.shared.term(), queue.last);
-            input.batches = std::mem::take(&mut queue.full_batches);
-            if queue.records > 0 {
-                queue.records = 0;
-                std::mem::swap(&mut queue.batch, &mut self.batch);
-                let batch = if self.batch.len() > KEPT_BYTES {
-                    // Spare capacity would count for `maxmemory`.
-                    self.batch.shrink_to_fit();
-                    Bytes::from(std::mem::replace(&mut self.batch, vec![0; BATCH_HEAD])).slice(BATCH_HEAD..)
-                } else {
-                    Bytes::copy_from_slice(&self.batch[BATCH_HEAD..])
-                };
-                input.batches.push(batch);
-            }
-        }
-        member.step(&mut self.log, input)?;
-        if member.wants_space() {
+        let appended = self.take_appended();
+        let driver = self.driver.as_mut().expect("only a node of a cluster takes steps");
+        driver.step(&mut Storage { log: &mut self.log, shared: &self.shared }, appended)?;
+        if driver.wants_space() {
             self.last_full_us = self.clock.now_us();
             self.shared.refuse_writes(super::NO_SPACE.to_owned(), 0);
             // Without the reserve, the next attempt would begin no segment.
@@ -448,9 +414,27 @@ impl Writer {
         self.end_batch()
     }
 
+    fn take_appended(&mut self) -> Appended {
+        let mut queue = self.shared.queue();
+        (queue.flush_wanted, queue.sync_wanted) = (false, false);
+        let mut batches = std::mem::take(&mut queue.full_batches);
+        if queue.records > 0 {
+            queue.records = 0;
+            std::mem::swap(&mut queue.batch, &mut self.batch);
+            batches.push(if self.batch.len() > KEPT_BYTES {
+                // Spare capacity would count for `maxmemory`.
+                self.batch.shrink_to_fit();
+                Bytes::from(std::mem::replace(&mut self.batch, vec![0; BATCH_HEAD])).slice(BATCH_HEAD..)
+            } else {
+                Bytes::copy_from_slice(&self.batch[BATCH_HEAD..])
+            });
+        }
+        Appended { batches, term: self.shared.term(), last: queue.last, snapshot: queue.snapshot.take() }
+    }
+
     /// Wakes all that wait for what the last task has changed.
     fn report_progress(&self) {
-        if self.member.as_ref().is_none_or(Member::take_progress) {
+        if self.driver.as_ref().is_none_or(|driver| driver.take_progress()) {
             self.shared.report_progress();
         } else {
             self.shared.wake_waiting_threads();
@@ -464,8 +448,8 @@ impl Writer {
             self.shared.count_sync(self.clock.now_us() - start_us);
         }
         self.synced_us = self.clock.now_us();
-        if let Some(member) = &mut self.member {
-            member.synced(&mut self.log)?;
+        if let Some(driver) = &mut self.driver {
+            driver.synced(&mut Storage { log: &mut self.log, shared: &self.shared })?;
         }
         self.report_durable()
     }
@@ -508,7 +492,7 @@ impl Writer {
             // On a slow disk, the writer can find the reserve locked each time. The second segment needs half the usual
             // length, and the reserve needs a quarter of that length more than the data.
             let needed_bytes = shared.segment_bytes() / 4 * 3 + shared.data_size.likely_bytes();
-            if self.member.is_none() && disk.free_bytes() > Some(needed_bytes) {
+            if self.driver.is_none() && disk.free_bytes() > Some(needed_bytes) {
                 let _ = self.log.prepare_second_segment();
             }
             // The next attempt comes sooner, because another compaction may follow at once.
@@ -526,7 +510,7 @@ impl Writer {
         };
         drop(reserve);
         let prepared = match prepared {
-            Err(error) if self.member.is_none() && refuses_new_files(&error) => {
+            Err(error) if self.driver.is_none() && refuses_new_files(&error) => {
                 // Otherwise no task would report the result of a running background sync.
                 self.sync()?;
                 match self.log.grow_segment(self.shared.segment_bytes() as usize, error) {
@@ -534,7 +518,7 @@ impl Writer {
                     grown => grown,
                 }
             }
-            Err(error) if self.member.is_none() && lacks_space(&error) => {
+            Err(error) if self.driver.is_none() && lacks_space(&error) => {
                 self.log.prepare_short_segment(&self.shared.reserve);
                 Err(error)
             }
@@ -562,14 +546,14 @@ impl Writer {
             Some(_) => segment_bytes / 4 * 3,
             None => 2 * segment_bytes + self.shared.data_size.likely_bytes(),
         };
-        self.member.is_none() && self.log.disk().free_bytes().is_some_and(|free| free < needed_bytes)
+        self.driver.is_none() && self.log.disk().free_bytes().is_some_and(|free| free < needed_bytes)
     }
 
     /// On a single server, adapts the reserve to data that have grown.
     fn enlarge_reserve(&mut self) {
         let bytes = self.shared.data_size.estimated_bytes();
         let is_due =
-            self.member.is_none() && bytes.abs_diff(self.last_estimate_bytes) >= self.shared.segment_bytes() / 32;
+            self.driver.is_none() && bytes.abs_diff(self.last_estimate_bytes) >= self.shared.segment_bytes() / 32;
         if is_due && self.grow_reserves() {
             self.last_estimate_bytes = bytes;
             // If another program has filled the disk, the data must not outgrow the reserve before the next check.
@@ -584,7 +568,7 @@ impl Writer {
 
     /// Bytes that the log can take without more space on the disk; 0 if an entry waits for that.
     fn free_bytes(&self) -> u64 {
-        if self.member.as_ref().is_some_and(Member::wants_space) { 0 } else { self.log.free_bytes() }
+        if self.driver.as_ref().is_some_and(|driver| driver.wants_space()) { 0 } else { self.log.free_bytes() }
     }
 }
 

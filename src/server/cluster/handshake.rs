@@ -17,7 +17,8 @@
 //! This module has no sockets.
 
 use super::{ClientOrigin, Purpose};
-use crate::journal::{FeatureLevel, LevelSupport, NodeId};
+use crate::journal::NodeId;
+use crate::replication::{FeatureLevel, LevelSupport};
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 

@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::engine::Engine;
-use crate::journal::{FeatureLevel, LevelSupport};
+use crate::replication::{FeatureLevel, LevelSupport};
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// What this node needs for a handshake.

@@ -3,7 +3,8 @@
 use super::founding::{Answer, Statement};
 use super::{Cluster, Leadership};
 use crate::config::NodeAddress;
-use crate::journal::{Members, NodeId};
+use crate::journal::NodeId;
+use crate::replication::Members;
 use crate::server::shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;

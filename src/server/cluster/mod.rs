@@ -53,9 +53,8 @@ pub(in crate::server) use stream::PeerStream;
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
-use crate::journal::{
-    FeatureLevel, Journal, Leader, LevelSupport, Members, Membership, Memory, NodeHandle, NodeId, RaftOptions, Wal,
-};
+use crate::journal::{Journal, Memory, NodeId, Wal};
+use crate::replication::{FeatureLevel, Leader, LevelSupport, Members, Membership, NodeHandle, RaftOptions};
 use crate::server::export::load_data;
 use crate::server::run_thread;
 use crate::server::tls::PeerTls;

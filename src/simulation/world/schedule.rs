@@ -1,7 +1,8 @@
 //! What a schedule can do with the servers and what is around them.
 
 use super::{Event, Node, World};
-use crate::journal::{Entry, MemberChange, Members, NodeId, Simulated};
+use crate::journal::{Entry, NodeId, Simulated};
+use crate::replication::{MemberChange, Members};
 use crate::transcript::split;
 use rand::Rng;
 

@@ -1,7 +1,8 @@
 //! Nodes of an older version. They run this program, but state level 0, and must never apply a higher one.
 
 use super::World;
-use crate::journal::{FeatureLevel, LevelSupport, NodeId};
+use crate::journal::NodeId;
+use crate::replication::{FeatureLevel, LevelSupport};
 
 impl World {
     /// The level that a node has applied.

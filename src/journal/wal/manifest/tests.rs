@@ -46,8 +46,7 @@ fn is_refused(disk: &Simulated, last: u64, what: &str) -> bool {
     };
     assert!(matches!(error, WalError::Missing { .. } | WalError::Corrupt { .. }), "{what}: {error}");
     let repair = WalOptions { repair: true, ..options() };
-    let mut wal =
-        Wal::on_disk(Arc::new(disk.clone()), &repair, 0, None).unwrap_or_else(|error| panic!("{what}: {error}"));
+    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &repair, 0).unwrap_or_else(|error| panic!("{what}: {error}"));
     let left = wal.last().index;
     assert!(recovered(&mut wal) == entries(1..=left), "{what}: {left} are left");
     write(&mut wal, left + 1, left + 3);
@@ -139,7 +138,7 @@ fn a_repaired_log_still_knows_how_server_time_runs() {
     let newest = *Files::list(&disk).expect("a directory").segments.last().expect("some");
     let damaged = with(&disk, &segment_name(newest), None);
     let repair = WalOptions { repair: true, ..options() };
-    let wal = Wal::on_disk(Arc::new(damaged), &repair, 0, None).expect("it is repaired");
+    let wal = Wal::on_disk(Arc::new(damaged), &repair, 0).expect("it is repaired");
     assert_eq!(wal.logged_time().anchor, Some(anchor));
 }
 
@@ -153,7 +152,7 @@ fn single_server_does_not_repair_the_log_of_a_node() {
     drop(wal);
     let newest = *Files::list(&disk).expect("a directory").segments.last().expect("some");
     let damaged = with(&disk, &segment_name(newest), None);
-    let repaired = Wal::on_disk(Arc::new(damaged.clone()), &WalOptions { repair: true, ..options() }, 0, None);
+    let repaired = Wal::on_disk(Arc::new(damaged.clone()), &WalOptions { repair: true, ..options() }, 0);
     assert!(matches!(repaired, Err(WalError::Membership(_))));
     assert_eq!(bytes(&damaged, MANIFEST), bytes(&disk, MANIFEST));
 }
@@ -245,7 +244,7 @@ fn no_power_failure_looks_like_a_missing_file() {
 /// the log counts then.
 fn start_with_other_data(disk: &Simulated, random: &mut SmallRng) -> Option<u64> {
     let other_data = WalOptions { other_data: true, ..options() };
-    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &other_data, 1, None).ok()?;
+    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &other_data, 1).ok()?;
     let (mut taking, mut last) = (wal.begin_snapshot()?, 109);
     for index in 100..=109 {
         taking.push(&entry(index)).ok()?;
@@ -300,7 +299,7 @@ fn a_start_with_other_data_replaces_the_log_as_a_whole() {
 fn unfinished_start_with_other_data_keeps_a_log_without_records() {
     let disk = Simulated::default();
     let other_data = WalOptions { other_data: true, ..options() };
-    let start = || Wal::on_disk(Arc::new(disk.clone()), &other_data, 1, None).expect("the log is sound");
+    let start = || Wal::on_disk(Arc::new(disk.clone()), &other_data, 1).expect("the log is sound");
     let mut wal = start();
     let mut taking = wal.begin_snapshot().expect("no other is being taken");
     entries(1..=3).iter().for_each(|entry| taking.push(entry).expect("there is room"));
@@ -323,7 +322,7 @@ fn damaged_slot_does_not_undo_a_start_with_other_data() {
     for offset in [100, 4196] {
         let disk = Simulated::default();
         let other_data = WalOptions { other_data: true, ..options() };
-        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &other_data, 1, None).expect("an empty directory");
+        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &other_data, 1).expect("an empty directory");
         let mut snapshot = wal.begin_snapshot().expect("the first one");
         snapshot.push(&entry(1)).and_then(|()| snapshot.finish()).expect("a sound disk");
         let damaged = disk.copy();

@@ -20,7 +20,7 @@ fn log_with_a_due_sync(disk: &Simulated) -> (Wal, Writer) {
     let options = WalOptions { fsync: FsyncPolicy::EverySecond, ..options() };
     let machine = Machine::manual(Millis(0));
     let clock = Clock::resume(machine.clone(), LoggedTime::default());
-    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 0, clock, None);
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 0, clock);
     let (mut wal, mut writer) = opened.expect("an empty directory");
     assert!(append(&mut wal, &mut writer, 1));
     machine.advance_us(1_000_000);

@@ -19,7 +19,7 @@ fn open_log_notices_a_replaced_truncated_or_deleted_segment() {
     for (change, age) in changes.into_iter().zip([0, 0, 0, 1]) {
         let disk = Simulated::default();
         write(&mut open(&disk).expect("an empty directory"), 1, 100);
-        let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)), None);
+        let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)));
         let (wal, mut writer) = opened.expect("a sound log");
         writer.perform(Task::Check);
         assert_eq!(wal.deleted_file(), None);
@@ -118,7 +118,7 @@ fn segment_that_is_truncated_after_a_crash_is_damage() {
     let copy = disk.copy();
     copy.truncate(&segment_name(1), 24).expect("a segment");
     assert!(open(&copy).is_err_and(|error| error.to_string().contains("is too short")));
-    assert!(Wal::on_disk(Arc::new(copy), &WalOptions { repair: true, ..options() }, 0, None).is_ok());
+    assert!(Wal::on_disk(Arc::new(copy), &WalOptions { repair: true, ..options() }, 0).is_ok());
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn compaction_after_a_repair_keeps_its_own_snapshot() {
     drop(wal);
     [snapshot_name(6), snapshot_name(8), segment_name(1)].iter().for_each(|name| disk.flip(name, 70, 0));
     let repair = WalOptions { repair: true, ..options() };
-    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &repair, 0, None).expect("it is repaired");
+    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &repair, 0).expect("it is repaired");
     write(&mut wal, 1, 2);
     take_snapshot(&mut wal);
     wal.check_files();
@@ -206,7 +206,7 @@ fn first_manifest_after_a_deletion_says_that_records_are_missing() {
     for operations in 0..20 {
         let disk = Simulated::default();
         disk.fail_after(operations);
-        drop(Wal::on_disk(Arc::new(disk.clone()), &replacing, 1, None));
+        drop(Wal::on_disk(Arc::new(disk.clone()), &replacing, 1));
         let parts = Parts::read(&disk.copy()).expect("a sound manifest");
         assert!(parts.is_none_or(|parts| parts.lacks_records), "{operations} operations");
     }
@@ -218,7 +218,7 @@ fn log_with_other_data_uses_the_space_of_the_prepared_file() {
     drop(open_with_prepared_segment(&disk));
     disk.set_capacity(Some(disk.used()));
     let options = WalOptions { other_data: true, segment_bytes: LARGE, ..options() };
-    super::take_small_snapshot(&mut Wal::on_disk(Arc::new(disk), &options, 1, None).expect("there is space"));
+    super::take_small_snapshot(&mut Wal::on_disk(Arc::new(disk), &options, 1).expect("there is space"));
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn log_without_its_manifest_and_its_segment_opens_only_with_a_repair() {
     disk.remove(MANIFEST).and_then(|()| disk.remove(&segment_name(1))).expect("two files");
     assert!(matches!(open(&disk), Err(WalError::Missing { file, .. }) if file == MANIFEST));
     let options = WalOptions { repair: true, ..options() };
-    assert!(Wal::without_thread(Arc::new(disk.clone()), &options, 0, Clock::manual(Millis(0)), None).is_ok());
+    assert!(Wal::without_thread(Arc::new(disk.clone()), &options, 0, Clock::manual(Millis(0))).is_ok());
     assert!(open(&disk).is_ok());
 }
 

@@ -118,7 +118,7 @@ fn entry_that_would_take_the_whole_reserve_is_lost() {
 fn entry_that_was_admitted_just_before_the_refusal_leaves_the_reserve() {
     let disk = Simulated::default();
     let options = WalOptions { segment_bytes: LARGE, ..options() };
-    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 0, Clock::manual(Millis(0)), None);
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 0, Clock::manual(Millis(0)));
     let (mut wal, mut writer) = opened.expect("an empty directory");
     disk.set_capacity(Some(disk.used()));
     wal.append(&entry_of(LARGE / 16 * 9));
@@ -136,7 +136,7 @@ fn entry_that_was_admitted_just_before_the_refusal_leaves_the_reserve() {
 fn large_entries_are_refused_for_a_minute_after_a_loss() {
     let (disk, machine) = (Simulated::default(), Machine::manual(Millis(0)));
     let clock = Clock::resume(machine.clone(), LoggedTime::default());
-    let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, clock, None);
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, clock);
     let (mut wal, mut writer) = opened.expect("an empty directory");
     disk.set_capacity(Some(disk.used()));
     wal.append(&entry_of(LARGE));
@@ -260,7 +260,7 @@ fn entry_waits_for_space_if_the_reserve_is_used_up() {
 fn log_fails_if_a_committed_entry_does_not_fit() {
     for has_first_snapshot in [false, true] {
         let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..options() });
-        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &options, 1, None).expect("an empty directory");
+        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &options, 1).expect("an empty directory");
         disk.set_capacity(Some(disk.used()));
         wal.shared.wait_until_idle();
         wal.append(&entry_of(LARGE));
@@ -367,7 +367,7 @@ fn a_log_begins_on_a_disk_without_space_for_a_whole_segment() {
     let disk = Simulated::default();
     disk.set_capacity(Some(300 << 10));
     let large = WalOptions { segment_bytes: 32 << 20, ..WalOptions::default() };
-    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &large, 0, None).expect("some space");
+    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &large, 0).expect("some space");
     write(&mut wal, 1, 3);
     assert!(wal.check_space(WriteClass::Growth).is_err());
     disk.set_capacity(None);
@@ -436,7 +436,7 @@ fn log_that_gets_no_space_refuses_a_large_entry_whatever_the_disk_reports() {
 #[test]
 fn locks_are_renewed_and_released_while_the_disk_is_slow() {
     let disk = Arc::new(Simulated::default());
-    let opened = Wal::without_thread(disk, &options(), 0, Clock::manual(Millis(0)), None);
+    let opened = Wal::without_thread(disk, &options(), 0, Clock::manual(Millis(0)));
     let (mut wal, mut writer) = opened.expect("an empty directory");
     let large = entry_of(QUEUED_BYTES_MAX as u64);
     for _ in 0..3 {
@@ -456,7 +456,7 @@ fn locks_are_renewed_and_released_while_the_disk_is_slow() {
 #[test]
 fn slow_disk_does_not_count_as_full_while_a_compaction_removes_files() {
     let disk = Simulated::default();
-    let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)), None);
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)));
     let (mut wal, mut writer) = opened.expect("an empty directory");
     wal.append(&entry_of(QUEUED_BYTES_MAX as u64));
     let _reserve = wal.shared.reserve.lock(&disk);
@@ -480,14 +480,14 @@ fn a_snapshot_on_a_full_disk_keeps_space_for_the_next_one() {
 fn a_running_server_starts_no_log_without_a_reserve() {
     let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..WalOptions::default() });
     disk.set_capacity(Some(900_000));
-    assert!(Wal::on_disk(Arc::new(disk), &options, 1, None).is_err_and(|error| error.to_string().contains("No space")));
+    assert!(Wal::on_disk(Arc::new(disk), &options, 1).is_err_and(|error| error.to_string().contains("No space")));
 }
 
 /// Otherwise CONFIG SET appendonly yes gets no reply.
 #[test]
 fn a_log_that_is_being_started_fails_on_a_full_disk() {
     let (disk, options) = (Simulated::default(), WalOptions { other_data: true, ..options() });
-    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 1, Clock::manual(Millis(0)), None);
+    let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 1, Clock::manual(Millis(0)));
     let (mut wal, mut writer) = opened.expect("an empty directory");
     disk.full_after(Some(0));
     wal.append(&entry(1));

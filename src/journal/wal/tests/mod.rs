@@ -28,22 +28,22 @@ use std::time::Duration;
 
 const SEGMENT: u64 = 4096;
 
-pub(super) fn options() -> WalOptions {
+pub(crate) fn options() -> WalOptions {
     WalOptions { segment_bytes: SEGMENT, ..WalOptions::default() }
 }
 
-pub(super) fn entry(index: u64) -> Entry {
+pub(crate) fn entry(index: u64) -> Entry {
     let mut entry = Entry { at: Millis(1000 + index as i64), ..Entry::default() };
     let value = vec![index as u8; (index * 37 % 150) as usize];
     entry.effects.push(0, &[b"SET", index.to_string().as_bytes(), &value]);
     entry
 }
 
-pub(super) fn open(disk: &Simulated) -> Result<Wal, WalError> {
-    Wal::on_disk(Arc::new(disk.clone()), &options(), 0, None)
+pub(crate) fn open(disk: &Simulated) -> Result<Wal, WalError> {
+    Wal::on_disk(Arc::new(disk.clone()), &options(), 0)
 }
 
-pub(super) fn recovered(wal: &mut Wal) -> Vec<Entry> {
+pub(crate) fn recovered(wal: &mut Wal) -> Vec<Entry> {
     let mut entries = Vec::new();
     let keep = &mut |entry| {
         entries.push(entry);
@@ -53,12 +53,12 @@ pub(super) fn recovered(wal: &mut Wal) -> Vec<Entry> {
     entries
 }
 
-pub(super) fn entries(range: std::ops::RangeInclusive<u64>) -> Vec<Entry> {
+pub(crate) fn entries(range: std::ops::RangeInclusive<u64>) -> Vec<Entry> {
     range.map(entry).collect()
 }
 
 /// Writes entries `from..=to` and waits until they are safe.
-pub(super) fn write(wal: &mut Wal, from: u64, to: u64) {
+pub(crate) fn write(wal: &mut Wal, from: u64, to: u64) {
     for index in from..=to {
         assert_eq!(wal.append(&entry(index)).index, index);
         wal.shared.wait_until_durable(wal.last()).expect("the disk is sound");
@@ -73,11 +73,11 @@ fn take_small_snapshot(wal: &mut Wal) {
 }
 
 /// A snapshot that stands for entries up to the last one, by holding them.
-pub(super) fn take_snapshot(wal: &mut Wal) {
+pub(crate) fn take_snapshot(wal: &mut Wal) {
     try_snapshot(wal).expect("the disk is sound");
 }
 
-pub(super) fn try_snapshot(wal: &mut Wal) -> io::Result<()> {
+pub(crate) fn try_snapshot(wal: &mut Wal) -> io::Result<()> {
     let last = wal.last().index;
     let mut taking = wal.begin_snapshot().ok_or(io::ErrorKind::Other)?;
     assert!(wal.begin_snapshot().is_none(), "one at a time");
@@ -236,7 +236,7 @@ fn repair_keeps_what_lies_before_the_damage() {
     let Err(WalError::Corrupt { file, offset, .. }) = open(&disk) else { panic!("damage is refused") };
     assert_eq!((file, offset), (segment_name(second), 24));
     let repair = WalOptions { repair: true, ..options() };
-    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &repair, 0, None).expect("repaired");
+    let mut wal = Wal::on_disk(Arc::new(disk.clone()), &repair, 0).expect("repaired");
     assert!(recovered(&mut wal) == entries(1..=second - 1));
     write(&mut wal, second, second + 3);
     drop(wal);
@@ -283,7 +283,7 @@ fn a_start_after_a_failing_sync_reads_what_is_on_the_disk() {
 fn record_is_committed_without_a_sync_but_not_without_a_write() {
     for fsync in [FsyncPolicy::EverySecond, FsyncPolicy::Never] {
         let (disk, options) = (Simulated::default(), WalOptions { fsync, ..options() });
-        let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 3, Clock::manual(Millis(0)), None);
+        let opened = Wal::without_thread(Arc::new(disk.clone()), &options, 3, Clock::manual(Millis(0)));
         let (mut wal, mut writer) = opened.expect("an empty directory");
         let durable = wal.last();
         let first = wal.append(&entry(1));
@@ -310,7 +310,7 @@ fn a_writer_works_by_the_clock_that_it_is_given() {
     let machine = Machine::manual(Millis(1_000_000));
     let clock = Clock::resume(machine.clone(), LoggedTime::default());
     let (mut wal, mut writer) =
-        Wal::without_thread(Arc::new(disk.clone()), &options(), 0, clock, None).expect("an empty directory");
+        Wal::without_thread(Arc::new(disk.clone()), &options(), 0, clock).expect("an empty directory");
     wal.append(&entry(1));
     assert_eq!(writer.next(), Next::Wait(None), "more may come");
     wal.shared.flush();
@@ -354,7 +354,7 @@ fn another_version_reads_the_log_or_refuses_it() {
     bytes[16..20].copy_from_slice(&sum.to_le_bytes());
     disk.open(&file).expect("a file").write_at(&bytes, 0).expect("written");
     for repair in [false, true] {
-        let opened = Wal::on_disk(Arc::new(disk.clone()), &WalOptions { repair, ..options() }, 0, None);
+        let opened = Wal::on_disk(Arc::new(disk.clone()), &WalOptions { repair, ..options() }, 0);
         assert!(matches!(opened, Err(WalError::LaterVersion { .. })));
     }
 }
@@ -381,7 +381,7 @@ fn a_batch_replaces_all_with_its_number_and_later_ones() {
         let (mut batches, mut committed, mut term) = (Vec::<(u64, Vec<Entry>)>::new(), 0, 1);
         for _ in 0..4 {
             let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-            let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)), None);
+            let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)));
             let (_wal, mut writer) = opened.expect("sound");
             let log = writer.log_mut();
             for _ in 0..random.random_range(1..30) {
@@ -420,7 +420,7 @@ fn a_batch_replaces_all_with_its_number_and_later_ones() {
 fn entries_without_records_stay_until_a_snapshot_contains_them() {
     let disk = Simulated::default();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)), None);
+    let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)));
     let (_wal, mut writer) = opened.expect("an empty disk");
     // Every second entry has a record.
     for number in 1..300 {
@@ -453,7 +453,7 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
 fn entries_leave_space_for_a_snapshot() {
     let disk = Simulated::default();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)), None);
+    let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)));
     let (_wal, mut writer) = opened.expect("an empty disk");
     // There was no space for it for some time.
     disk.remove("holdfast.reserve").expect("it is there");
@@ -474,7 +474,7 @@ fn entries_leave_space_for_a_snapshot() {
 fn long_batch_is_written_and_synced_in_pieces() {
     let disk = Simulated::default();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)), None);
+    let opened = Wal::without_thread(shared, &options(), 0, Clock::manual(Millis(0)));
     let (_wal, mut writer) = opened.expect("an empty disk");
     let mut entry = entry(1);
     entry.effects.push(0, &[b"SET", b"long", &vec![7; 2 * PIECE_BYTES]]);

@@ -30,7 +30,7 @@ impl Server {
     fn start(disk: &Simulated, data_bytes: u64) -> Self {
         let (options, machine) = (WalOptions { segment_bytes: LARGE, ..options() }, Machine::manual(Millis(0)));
         let clock = Clock::resume(machine.clone(), LoggedTime::default());
-        let (mut wal, writer) = Wal::without_thread(Arc::new(disk.clone()), &options, 0, clock, None).expect("a log");
+        let (mut wal, writer) = Wal::without_thread(Arc::new(disk.clone()), &options, 0, clock).expect("a log");
         let status = wal.status().expect("a log");
         wal.count_unlogged(data_bytes.saturating_sub(status.snapshot_bytes + status.log_bytes) as usize);
         wal.note_used_memory(data_bytes / 2);

@@ -137,7 +137,7 @@ fn start_with_other_data_is_refused_after_a_failed_one_has_freed_the_second_rese
 }
 
 fn open_with_other_data(disk: &Simulated) -> Result<Wal, WalError> {
-    Wal::on_disk(Arc::new(disk.clone()), &WalOptions { segment_bytes: LARGE, other_data: true, ..options() }, 0, None)
+    Wal::on_disk(Arc::new(disk.clone()), &WalOptions { segment_bytes: LARGE, other_data: true, ..options() }, 0)
 }
 
 fn assert_renewals_continue(wal: &mut Wal) {

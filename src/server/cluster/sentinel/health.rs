@@ -3,7 +3,8 @@
 //! The connection to a process that has ended closes at once. But only the leader notices a follower that hangs or
 //! cannot reach it. So a node asks the leader, while clients need the answer.
 
-use crate::journal::{NodeHandle, NodeId, PeerStatus};
+use crate::journal::{NodeId, PeerStatus};
+use crate::replication::NodeHandle;
 use crate::server::cluster::Cluster;
 use crate::server::cluster::founding::read_id;
 use crate::server::cluster::operations::{Request, Running, SILENT_NODES};

@@ -2,7 +2,8 @@
 
 use super::health::DownNodes;
 use crate::config::{Config, NodeAddress};
-use crate::journal::{Leader, NodeId, PeerStatus};
+use crate::journal::{NodeId, PeerStatus};
+use crate::replication::Leader;
 use std::collections::BTreeMap;
 
 /// The leader that this node names to clients.

@@ -8,16 +8,13 @@
 //! snapshot or the old log. The Raft core starts again, as after a crash: so it never knows of a snapshot that is not
 //! on disk, and needs no messages about snapshots itself.
 
-use super::Member;
-use crate::journal::mistake::{Mistake, is_made};
-use crate::journal::raft::{EntryId, HardState, NodeId, SnapshotMessage, SnapshotPart};
-use crate::journal::wal::cluster::Committed;
-use crate::journal::wal::disk::{DiskFile, is_full};
-use crate::journal::wal::files::{keep_snapshots, snapshot_name};
-use crate::journal::wal::log::Log;
-use crate::journal::wal::log_warning;
-use crate::journal::wal::reserve::rename_on_full_disk;
-use crate::journal::wal::snapshot::{SoundSnapshot, check_file, head, remove_spare_files, warn_of_old_files};
+use super::Driver;
+use crate::journal::{Ballot, EntryId, NodeId, ReceivedSnapshot, SoundSnapshot, Storage, is_full};
+use crate::replication::members::Members;
+use crate::replication::mistake::{Mistake, is_made};
+use crate::replication::snapshot_message::{SnapshotMessage, SnapshotPart};
+use crate::replication::state::Committed;
+use crate::replication::work::HardState;
 use bytes::Bytes;
 use std::io;
 
@@ -29,12 +26,10 @@ const UNSYNCED_PARTS: u64 = 8;
 const REPEAT_US: i64 = 500_000;
 /// Time after a failed download until the next one begins.
 const RETRY_US: i64 = 2_000_000;
-/// The file that is being received.
-const RECEIVED: &str = "holdfast.received.part";
 
 /// A snapshot that this node receives.
 pub(super) struct Download {
-    file: Box<dyn DiskFile>,
+    file: ReceivedSnapshot,
     /// The node that sends it. The file of another node has other bytes, even if it ends with the same entry.
     from: NodeId,
     last: EntryId,
@@ -44,7 +39,7 @@ pub(super) struct Download {
     asked_us: i64,
 }
 
-impl Member {
+impl Driver {
     /// Notes a snapshot that this node can send. The log keeps two.
     pub(super) fn keep_snapshot(&mut self, snapshot: SoundSnapshot) {
         self.snapshots.retain(|older| older.index != snapshot.index);
@@ -68,7 +63,7 @@ impl Member {
 
     pub(super) fn take_snapshot_message(
         &mut self,
-        log: &mut Log,
+        log: &mut Storage<'_>,
         from: NodeId,
         message: SnapshotMessage,
         now_us: i64,
@@ -86,14 +81,7 @@ impl Member {
             Err(error) if is_full(&error) => {
                 tracing::warn!(limited = true, "Cannot store a snapshot of the leader: {error}");
                 (self.download, self.next_download_us) = (None, now_us + RETRY_US);
-                // If the file cannot be removed, the next snapshot or the next start replaces it.
-                let _ = log.disk().remove(RECEIVED);
-                // This node takes no entries, so no compaction would remove these files.
-                if self.shared.has_spare_files() {
-                    // Only one attempt, because it reads the whole snapshot.
-                    self.shared.set_has_spare_files(false);
-                    remove_spare_files(log.disk(), &self.shared).unwrap_or_else(warn_of_old_files);
-                }
+                log.give_up_received_snapshot();
                 Ok(())
             }
             received => received,
@@ -101,19 +89,18 @@ impl Member {
     }
 
     /// Sends the part that a follower has asked for. If the log has removed the snapshot, the next offer names another.
-    fn send_part(&self, log: &Log, to: NodeId, part: SnapshotPart) {
+    fn send_part(&self, log: &Storage<'_>, to: NodeId, part: SnapshotPart) {
         let Some(snapshot) = self.snapshots.iter().find(|snapshot| snapshot.last == part.last) else { return };
-        let name = snapshot_name(snapshot.index);
-        match log.disk().read_at(&name, part.number * PART_BYTES, PART_BYTES as usize) {
+        match log.read_snapshot(snapshot.index, part.number * PART_BYTES, PART_BYTES as usize) {
             Ok(bytes) => self.send_about_snapshot(to, SnapshotMessage::Send(part, bytes.into())),
-            Err(error) => log_warning(&format!("Cannot read {name} for another node: {error}")),
+            Err(error) => tracing::warn!("{error}"),
         }
     }
 
     /// Takes a part, or an offer without bytes, and asks for the next part.
     fn receive_part(
         &mut self,
-        log: &mut Log,
+        log: &mut Storage<'_>,
         from: NodeId,
         part: &SnapshotPart,
         bytes: &[u8],
@@ -139,65 +126,48 @@ impl Member {
             _ if now_us < self.next_download_us => return Ok(()),
             _ => {
                 // Reserves the space, so that the leader sends nothing to a node that cannot store all of it.
-                let file = log.disk().create(RECEIVED, part.length)?;
-                log.prepare_continuation()?;
+                let file = log.receive_snapshot(part.length)?;
                 self.download = Some(Download { file, from, last: part.last, next: 0, asked_us: now_us });
             }
         }
         let next = self.download.as_ref().map_or(0, |download| download.next);
         if next * PART_BYTES >= part.length {
-            return self.install_snapshot(log, from, part, now_us);
+            return self.install_snapshot(log, from, now_us);
         }
         self.send_about_snapshot(from, SnapshotMessage::Request(SnapshotPart { number: next, ..part.clone() }));
         Ok(())
     }
 
     /// Replaces the log by the snapshot that was received.
-    fn install_snapshot(&mut self, log: &mut Log, from: NodeId, part: &SnapshotPart, now_us: i64) -> io::Result<()> {
+    fn install_snapshot(&mut self, log: &mut Storage<'_>, from: NodeId, now_us: i64) -> io::Result<()> {
         let Some(Download { mut file, last, .. }) = self.download.take() else { return Ok(()) };
-        let index = log.last() + 1;
-        file.write_at(&head(index, Some(last)), 0)?;
+        let index = log.complete_snapshot(&mut file, last)?;
         if !is_made(Mistake::InstallBeforeSync) {
             file.sync()?;
         }
         // If it is damaged, a later offer of the leader begins again.
-        let Ok(snapshot) = check_file(log.disk(), RECEIVED.to_owned(), index) else {
+        let checked = log.check_received_snapshot(index);
+        let Some((Ok(members), snapshot)) = checked.map(|snapshot| (Members::of_snapshot(&snapshot), snapshot)) else {
             self.next_download_us = now_us + RETRY_US;
             return Ok(());
         };
-        // The log may have used the reserved file during the download.
-        log.prepare_continuation()?;
+        let ballot = Ballot { committed: last.number, ..self.ballot };
         // If the disk is too full for this, nothing has changed, and a later offer begins again.
-        rename_on_full_disk(log.disk(), RECEIVED, &snapshot_name(index), self.shared.segment_bytes())?;
-        self.ballot.committed = last.number;
-        // Any error ends the server, even if the disk is only full: the next start may find the snapshot, and then the
-        // log must not have later records.
-        self.replace_log(log, index).map_err(io::Error::other)?;
+        log.install_snapshot(&snapshot, ballot)?;
+        self.ballot = ballot;
         let hard_state = HardState { term: self.ballot.term, vote: self.ballot.vote, committed: last.number };
-        self.core.install_snapshot(hard_state, last, snapshot.members.clone());
-        self.cluster.set_members(self.core.members());
+        self.core.install_snapshot(hard_state, last, members);
+        self.node.state.set_members(self.core.members());
         self.committed = last.number;
         self.last_records.clear();
         self.unwritten.clear();
         self.unsent.clear();
-        self.manifest.expect_snapshot(Some((index, snapshot.bytes)));
         self.snapshots = vec![snapshot];
-        self.cluster.set_status(self.core.status());
-        self.cluster.install_snapshot(Committed::new(last, index));
-        self.shared.data_size.set_snapshot(index, part.length, self.shared.data_size.totals());
+        self.node.state.set_status(self.core.status());
+        self.node.state.install_snapshot(Committed::new(last, index));
         tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
         self.send_all(vec![self.core.confirm_entries(from, last.number)]);
         // If the engine still reads older files, it gets an error and begins again.
-        keep_snapshots(log.disk(), 1, &|name| log.disk().remove(name))
-    }
-
-    /// Makes the snapshot of all records up to `index` the beginning of the log.
-    fn replace_log(&self, log: &mut Log, index: u64) -> io::Result<()> {
-        log.disk().sync_directory()?;
-        let bytes = log.continue_after_snapshot(index + 1)?;
-        self.manifest.update(|parts| {
-            (parts.newest, parts.newest_bytes, parts.last, parts.ballot) = (index + 1, bytes, index, self.ballot);
-            (parts.snapshot, parts.base) = (Some(index), Some(index));
-        })
+        log.remove_replaced_files()
     }
 }

@@ -1,16 +1,7 @@
 //! Turns the log of a single server into that of the first node of a cluster. The log of a node whose cluster has lost
 //! its majority becomes that of a new cluster in the same way.
 
-use super::contents::Contents;
-use super::disk::Disk;
-use super::files::{End, snapshot_name};
-use super::manifest::{Ballot, Manifest, Parts};
-use super::shared::Shared;
-use super::snapshot::SnapshotWriter;
-use super::{WalError, WalOptions, log_warning};
-use crate::journal::raft::{EntryId, NodeId};
-use crate::journal::{Position, Snapshot};
-use std::sync::Arc;
+use crate::journal::{Ballot, ClosedLog, EntryId, NodeId, WalError};
 
 /// The entry that the data of the single server count as.
 const FIRST: EntryId = EntryId { term: 1, number: 1 };
@@ -18,60 +9,32 @@ const FIRST: EntryId = EntryId { term: 1, number: 1 };
 /// Makes all entries of the log the first snapshot of the cluster. Does nothing if the log is empty, or belongs to a
 /// node already, except to the one with the id `former`. One write of the manifest decides: after a crash, the log
 /// belongs to its earlier owner or to `node`.
-pub(super) fn found_cluster(
-    disk: &Arc<dyn Disk>,
-    options: &WalOptions,
-    node: NodeId,
-    former: Option<NodeId>,
-) -> Result<(), WalError> {
-    let ballot = Parts::read(&**disk)?.map_or(Ballot::default(), |parts| parts.ballot);
+pub(super) fn found_cluster(log: &ClosedLog, node: NodeId, former: Option<NodeId>) -> Result<(), WalError> {
+    let ballot = log.ballot()?;
     let is_former = former == Some(ballot.node);
     if ballot != Ballot::default() && !is_former {
         return Ok(());
     }
-    let contents = Contents::find(&**disk, None)?;
-    let parts = contents.parts.unwrap_or_else(|| Parts::of(&contents.files));
-    let End { last, reached, .. } = contents.read_segments(&**disk, &mut |_| Ok(()))?;
-    if last == 0 && contents.snapshot.is_none() {
-        return Ok(());
-    }
-    if is_former {
-        log_warning("This node founds a new cluster with its data. Changes that only other nodes had are missing");
-    }
-    // The batches of a node must end before the snapshot: their numbers are those of another cluster.
-    let index = last + u64::from(is_former);
-    let io = |error| WalError::Io { file: snapshot_name(index), error };
-    let manifest = Arc::new(Manifest::open(Arc::clone(disk), parts)?);
-    let shared = Arc::new(Shared::new(options, true, Position { term: 0, index }, 0));
-    let (on_disk, named) = (Arc::clone(disk), Arc::clone(&manifest));
-    let mut snapshot = SnapshotWriter::begin(on_disk, named, shared, index, true, parts.anchor);
-    let mut failure = None;
+    let ballot = Ballot { node, term: FIRST.term, vote: 0, committed: FIRST.number };
     // A majority may have had entries of which this node does not know that they are committed.
     let committed = is_former.then_some(u64::MAX);
-    let read = contents.read(&**disk, committed, &mut |entry| {
-        snapshot.push(&entry).map_err(|error| {
-            let text = error.to_string();
-            failure = Some(error);
-            text
-        })
-    });
-    failure.map_or(read, |error| Err(io(error)))?;
-    let ballot = Ballot { node, term: FIRST.term, vote: 0, committed: FIRST.number };
-    snapshot.complete_file().map_err(io)?;
-    snapshot.publish_in_cluster(FIRST, None, |parts| (parts.ballot, parts.last) = (ballot, reached)).map_err(io)?;
+    if log.replace_by_snapshot(committed, FIRST, ballot)? && is_former {
+        tracing::warn!("This node founds a new cluster with its data. Changes that only other nodes had are missing");
+    }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::wal::files::Files;
-    use crate::journal::wal::simulated::Simulated;
-    use crate::journal::wal::tests::{entries, open, options, recovered, take_snapshot, write};
-    use crate::journal::wal::{Membership, Wal};
-    use crate::journal::{Journal, Members, RaftOptions};
+    use crate::journal::wal_tests::{entries, open, options, recovered, take_snapshot, write};
+    use crate::journal::{Journal, Simulated, Wal};
+    use crate::replication::startup::start_node;
+    use crate::replication::{Members, Membership, RaftOptions};
+    use crate::time::Clock;
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
+    use std::sync::Arc;
 
     fn open_founder(disk: &Simulated) -> Result<Wal, WalError> {
         open_node(disk, 7, None)
@@ -81,7 +44,8 @@ mod tests {
         let options_of_node =
             RaftOptions { is_founder: true, former, ..RaftOptions::new(node, Members::voting([node]), 1) };
         let membership = Membership { options: options_of_node, send: Arc::new(|_, _| ()) };
-        Wal::on_disk(Arc::new(disk.clone()), &options(), 0, Some(membership))
+        let (wal, writer) = start_node(disk.log_of_node(&options())?, Clock::system(), membership)?;
+        wal.with_thread(writer)
     }
 
     /// The power fails after each operation in turn. The log then belongs to the single server or to the node, and has
@@ -169,16 +133,16 @@ mod tests {
         write(&mut wal, 1, 80);
         take_snapshot(&mut wal);
         // The log's thread publishes it.
-        while Files::list(&disk).expect("a directory").snapshots != [80] {
+        while disk.snapshots() != [80] {
             std::thread::yield_now();
         }
         write(&mut wal, 81, 120);
         take_snapshot(&mut wal);
-        while Files::list(&disk).expect("a directory").snapshots != [120, 80] {
+        while disk.snapshots() != [120, 80] {
             std::thread::yield_now();
         }
         drop(wal);
-        assert!(Files::list(&disk).expect("a directory").segments[0] > 40);
+        assert!(disk.segments()[0] > 40);
         assert!(recovered(&mut open()) == entries(1..=120));
     }
 }

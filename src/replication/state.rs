@@ -1,10 +1,10 @@
 //! What the engine and the log's thread share about a Raft node: its role, how far entries are committed, and the
 //! entries that the engine must apply.
 
-use super::frame::split_record;
-use crate::journal::mistake::{Mistake, is_made};
-use crate::journal::raft::{EntryId, Members, RaftEntry, Status, changes_members};
-use crate::journal::{Entry, Leader, NodeId, Position, Ticket};
+use super::members::Members;
+use super::mistake::{Mistake, is_made};
+use super::work::{Leader, RaftEntry, Status};
+use crate::journal::{Entry, EntryId, NodeId, PeerStatus, Position, Ticket, entries_of_batch};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -66,7 +66,7 @@ impl WaitingEntries {
 }
 
 #[derive(Default)]
-struct State {
+struct Inner {
     status: Status,
     /// The Raft term in which the engine runs commands; `None` while it follows.
     leads_in: Option<u64>,
@@ -85,7 +85,7 @@ struct State {
     ticks_behind: Option<u32>,
     /// The last entry that the engine has applied while it follows.
     applied: Committed,
-    /// See [`Cluster::snapshot`].
+    /// See [`NodeState::snapshot`].
     snapshot: Option<Snapshot>,
     /// The committed entries that no simulator has seen yet.
     #[cfg(test)]
@@ -95,25 +95,8 @@ struct State {
     confirmed: u64,
     peers: Vec<PeerStatus>,
     members: Arc<Members>,
-    /// See [`Cluster::take_progress`].
+    /// See [`NodeState::take_progress`].
     has_progressed: bool,
-}
-
-/// What the leader knows about another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerStatus {
-    /// The other node.
-    pub node: NodeId,
-    /// Entries that it has not confirmed.
-    pub lag: u64,
-    /// Whether it votes: a new node first has to catch up.
-    pub votes: bool,
-    /// Whether it has answered since this node began to lead.
-    pub has_answered: bool,
-    /// Ticks since its last answer, or since this node began to lead.
-    silent_ticks: u32,
-    /// The number of the last entry that it has on disk.
-    stored: u64,
 }
 
 /// A follower that lacks more committed entries than this does not count for WAIT.
@@ -135,21 +118,22 @@ impl PeerStatus {
     }
 }
 
+/// The state of a node that the engine and the log's thread both change.
 #[derive(Default)]
-pub(super) struct Cluster {
-    state: Mutex<State>,
+pub(super) struct NodeState {
+    state: Mutex<Inner>,
     /// The engine has executed entries that may be replaced.
     is_lost: AtomicBool,
     /// The engine reads the log to rebuild its State.
     is_reading: AtomicBool,
-    /// See [`Cluster::note_pause`].
+    /// See [`NodeState::note_pause`].
     has_paused: AtomicBool,
 }
 
-impl Cluster {
+impl NodeState {
     /// A node that starts with these committed entries.
     pub(super) fn new(term: u32, committed: Committed) -> Self {
-        let state = State { term, committed, applied: committed, revealed: committed.index, ..State::default() };
+        let state = Inner { term, committed, applied: committed, revealed: committed.index, ..Inner::default() };
         Self { state: Mutex::new(state), ..Self::default() }
     }
 
@@ -160,7 +144,7 @@ impl Cluster {
 
     // The log's thread.
 
-    /// Whether [`Cluster::note_pause`] was called since the last call.
+    /// Whether [`NodeState::note_pause`] was called since the last call.
     pub(super) fn take_pause(&self) -> bool {
         self.has_paused.swap(false, Ordering::Relaxed)
     }
@@ -190,7 +174,7 @@ impl Cluster {
     }
 
     /// The engine has executed entries that may be replaced.
-    fn lose_entries(&self, state: &mut State) {
+    fn lose_entries(&self, state: &mut Inner) {
         (state.leads_in, state.has_progressed) = (None, true);
         if let Some(Snapshot::Uncommitted(_)) = state.snapshot {
             state.snapshot = None;
@@ -327,12 +311,9 @@ impl Cluster {
         self.state.lock().waiting.bytes > WAITING_BYTES_MAX
     }
 
-    /// Calls `read`, which rebuilds State from the log.
-    pub(super) fn while_reading<T>(&self, read: impl FnOnce() -> T) -> T {
-        self.is_reading.store(true, Ordering::Release);
-        let result = read();
-        self.is_reading.store(false, Ordering::Release);
-        result
+    /// Notes whether the engine reads the log to rebuild its State.
+    pub(super) fn set_reading(&self, is_reading: bool) {
+        self.is_reading.store(is_reading, Ordering::Release);
     }
 
     pub(super) fn status(&self) -> Status {
@@ -353,7 +334,7 @@ impl Cluster {
 
     /// How many other nodes answer and have the committed record with this index, as of the last tick.
     pub(super) fn followers_with(&self, index: u64) -> usize {
-        let State { recent_commits, peers, .. } = &*self.state.lock();
+        let Inner { recent_commits, peers, .. } = &*self.state.lock();
         let entry = recent_commits.get(recent_commits.partition_point(|entry| entry.index < index));
         entry.map_or(0, |entry| peers.iter().filter(|peer| peer.is_online() && peer.stored >= entry.number).count())
     }
@@ -447,13 +428,7 @@ impl Cluster {
                 state.applied = Committed { term: entry.term, number: entry.number, index: last };
                 (entry, last, state.term)
             };
-            let mut records = Vec::new();
-            let mut rest = if changes_members(&entry.body) { &[] } else { &entry.body[..] };
-            while !rest.is_empty() {
-                let (entry, after) = split_record(rest).ok_or("a committed record is invalid")?;
-                records.push(entry);
-                rest = after;
-            }
+            let records = entries_of_batch(&entry.body).ok_or("a committed record is invalid")?;
             let before = last - records.len() as u64;
             for (index, entry) in (before + 1..).zip(records) {
                 take(Position { term, index }, entry)?;
@@ -500,38 +475,32 @@ impl Cluster {
         state.asked += 1;
         state.asked
     }
-
-    /// The newest question that the other nodes have confirmed.
-    pub(super) fn confirmed(&self) -> u64 {
-        self.state.lock().confirmed
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::Effects;
-    use crate::journal::wal::frame::push_record;
+    use crate::journal::{Effects, push_record};
     use crate::time::Millis;
 
-    fn with_committed_entries(count: u64) -> Cluster {
-        let (cluster, mut body) = (Cluster::default(), Vec::new());
+    fn with_committed_entries(count: u64) -> NodeState {
+        let (node, mut body) = (NodeState::default(), Vec::new());
         push_record(&mut body, &Entry { at: Millis(1), effects: Effects::default() });
-        (1..=count).for_each(|number| cluster.commit(RaftEntry { term: 1, number, body: body.clone().into() }, number));
-        cluster
+        (1..=count).for_each(|number| node.commit(RaftEntry { term: 1, number, body: body.clone().into() }, number));
+        node
     }
 
     #[test]
     fn slow_follower_applies_entries_in_several_calls() {
-        let (cluster, mut calls) = (with_committed_entries(100), 0);
+        let (node, mut calls) = (with_committed_entries(100), 0);
         let mut applied = Vec::new();
         let mut apply = |position: Position, _| {
-            cluster.set_peers(std::iter::empty());
+            node.set_peers(std::iter::empty());
             applied.push(position.index);
             Ok(())
         };
-        while cluster.is_behind() {
-            cluster.take_committed(&mut apply).expect("valid records");
+        while node.is_behind() {
+            node.take_committed(&mut apply).expect("valid records");
             calls += 1;
         }
         assert_eq!((calls, applied), (20, (1..=100).collect()));
@@ -539,26 +508,26 @@ mod tests {
 
     #[test]
     fn follower_is_far_behind_while_hundreds_of_megabytes_wait() {
-        let (cluster, body) = (Cluster::default(), bytes::Bytes::from(vec![0; 1 << 20]));
+        let (node, body) = (NodeState::default(), bytes::Bytes::from(vec![0; 1 << 20]));
         for number in 1..=257 {
-            assert!(!cluster.is_far_behind());
-            cluster.commit(RaftEntry { term: 1, number, body: body.clone() }, number);
+            assert!(!node.is_far_behind());
+            node.commit(RaftEntry { term: 1, number, body: body.clone() }, number);
         }
-        assert!(cluster.is_far_behind());
-        cluster.state.lock().waiting.pop();
-        assert!(!cluster.is_far_behind());
+        assert!(node.is_far_behind());
+        node.state.lock().waiting.pop();
+        assert!(!node.is_far_behind());
     }
 
     #[test]
     fn node_cannot_lead_while_it_applies_a_slow_entry() {
-        let cluster = with_committed_entries(1);
+        let node = with_committed_entries(1);
         let mut apply = |_, _| {
-            assert!(cluster.is_behind() && cluster.has_applied_entries());
-            (0..100).for_each(|_| cluster.set_peers(std::iter::empty()));
-            assert!(!cluster.has_applied_entries());
+            assert!(node.is_behind() && node.has_applied_entries());
+            (0..100).for_each(|_| node.set_peers(std::iter::empty()));
+            assert!(!node.has_applied_entries());
             Ok(())
         };
-        cluster.take_committed(&mut apply).expect("a valid record");
-        assert!(!cluster.is_behind() && cluster.has_applied_entries());
+        node.take_committed(&mut apply).expect("a valid record");
+        assert!(!node.is_behind() && node.has_applied_entries());
     }
 }

@@ -1,14 +1,11 @@
 //! Who belongs to a cluster. Entries of the Raft log change that, one at a time: the body of such an entry lists all
 //! members from then on.
 
-use super::NodeId;
+use crate::journal::{MEMBERS_MARK, NodeId, SoundSnapshot};
 use bytes::Bytes;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use std::collections::BTreeMap;
 use std::fmt::Write;
-
-/// The body of such an entry begins with this instead of the length of a record.
-const MARK: [u8; 8] = [0xff; 8];
 
 /// The members of a cluster, with the addresses at which others reach them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -123,20 +120,20 @@ impl Members {
     }
 
     /// The body of an entry that makes these the members.
-    pub(in crate::journal) fn to_body(&self) -> Bytes {
+    pub(super) fn to_body(&self) -> Bytes {
         let mut text = String::new();
         for (kind, nodes) in [("voter", &self.voters), ("learner", &self.learners)] {
             for (node, address) in nodes {
                 let _ = writeln!(text, "{kind} {node:016x} {address}");
             }
         }
-        [&MARK[..], text.as_bytes()].concat().into()
+        [&MEMBERS_MARK[..], text.as_bytes()].concat().into()
     }
 
     /// Reads the body of an entry; `None` if it does not list valid members.
-    pub(in crate::journal) fn from_body(body: &[u8]) -> Option<Self> {
+    pub(super) fn from_body(body: &[u8]) -> Option<Self> {
         let mut members = Self::default();
-        for line in std::str::from_utf8(body.strip_prefix(&MARK)?).ok()?.lines() {
+        for line in std::str::from_utf8(body.strip_prefix(&MEMBERS_MARK)?).ok()?.lines() {
             let mut words = line.splitn(3, ' ');
             let nodes = match words.next()? {
                 "voter" => &mut members.voters,
@@ -147,16 +144,18 @@ impl Members {
         }
         Some(members).filter(|members| !members.voters.is_empty())
     }
-}
 
-/// Whether the entry with this body changes the members, so that it has no records.
-pub(in crate::journal) fn changes_members(body: &[u8]) -> bool {
-    body.starts_with(&MARK)
+    /// The members as of the last entry of `snapshot`; `None` if they never changed.
+    pub(super) fn of_snapshot(snapshot: &SoundSnapshot) -> Result<Option<Self>, &'static str> {
+        let parse = |list| Self::from_body(list).ok_or("has a snapshot with an invalid list of members");
+        snapshot.members.as_deref().map(parse).transpose()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::changes_members;
 
     fn add(node: NodeId, replaces: Option<NodeId>) -> MemberChange {
         MemberChange::Add { node, address: format!("10.0.0.{node}:6379@16379"), replaces }
@@ -190,7 +189,12 @@ mod tests {
     fn invalid_bodies_are_refused() {
         let body = Members::voting([1, 2]).to_body();
         assert!(changes_members(&body) && !changes_members(&[0; 16]));
-        for invalid in [&body[8..], &MARK, &[&MARK[..], b"voter"].concat(), &[&MARK[..], b"other 1 a"].concat()] {
+        for invalid in [
+            &body[8..],
+            &MEMBERS_MARK,
+            &[&MEMBERS_MARK[..], b"voter"].concat(),
+            &[&MEMBERS_MARK[..], b"other 1 a"].concat(),
+        ] {
             assert_eq!(Members::from_body(invalid), None);
         }
     }

@@ -1,30 +1,24 @@
 //! Messages about snapshots. The leader offers one to a follower that lacks entries; the follower asks for one part
 //! after the other. They use the fields of the crate's messages, so they need no encoding of their own.
 
+use crate::journal::EntryId;
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 
-/// An entry of the Raft log. Two nodes that have it have the same entries before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(in crate::journal) struct EntryId {
-    pub(in crate::journal) term: u64,
-    pub(in crate::journal) number: u64,
-}
-
 /// A part of the file of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::journal) struct SnapshotPart {
+pub(super) struct SnapshotPart {
     /// The last entry in the snapshot.
-    pub(in crate::journal) last: EntryId,
+    pub(super) last: EntryId,
     /// Length of the file.
-    pub(in crate::journal) length: u64,
+    pub(super) length: u64,
     /// Counts the parts from 0.
-    pub(in crate::journal) number: u64,
+    pub(super) number: u64,
 }
 
 /// A message about a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::journal) enum SnapshotMessage {
+pub(super) enum SnapshotMessage {
     /// The leader sends a part, or no bytes to offer the snapshot.
     Send(SnapshotPart, Bytes),
     /// The follower asks for a part.

@@ -1,31 +1,19 @@
 //! Runs the writer of a Raft node in the hands of a simulator.
 
-use super::cluster::{Cluster, Ledger};
-use super::shared::Shared;
-use super::simulated::Simulated;
-use super::writer::{Next, Task, Writer};
-use super::{Membership, Wal, WalError, WalOptions};
-use crate::journal::raft::{MemberChange, Members, NodeId, Status};
-use crate::journal::{Entry, Journal};
+use super::handle::NodeHandle;
+use super::members::{MemberChange, Members};
+use super::startup::{Membership, start_node};
+use super::state::Ledger;
+use super::work::Status;
+use crate::journal::{Next, NodeId, Simulated, Task, Wal, WalError, WalOptions, Writer};
 use crate::time::Clock;
 use bytes::Bytes;
 use std::sync::Arc;
 
-impl Simulated {
-    /// A disk with the log of a single server.
-    pub(crate) fn with_log(entries: &[Entry]) -> Self {
-        let disk = Self::default();
-        let mut wal = Wal::on_disk(Arc::new(disk.clone()), &WalOptions::default(), 0, None).expect("an empty disk");
-        entries.iter().for_each(|entry| _ = wal.append(entry));
-        disk
-    }
-}
-
 /// The writer of a log, and the way by which messages reach it.
 pub(crate) struct Stepper {
     writer: Writer,
-    shared: Arc<Shared>,
-    cluster: Arc<Cluster>,
+    handle: NodeHandle,
 }
 
 impl Stepper {
@@ -36,10 +24,9 @@ impl Stepper {
         clock: Clock,
         membership: Membership,
     ) -> Result<(Wal, Self), WalError> {
-        let (wal, writer) = Wal::without_thread(Arc::new(disk.clone()), options, 0, clock, Some(membership))?;
-        let cluster = wal.cluster.clone().expect("it is a member");
-        let shared = Arc::clone(&wal.shared);
-        Ok((wal, Self { writer, shared, cluster }))
+        let (wal, writer) = start_node(disk.log_of_node(options)?, clock, membership)?;
+        let handle = wal.node().expect("it is a member");
+        Ok((wal, Self { writer, handle }))
     }
 
     /// What the writer does next.
@@ -53,32 +40,33 @@ impl Stepper {
     }
 
     pub(crate) fn receive(&self, from: NodeId, message: Vec<u8>) {
-        self.shared.receive(from, Bytes::from(message));
+        self.handle.receive(from, Bytes::from(message));
     }
 
     pub(crate) fn change_members(&self, change: MemberChange) {
-        self.shared.change_members(change);
+        self.handle.change_members(change);
     }
 
     /// The members of the cluster, as far as this node knows.
     pub(crate) fn members(&self) -> Arc<Members> {
-        self.cluster.members()
+        self.handle.members()
     }
 
     pub(crate) fn status(&self) -> Status {
-        self.cluster.status()
+        self.handle.node.state.status()
     }
 
     /// The entries that were committed since the last call.
     pub(crate) fn take_ledger(&self) -> Vec<Ledger> {
-        self.cluster.take_ledger()
+        self.handle.node.state.take_ledger()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::RaftOptions;
+    use crate::journal::Journal;
+    use crate::replication::RaftOptions;
     use crate::time::{LoggedTime, Machine, Millis};
 
     /// The engine opens files, too. If it hangs on the disk first, it appends no entry that the writer would hang on.
@@ -109,9 +97,9 @@ mod tests {
         let options_of_node = RaftOptions::new(7, Members::voting([7, 8, 9]), 1);
         let membership = Membership { options: options_of_node, send: Arc::new(|_, _| ()) };
         let clock = Clock::manual(Millis(0));
-        let (wal, mut writer) =
+        let (mut wal, mut writer) =
             Stepper::open(&Simulated::default(), &WalOptions::default(), clock, membership).expect("no log");
-        wal.shared.close();
+        wal.close().expect("a sound disk");
         writer.receive(8, vec![0]);
         assert_eq!(writer.next(), Next::Perform(Task::End));
     }

@@ -1,65 +1,44 @@
-//! Consensus among the nodes of a cluster: the crate `raft` behind a narrow interface, without I/O, clock or threads.
-//!
-//! One Raft entry holds one batch of the write-ahead log. [`Core`] takes messages, proposals and ticks, and returns
-//! [`Work`]: what the caller must save, send and apply. `wal/member.rs` does that with the log on disk.
-//!
-//! `core.rs` adapts the crate, `store.rs` keeps the entries that it reads, `members.rs` lists the nodes, `message.rs`
-//! encodes the messages of the crate, and `snapshot.rs` those about snapshots, of which the crate knows nothing. The
-//! parser of protobuf never sees bytes from the network (RUSTSEC-2024-0437).
+//! What passes between the [`Core`](super::core::Core) and its caller: entries, messages, and the role of the node.
 
-mod core;
-mod members;
-mod message;
-mod snapshot;
-mod store;
-
-pub use core::Options;
-pub(in crate::journal) use core::{Core, Saved};
-pub(in crate::journal) use members::changes_members;
-pub use members::{MemberChange, Members};
-pub use message::carries_data;
-pub(in crate::journal) use snapshot::{EntryId, SnapshotMessage, SnapshotPart};
-
+use super::message;
+use crate::journal::NodeId;
 use bytes::Bytes;
-
-/// Identifies a node. Never 0.
-pub type NodeId = u64;
 
 /// An entry of the Raft log: the body of one batch, a list of [`Members`], or nothing if the core added the entry
 /// itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::journal) struct RaftEntry {
-    pub(in crate::journal) term: u64,
+pub(super) struct RaftEntry {
+    pub(super) term: u64,
     /// Its index in the Raft log.
-    pub(in crate::journal) number: u64,
-    pub(in crate::journal) body: Bytes,
+    pub(super) number: u64,
+    pub(super) body: Bytes,
 }
 
 /// What a node must keep besides its entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(in crate::journal) struct HardState {
-    pub(in crate::journal) term: u64,
+pub(super) struct HardState {
+    pub(super) term: u64,
     /// The node that got the vote of this one; 0 if none did.
-    pub(in crate::journal) vote: NodeId,
-    pub(in crate::journal) committed: u64,
+    pub(super) vote: NodeId,
+    pub(super) committed: u64,
 }
 
 /// A message to another node. Until it is encoded, it shares the entries with the log.
 #[derive(Debug, Clone)]
-pub(in crate::journal) struct Outgoing(raft::eraftpb::Message);
+pub(super) struct Outgoing(pub(super) raft::eraftpb::Message);
 
 impl Outgoing {
     /// The node that gets the message, and its bytes; `None` if nodes do not send messages of its type.
-    pub(in crate::journal) fn encode(self) -> Option<(NodeId, Vec<u8>)> {
+    pub(super) fn encode(self) -> Option<(NodeId, Vec<u8>)> {
         Some((self.0.to, message::encode(&self.0)?))
     }
 
-    pub(in crate::journal) fn answers_heartbeat(&self) -> bool {
+    pub(super) fn answers_heartbeat(&self) -> bool {
         self.0.get_msg_type() == raft::eraftpb::MessageType::MsgHeartbeatResponse
     }
 
     /// Tells the leader how many bytes this node can still write.
-    pub(in crate::journal) fn set_space(&mut self, space: Space) {
+    pub(super) fn set_space(&mut self, space: Space) {
         if has_space(&self.0) {
             (self.0.reject_hint, self.0.commit_term) = (!space.reserve_bytes, !space.total_bytes);
         }
@@ -68,19 +47,19 @@ impl Outgoing {
 
 /// How many bytes of entries a node can still write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::journal) struct Space {
+pub(super) struct Space {
     /// The free bytes of the log while the node refuses new data because its disk is full; otherwise `u64::MAX`.
-    pub(in crate::journal) reserve_bytes: u64,
+    pub(super) reserve_bytes: u64,
     /// The free bytes of the log, plus the bytes that the log can still get from the disk.
-    pub(in crate::journal) total_bytes: u64,
+    pub(super) total_bytes: u64,
 }
 
 impl Space {
-    pub(in crate::journal) const UNLIMITED: Self = Self { reserve_bytes: u64::MAX, total_bytes: u64::MAX };
-    const NONE: Self = Self { reserve_bytes: 0, total_bytes: 0 };
+    pub(super) const UNLIMITED: Self = Self { reserve_bytes: u64::MAX, total_bytes: u64::MAX };
+    pub(super) const NONE: Self = Self { reserve_bytes: 0, total_bytes: 0 };
 
     /// The space that [`Outgoing::set_space`] has stored in a message; `None` for other types of messages.
-    fn of(message: &raft::eraftpb::Message) -> Option<Self> {
+    pub(super) fn of(message: &raft::eraftpb::Message) -> Option<Self> {
         has_space(message).then_some(Self { reserve_bytes: !message.reject_hint, total_bytes: !message.commit_term })
     }
 }
@@ -94,20 +73,20 @@ fn has_space(message: &raft::eraftpb::Message) -> bool {
 
 /// What the caller must do, in the order of the fields.
 #[derive(Debug, Default)]
-pub(in crate::journal) struct Work {
+pub(super) struct Work {
     /// To be passed to [`Core::persisted`] once hard state and entries are durable.
-    pub(in crate::journal) number: u64,
+    pub(super) number: u64,
     /// To be sent at once.
-    pub(in crate::journal) messages: Vec<Outgoing>,
-    pub(in crate::journal) hard_state: Option<HardState>,
+    pub(super) messages: Vec<Outgoing>,
+    pub(super) hard_state: Option<HardState>,
     /// To be written. The first one replaces all entries with its number and later ones.
-    pub(in crate::journal) entries: Vec<RaftEntry>,
+    pub(super) entries: Vec<RaftEntry>,
     /// To be sent once hard state and entries are durable: they promise that.
-    pub(in crate::journal) messages_when_durable: Vec<Outgoing>,
+    pub(super) messages_when_durable: Vec<Outgoing>,
     /// To be applied.
-    pub(in crate::journal) committed: Vec<RaftEntry>,
+    pub(super) committed: Vec<RaftEntry>,
     /// The newest question that the other nodes have confirmed.
-    pub(in crate::journal) confirmed: Option<u64>,
+    pub(super) confirmed: Option<u64>,
 }
 
 /// The leader of a cluster, as far as a node knows.

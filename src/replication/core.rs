@@ -1,12 +1,12 @@
 //! One Raft node: the crate `raft`, and what it demands of its caller.
 
+use super::members::{MemberChange, Members};
 use super::message::decode;
+use super::mistake::{Mistake, is_made};
+use super::snapshot_message::SnapshotMessage;
 use super::store::Store;
-use super::{
-    EntryId, HardState, MemberChange, Members, NodeId, Outgoing, RaftEntry, SnapshotMessage, Space, Status, Work,
-    changes_members,
-};
-use crate::journal::mistake::{Mistake, is_made};
+use super::work::{HardState, Outgoing, RaftEntry, Space, Status, Work};
+use crate::journal::{EntryId, NodeId, changes_members};
 use bytes::Bytes;
 use raft::eraftpb::{self, Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, StateRole};
@@ -24,7 +24,7 @@ const LEARNER_LAG_TICKS: u32 = 100;
 
 /// Options of a node.
 #[derive(Debug, Clone)]
-pub struct Options {
+pub struct RaftOptions {
     /// The id of this node.
     pub node: NodeId,
     /// The members of the cluster before the first entry that changes them.
@@ -45,7 +45,7 @@ pub struct Options {
     pub kept_bytes: usize,
 }
 
-impl Options {
+impl RaftOptions {
     /// A leader is replaced 300 to 500 ms after it has failed.
     pub fn new(node: NodeId, members: Members, seed: u64) -> Self {
         let (heartbeat_ticks, election_ticks) = (5, 30..50);
@@ -56,14 +56,14 @@ impl Options {
 
 /// The part of the log that is on disk when a node starts.
 #[derive(Debug, Default)]
-pub(in crate::journal) struct Saved {
-    pub(in crate::journal) hard_state: HardState,
+pub(super) struct Saved {
+    pub(super) hard_state: HardState,
     /// The last entry in the snapshot.
-    pub(in crate::journal) snapshot: EntryId,
+    pub(super) snapshot: EntryId,
     /// The entries after it.
-    pub(in crate::journal) entries: Vec<RaftEntry>,
+    pub(super) entries: Vec<RaftEntry>,
     /// The members as of the last committed entry; `None` if they never changed.
-    pub(in crate::journal) members: Option<Members>,
+    pub(super) members: Option<Members>,
 }
 
 /// A node that has not answered the leader for so many ticks can store no entries.
@@ -76,9 +76,9 @@ const RESEND_TICKS: u64 = 100;
 const BYTES_PER_TICK: u64 = 100_000;
 
 /// A Raft node without I/O, clock or threads.
-pub(in crate::journal) struct Core {
+pub(super) struct Core {
     node: RawNode<Store>,
-    options: Options,
+    options: RaftOptions,
     random: SmallRng,
     /// The term and role for which the election timeout was drawn.
     drawn_for: (u64, StateRole),
@@ -110,7 +110,7 @@ struct Probe {
 
 impl Core {
     /// Starts a node with what is on its disk. Entries up to the committed one count as applied.
-    pub(in crate::journal) fn new(options: Options, saved: Saved) -> Self {
+    pub(super) fn new(options: RaftOptions, saved: Saved) -> Self {
         let EntryId { term: base_term, number: base } = saved.snapshot;
         let entries = saved.entries.into_iter().map(to_entry).collect();
         let members = saved.members.unwrap_or_else(|| options.members.clone());
@@ -174,7 +174,7 @@ impl Core {
     }
 
     /// Time has passed. While its engine `is_behind`, this node can serve no client, so it does not stand for election.
-    pub(in crate::journal) fn tick(&mut self, is_behind: bool) {
+    pub(super) fn tick(&mut self, is_behind: bool) {
         if self.ticks.is_multiple_of(self.election_backoff()) {
             if self.status().leads || !is_behind && (self.options.is_founder || self.status().last > 0) {
                 self.node.tick();
@@ -217,7 +217,7 @@ impl Core {
     /// A follower that lags or has a full disk answers heartbeats, so the crate does not notice that no majority stores
     /// entries. If the majority `is_full`, the engine refuses even renewals, so no entry waits. That also counts as
     /// stalled.
-    pub(in crate::journal) fn step_down_if_stalled(&mut self, due_ticks: u64, is_full: bool) {
+    pub(super) fn step_down_if_stalled(&mut self, due_ticks: u64, is_full: bool) {
         let Status { leads, last, committed, .. } = self.status();
         let earlier = self.stall.take().filter(|stall| stall.committed == committed);
         if !leads || last == committed && !is_full {
@@ -258,7 +258,7 @@ impl Core {
     }
 
     /// Ends the leadership of this node, unless no other node votes, or it has served no client yet.
-    pub(in crate::journal) fn step_down(&mut self) {
+    pub(super) fn step_down(&mut self) {
         if self.status().leads && self.node.raft.commit_to_current_term() && self.members().voters.len() > 1 {
             self.node.raft.become_follower(self.node.raft.term, 0);
             self.draw_election_timeout();
@@ -272,7 +272,7 @@ impl Core {
     ///
     /// # Errors
     /// This node lacks entries that it had on disk. It must stop, because others count on them.
-    pub(in crate::journal) fn receive(
+    pub(super) fn receive(
         &mut self,
         from: NodeId,
         bytes: Bytes,
@@ -308,19 +308,19 @@ impl Core {
 
     /// Removes the answers to heartbeats from the next [`Work`], unless they must wait for a new term. The crate keeps
     /// a record of each `Work` until it is durable, which can take days on a full disk.
-    pub(in crate::journal) fn take_heartbeat_answers(&mut self) -> Vec<Outgoing> {
+    pub(super) fn take_heartbeat_answers(&mut self) -> Vec<Outgoing> {
         let term = self.node.store().hard_state().term;
         let is_answer = |it: &mut Message| it.get_msg_type() == MessageType::MsgHeartbeatResponse && it.term == term;
         self.node.raft.msgs.extract_if(.., is_answer).map(Outgoing).collect()
     }
 
     /// A message to another node about a snapshot.
-    pub(in crate::journal) fn about_snapshot(&self, to: NodeId, message: SnapshotMessage) -> Outgoing {
+    pub(super) fn about_snapshot(&self, to: NodeId, message: SnapshotMessage) -> Outgoing {
         self.outgoing(to, message.into_message())
     }
 
     /// Tells the leader that this node has all entries up to `number` on disk.
-    pub(in crate::journal) fn confirm_entries(&self, to: NodeId, number: u64) -> Outgoing {
+    pub(super) fn confirm_entries(&self, to: NodeId, number: u64) -> Outgoing {
         let mut message = Message { index: number, commit: self.node.raft.raft_log.committed, ..Message::default() };
         message.set_msg_type(MessageType::MsgAppendResponse);
         self.outgoing(to, message)
@@ -328,7 +328,7 @@ impl Core {
 
     /// Messages that prevent an election while this node writes a long entry and does nothing else: the heartbeats of a
     /// leader, or the answer of a follower.
-    pub(in crate::journal) fn signs_of_life(&self) -> Vec<Outgoing> {
+    pub(super) fn signs_of_life(&self) -> Vec<Outgoing> {
         let status = self.status();
         let (kind, to) = if status.leads {
             (MessageType::MsgHeartbeat, self.members().iter().map(|(node, _)| node).collect())
@@ -350,23 +350,23 @@ impl Core {
     }
 
     /// The followers that need a snapshot: the leader has removed entries that they lack.
-    pub(in crate::journal) fn take_lagging(&mut self) -> BTreeSet<NodeId> {
+    pub(super) fn take_lagging(&mut self) -> BTreeSet<NodeId> {
         self.node.mut_store().take_lagging()
     }
 
     /// Whether this node has the entry `last` of the leader, and all before it.
-    pub(in crate::journal) fn has_entry(&self, last: EntryId) -> bool {
+    pub(super) fn has_entry(&self, last: EntryId) -> bool {
         let log = &self.node.raft.raft_log;
         last.number <= log.committed || log.match_term(last.number, last.term)
     }
 
     /// Number of the last entry that is on disk.
-    pub(in crate::journal) fn last_durable(&self) -> u64 {
+    pub(super) fn last_durable(&self) -> u64 {
         self.node.raft.raft_log.persisted
     }
 
     /// Removes entries from memory that a snapshot replaces. Its last entry has this `number`.
-    pub(in crate::journal) fn compact(&mut self, number: u64) {
+    pub(super) fn compact(&mut self, number: u64) {
         let log = &self.node.raft.raft_log;
         let number = number.min(log.applied).min(log.persisted);
         self.node.mut_store().compact(number, self.options.kept_bytes);
@@ -375,30 +375,25 @@ impl Core {
     }
 
     /// Continues after a snapshot of the leader, as a restart does: all entries of this node are gone.
-    pub(in crate::journal) fn install_snapshot(
-        &mut self,
-        hard_state: HardState,
-        last: EntryId,
-        members: Option<Members>,
-    ) {
+    pub(super) fn install_snapshot(&mut self, hard_state: HardState, last: EntryId, members: Option<Members>) {
         *self = Self::new(self.options.clone(), Saved { hard_state, snapshot: last, entries: Vec::new(), members });
     }
 
     /// The members as of the last committed entry.
-    pub(in crate::journal) fn members(&self) -> &Members {
+    pub(super) fn members(&self) -> &Members {
         &self.members.last().expect("never empty").1
     }
 
     /// The members as of an entry that is not older than the newest snapshot; `None` if they are those that the cluster
     /// began with.
-    pub(in crate::journal) fn changed_members(&self, number: u64) -> Option<&Members> {
+    pub(super) fn changed_members(&self, number: u64) -> Option<&Members> {
         let (_, members) = self.members.iter().rfind(|(since, _)| *since <= number)?;
         Some(members).filter(|members| **members != self.options.members)
     }
 
     /// Proposes a change of the members. Returns false if the one before it is not committed yet. Does nothing if the
     /// change is impossible, or if this node does not lead.
-    pub(in crate::journal) fn propose_change(&mut self, change: &MemberChange) -> bool {
+    pub(super) fn propose_change(&mut self, change: &MemberChange) -> bool {
         let members = self.members().with(change);
         if !self.status().accepts || members == *self.members() {
             return true;
@@ -428,7 +423,7 @@ impl Core {
     }
 
     /// The committed entry `number` changes the members.
-    pub(in crate::journal) fn change_members(&mut self, number: u64, members: Members) {
+    pub(super) fn change_members(&mut self, number: u64, members: Members) {
         let (_, before) = self.members.last().expect("never empty");
         for step in before.steps_to(&members) {
             self.node.apply_conf_change(&step).expect("the change of one voter is valid");
@@ -444,7 +439,7 @@ impl Core {
 
     /// Appends an entry and returns its number. Only a node whose [`Status::accepts`] is true may call this: the crate
     /// would forward the entry, or drop it.
-    pub(in crate::journal) fn propose(&mut self, body: Bytes) -> u64 {
+    pub(super) fn propose(&mut self, body: Bytes) -> u64 {
         assert!(self.status().accepts, "a node that does not lead cannot propose");
         let mut message = Message { from: self.options.node, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
@@ -455,7 +450,7 @@ impl Core {
 
     /// For each other node: the numbers from its last confirmed entry to the last one of this node, and whether it has
     /// answered lately. Correct on the leader only.
-    pub(in crate::journal) fn peers(&self) -> impl Iterator<Item = (NodeId, Range<u64>, bool)> {
+    pub(super) fn peers(&self) -> impl Iterator<Item = (NodeId, Range<u64>, bool)> {
         let (raft, own) = (&self.node.raft, self.options.node);
         let last = raft.raft_log.last_index();
         let peers = raft.prs().iter().filter(move |(node, _)| **node != own);
@@ -464,7 +459,7 @@ impl Core {
 
     /// How many bytes a majority of the members can still write, minus the uncommitted entries. Correct on the leader
     /// only. The leader's own disk counts as one with space, a node that does not answer as a full one.
-    pub(in crate::journal) fn majority_space(&self) -> Space {
+    pub(super) fn majority_space(&self) -> Space {
         let of = |node| match self.space.get(node) {
             Some((_, reported_at)) if self.ticks - reported_at > SILENT_TICKS => Space::NONE,
             known => known.map_or(Space::UNLIMITED, |(space, _)| *space),
@@ -483,7 +478,7 @@ impl Core {
 
     /// Transfers the leadership to another node. Until that leads, or until the shortest election timeout has passed,
     /// this node takes no proposals. Ignores a node that cannot lead.
-    pub(in crate::journal) fn transfer_leadership(&mut self, to: NodeId) {
+    pub(super) fn transfer_leadership(&mut self, to: NodeId) {
         // A follower would pass this on to the leader.
         if self.status().leads {
             self.node.transfer_leader(to);
@@ -491,12 +486,12 @@ impl Core {
     }
 
     /// Asks the other nodes whether this one still leads. [`Work::confirmed`] returns the question.
-    pub(in crate::journal) fn confirm_leadership(&mut self, question: u64) {
+    pub(super) fn confirm_leadership(&mut self, question: u64) {
         self.node.read_index(question.to_le_bytes().to_vec());
     }
 
     /// The next work. The caller must do all of it in this order, and may call other methods in between.
-    pub(in crate::journal) fn poll(&mut self) -> Option<Work> {
+    pub(super) fn poll(&mut self) -> Option<Work> {
         if !self.node.has_ready() {
             return None;
         }
@@ -525,11 +520,11 @@ impl Core {
     }
 
     /// Hard state and entries of all work up to this number are durable.
-    pub(in crate::journal) fn persisted(&mut self, number: u64) {
+    pub(super) fn persisted(&mut self, number: u64) {
         self.node.on_persist_ready(number);
     }
 
-    pub(in crate::journal) fn status(&self) -> Status {
+    pub(super) fn status(&self) -> Status {
         let raft = &self.node.raft;
         let leads = raft.state == StateRole::Leader;
         Status {

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn node_with_an_older_copy_of_its_log_stops() {
-    let mut core = Core::new(Options::new(1, Members::voting([1, 2, 3]), 0), Saved::default());
+    let mut core = Core::new(RaftOptions::new(1, Members::voting([1, 2, 3]), 0), Saved::default());
     let mut heartbeat = Message { to: 1, from: 2, term: 5, commit: 7, ..Message::default() };
     heartbeat.set_msg_type(MessageType::MsgHeartbeat);
     let (_, bytes) = Outgoing(heartbeat).encode().expect("a type that is sent");
@@ -29,7 +29,7 @@ fn work(core: &mut Core) -> Vec<Message> {
 }
 
 fn founder() -> Core {
-    Core::new(Options { is_founder: true, ..Options::new(1, Members::voting([1, 2, 3]), 0) }, Saved::default())
+    Core::new(RaftOptions { is_founder: true, ..RaftOptions::new(1, Members::voting([1, 2, 3]), 0) }, Saved::default())
 }
 
 /// Node 1 after node 2 has elected it, and has stored its first entry. Node 3 does not answer.

@@ -1,6 +1,6 @@
 //! The entries that the crate `raft` reads, in memory.
 
-use super::NodeId;
+use crate::journal::NodeId;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 use std::cell::RefCell;
@@ -140,7 +140,7 @@ impl Storage for Store {
     }
 
     fn snapshot(&self, _: u64, to: u64) -> raft::Result<Snapshot> {
-        // `wal/member/transfer.rs` sends it. The core asks again after each heartbeat, until the follower has it.
+        // `driver/snapshot_transfer.rs` sends it. The core asks again after each heartbeat, until the follower has it.
         self.lagging.borrow_mut().insert(to);
         Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))
     }

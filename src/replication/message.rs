@@ -6,8 +6,8 @@
 //! entry    term 8, index 8, body with its length 4
 //! ```
 
-use super::RaftEntry;
 use super::core::to_entry;
+use super::work::RaftEntry;
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 

@@ -1,12 +1,11 @@
 //! The free space of the other nodes, as the leader of a cluster knows it. A follower cannot refuse an entry, and an
 //! entry that waits for space delays all later ones. So the leader refuses writes for which a majority has no space.
 
-use super::log_warning;
+use super::work::Space;
 use crate::journal::Full;
-use crate::journal::raft::Space;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The [`Space`] of a majority of the nodes. Unlimited on a single server.
+/// The [`Space`] of a majority of the nodes.
 pub(super) struct MajoritySpace {
     reserve_bytes: AtomicU64,
     total_bytes: AtomicU64,
@@ -25,9 +24,11 @@ impl MajoritySpace {
         self.total_bytes.store(space.total_bytes, Ordering::Relaxed);
         let before = self.reserve_bytes.swap(space.reserve_bytes, Ordering::Relaxed);
         if before == u64::MAX && space.reserve_bytes < u64::MAX {
-            log_warning("The disks of other nodes are full, so the cluster takes no new data. Locks can be released");
+            tracing::warn!(
+                "The disks of other nodes are full, so the cluster takes no new data. Locks can be released"
+            );
         } else if before < u64::MAX && space.reserve_bytes == u64::MAX {
-            log_warning("Enough nodes have space for new data again");
+            tracing::warn!("Enough nodes have space for new data again");
         }
     }
 

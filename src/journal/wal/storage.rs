@@ -1,0 +1,155 @@
+//! The files of a log as a [`LogDriver`](super::replicated::LogDriver) uses them: batches, the ballot, and snapshots
+//! from and for other nodes.
+
+use super::disk::{DiskFile, unless_full};
+use super::files::{keep_snapshots, snapshot_name};
+use super::frame::{BATCH_HEAD, Place, count_records};
+use super::log::Log;
+use super::manifest::Ballot;
+use super::reserve::rename_on_full_disk;
+use super::shared::Shared;
+use super::snapshot::{EntryId, SoundSnapshot, check_file, head, remove_spare_files, warn_of_old_files};
+use std::io;
+
+/// The file that is being received.
+const RECEIVED: &str = "holdfast.received.part";
+
+/// The log, on its own thread. Each method may wait for the disk.
+pub(crate) struct Storage<'a> {
+    pub(super) log: &'a mut Log,
+    pub(super) shared: &'a Shared,
+}
+
+/// The file for a snapshot of another node.
+pub(crate) struct ReceivedSnapshot(Box<dyn DiskFile>);
+
+impl ReceivedSnapshot {
+    pub(crate) fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write_at(bytes, offset)
+    }
+
+    pub(crate) fn sync(&mut self) -> io::Result<()> {
+        self.0.sync()
+    }
+}
+
+impl Storage<'_> {
+    /// Writes a batch, which replaces those with its number and later ones. Returns how many records it has. Calls
+    /// `progress` between the pieces of a long batch. If the disk is full, the caller may write the batch again.
+    pub(crate) fn append(&mut self, place: Place, body: &[u8], progress: &dyn Fn()) -> io::Result<u32> {
+        let mut batch = Vec::with_capacity(BATCH_HEAD + body.len());
+        batch.resize(BATCH_HEAD, 0);
+        batch.extend_from_slice(body);
+        let records = count_records(body).ok_or(io::ErrorKind::InvalidData)?;
+        self.log.write_in_pieces(&mut batch, records, place, Some(progress))?;
+        self.shared.data_size.add_logged_bytes(body.len() as i64);
+        Ok(records)
+    }
+
+    /// Index of the last record that was written.
+    pub(crate) fn last(&self) -> u64 {
+        self.log.last()
+    }
+
+    /// Index of the last durable record.
+    pub(crate) fn durable(&self) -> u64 {
+        self.log.durable()
+    }
+
+    /// Whether a batch is written but not durable.
+    pub(crate) fn wants_sync(&self) -> bool {
+        self.log.wants_sync()
+    }
+
+    /// Bytes that can be written without asking the disk for space.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        self.log.free_bytes()
+    }
+
+    /// The free space that the disk reports.
+    pub(crate) fn disk_free_bytes(&self) -> Option<u64> {
+        self.log.disk().free_bytes()
+    }
+
+    /// The name of the newest segment if someone has deleted or replaced it.
+    pub(crate) fn deleted_segment(&self) -> Option<String> {
+        self.log.deleted_segment()
+    }
+
+    /// Stores the ballot. It is durable then.
+    pub(crate) fn save_ballot(&self, ballot: Ballot) -> io::Result<()> {
+        self.log.manifest().set_ballot(ballot)
+    }
+
+    /// Writes and syncs without a change. Does not return while the disk hangs.
+    pub(crate) fn probe_disk(&self) -> io::Result<()> {
+        self.log.manifest().update(|_| ()).or_else(unless_full)
+    }
+
+    /// Reads a part of the snapshot of the records up to `index`. The text of an error is complete.
+    pub(crate) fn read_snapshot(&self, index: u64, offset: u64, bytes: usize) -> Result<Vec<u8>, String> {
+        let name = snapshot_name(index);
+        let read = self.log.disk().read_at(&name, offset, bytes);
+        read.map_err(|error| format!("Cannot read {name} for another node: {error}"))
+    }
+
+    /// Reserves the space for a snapshot of `bytes`, and for the segment after it.
+    pub(crate) fn receive_snapshot(&mut self, bytes: u64) -> io::Result<ReceivedSnapshot> {
+        let file = self.log.disk().create(RECEIVED, bytes)?;
+        self.log.prepare_continuation()?;
+        Ok(ReceivedSnapshot(file))
+    }
+
+    /// Frees space after the disk had none for a received snapshot.
+    pub(crate) fn give_up_received_snapshot(&self) {
+        // If the file cannot be removed, the next snapshot or the next start replaces it.
+        let _ = self.log.disk().remove(RECEIVED);
+        // This node takes no entries, so no compaction would remove these files.
+        if self.shared.has_spare_files() {
+            // Only one attempt, because it reads the whole snapshot.
+            self.shared.set_has_spare_files(false);
+            remove_spare_files(self.log.disk(), self.shared).unwrap_or_else(warn_of_old_files);
+        }
+    }
+
+    /// Gives a received snapshot, which ends with the entry `last`, the index after the last record. Returns that.
+    pub(crate) fn complete_snapshot(&self, file: &mut ReceivedSnapshot, last: EntryId) -> io::Result<u64> {
+        let index = self.log.last() + 1;
+        file.write_at(&head(index, Some(last)), 0).map(|()| index)
+    }
+
+    /// Reads the received snapshot; `None` if it is damaged.
+    pub(crate) fn check_received_snapshot(&self, index: u64) -> Option<SoundSnapshot> {
+        check_file(self.log.disk(), RECEIVED.to_owned(), index).ok()
+    }
+
+    /// Makes the received snapshot the beginning of the log, and stores `ballot` in the same write of the manifest.
+    /// After an error that [`is_full`](super::disk::is_full), nothing has changed.
+    pub(crate) fn install_snapshot(&mut self, snapshot: &SoundSnapshot, ballot: Ballot) -> io::Result<()> {
+        let SoundSnapshot { index, bytes, .. } = *snapshot;
+        // The log may have used the reserved file during the download.
+        self.log.prepare_continuation()?;
+        rename_on_full_disk(self.log.disk(), RECEIVED, &snapshot_name(index), self.shared.segment_bytes())?;
+        // Any error ends the server, even if the disk is only full: the next start may find the snapshot, and then the
+        // log must not have later records.
+        self.continue_after(index, ballot).map_err(io::Error::other)?;
+        self.log.manifest().expect_snapshot(Some((index, bytes)));
+        self.shared.data_size.set_snapshot(index, bytes, self.shared.data_size.totals());
+        Ok(())
+    }
+
+    fn continue_after(&mut self, index: u64, ballot: Ballot) -> io::Result<()> {
+        self.log.disk().sync_directory()?;
+        let bytes = self.log.continue_after_snapshot(index + 1)?;
+        self.log.manifest().update(|parts| {
+            (parts.newest, parts.newest_bytes, parts.last, parts.ballot) = (index + 1, bytes, index, ballot);
+            (parts.snapshot, parts.base) = (Some(index), Some(index));
+        })
+    }
+
+    /// Removes the files that the installed snapshot has replaced.
+    pub(crate) fn remove_replaced_files(&self) -> io::Result<()> {
+        let disk = self.log.disk();
+        keep_snapshots(disk, 1, &|name| disk.remove(name))
+    }
+}

@@ -1,0 +1,72 @@
+//! One Raft group: which node leads, and which entries of the log are committed.
+//!
+//! This module makes every Raft decision, and only this module uses the crate `raft`. It has no sockets and starts no
+//! thread. Messages leave through [`SendMessage`] and arrive through [`NodeHandle::receive`]; `cluster/` carries them.
+//! The write-ahead log stores batches, the ballot and snapshots, and lends its thread (`journal/wal/replicated.rs`).
+//! One Raft entry holds one batch of that log, or a list of the members.
+//!
+//! # Structures
+//!
+//! ```text
+//! engine -> Wal -> Consensus --+                      +-- LogDriver <- the log's thread
+//!                              v                      v
+//! cluster -> NodeHandle ----> Node <--------------- Driver ----> Storage (batches, ballot, snapshots)
+//!                    (NodeState, Inbox)               |
+//!                                                    Core (the crate `raft`)
+//! ```
+//!
+//! - `Core` (`core.rs`) adapts the crate, without I/O or clock. It takes messages, proposals and ticks, and returns
+//!   `Work` (`work.rs`): what to save, send and apply. `store.rs` keeps the entries that the crate reads.
+//!   `message.rs` and `snapshot_message.rs` encode messages; the parser of protobuf never sees them.
+//! - `Driver` (`driver.rs`) does that work on the log's thread, and compacts the log. It also keeps the entries since
+//!   the newest snapshot in memory, and some before them, for followers that lag. A follower that lags more gets the
+//!   snapshot (`driver/snapshot_transfer.rs`).
+//! - `Node` (`node.rs`) is what other threads see. Its `NodeState` (`state.rs`) has the role, the commit position and
+//!   the entries that the engine must apply. Its `Inbox` (`inbox.rs`) has the input for the next step. `majority.rs`
+//!   knows how much the disks of the other nodes can still take.
+//! - `startup.rs` starts a node from its log. `first_snapshot.rs` turns the log of a single server into that of the
+//!   first node. `members.rs` lists the nodes, and `feature_level.rs` numbers what their versions can exchange.
+//! - `stepper.rs` lets the simulator run a node. `mistake.rs` breaks the invariants on purpose, to show that the
+//!   simulator notices it.
+//!
+//! # Invariants
+//!
+//! 1. A message that promises a term, a vote or an entry leaves only when that is durable.
+//! 2. The engine leads only after an entry of the node's own term is committed, and the engine has applied all entries.
+//! 3. The node proposes a record only in the term in which the engine has executed it. Otherwise the journal is lost:
+//!    no later commit releases a reply, and the engine rebuilds its State from the committed entries.
+//! 4. A reply that wrote nothing waits until a majority has confirmed the leadership after the command ran. No clock
+//!    decides who leads.
+//! 5. A snapshot replaces entries only when all of its State is committed and durable.
+//! 6. The members change by one voter at a time. The node stores that such a change is committed before it continues.
+//! 7. A node that has lost its vote or a durable entry stops, because others count on what it has confirmed.
+
+mod core;
+mod driver;
+mod feature_level;
+mod first_snapshot;
+mod handle;
+mod inbox;
+mod majority;
+mod members;
+mod message;
+pub(crate) mod mistake;
+mod node;
+mod snapshot_message;
+mod startup;
+mod state;
+mod store;
+mod work;
+
+#[cfg(test)]
+mod stepper;
+
+pub use self::core::RaftOptions;
+pub(crate) use feature_level::{FeatureLevel, LevelSupport};
+pub use handle::NodeHandle;
+pub use members::{MemberChange, Members};
+pub use message::carries_data;
+pub use startup::{Membership, SendMessage};
+#[cfg(test)]
+pub(crate) use stepper::Stepper;
+pub use work::Leader;
