@@ -268,7 +268,7 @@ impl Driver {
         // The log gets space only in large pieces, and may have taken one since the last tick.
         let usable_bytes = self.disk_free_bytes.saturating_sub(self.node.log.segment_bytes());
         let total_bytes = self.log_free_bytes.saturating_add(usable_bytes);
-        let space = Space { reserve_bytes: self.node.log.space(), total_bytes };
+        let space = Space { reserve_bytes: self.node.log.usable_bytes(), total_bytes };
         let messages = messages.into_iter().filter_map(|mut message| {
             message.set_space(space);
             message.encode()

@@ -1,12 +1,11 @@
 //! Reads a log: the newest snapshot, and the segments after it. Notices if any part is missing.
 
 use super::disk::{Disk, SPARE_FILES, unless_full};
-use super::files::{End, Files, NEXT, RESERVE, TakeBatch, is_snapshot, read_log, segment_name, snapshot_name};
+use super::files::{End, Files, RESERVE, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::{Batch, Format, SEGMENT_HEAD, segment_head};
 use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
-use super::reuse::{REUSED_SEGMENT, SnapshotFiles, keep_reused_segment, remove_useless_second_reserve};
-use super::snapshot::{SoundSnapshot, check_snapshot, complete_len, read_snapshot};
-use super::{WalError, WalOptions, log_warning};
+use super::snapshot::{SoundSnapshot, check_snapshot, read_snapshot};
+use super::{WalError, WalOptions, log_warning, reserve};
 use crate::journal::Entry;
 use crate::time::LoggedTime;
 use std::collections::VecDeque;
@@ -75,17 +74,6 @@ impl Contents {
             parts.snapshot = used;
         };
         manifest.update(name).or_else(unless_full)
-    }
-
-    /// Removes the unfinished files ([`Files::remove_parts`]). Then turns off copy-on-write for the files that the log
-    /// must be able to write on a full disk.
-    pub(super) fn prepare_files(&mut self, disk: &dyn Disk, resumes: bool, is_cluster: bool) -> Result<(), WalError> {
-        keep_reused_segment(disk, &mut self.files);
-        self.files.remove_parts(disk)?;
-        remove_useless_second_reserve(disk, is_cluster);
-        let newest = self.files.segments.last().copied().filter(|_| resumes).map(segment_name);
-        let mut names = newest.as_deref().into_iter().chain([MANIFEST, NEXT, RESERVE]);
-        names.try_for_each(|name| disk.disable_copy_on_write(name).map_err(WalError::io(name)))
     }
 
     /// The last record that the snapshot replaces; 0 without a snapshot.
@@ -165,7 +153,7 @@ impl Contents {
 /// Refuses a log that this server must not use. Changes no file. Accepts a damaged manifest, which the caller reports
 /// or repairs.
 pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Result<(), WalError> {
-    let mut parts = Parts::read(disk).ok().flatten().unwrap_or_default();
+    let parts = Parts::read(disk).ok().flatten().unwrap_or_default();
     if !is_member && parts.ballot != Ballot::default() {
         return Err(WalError::Membership("belongs to a node of a cluster"));
     }
@@ -181,33 +169,11 @@ pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: boo
         }
         return if options.repair { Ok(()) } else { parts.check_complete() };
     }
-    let needed = options.segment_bytes / 2;
-    let is_long = |name: &str| disk.len(name).is_ok_and(|len| len >= needed);
-    let mut files = Files { parts: Vec::new(), ..Files::list(disk).unwrap_or_default() };
-    parts.leave_out_newer(&mut files);
-    // A start that has failed for lack of space leaves a segment, too. But it has freed the files for snapshots.
-    let can_reuse_unfinished_start = files.parts.iter().any(|name| !is_snapshot(name) && is_long(name))
-        && reused_snapshot_files(disk, &files, options.segment_bytes).is_some();
-    let has_space = disk.free_bytes().is_none_or(|free| free >= needed)
-        || [NEXT, REUSED_SEGMENT].into_iter().any(is_long)
-        || can_reuse_unfinished_start;
-    if !options.replaces_deleted && !has_space {
+    if !options.replaces_deleted && !reserve::has_space_for_new_log(disk, parts, options.segment_bytes) {
         // The server can continue without a log. With one that has no reserve, it would refuse even renewals.
         return Err(WalError::Directory(nix::errno::Errno::ENOSPC.into()));
     }
     Ok(())
-}
-
-/// The files for the snapshots of a log that is not open; `None` unless that log reuses its files.
-pub(super) fn reused_snapshot_files<'a>(
-    disk: &'a dyn Disk,
-    files: &Files,
-    segment_bytes: u64,
-) -> Option<SnapshotFiles<'a>> {
-    let newest_index = files.snapshots.first().copied().unwrap_or(0);
-    // The length of a snapshot with padding is unknown here. With 0, the whole file counts as padding.
-    let newest_bytes = complete_len(disk, &snapshot_name(newest_index)).unwrap_or(0);
-    Some(SnapshotFiles { disk, segment_bytes, newest_index, newest_bytes }).filter(SnapshotFiles::are_reused)
 }
 
 /// Fails if someone has removed the manifest. Otherwise a log that also lacks its newest segment would look complete.

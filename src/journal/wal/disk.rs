@@ -359,6 +359,11 @@ pub(super) fn refuses_new_files(error: &io::Error) -> bool {
     lacks_descriptors(error) || error.kind() == io::ErrorKind::PermissionDenied
 }
 
+/// Whether the log stays usable after this error of an attempt to get space.
+pub(super) fn can_succeed_later(error: &io::Error) -> bool {
+    is_full(error) || is_gone(error) || refuses_new_files(error)
+}
+
 /// Ignores the error if it only means that the disk is full.
 pub(super) fn unless_full(error: io::Error) -> io::Result<()> {
     if is_full(&error) { Ok(()) } else { Err(error) }

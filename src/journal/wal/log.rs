@@ -4,12 +4,11 @@
 mod segment;
 
 use super::disk::{Disk, DiskFile, PreparedSegment, file_size_limit, is_full, is_gone, refuses_new_files};
-use super::files::{BatchStart, Files, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
+use super::files::{BatchStart, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
-use super::reserve::{LockedReserve, Reserve, has_reserve, remove_at_quota};
-use super::reuse::{REUSED_SEGMENT, ReusedSegment, erase_file};
+use super::reserve::{erase_file, has_reserve, remove_at_quota};
 use segment::Segment;
 use std::io;
 use std::sync::Arc;
@@ -136,6 +135,11 @@ impl Log {
             return Ok(());
         }
         self.replace_prepared(self.segment_bytes.max(needed + self.segment_bytes / 2), file_bytes)
+    }
+
+    /// Like [`Log::reserve`], but lets the newest segment grow if there can be no new one.
+    pub(super) fn reserve_or_grow(&mut self, bytes: usize, spare_bytes: u64) -> io::Result<()> {
+        self.reserve(bytes, spare_bytes).or_else(|error| self.grow_segment(bytes, error))
     }
 
     /// Must be called after `error` has prevented a new segment. Makes the newest segment long enough for `bytes` and
@@ -350,7 +354,7 @@ impl Log {
             if self.prepared.is_some() {
                 return self.replace_prepared(wanted, needed);
             }
-            self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?);
+            self.create_prepared(wanted, needed)?;
         }
         Ok(())
     }
@@ -366,51 +370,25 @@ impl Log {
         }
     }
 
-    /// Whether the log has space for one segment only. A compaction frees a segment only after the next one has begun.
-    pub(super) fn lacks_second_segment(&self) -> bool {
-        self.prepared.is_none()
-            && Files::list(&*self.disk).is_ok_and(|files| files.segments.len() == 1)
-            && self.disk.len(REUSED_SEGMENT).is_err()
-    }
-
-    /// Makes `reused` the file for the next segment, if it is ready.
-    pub(super) fn prepare_reused_segment(&mut self, reused: &ReusedSegment) {
-        if let Some(prepared) = reused.take(&*self.disk, self.prepared_bytes()) {
-            self.prepared = Some(prepared);
-        }
-    }
-
-    /// Prepares a second segment before it is needed, so that no other program takes its space. Ignores errors.
-    pub(super) fn prepare_second_segment_early(&mut self, reserve: &LockedReserve<'_>) {
-        if reserve.wants_second_segment()
-            && let Err(error) = self.prepare_second_segment()
-        {
-            reserve.shrink_under_quota(&error);
-        }
-    }
-
-    /// Prepares a segment of half the usual length, if the log has only one and the disk reports enough space.
-    pub(super) fn prepare_second_segment(&mut self) -> io::Result<()> {
-        let bytes = self.segment_bytes / 2;
-        if !self.is_rotating && self.disk.free_bytes() > Some(bytes) && self.lacks_second_segment() {
-            self.prepared = Some(create_largest(&*self.disk, NEXT, bytes, bytes)?);
-        }
+    /// Makes the file for the next segment, of `wanted` bytes or at least of `needed`. There must be none so far.
+    pub(super) fn create_prepared(&mut self, wanted: u64, needed: u64) -> io::Result<()> {
+        self.prepared = Some(create_largest(&*self.disk, NEXT, wanted, needed)?);
         Ok(())
     }
 
-    /// Must be called after [`Log::prepare`] has failed. Prepares a short segment if the only one is nearly full.
-    /// On a full disk, takes the space from `reserve`.
-    pub(super) fn prepare_short_segment(&mut self, reserve: &Reserve) {
-        let least_bytes = self.segment_bytes / 16;
-        // The log needs this segment before it refuses updates, because some clients send no other writes.
-        if self.free_bytes() < 5 * least_bytes
-            && self.lacks_second_segment()
-            && let Some(reserve) = reserve.try_lock(&*self.disk)
-        {
-            let create = || create_largest(&*self.disk, NEXT, 4 * least_bytes, least_bytes).ok();
-            // The file system needs some blocks, too.
-            self.prepared = create().or_else(|| reserve.free_surplus(least_bytes + least_bytes / 8).then(create)?);
-        }
+    /// Takes a file of zeros, whose name is [`NEXT`], for the next segment.
+    pub(super) fn set_prepared(&mut self, prepared: PreparedSegment) {
+        self.prepared = Some(prepared);
+    }
+
+    /// Whether there is a file for the next segment.
+    pub(super) fn has_prepared(&self) -> bool {
+        self.prepared.is_some()
+    }
+
+    /// Whether an error has interrupted the change to the next segment.
+    pub(super) fn is_rotating(&self) -> bool {
+        self.is_rotating
     }
 
     /// Begins the next segment, once the present one is durable: only the newest segment may end with an unfinished

@@ -16,15 +16,7 @@
 //! The log keeps two snapshots, and the segments after the older one. So a damaged snapshot only costs a longer start.
 //! On a small or full disk the log removes the older snapshot, after it has checked the newer one.
 //!
-//! The log reserves space ahead: when less than half a segment is left, it prepares the next one. If the disk has no
-//! space for it, that half is the reserve, which only releases and renewals of locks may use ([`WriteClass`]), and the
-//! writer asks for space every 50 ms. Compaction has a reserve of its own, so it can free space on a full disk. A start
-//! continues in the newest segment, whose space is reserved already. The log takes no more data than it can compact
-//! (`data_size.rs`). On a nearly full disk, a single server reuses its old files (`reuse.rs`).
-//!
-//! The engine refuses a request whose entry would not fit, but it can only estimate the size. If a batch does not fit,
-//! the log discards it and all later records, and reports [`Progress::Lost`]: no reply has depended on them, and
-//! renewals must not wait for space. If the reserve is used up anyway, the batch waits for space instead.
+//! The log reserves disk space ahead, so that locks can be renewed and released on a full disk (`reserve/`).
 //!
 //! The log of a Raft node has the same files and the same thread, but `replication` decides what it writes and what is
 //! committed. `replicated.rs` is the whole interface between the two.
@@ -33,7 +25,6 @@
 //! success.
 
 mod contents;
-mod data_size;
 mod disk;
 mod error;
 mod files;
@@ -47,7 +38,6 @@ mod reader;
 mod repair;
 pub(super) mod replicated;
 mod reserve;
-mod reuse;
 mod shared;
 mod snapshot;
 mod status;
@@ -77,6 +67,7 @@ use contents::Contents;
 use disk::Disk;
 use manifest::{MANIFEST, Manifest};
 use replicated::Consensus;
+use reserve::Admission;
 use shared::Shared;
 use snapshot::{SnapshotWriter, SoundSnapshot};
 use std::sync::Arc;
@@ -127,10 +118,8 @@ impl Wal {
         self.records
     }
 
-    /// Asks the operating system whether the disk has `needed` free bytes.
-    fn check_disk(&self, needed: u64) -> Result<(), Full> {
-        let is_full = self.shared.counts() && self.disk.free_bytes().is_some_and(|free| free < needed);
-        if is_full { Err(Full::no_space()) } else { self.check_unknown_size() }
+    fn admission(&self) -> Admission<'_> {
+        Admission { shared: &self.shared, disk: &*self.disk, consensus: self.consensus.as_deref() }
     }
 }
 
@@ -140,58 +129,32 @@ impl Journal for Wal {
     }
 
     fn check_space(&self, class: WriteClass) -> Result<(), Full> {
-        let consensus = self.consensus.as_deref();
-        consensus.map_or(Ok(()), Consensus::check_leadership)?;
-        self.shared.check_space(class, consensus)?;
-        // The writer notices a full disk only after each batch. Many writes meanwhile must not take the reserve,
-        // or so much of it that the writer discards them.
-        let (backlog, segment) = (self.shared.backlog_bytes(), self.shared.segment_bytes());
-        if class < WriteClass::Release {
-            return if backlog < segment / 4 { Ok(()) } else { self.check_disk(backlog + segment) };
-        }
-        // The writer has reserved the space for the batch that it is writing. And releases need no further segment.
-        if backlog < segment / 3 {
-            return Ok(());
-        }
-        let queued_bytes = self.shared.queue().record_bytes() as u64;
-        self.check_disk(queued_bytes + segment / 4)
+        self.consensus.as_deref().map_or(Ok(()), Consensus::check_leadership)?;
+        self.admission().check_space(class)
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Full> {
-        let (entries, space) = (bytes as u64 + self.shared.backlog_bytes(), self.shared.space());
-        if let Some(consensus) = &self.consensus {
-            consensus.check_space(self.shared.segment_bytes() / 4, entries)?;
-        }
-        if entries < self.shared.segment_bytes().min(space) / 4 {
-            return Ok(());
-        }
-        // The log may get no space although the disk has some: there are quotas, and limits for the number of files.
-        if space < u64::MAX {
-            return Err(Full::no_space());
-        }
-        // After large entries the log reserves another segment, which needs space, too.
-        self.check_disk(entries + self.shared.segment_bytes())
+        self.admission().check_size(bytes)
     }
 
     fn check_growth(&self, bytes: usize) -> Result<(), Full> {
-        let fits = self.shared.data_size.admit_entry(bytes as u64 + self.shared.uncounted_bytes());
-        if fits { Ok(()) } else { Err(Full::no_space()) }
+        self.admission().check_growth(bytes)
     }
 
     fn growth_bytes_max(&self) -> usize {
-        self.shared.data_size.growth_bytes_max().saturating_sub(self.shared.uncounted_bytes()) as usize
+        self.admission().growth_bytes_max()
     }
 
     fn count_unlogged(&mut self, bytes: usize) {
-        self.shared.data_size.add_unlogged_bytes(bytes as u64);
+        self.shared.space.count_unlogged(bytes as u64);
     }
 
     fn note_used_memory(&self, bytes: u64) {
-        self.shared.data_size.set_memory_bytes(bytes);
+        self.shared.space.note_used_memory(bytes);
     }
 
     fn check_unknown_size(&self) -> Result<(), Full> {
-        if self.shared.refuses_large_entries() { Err(Full::no_space()) } else { Ok(()) }
+        self.admission().check_unknown_size()
     }
 
     fn append(&mut self, entry: &Entry) -> Position {

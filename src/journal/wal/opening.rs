@@ -9,7 +9,7 @@ use super::log::Log;
 use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
 use super::replicated::{Consensus, LogDriver, LogHandle};
 use super::shared::Shared;
-use super::snapshot::{EntryId, SnapshotWriter, SoundSnapshot, restore_reserve};
+use super::snapshot::{EntryId, SnapshotWriter, SoundSnapshot};
 use super::writer::Writer;
 use super::{Wal, WalError, WalOptions, repair, reserve};
 use crate::journal::{Position, Snapshot};
@@ -158,7 +158,7 @@ impl ClosedLog {
         if tail.is_some() && !options.replaces_deleted && !is_cluster {
             reserve::reuse_unfinished_snapshot(&*disk, &mut contents.files, options.segment_bytes);
         }
-        contents.prepare_files(&*disk, resumes, is_cluster)?;
+        reserve::prepare_files(&*disk, &mut contents.files, resumes, is_cluster)?;
         let initial = Parts { lacks_records: options.replaces_deleted, ..Parts::of(&contents.files) };
         let manifest = Arc::new(Manifest::open(Arc::clone(&disk), initial)?);
         let is_new = last == 0 && contents.snapshot.is_none();
@@ -173,7 +173,7 @@ impl ClosedLog {
         manifest.expect_snapshot(snapshot);
         let (last, (snapshot_index, snapshot_bytes)) = (Position { term, index: last }, snapshot.unwrap_or_default());
         let shared = Arc::new(Shared::new(&options, is_cluster, last, log_bytes));
-        shared.data_size.set_snapshot(snapshot_index, snapshot_bytes, Default::default());
+        shared.space.note_found_snapshot(snapshot_index, snapshot_bytes);
         let log =
             OpeningLog { disk, manifest, shared, contents, last, tail, last_batches, logged_time, records, is_new };
         Ok((log, found))
@@ -220,15 +220,13 @@ impl OpeningLog {
         let Self { disk, manifest, shared, contents, tail, last_batches, logged_time, records, .. } = self;
         assert_eq!(node.is_some(), shared.is_cluster(), "only a node writes the log of a node");
         let ((consensus, driver), Position { term, index: last }) = (node.unzip(), self.last);
-        let (on_disk, named, bytes) = (Arc::clone(&disk), Arc::clone(&manifest), shared.segment_bytes());
+        let (on_disk, named, bytes) = (Arc::clone(&disk), Arc::clone(&manifest), shared.space.segment_bytes());
         let log = match &tail {
             Some(tail) => Log::resume(on_disk, named, bytes, last + 1, tail, last_batches),
             None => Log::begin(on_disk, named, bytes, last + 1),
         };
         let log = log.map_err(WalError::io(&segment_name(tail.as_ref().map_or(last + 1, |tail| tail.first))))?;
-        shared.set_has_spare_files(!contents.files.snapshots.is_empty());
-        reserve::remove_unwritable_reserves(&*disk);
-        restore_reserve(&*disk, &shared, &shared.reserve.lock(&*disk));
+        reserve::restore_at_start(&*disk, &shared, &contents.files);
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, driver);
         writer.prepare().map_err(WalError::io("the newest segment"))?;
         let (thread, checked, anchor, lock) = (None, contents.snapshot, logged_time.anchor, None);

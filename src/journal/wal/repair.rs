@@ -1,10 +1,10 @@
 //! `--repair`: a damaged log is made sound again, without what was lost.
 
-use super::contents::{Contents, reused_snapshot_files};
+use super::contents::Contents;
 use super::disk::Disk;
-use super::files::{Files, NEXT, PART, is_snapshot, segment_name, snapshot_name};
+use super::files::{Files, is_snapshot, segment_name, snapshot_name};
 use super::manifest::{MANIFEST, Manifest, Parts};
-use super::reuse::SnapshotFiles;
+use super::reserve::keep_reusable_files;
 use super::{WalError, log_warning};
 use std::io;
 use std::sync::Arc;
@@ -24,21 +24,6 @@ pub(super) fn undo_unfinished_start(disk: &Arc<dyn Disk>, segment_bytes: u64) ->
     files.parts.iter().try_for_each(|name| disk.remove(name)).and_then(|()| disk.sync_directory()).map_err(io)?;
     parts.ends = None;
     Manifest::open(Arc::clone(disk), parts)?.update(|old| *old = parts).map_err(io)
-}
-
-/// If the log reuses its files, keeps the snapshot and the longest segment of an unfinished start, which `files.parts`
-/// names. Renames them as if a crash had interrupted a compaction, and takes them out of `files.parts`. Ignores errors.
-fn keep_reusable_files(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
-    let Some(SnapshotFiles { newest_bytes, .. }) = reused_snapshot_files(disk, files, segment_bytes) else { return };
-    let try_keep = |name: &str| {
-        if is_snapshot(name.trim_end_matches(PART)) {
-            let fits_old_data = disk.len(name).is_ok_and(|len| len >= newest_bytes);
-            return fits_old_data && (name.ends_with(PART) || disk.rename(name, &format!("{name}{PART}")).is_ok());
-        }
-        let is_longer_than_next = disk.len(name).ok() > disk.len(NEXT).ok();
-        name.ends_with(PART) || is_longer_than_next && disk.rename(name, NEXT).is_ok()
-    };
-    files.parts.retain(|name| !(disk.has_one_name(name) && try_keep(name)));
 }
 
 /// Cuts the log off before the first damage, again and again until it is sound. What follows the damage is kept

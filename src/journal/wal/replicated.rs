@@ -104,21 +104,21 @@ impl LogHandle {
 
     /// The space that the log reserves at once.
     pub(crate) fn segment_bytes(&self) -> u64 {
-        self.0.segment_bytes()
+        self.0.space.segment_bytes()
     }
 
     /// Whether the log refuses new data.
     pub(crate) fn refuses_writes(&self) -> bool {
-        self.0.refuses_writes()
+        self.0.space.refuses_writes()
     }
 
     /// How many bytes the log can still take; `u64::MAX` while it takes all writes.
-    pub(crate) fn space(&self) -> u64 {
-        self.0.space()
+    pub(crate) fn usable_bytes(&self) -> u64 {
+        self.0.usable_bytes()
     }
 
     /// With less free space the log refuses releases.
     pub(crate) fn release_bytes_min(&self) -> u64 {
-        self.0.release_bytes_min()
+        self.0.space.release_bytes_min()
     }
 }

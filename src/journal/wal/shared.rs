@@ -1,24 +1,19 @@
 //! What the engine and the log's thread share: the queue of records, and how far they are written.
 
-use super::data_size::DataSize;
 use super::frame::{BATCH_HEAD, push_record};
 use super::queue::{FLUSHED_BYTES, Queue};
-use super::replicated::Consensus;
-use super::reserve::Reserve;
+use super::reserve::{Space, SpaceStatus};
 use super::snapshot::SnapshotWriter;
 use super::status::WalStatus;
 use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
-use crate::journal::{Callback, Entry, Full, Position, WriteClass};
+use crate::journal::{Callback, Entry, Position};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 /// Bytes that may wait for the disk before new data are refused.
 pub(super) const QUEUED_BYTES_MAX: usize = if cfg!(test) { 8 << 20 } else { 256 << 20 };
-/// A Raft node keeps the entries since the newest snapshot in memory. With more than this, a snapshot is due.
-const CLUSTER_LOG_BYTES_MAX: u64 = 256 << 20;
 
 /// The state that both sides see.
 pub(super) struct Shared {
@@ -37,19 +32,8 @@ pub(super) struct Shared {
     /// Index of the last record that was committed without a sync.
     committed_early: AtomicU64,
     on_progress: Mutex<Option<Callback>>,
-    /// Why writes are refused.
-    refusal: Mutex<Option<String>>,
-    refuses_writes: AtomicBool,
-    refuses_large_entries: AtomicBool,
     /// The writer has a batch that it can neither write nor discard.
     waits_for_space: AtomicBool,
-    /// [`Queue::free_bytes`] while writes are refused.
-    free_bytes: AtomicU64,
-    /// See [`Shared::backlog_bytes`]. Changes only while the queue is locked.
-    backlog_bytes: AtomicU64,
-    segment_bytes: u64,
-    /// There are files besides the newest snapshot and the log since then.
-    has_spare_files: AtomicBool,
     /// A file that a restart needs, and that someone has deleted.
     deleted_file: Mutex<Option<String>>,
     /// How often the thread has looked for deleted files.
@@ -57,8 +41,7 @@ pub(super) struct Shared {
     /// Why the log ended.
     failure: Mutex<Option<String>>,
     has_failed: AtomicBool,
-    pub(super) data_size: Arc<DataSize>,
-    pub(super) reserve: Reserve,
+    pub(super) space: Space,
     /// Whether a restart would use the records. Until it would, no reply waits for them, and no write is refused.
     counts: AtomicBool,
     /// See [`WalOptions::replaces_deleted`].
@@ -70,7 +53,6 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(options: &WalOptions, is_cluster: bool, last: Position, log_bytes: u64) -> Self {
         let Position { term, index: last } = last;
-        let data_size = Arc::new(DataSize::new(options.segment_bytes, is_cluster, log_bytes));
         Self {
             is_cluster,
             queue: Mutex::new(Queue { batch: vec![0; BATCH_HEAD], last, ..Queue::default() }),
@@ -82,20 +64,12 @@ impl Shared {
             durable: AtomicU64::new(last),
             committed_early: AtomicU64::new(last),
             on_progress: Mutex::new(None),
-            refusal: Mutex::new(None),
-            refuses_writes: AtomicBool::new(false),
-            refuses_large_entries: AtomicBool::new(false),
             waits_for_space: AtomicBool::new(false),
-            free_bytes: AtomicU64::new(0),
-            backlog_bytes: AtomicU64::new(0),
-            segment_bytes: options.segment_bytes,
-            has_spare_files: AtomicBool::new(false),
             deleted_file: Mutex::new(None),
             checks: AtomicU64::new(0),
             failure: Mutex::new(None),
             has_failed: AtomicBool::new(false),
-            reserve: Reserve::new(options.segment_bytes, is_cluster, Arc::clone(&data_size)),
-            data_size,
+            space: Space::new(options.segment_bytes, is_cluster, log_bytes),
             counts: AtomicBool::new(!options.other_data),
             replaces_deleted: options.replaces_deleted,
             syncs: AtomicU64::new(0),
@@ -139,21 +113,14 @@ impl Shared {
         push_record(&mut queue.batch, entry);
         queue.records += 1;
         let bytes = (queue.batch.len() - before) as u64;
-        self.backlog_bytes.store(self.backlog_bytes() + bytes, Ordering::Relaxed);
-        // A Raft node counts records when it writes them, because it also gets them from the leader.
-        if !self.is_cluster {
-            self.data_size.add_logged_bytes(bytes as i64);
-        }
-        if self.refuses_writes() {
-            queue.free_bytes = queue.free_bytes.saturating_sub(bytes);
-            self.free_bytes.store(queue.free_bytes, Ordering::Relaxed);
-        }
+        self.space.count_record(&mut queue, bytes);
         let (last, wake) = (queue.last, queue.batch.len() > FLUSHED_BYTES && std::mem::take(&mut queue.is_idle));
         let queued_bytes = queue.batch.len();
         drop(queue);
-        if queued_bytes > QUEUED_BYTES_MAX && !self.refuses_writes() {
+        if queued_bytes > QUEUED_BYTES_MAX && !self.space.refuses_writes() {
             // Locks can be renewed and released meanwhile, as on a full disk.
-            self.refuse_writes("the disk does not keep up".to_owned(), queued_bytes as u64 + self.segment_bytes);
+            let free = queued_bytes as u64 + self.space.segment_bytes();
+            self.refuse_writes("the disk does not keep up".to_owned(), free);
         }
         if wake {
             self.work.notify_one();
@@ -189,24 +156,12 @@ impl Shared {
         let can_discard = self.committed(queue.last) <= self.durable();
         if can_discard {
             queue.batch.truncate(BATCH_HEAD);
+            queue.records = 0;
             // Before the loss is reported, because the engine may recover at once and must admit renewals then.
-            (queue.records, queue.free_bytes) = (0, free);
-            self.free_bytes.store(free, Ordering::Relaxed);
-            self.data_size.add_logged_bytes(-(self.backlog_bytes.swap(0, Ordering::Relaxed) as i64));
-            self.refuses_large_entries.store(true, Ordering::Relaxed);
+            self.space.note_discarded(&mut queue, free);
             self.is_lost.store(true, Ordering::Release);
         }
         can_discard
-    }
-
-    /// Whether the log has discarded records recently. The operating system may report space that the log cannot get,
-    /// and a client that repeats its request must not cause one loss after the other.
-    pub(super) fn refuses_large_entries(&self) -> bool {
-        self.refuses_large_entries.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn admit_large_entries(&self) {
-        self.refuses_large_entries.store(false, Ordering::Relaxed);
     }
 
     /// Index of the last durable record.
@@ -256,87 +211,9 @@ impl Shared {
         self.durable().max(self.committed_early.load(Ordering::Relaxed))
     }
 
-    /// Whether a write of this class may append another record. When the disk is full, the last half segment of the
-    /// log is reserved for releases; updates and expiries may use a part of it. The same applies when the disks of so
-    /// many nodes are full that the others are no majority.
-    pub(super) fn check_space(&self, class: WriteClass, consensus: Option<&dyn Consensus>) -> Result<(), Full> {
-        if class == WriteClass::Growth && self.exceeds_data_limit() {
-            return Err(Full::no_space());
-        }
-        let needed = match class {
-            WriteClass::Growth => u64::MAX,
-            WriteClass::Update | WriteClass::Expiry => self.data_size.update_bytes_min(),
-            WriteClass::Release => self.release_bytes_min(),
-            WriteClass::Deletion => self.release_bytes_min() / 2,
-        };
-        if self.space() >= needed {
-            return consensus.map_or(Ok(()), |consensus| consensus.check_space(needed, self.backlog_bytes()));
-        }
-        self.refusal.lock().clone().map_or(Ok(()), |text| Err(Full(text)))
-    }
-
-    fn exceeds_data_limit(&self) -> bool {
-        !self.data_size.is_within_limit(self.uncounted_bytes()) && self.counts()
-    }
-
-    /// The bytes of the queued records that [`DataSize`] has not counted yet.
-    pub(super) fn uncounted_bytes(&self) -> u64 {
-        if self.is_cluster { self.backlog_bytes() } else { 0 }
-    }
-
-    /// With less free space the log refuses releases. The remaining space is for a script that writes more than others,
-    /// for the heads of batches, and for deletions.
-    pub(super) fn release_bytes_min(&self) -> u64 {
-        self.segment_bytes / 32
-    }
-
-    /// How many bytes this log can still take; `u64::MAX` while it takes all writes.
-    pub(super) fn space(&self) -> u64 {
-        let is_limited = self.refuses_writes.load(Ordering::Acquire) && self.counts();
-        if is_limited { self.free_bytes.load(Ordering::Relaxed) } else { u64::MAX }
-    }
-
     /// Why the log ended.
     pub(super) fn failure(&self) -> Option<String> {
         if self.has_failed.load(Ordering::Acquire) { self.failure.lock().clone() } else { None }
-    }
-
-    /// Refuses writes from now on, except those that [`Shared::check_space`] admits while the `free` bytes of the log
-    /// last.
-    pub(super) fn refuse_writes(&self, text: String, free: u64) {
-        let left = self.set_free(free);
-        let is_known = self.refusal.lock().replace(text.clone()).is_some();
-        self.refuses_writes.store(true, Ordering::Release);
-        if !is_known {
-            let mut queue = self.queue.lock();
-            queue.last_before_refusal = queue.last;
-            drop(queue);
-            log_warning(&format!(
-                "The log takes no new data: {text}. Locks can be released and renewed as long as {left} bytes last. If \
-                 the disk is full, it needs up to {} MB more",
-                (self.segment_bytes / 4 * 3) >> 20
-            ));
-        }
-    }
-
-    /// Whether the log refused new data when it admitted record `index`, and still does.
-    pub(super) fn is_admitted_for_reserve(&self, index: u64) -> bool {
-        self.refuses_writes() && index > self.queue.lock().last_before_refusal
-    }
-
-    /// Sets the free space of the log to `free` bytes. Returns how many of them the queued records leave.
-    pub(super) fn set_free(&self, free: u64) -> u64 {
-        let mut queue = self.queue.lock();
-        queue.free_bytes = free.saturating_sub(queue.batch.len() as u64);
-        self.free_bytes.store(queue.free_bytes, Ordering::Relaxed);
-        queue.free_bytes
-    }
-
-    pub(super) fn admit_writes(&self) {
-        self.refuses_writes.store(false, Ordering::Release);
-        if self.refusal.lock().take().is_some() {
-            log_warning("The log takes all writes again");
-        }
     }
 
     /// Ends the log: no record is committed any more.
@@ -471,57 +348,23 @@ impl Shared {
         let _ = self.wait_until(|| self.checks.load(Ordering::Acquire) > before);
     }
 
-    /// Whether there are files besides the newest snapshot and the log since then.
-    pub(super) fn has_spare_files(&self) -> bool {
-        self.has_spare_files.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn set_has_spare_files(&self, has: bool) {
-        self.has_spare_files.store(has, Ordering::Relaxed);
-    }
-
-    /// The bytes of the records that the writer did not know when it last reserved space.
-    pub(super) fn backlog_bytes(&self) -> u64 {
-        self.backlog_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Must be called when the writer has written all records that it took, and has reserved space for more.
-    pub(super) fn reset_backlog(&self) {
-        let queue = self.queue.lock();
-        self.backlog_bytes.store(queue.record_bytes() as u64, Ordering::Relaxed);
-    }
-
-    pub(super) fn segment_bytes(&self) -> u64 {
-        self.segment_bytes
-    }
-
     /// Whether this is the log of a Raft node.
     pub(super) fn is_cluster(&self) -> bool {
         self.is_cluster
     }
 
-    /// Whether writes are refused.
-    pub(super) fn refuses_writes(&self) -> bool {
-        self.refuses_writes.load(Ordering::Relaxed)
-    }
-
     pub(super) fn status(&self) -> WalStatus {
         let queue = self.queue.lock();
-        let log_bytes = self.data_size.log_bytes();
-        let frees = self.has_spare_files() || self.data_size.may_free_segment();
+        let SpaceStatus { log_bytes, snapshot_bytes, wants_snapshot, write_error } = self.space_status();
         WalStatus {
             log_bytes,
-            wants_snapshot: self.data_size.wants_snapshot()
-                || frees && self.refuses_writes()
-                // Otherwise the log would soon refuse updates: see `DataSize::update_bytes_min`.
-                || !self.is_cluster && log_bytes > (self.space() / 2).max(self.release_bytes_min())
-                || self.is_cluster && log_bytes > CLUSTER_LOG_BYTES_MAX,
-            snapshot_bytes: self.data_size.snapshot_bytes(),
+            wants_snapshot,
+            snapshot_bytes,
             syncs: self.syncs.load(Ordering::Relaxed),
             sync_us: self.sync_us.load(Ordering::Relaxed),
             unsynced: queue.last > self.durable(),
             queued_bytes: queue.record_bytes(),
-            write_error: self.refusal.lock().clone().or_else(|| self.exceeds_data_limit().then(|| NO_SPACE.to_owned())),
+            write_error,
             has_snapshot_under_way: queue.has_snapshot_under_way,
             peers: Vec::new(),
         }

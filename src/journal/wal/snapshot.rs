@@ -7,16 +7,14 @@
 //! frame   bytes 4, CRC32C of the one before and these bytes 4, then the bytes: a record as in the log
 //! end     all ones 4, CRC32C 4, number of frames 8
 //!         in a cluster whose members have changed: bytes 4, CRC32C of these 4, then the list of the members
-//!         with padding (see `reuse.rs`): all ones 4, then any bytes
+//!         with padding (see `reserve/reuse.rs`): all ones 4, then any bytes
 //! ```
 
-use super::data_size::Totals;
 use super::disk::{Disk, DiskFile, SYNC_INTERVAL_BYTES, is_full};
-use super::files::{Discard, Files, PADDING_MARK, PART, keep_snapshots, snapshot_name};
+use super::files::{PADDING_MARK, PART, snapshot_name};
 use super::frame::{changes_members, push_record, split_record};
 use super::manifest::{Manifest, Parts};
-use super::reserve::LockedReserve;
-use super::reuse::SECOND_RESERVE;
+use super::reserve::SnapshotSpace;
 use super::shared::Shared;
 use super::{WalError, log_warning};
 use crate::journal::{Entry, Position, Snapshot};
@@ -89,8 +87,7 @@ pub(crate) struct SnapshotWriter {
     omits_expired_keys: bool,
     /// How server time runs.
     anchor: Option<ClockAnchor>,
-    /// The totals when it began.
-    totals: Totals,
+    space: SnapshotSpace,
     /// Time of the last entry.
     time: Millis,
     bytes: Vec<u8>,
@@ -98,7 +95,6 @@ pub(crate) struct SnapshotWriter {
     synced: u64,
     sum: u32,
     frames: u64,
-    has_padding: bool,
     finished: bool,
     /// Prevents other processes from using the log.
     pub(super) lock: Option<Arc<dyn Send + Sync>>,
@@ -114,7 +110,7 @@ impl SnapshotWriter {
         is_base: bool,
         anchor: Option<ClockAnchor>,
     ) -> Self {
-        let (totals, term) = (shared.data_size.totals(), shared.term());
+        let (space, term) = (SnapshotSpace::new(Arc::clone(&disk), Arc::clone(&shared)), shared.term());
         // The head gets its final contents when the last Raft entry is known.
         let bytes = head(index, shared.is_cluster().then(EntryId::default));
         Self {
@@ -128,14 +124,13 @@ impl SnapshotWriter {
             omits_expired_keys: false,
             anchor,
             lock: None,
-            totals,
+            space,
             time: Millis::default(),
             bytes,
             written: 0,
             synced: 0,
             sum: 0,
             frames: 0,
-            has_padding: false,
             finished: false,
         }
     }
@@ -144,19 +139,14 @@ impl SnapshotWriter {
         snapshot_name(self.index) + PART
     }
 
-    fn lock_reserve(&self) -> LockedReserve<'_> {
-        self.shared.reserve.lock(&*self.disk)
-    }
-
     fn flush(&mut self) -> io::Result<()> {
         if self.file.is_none() {
-            let file = self.lock_reserve().take(&self.part_name())?;
-            self.file = Some(file);
+            self.file = Some(self.space.take(&self.part_name())?);
         }
         let file = self.file.as_mut().expect("it was just opened");
         match file.write_at(&self.bytes, self.written) {
             Err(error) if is_full(&error) => {
-                remove_spare_files(&*self.disk, &self.shared)?;
+                self.space.remove_spare_files()?;
                 file.write_at(&self.bytes, self.written)?;
             }
             written => written?,
@@ -177,42 +167,6 @@ pub(super) fn complete_len(disk: &dyn Disk, name: &str) -> Option<u64> {
     const END_BYTES: u64 = 16;
     let len = disk.len(name).ok()?;
     (disk.read_at(name, len.checked_sub(END_BYTES)?, 4).ok()? == END.to_le_bytes()).then_some(len)
-}
-
-/// Frees all space that a recovery does not need, because a new snapshot does not fit otherwise.
-pub(super) fn remove_spare_files(disk: &dyn Disk, shared: &Shared) -> io::Result<()> {
-    // Often there is none.
-    let _ = disk.remove(SECOND_RESERVE);
-    let Some(newest) = keep_newest_snapshot(disk, shared, &|name| disk.remove(name))? else { return Ok(()) };
-    let name = snapshot_name(newest.index);
-    if disk.len(&name)? > newest.bytes { disk.truncate(&name, newest.bytes) } else { Ok(()) }
-}
-
-/// Discards all but the newest snapshot and the log since then, if that snapshot is sound. Returns it then.
-fn keep_newest_snapshot(disk: &dyn Disk, shared: &Shared, discard: Discard<'_>) -> io::Result<Option<SoundSnapshot>> {
-    let newest = Files::list(disk)?.snapshots.first().and_then(|index| check_snapshot(disk, *index).ok());
-    if newest.is_some() {
-        keep_snapshots(disk, 1, discard)?;
-        shared.set_has_spare_files(false);
-    }
-    Ok(newest)
-}
-
-/// Restores the reserve. On a small or full disk, first discards the files that only a damaged snapshot would need.
-pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared, reserve: &LockedReserve<'_>) {
-    // A node of a cluster removes them only on a full disk, because Raft waits while the removal reads the snapshot.
-    let needs_space = || !shared.is_cluster() && (reserve.is_disk_small() || reserve.snapshot_files().are_reused());
-    if shared.has_spare_files()
-        && (shared.refuses_writes() || needs_space())
-        && let Err(error) = keep_newest_snapshot(disk, shared, &|name| reserve.reuse_or_remove(name))
-    {
-        warn_of_old_files(error);
-    }
-    reserve.restore();
-}
-
-pub(super) fn warn_of_old_files(error: io::Error) {
-    log_warning(&format!("Cannot remove old files of the log: {error}"));
 }
 
 impl Snapshot for SnapshotWriter {
@@ -248,7 +202,7 @@ impl Snapshot for SnapshotWriter {
         self.shared.wait_until_durable(Position { term: self.term, index: self.index })?;
         if !self.shared.counts() && !self.shared.replaces_deleted {
             // The server can continue without a log. With one that it cannot compact, it would soon refuse renewals.
-            self.shared.data_size.check_capacity(&*self.disk, self.written)?;
+            self.space.check_capacity(self.written)?;
         }
         self.publish(|_| ())
     }
@@ -267,20 +221,8 @@ impl SnapshotWriter {
         self.bytes.extend_from_slice(&sum.to_le_bytes());
         self.bytes.extend_from_slice(&self.frames.to_le_bytes());
         self.flush()?;
-        self.lock_reserve().begin_freeing();
-        let padded_bytes = self.add_padding();
-        self.has_padding = padded_bytes.is_some();
-        self.disk.truncate(&self.part_name(), padded_bytes.unwrap_or(self.written))
-    }
-
-    /// If the log reuses its files, marks the rest of this one as padding. Returns the length that it must get then.
-    fn add_padding(&mut self) -> Option<u64> {
-        let len = self.disk.len(&self.part_name()).ok().filter(|_| !self.shared.is_cluster())?;
-        let bytes = self.written + PADDING_MARK.len() as u64;
-        let padded_bytes = self.shared.data_size.snapshot_files(&*self.disk).new_padded_bytes(bytes, len)?.max(bytes);
-        let file = self.file.as_mut()?;
-        file.write_at(&PADDING_MARK, self.written).ok()?;
-        Some(if file.allocate(padded_bytes).is_ok() { padded_bytes } else { len.clamp(bytes, padded_bytes) })
+        let (part, file) = (self.part_name(), self.file.as_deref_mut().expect("it was flushed"));
+        self.space.trim(file, &part, self.written)
     }
 
     /// Publishes the snapshot of a Raft node, whose State consists of the entries up to `last`. They are committed.
@@ -314,12 +256,7 @@ impl SnapshotWriter {
     fn publish(&mut self, change: impl FnOnce(&mut Parts)) -> io::Result<()> {
         // The new file may replace a snapshot of the same records, which has another length.
         self.manifest.expect_snapshot(None);
-        let (disk, part, name) = (&self.disk, self.part_name(), snapshot_name(self.index));
-        // If files are reused, the replaced snapshot must become the reserve, as an unfinished file does.
-        let keeps_old = self.has_padding && disk.len(SECOND_RESERVE).is_err() && disk.has_one_name(&name);
-        if !keeps_old || disk.exchange(&part, &name).is_err() {
-            disk.rename(&part, &name)?;
-        }
+        self.space.rename(&self.part_name(), &snapshot_name(self.index))?;
         self.manifest.expect_snapshot(Some((self.index, self.written)));
         self.disk.sync_directory()?;
         self.manifest.update(|parts| {
@@ -334,30 +271,15 @@ impl SnapshotWriter {
             change(parts);
         })?;
         self.finished = true;
-        self.shared.data_size.set_snapshot(self.index, self.written, self.totals);
-        if self.shared.counts() {
-            return Ok(());
-        }
-        // Clients could fill the disk before the writer measures it.
-        self.shared.data_size.measure_limit(&*self.disk);
-        self.shared.begin_to_count()
+        self.space.note_published(self.index, self.written);
+        if self.shared.counts() { Ok(()) } else { self.shared.begin_to_count() }
     }
 }
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if self.file.is_some() {
-            // While writes are refused, this lock prevents that a segment takes the space of the removed files.
-            let mut reserve = self.lock_reserve();
-            reserve.give_back(&self.part_name());
-            if self.finished {
-                keep_snapshots(&*self.disk, 2, &|name| reserve.reuse_or_remove(name)).unwrap_or_else(warn_of_old_files);
-                self.shared.set_has_spare_files(true);
-            }
-            restore_reserve(&*self.disk, &self.shared, &reserve);
-            if self.finished {
-                self.shared.data_size.measure_limit(&*self.disk);
-            }
+            self.space.give_back(&self.part_name(), self.finished);
         }
         self.shared.end_snapshot();
     }

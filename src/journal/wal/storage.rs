@@ -6,9 +6,9 @@ use super::files::{keep_snapshots, snapshot_name};
 use super::frame::{BATCH_HEAD, Place, count_records};
 use super::log::Log;
 use super::manifest::Ballot;
-use super::reserve::rename_on_full_disk;
+use super::reserve::{free_space_for_download, rename_on_full_disk};
 use super::shared::Shared;
-use super::snapshot::{EntryId, SoundSnapshot, check_file, head, remove_spare_files, warn_of_old_files};
+use super::snapshot::{EntryId, SoundSnapshot, check_file, head};
 use std::io;
 
 /// The file that is being received.
@@ -42,7 +42,7 @@ impl Storage<'_> {
         batch.extend_from_slice(body);
         let records = count_records(body).ok_or(io::ErrorKind::InvalidData)?;
         self.log.write_in_pieces(&mut batch, records, place, Some(progress))?;
-        self.shared.data_size.add_logged_bytes(body.len() as i64);
+        self.shared.space.count_stored_batch(body.len() as u64);
         Ok(records)
     }
 
@@ -104,12 +104,7 @@ impl Storage<'_> {
     pub(crate) fn give_up_received_snapshot(&self) {
         // If the file cannot be removed, the next snapshot or the next start replaces it.
         let _ = self.log.disk().remove(RECEIVED);
-        // This node takes no entries, so no compaction would remove these files.
-        if self.shared.has_spare_files() {
-            // Only one attempt, because it reads the whole snapshot.
-            self.shared.set_has_spare_files(false);
-            remove_spare_files(self.log.disk(), self.shared).unwrap_or_else(warn_of_old_files);
-        }
+        free_space_for_download(self.log.disk(), self.shared);
     }
 
     /// Gives a received snapshot, which ends with the entry `last`, the index after the last record. Returns that.
@@ -129,12 +124,12 @@ impl Storage<'_> {
         let SoundSnapshot { index, bytes, .. } = *snapshot;
         // The log may have used the reserved file during the download.
         self.log.prepare_continuation()?;
-        rename_on_full_disk(self.log.disk(), RECEIVED, &snapshot_name(index), self.shared.segment_bytes())?;
+        rename_on_full_disk(self.log.disk(), RECEIVED, &snapshot_name(index), self.shared.space.segment_bytes())?;
         // Any error ends the server, even if the disk is only full: the next start may find the snapshot, and then the
         // log must not have later records.
         self.continue_after(index, ballot).map_err(io::Error::other)?;
         self.log.manifest().expect_snapshot(Some((index, bytes)));
-        self.shared.data_size.set_snapshot(index, bytes, self.shared.data_size.totals());
+        self.shared.space.note_received_snapshot(index, bytes);
         Ok(())
     }
 

@@ -1,9 +1,9 @@
 //! Files that someone changes while the log is open, and values that look like a part of the log.
 
-use super::full_disk::{LARGE, open_with_prepared_segment};
 use super::*;
 use crate::journal::wal::frame::{Format, Head, segment_head};
 use crate::journal::wal::manifest::MANIFEST;
+use crate::journal::wal::reserve::tests::full_disk::{LARGE, entry_of, open_with_prepared_segment};
 
 #[test]
 fn open_log_notices_a_replaced_truncated_or_deleted_segment() {
@@ -227,7 +227,7 @@ fn renewals_continue_after_a_large_write_to_a_deleted_directory() {
     let path = dir.path().join("log");
     let mut wal = Wal::open(&path, &options(), 0).expect("a directory");
     std::fs::remove_dir_all(&path).expect("a directory");
-    wal.append(&full_disk::entry_of(2 * SEGMENT));
+    wal.append(&entry_of(2 * SEGMENT));
     assert!(wal.wait_until_durable());
     wal.shared.wait_until_idle();
     assert_eq!(wal.check_space(crate::journal::WriteClass::Release), Ok(()));

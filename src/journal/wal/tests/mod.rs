@@ -1,12 +1,7 @@
-//! The log on a disk that loses power, runs out of room, fails, and flips bits.
+//! The log on a disk that loses power, fails, and flips bits.
 
 mod background_sync;
 mod changed_files;
-mod full_disk;
-mod random_volumes;
-mod refused_files;
-mod reserve;
-mod reuse;
 
 use super::contents::Contents;
 use super::disk::Disk;
@@ -26,7 +21,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-const SEGMENT: u64 = 4096;
+pub(super) const SEGMENT: u64 = 4096;
 
 pub(crate) fn options() -> WalOptions {
     WalOptions { segment_bytes: SEGMENT, ..WalOptions::default() }
@@ -66,7 +61,7 @@ pub(crate) fn write(wal: &mut Wal, from: u64, to: u64) {
 }
 
 /// A snapshot that takes hardly any space.
-fn take_small_snapshot(wal: &mut Wal) {
+pub(super) fn take_small_snapshot(wal: &mut Wal) {
     let mut taking = wal.begin_snapshot().expect("none is under way");
     taking.push(&entry(1)).expect("room");
     taking.finish().expect("room");

@@ -2,11 +2,10 @@
 //! or other programs have filled the disk.
 
 use super::data_size::DataSize;
-use super::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space};
-use super::files::{Files, NEXT, RESERVE, is_unfinished_snapshot, remove_unfinished, snapshot_name};
-use super::log_warning;
 use super::reuse::{REUSED_SEGMENT, ReusedSegment, SECOND_RESERVE, SnapshotFiles};
-use super::snapshot::complete_len;
+use crate::journal::wal::disk::{Disk, DiskFile, file_size_limit, is_full, is_gone, lacks_space};
+use crate::journal::wal::files::{Files, NEXT, RESERVE, is_unfinished_snapshot, remove_unfinished};
+use crate::journal::wal::log_warning;
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::sync::Arc;
@@ -302,14 +301,14 @@ impl LockedReserve<'_> {
 }
 
 /// Whether the minimum is reserved, or a snapshot is being written into it.
-pub(super) fn has_reserve(disk: &dyn Disk, segment_bytes: u64) -> bool {
+pub(in crate::journal::wal) fn has_reserve(disk: &dyn Disk, segment_bytes: u64) -> bool {
     disk.len(RESERVE).is_ok_and(|len| len >= segment_bytes / 4)
         || disk.list().is_ok_and(|names| names.iter().any(|name| is_unfinished_snapshot(name)))
 }
 
 /// Removes the reserve if a quota has caused `error`; otherwise returns `error`. At its quota, btrfs refuses to
 /// overwrite or truncate a file, but allows its removal.
-pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<()> {
+pub(in crate::journal::wal) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<()> {
     if error.kind() != io::ErrorKind::QuotaExceeded || disk.remove(RESERVE).is_err() {
         return Err(error);
     }
@@ -317,43 +316,14 @@ pub(super) fn remove_at_quota(disk: &dyn Disk, error: io::Error) -> io::Result<(
     Ok(())
 }
 
-/// Removes the reserves that this user may not write, for example after a start by root, if the disk has space for new
-/// ones. Must be called after the log has opened, so that a failed start removes nothing.
-pub(super) fn remove_unwritable_reserves(disk: &dyn Disk) {
-    for name in [RESERVE, SECOND_RESERVE] {
-        let is_denied = disk.open(name).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
-        if is_denied && (disk.free_bytes() < disk.len(name).ok() || disk.remove(name).is_err()) {
-            log_warning(&format!("This user may not write {name}. Change its owner: renewals need it on a full disk"));
-        }
-    }
-}
-
-/// Must be called at the start of a single server. If a crash has interrupted a snapshot, its file becomes the reserve
-/// again: a new reserve would have no space for the data that are newer than the last snapshot. Ignores errors.
-pub(super) fn reuse_unfinished_snapshot(disk: &dyn Disk, files: &mut Files, segment_bytes: u64) {
-    // After a power loss during its renaming, the file can be a finished snapshot under a second name.
-    let is_reusable = |part: &String| is_unfinished_snapshot(part) && disk.has_one_name(part);
-    let Some(at) = files.parts.iter().position(is_reusable) else { return };
-    if !disk.len(RESERVE).is_err_and(|error| is_gone(&error)) || disk.rename(&files.parts[at], RESERVE).is_err() {
-        return;
-    }
-    files.parts.remove(at);
-    // A complete snapshot has already freed the space that the reserve after it needs.
-    if let Some(len) = complete_len(disk, RESERVE) {
-        let old_len = files.snapshots.first().and_then(|index| disk.len(&snapshot_name(*index)).ok()).unwrap_or(0);
-        let free_bytes = disk.free_bytes().unwrap_or(0).saturating_sub(segment_bytes / 128);
-        let added_bytes = (len.saturating_sub(old_len) + segment_bytes / 10).min(free_bytes);
-        if disk.open(RESERVE).and_then(|mut file| file.allocate(len + added_bytes)).is_err() {
-            // Without `fallocate` or under a quota, only a new file can get another length.
-            let _ = disk.remove(RESERVE);
-        }
-        disk.update_free_bytes(added_bytes);
-    }
-}
-
 /// Renames a file. A longer name can need another block for the directory, for example on XFS. If the disk has none,
 /// frees a small part of the reserve: its end, which a small snapshot does not need.
-pub(super) fn rename_on_full_disk(disk: &dyn Disk, from: &str, to: &str, segment_bytes: u64) -> io::Result<()> {
+pub(in crate::journal::wal) fn rename_on_full_disk(
+    disk: &dyn Disk,
+    from: &str,
+    to: &str,
+    segment_bytes: u64,
+) -> io::Result<()> {
     let piece_bytes = segment_bytes / 128;
     let mut renamed = disk.rename(from, to);
     // Several times, because another program may take the freed space.

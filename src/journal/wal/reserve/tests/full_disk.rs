@@ -1,10 +1,10 @@
 //! The log on a disk that is full or slow.
 
-use super::{SEGMENT, entries, entry, open, options, recovered, take_small_snapshot, write};
 use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::{Files, NEXT, snapshot_name};
 use crate::journal::wal::shared::QUEUED_BYTES_MAX;
 use crate::journal::wal::simulated::Simulated;
+use crate::journal::wal::tests::{SEGMENT, entries, entry, open, options, recovered, take_small_snapshot, write};
 use crate::journal::wal::writer::{Next, Task};
 use crate::journal::wal::{Wal, WalError, WalOptions};
 use crate::journal::{Entry, Journal, Position, Progress, WriteClass};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Segments whose smallest reserve holds some entries.
-pub(super) const LARGE: u64 = 8 * SEGMENT;
+pub(in crate::journal::wal) const LARGE: u64 = 8 * SEGMENT;
 
 pub(super) fn open_large(disk: &Simulated) -> Result<Wal, WalError> {
     disk.open_log(LARGE)
@@ -69,7 +69,7 @@ fn a_full_disk_refuses_new_data_first_then_expiries_then_releases() {
     assert!(recovered(&mut open_large(&disk).expect("sound")) == entries(1..=last + 50));
 }
 
-pub(super) fn entry_of(bytes: u64) -> Entry {
+pub(in crate::journal::wal) fn entry_of(bytes: u64) -> Entry {
     let mut large = entry(1);
     large.effects.push(0, &[b"SET", b"large", &vec![7; bytes as usize]]);
     large
@@ -300,7 +300,7 @@ fn a_start_on_a_full_disk_keeps_the_reserve() {
 }
 
 /// Also returns the index of the last entry.
-pub(super) fn open_with_prepared_segment(disk: &Simulated) -> (Wal, u64) {
+pub(in crate::journal::wal) fn open_with_prepared_segment(disk: &Simulated) -> (Wal, u64) {
     let (mut wal, mut last) = (open_large(disk).expect("an empty directory"), 0);
     while Files::list(disk).expect("a directory").parts.is_empty() {
         last += 1;
@@ -459,7 +459,7 @@ fn slow_disk_does_not_count_as_full_while_a_compaction_removes_files() {
     let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)));
     let (mut wal, mut writer) = opened.expect("an empty directory");
     wal.append(&entry_of(QUEUED_BYTES_MAX as u64));
-    let _reserve = wal.shared.reserve.lock(&disk);
+    let _reserve = wal.shared.space.file.lock(&disk);
     writer.prepare().expect("a sound disk");
     assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
 }

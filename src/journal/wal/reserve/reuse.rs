@@ -10,8 +10,8 @@
 //!
 //! If the data do not fit into these files, the log frees them, as it does on a volume that never had space for them.
 
-use super::disk::{Disk, PreparedSegment, SYNC_INTERVAL_BYTES, file_size_limit, lacks_space};
-use super::files::{Files, NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
+use crate::journal::wal::disk::{Disk, PreparedSegment, SYNC_INTERVAL_BYTES, file_size_limit};
+use crate::journal::wal::files::{NEXT, RESERVE, is_snapshot, is_unfinished_snapshot, snapshot_name};
 use parking_lot::Mutex;
 use std::io;
 
@@ -139,27 +139,6 @@ impl SnapshotFiles<'_> {
     }
 }
 
-/// Must be called at the start. Removes the second reserve of a node of a cluster, and one that holds no space of its
-/// own. Ignores errors.
-pub(super) fn remove_useless_second_reserve(disk: &dyn Disk, is_cluster: bool) {
-    let Ok(mut file) = disk.open(SECOND_RESERVE) else { return };
-    // If its other name is that of the reserve, a snapshot would overwrite the previous one.
-    let is_usable = !is_cluster && disk.overwrites_in_place() && disk.has_one_name(SECOND_RESERVE);
-    // In a copy of the log, the file can be a hole.
-    if !is_usable || file.allocate(0).is_err_and(|error| lacks_space(&error)) {
-        let _ = disk.remove(SECOND_RESERVE);
-    }
-}
-
-/// Must be called at the start. Renames [`REUSED_SEGMENT`] to [`NEXT`], which the log erases before it uses it. Ignores
-/// errors.
-pub(super) fn keep_reused_segment(disk: &dyn Disk, files: &mut Files) {
-    let is_longer = disk.len(REUSED_SEGMENT).ok() > disk.len(NEXT).ok();
-    if is_longer && disk.has_one_name(REUSED_SEGMENT) && disk.rename(REUSED_SEGMENT, NEXT).is_ok() {
-        files.parts.retain(|part| part != REUSED_SEGMENT);
-    }
-}
-
 /// Passes the file [`REUSED_SEGMENT`] and its length from the thread of a snapshot to the log's thread, once the file
 /// has only zeros. So the log's thread does not have to write them.
 #[derive(Default)]
@@ -192,7 +171,7 @@ impl ReusedSegment {
 }
 
 /// Shortens a file to `bytes_max`, and replaces its contents by durable zeros. Returns the file and its length.
-pub(super) fn erase_file(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<PreparedSegment> {
+pub(in crate::journal::wal) fn erase_file(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<PreparedSegment> {
     // Otherwise the zeros could have the file's previous name after a power loss.
     disk.sync_directory()?;
     if disk.len(name)? > bytes_max {

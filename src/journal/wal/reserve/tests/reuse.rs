@@ -1,13 +1,13 @@
 //! A single server on a disk that never gives freed space back.
 
 use super::full_disk::{LARGE, entry_of, open_large, wait_until};
-use super::{entries, entry, options, recovered, take_snapshot, try_snapshot, write};
 use crate::journal::wal::disk::{Directory, Disk};
 use crate::journal::wal::files::{Files, NEXT, RESERVE, read_log, segment_name, snapshot_name};
 use crate::journal::wal::frame::{Format, segment_head};
 use crate::journal::wal::manifest::Parts;
-use crate::journal::wal::reuse::{REUSED_SEGMENT, SECOND_RESERVE};
+use crate::journal::wal::reserve::reuse::{REUSED_SEGMENT, SECOND_RESERVE};
 use crate::journal::wal::simulated::Simulated;
+use crate::journal::wal::tests::{entries, entry, options, recovered, take_snapshot, try_snapshot, write};
 use crate::journal::wal::{Wal, WalError, WalOptions};
 use crate::journal::{Journal, WriteClass};
 use rand::SeedableRng;
@@ -168,7 +168,7 @@ fn disk_that_was_full_for_a_moment_does_not_count_as_a_quota() {
     disk.remove(SECOND_RESERVE).expect("a file");
     for operations in [Some(0), None] {
         disk.full_after(operations);
-        wal.shared.reserve.lock(&disk).restore_or_grow();
+        wal.shared.space.file.lock(&disk).restore_or_grow();
     }
     assert!(disk.len(SECOND_RESERVE).is_ok());
 }

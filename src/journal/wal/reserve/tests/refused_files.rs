@@ -1,10 +1,10 @@
 //! The log when the process has no free file descriptor, or lacks rights for the directory.
 
 use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, open_with_prepared_segment};
-use super::{recovered, take_small_snapshot, write};
 use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::{Files, PART, snapshot_name};
 use crate::journal::wal::simulated::Simulated;
+use crate::journal::wal::tests::{recovered, take_small_snapshot, write};
 use crate::journal::{Journal, WriteClass};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -35,7 +35,7 @@ fn segment_grows_without_new_files_and_survives_a_power_failure() {
         disk.fail_after(seed);
         let mut appended = Vec::new();
         while !disk.has_failed() {
-            assert!(wal.wait_until_durable() && !wal.shared.refuses_writes() || disk.has_failed(), "seed {seed}");
+            assert!(wal.wait_until_durable() && !wal.shared.space.refuses_writes() || disk.has_failed(), "seed {seed}");
             disk.set_denies_access(random.random());
             appended.push(entry_of(random.random_range(0..LARGE)));
             wal.append(&appended[appended.len() - 1]);

@@ -1,12 +1,12 @@
 //! The space that the log keeps for its next snapshot.
 
 use super::full_disk::{LARGE, entry_of, open_large, open_on_full_disk, wait_until};
-use super::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::wal::Wal;
 use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::{Files, NEXT, RESERVE, snapshot_name};
 use crate::journal::wal::manifest::Parts;
 use crate::journal::wal::simulated::Simulated;
+use crate::journal::wal::tests::{SEGMENT, entries, recovered, take_small_snapshot, write};
 use crate::journal::{Journal, WriteClass};
 use std::sync::Arc;
 
@@ -76,8 +76,8 @@ fn segments_never_take_the_space_for_a_snapshot_like_the_last() {
                 wal = open_large(&disk).expect("a sound log");
             }
             assert!(write_snapshot(&mut wal, bytes).is_ok(), "{bytes} {extra}");
-            wait_until(|| !wal.shared.refuses_writes());
-            while !wal.shared.refuses_writes() {
+            wait_until(|| !wal.shared.space.refuses_writes());
+            while !wal.shared.space.refuses_writes() {
                 write_and_wait(&mut wal, SEGMENT / 2);
             }
         }
@@ -151,13 +151,13 @@ fn reserve_stays_if_it_cannot_be_enlarged() {
     let wal = open_large(&disk).expect("an empty directory");
     wal.shared.wait_until_idle();
     let reserve = disk.open(RESERVE).expect("a file");
-    wal.shared.data_size.set_snapshot(0, 2 * LARGE, Default::default());
+    wal.shared.space.data_size.set_snapshot(0, 2 * LARGE, Default::default());
     // As with a quota, the disk reports no limit.
     disk.full_after(Some(0));
-    wal.shared.reserve.lock(&disk).restore();
+    wal.shared.space.file.lock(&disk).restore();
     assert!(disk.has(RESERVE, &*reserve).expect("a directory"));
     disk.full_after(None);
-    wal.shared.reserve.lock(&disk).restore();
+    wal.shared.space.file.lock(&disk).restore();
     assert!(disk.file_len(RESERVE) as u64 > 2 * LARGE);
 }
 
@@ -260,9 +260,9 @@ fn third_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
     wal.shared.wait_until_idle();
     let shared = Arc::clone(&wal.shared);
     // As the thread of a snapshot does before it restores the reserve.
-    let reserve = shared.reserve.lock(&disk);
+    let reserve = shared.space.file.lock(&disk);
     disk.remove(RESERVE).expect("a file");
-    while !shared.refuses_writes() {
+    while !shared.space.refuses_writes() {
         write_and_wait(&mut wal, LARGE / 32);
     }
     reserve.restore();
@@ -276,7 +276,7 @@ fn second_segment_does_not_take_the_space_that_a_compaction_has_just_freed() {
     write_snapshot(&mut wal, LARGE / 2).expect("there is space");
     disk.set_capacity(Some(disk.used()));
     let shared = Arc::clone(&wal.shared);
-    let reserve = shared.reserve.lock(&disk);
+    let reserve = shared.space.file.lock(&disk);
     disk.remove(RESERVE).expect("a file");
     (0..17).for_each(|_| write_and_wait(&mut wal, LARGE / 32));
     reserve.restore();
@@ -306,7 +306,7 @@ fn updates_alone_outlast_the_only_segment_on_a_full_disk() {
 fn short_reserve_is_created_if_the_disk_gives_less_than_it_reports() {
     let disk = Simulated::default();
     let wal = open_large(&disk).expect("an empty directory");
-    let reserve = wal.shared.reserve.lock(&disk);
+    let reserve = wal.shared.space.file.lock(&disk);
     disk.remove(RESERVE).expect("a file");
     disk.set_quota(disk.used() + LARGE as usize / 4 - 1);
     reserve.restore();
@@ -390,7 +390,7 @@ fn second_segment_is_prepared_while_a_slow_compaction_frees_space() {
     disk.set_capacity(Some(5 * LARGE as usize / 2));
     let mut wal = open_large(&disk).expect("an empty directory");
     wal.note_used_memory(0);
-    wal.shared.reserve.lock(&disk).begin_freeing();
+    wal.shared.space.file.lock(&disk).begin_freeing();
     (0..20).for_each(|_| write_and_wait(&mut wal, LARGE / 32));
     wait_until(|| disk.len(NEXT).is_ok());
 }

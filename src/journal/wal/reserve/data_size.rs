@@ -4,9 +4,9 @@
 //! space again, and in the end it must refuse renewals. So the log refuses new data before that. The log knows the size
 //! of the data only after a compaction. Until the next one, it assumes that each record adds data.
 
-use super::disk::Disk;
-use super::files::{Files, NEXT, RESERVE, segment_name, snapshot_name};
 use super::reuse::{SECOND_RESERVE, SnapshotFiles};
+use crate::journal::wal::disk::Disk;
+use crate::journal::wal::files::{Files, NEXT, RESERVE, segment_name, snapshot_name};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 

@@ -2,10 +2,10 @@
 //! admit a renewal at any time.
 
 use super::full_disk::{LARGE, entry_of, wait_until};
-use super::options;
 use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::RESERVE;
 use crate::journal::wal::simulated::Simulated;
+use crate::journal::wal::tests::options;
 use crate::journal::wal::writer::{Next, Task, Writer};
 use crate::journal::wal::{Wal, WalOptions};
 use crate::journal::{Journal, WriteClass};
@@ -102,7 +102,7 @@ fn run(seed: u64, stays_full: bool) {
         if step == fill_step {
             // In these cases, the reserve has no space for the data that are newer than the snapshot.
             let lacks_reserve = volume_mb * MB < 250 * MB + 6 * server.data_bytes
-                || server.data_bytes > server.wal.shared.data_size.snapshot_bytes() + 50 * MB;
+                || server.data_bytes > server.wal.shared.space.data_size.snapshot_bytes() + 50 * MB;
             if lacks_reserve {
                 server.compact().expect("the disk has space");
             }
