@@ -4,7 +4,7 @@
 //!
 //! # From a socket to a reply
 //!
-//! 1. An I/O thread reads the bytes of a connection (`server/connection.rs`) and parses the first request ([`resp`]):
+//! 1. An I/O thread reads the bytes of a connection (`net/connection.rs`) and parses the first request ([`resp`]):
 //!    a list of borrowed slices ([`request`]).
 //! 2. The thread locks the [`engine`], once for all requests that have arrived on this connection. If a slow script
 //!    holds the lock, the [busy handler](engine::BusyHandler) replies instead: it runs a few commands, and refuses all
@@ -26,7 +26,7 @@
 //!    oldest first.
 //! 8. The replies go into the outbox of the connection ([`session`]), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
-//! 9. When the thread has served all connections that had input (`server/event_loop.rs`), it starts writing the journal
+//! 9. When the thread has served all connections that had input (`net/event_loop.rs`), it starts writing the journal
 //!    and sends the replies that are safe, one write per connection.
 //!
 //! # Modules, in reading order
@@ -65,7 +65,10 @@
 //!   where Redis waits for the disk too (SAVE, CONFIG REWRITE). A test can drive the whole server and set its clock.
 //! - [`server_commands`]: INFO, CLIENT, CONFIG, ACL and others, each family with its state. **Invariant:** the engine
 //!   does not depend on them; it notifies them as [observers](engine).
-//! - [`server`]: sockets, TLS, threads, timer, signals, log. **Invariant:** it decides nothing about data.
+//! - `net`: sockets, TLS, I/O threads, and the lock of the engine. **Invariant:** it decides nothing about data.
+//! - `cluster`: one node: connections to other nodes, founding, forwarding, Sentinel, operations. **Invariant:** no
+//!   Raft decision; `net` knows it only through one trait.
+//! - [`server`]: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
 //! - `main.rs`: from the command line to a running server. **Invariant:** only `main` prints and exits.
 //!
 //! # How to add a command
@@ -123,7 +126,7 @@
 //! a planned change of the leader, the old leader sends all replies and ends its leadership itself, so that nothing is
 //! lost (`engine/leader_transfer.rs`). It hands its sessions to the successor, where their connections continue
 //! (`engine/handover/`). Entries of the log also add and remove nodes (`replication/members.rs`).
-//! `server/cluster/` connects the nodes, and forwards clients of a follower to the leader. `simulation/` runs three
+//! `cluster/` connects the nodes, and forwards clients of a follower to the leader. `simulation/` runs three
 //! nodes with real engines.
 //!
 //! In a cluster State also contains what clients expect of each new leader: their scripts, and the users and settings
@@ -165,6 +168,7 @@
 //!   when the table grows or shrinks, and growth never moves more than one segment.
 
 pub mod acl;
+mod cluster;
 pub mod command;
 pub mod config;
 pub mod engine;
@@ -175,6 +179,7 @@ pub mod journal;
 pub mod keyspace;
 mod limits;
 pub mod lock;
+mod net;
 pub mod number;
 pub mod pubsub;
 mod quota;

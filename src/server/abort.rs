@@ -3,7 +3,8 @@
 //! systemd sends this signal to a service that hangs. Therefore a separate thread waits for it, and that thread waits
 //! for no lock without a time limit.
 
-use super::shared::Shared;
+use crate::net::Shared;
+use crate::server_commands;
 use std::backtrace::Backtrace;
 use std::fmt::Write;
 use std::fs::{read_dir, read_to_string};
@@ -38,7 +39,8 @@ fn report(shared: &Shared) {
     let trace = Backtrace::force_capture();
     tracing::error!("holdfast crashed by signal: {SIGABRT}\n------ STACK TRACE ------\n{trace}");
     tracing::error!("------ THREADS ------\n{}", threads());
-    match shared.crash_report() {
+    let report = shared.lock_for_report().map(|mut engine| server_commands::report(&mut engine));
+    match report {
         Some(text) => tracing::error!("------ INFO OUTPUT AND CLIENT LIST ------\n{text}"),
         None => tracing::error!("The engine is locked: a command or script does not end"),
     }

@@ -1,24 +1,22 @@
 //! Accepts connections, checks `maxclients` and `protected-mode`, and passes each connection to the thread that serves
 //! it.
 
-use super::cluster::{Leadership, forwarding, sentinel};
-use super::connection::Connection;
 use super::early_clients::EarlyClient;
-use super::event_loop;
 use super::http::HttpThread;
-use super::leaving::Departure;
-use super::link::Link;
-use super::shared::{ClientPermit, Shared};
-use super::stream::NewSocket;
-use super::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
+use crate::cluster::{Cluster, forwarding, sentinel};
 use crate::engine::Engine;
-use crate::session::{Attachment, Client, ClientInfo, Session, SessionFlags};
+use crate::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
+use crate::net::leaving::Departure;
+use crate::net::limiter::ClientPermit;
+use crate::net::stream::NewSocket;
+use crate::net::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
+use crate::net::{ClusterNode, Shared};
+use crate::session::{ClientInfo, SessionFlags};
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
-use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,18 +40,12 @@ pub(super) enum Protocol {
     Sentinel { is_tls: bool },
 }
 
-/// A connection that was accepted.
-pub(super) struct NewClient {
-    pub(super) permit: ClientPermit,
-    pub(super) info: ClientInfo,
-    pub(super) flags: SessionFlags,
-    pub(super) socket: NewSocket,
-}
-
 /// Checks new connections and passes them to the I/O threads.
 pub(super) struct Acceptor {
     pub(super) shared: Arc<Shared>,
-    threads: Vec<Handle>,
+    /// `None` on a single server.
+    pub(super) cluster: Option<Arc<Cluster>>,
+    dispatcher: Arc<Dispatcher>,
     /// For new connections; `None` without a TLS port.
     pub(super) tls: Mutex<Option<Arc<ServerConfig>>>,
     /// Started with the first port for HTTP.
@@ -61,8 +53,6 @@ pub(super) struct Acceptor {
     /// For TLS handshakes that only serve to send an error.
     refusals: Arc<Semaphore>,
 }
-
-pub(super) const MAXCLIENTS_REACHED: &[u8] = b"-ERR max number of clients reached\r\n";
 
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no \
                            password is set for the default user. In this mode connections are only accepted from the \
@@ -110,7 +100,7 @@ impl ListeningSocket {
             tokio::task::yield_now().await;
             let rounds = shared.clock.now().since(start).clamp(1, SLOW_ROUND_WEIGHT_MAX) as u64;
             // At `maxclients` the count stays low, because only a few new connections can replace old ones at once.
-            count = (rounds * ACCEPTED_PER_ROUND).min(shared.free_permit_count()).max(ACCEPTED_PER_ROUND);
+            count = (rounds * ACCEPTED_PER_ROUND).min(shared.limiter.free_permit_count()).max(ACCEPTED_PER_ROUND);
         }
     }
 }
@@ -122,22 +112,28 @@ async fn pause_after(error: &io::Error) {
 }
 
 impl Acceptor {
-    pub(super) fn new(shared: &Arc<Shared>, threads: &[Handle], tls: Option<Arc<ServerConfig>>) -> Arc<Self> {
-        let acceptor = Arc::new(Self {
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        cluster: Option<Arc<Cluster>>,
+        threads: &[Handle],
+        tls: Option<Arc<ServerConfig>>,
+    ) -> Arc<Self> {
+        let dispatcher = Arc::new(Dispatcher::new(Arc::clone(shared), threads));
+        if let Some(cluster) = &cluster {
+            cluster.forwarding_runtime().spawn(forwarding::route_leaving(Arc::clone(&dispatcher), Arc::clone(cluster)));
+        }
+        Arc::new(Self {
             shared: Arc::clone(shared),
-            threads: threads.to_vec(),
+            cluster,
+            dispatcher,
             tls: Mutex::new(tls),
             http: Mutex::new(None),
             refusals: Arc::new(Semaphore::new(REFUSED_AT_ONCE)),
-        });
-        if let Some(cluster) = &shared.cluster {
-            cluster.forwarding_runtime().spawn(forwarding::route_leaving(Arc::clone(&acceptor), Arc::clone(cluster)));
-        }
-        acceptor
+        })
     }
 
     /// Serves a client that has connected while the server loaded its data.
-    pub(super) fn accept_early(self: &Arc<Self>, client: EarlyClient) -> io::Result<()> {
+    pub(super) fn accept_early(&self, client: EarlyClient) -> io::Result<()> {
         let EarlyClient { socket, peer, protocol } = client;
         let _context = self.accepting_thread().enter();
         socket.set_nonblocking(true)?;
@@ -149,7 +145,7 @@ impl Acceptor {
         Ok(())
     }
 
-    fn accept_tcp(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, protocol: Protocol) {
+    fn accept_tcp(&self, stream: TcpStream, peer: SocketAddr, protocol: Protocol) {
         let is_tls = matches!(protocol, Protocol::Tls | Protocol::Sentinel { is_tls: true });
         let atomics = &self.shared.atomics;
         let loopback = peer.ip().to_canonical().is_loopback();
@@ -157,8 +153,8 @@ impl Acceptor {
         if is_tls && tls.is_none() {
             return tracing::debug!("Dropped a new connection: its port was closed");
         }
-        let Some(permit) = self.shared.acquire_permit() else {
-            self.count_refusal(&peer, "maxclients is reached");
+        let Some(permit) = self.shared.limiter.acquire_permit() else {
+            self.dispatcher.count_refusal(&peer, "maxclients is reached");
             if !is_tls {
                 // With TLS the client would need a handshake first.
                 send_refusal(&stream, MAXCLIENTS_REACHED);
@@ -166,7 +162,7 @@ impl Acceptor {
             return;
         };
         if self.is_protected_from(peer) {
-            self.count_refusal(&peer, "protected-mode is on, and the default user has no password");
+            self.dispatcher.count_refusal(&peer, "protected-mode is on, and the default user has no password");
             return match tls {
                 None => send_refusal(&stream, PROTECTED_MODE),
                 Some(tls) => self.refuse_after_handshake(permit, stream, tls),
@@ -185,11 +181,11 @@ impl Acceptor {
                     None => NewSocket::Tcp(stream),
                 };
                 let client = NewClient { permit, info, flags, socket };
-                match &self.shared.cluster {
+                match &self.cluster {
                     Some(cluster) if matches!(protocol, Protocol::Sentinel { .. }) => {
                         // Clients that look for the leader connect again.
-                        self.shared.spawn_replaceable(cluster.sentinel_runtime(), |replaceable| {
-                            sentinel::serve(client, Arc::clone(self), Arc::clone(cluster), replaceable)
+                        self.shared.limiter.spawn_replaceable(cluster.sentinel_runtime(), |replaceable| {
+                            sentinel::serve(client, Arc::clone(&self.dispatcher), Arc::clone(cluster), replaceable)
                         });
                     }
                     _ => self.serve(client),
@@ -218,7 +214,7 @@ impl Acceptor {
     async fn accept_http(self: &Arc<Self>, socket: &TcpListener) -> io::Result<()> {
         let (stream, peer) = socket.accept().await?;
         if self.is_protected_from(peer) {
-            self.count_refusal(&peer, "protected-mode is on, and the default user has no password");
+            self.dispatcher.count_refusal(&peer, "protected-mode is on, and the default user has no password");
             return Ok(());
         }
         let tls = self.tls.lock().clone();
@@ -230,20 +226,20 @@ impl Acceptor {
         Ok(())
     }
 
-    fn accept_node(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr) {
-        if let Some(cluster) = &self.shared.cluster {
-            cluster.accept(stream, peer, Arc::clone(self));
+    fn accept_node(&self, stream: TcpStream, peer: SocketAddr) {
+        if let Some(cluster) = &self.cluster {
+            cluster.accept(stream, peer, Arc::clone(&self.dispatcher));
         }
     }
 
     /// Opens a connection from this process to its own server, for an HTTP client. It ignores `maxclients`, so that the
     /// page works when all permits are taken.
-    pub(super) fn connect_internally(self: &Arc<Self>, peer: SocketAddr) -> io::Result<UnixStream> {
+    pub(super) fn connect_internally(&self, peer: SocketAddr) -> io::Result<UnixStream> {
         let (near, far) = std::os::unix::net::UnixStream::pair()?;
         near.set_nonblocking(true)?;
         far.set_nonblocking(true)?;
         let info = ClientInfo { addr: peer.to_string(), name: b"http".to_vec(), ..ClientInfo::default() };
-        let permit = self.shared.acquire_extra_permit();
+        let permit = self.shared.limiter.acquire_extra_permit();
         self.serve(NewClient { permit, info, flags: SessionFlags::empty(), socket: NewSocket::Unix(far) });
         UnixStream::from_std(near)
     }
@@ -253,12 +249,12 @@ impl Acceptor {
         self.shared.with_engine(run)
     }
 
-    fn accept_unix(self: &Arc<Self>, stream: UnixStream, path: &Path) {
+    fn accept_unix(&self, stream: UnixStream, path: &Path) {
         if self.shared.stopping.load(Ordering::Relaxed) {
             return;
         }
-        let Some(permit) = self.shared.acquire_permit() else {
-            self.count_refusal(&path.display(), "maxclients is reached");
+        let Some(permit) = self.shared.limiter.acquire_permit() else {
+            self.dispatcher.count_refusal(&path.display(), "maxclients is reached");
             return send_refusal(&stream, MAXCLIENTS_REACHED);
         };
         let addr = format!("{}:0", path.display());
@@ -268,11 +264,6 @@ impl Acceptor {
             Ok(stream) => self.serve(NewClient { permit, info, flags, socket: NewSocket::Unix(stream) }),
             Err(error) => tracing::debug!("Lost a connection: {error}"),
         }
-    }
-
-    pub(super) fn count_refusal(&self, peer: &dyn Display, reason: &str) {
-        tracing::warn!(limited = true, "Refused a connection from {peer}: {reason}");
-        self.shared.atomics.rejected_connections.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Sends the error of `protected-mode`. If that fails, or others get it now, the client only sees a closed
@@ -286,73 +277,21 @@ impl Acceptor {
     }
 
     /// Serves a new connection: here, or through the leader of the cluster.
-    fn serve(self: &Arc<Self>, client: NewClient) {
-        match &self.shared.cluster {
-            Some(cluster) if *cluster.leadership().borrow() != Leadership::Own => {
-                self.shared.spawn_replaceable(cluster.forwarding_runtime(), |replaceable| {
-                    forwarding::serve(client, Arc::clone(self), Arc::clone(cluster), replaceable)
+    fn serve(&self, client: NewClient) {
+        match &self.cluster {
+            Some(cluster) if !cluster.leads() => {
+                self.shared.limiter.spawn_replaceable(cluster.forwarding_runtime(), |replaceable| {
+                    forwarding::serve(client, Arc::clone(&self.dispatcher), Arc::clone(cluster), replaceable)
                 });
             }
-            _ => self.start(client, None, Departure::default()),
+            _ => self.dispatcher.start(client, None, Departure::default()),
         }
     }
 
     /// The thread that accepts clients. I/O threads may wait for the engine, which takes seconds while a node of a
     /// cluster loads the data of the leader.
     pub(super) fn accepting_thread(&self) -> &Handle {
-        self.shared.cluster.as_ref().map_or(&self.threads[0], |cluster| cluster.forwarding_runtime())
-    }
-
-    /// Gives the connection to its I/O thread. After a planned change it has a `resumed` session and a `departure`.
-    pub(super) fn start(&self, new: NewClient, resumed: Option<Client>, departure: Departure) {
-        let (NewClient { permit, info, flags, socket }, shared) = (new, &self.shared);
-        tracing::debug!("Accepted {}", info.addr);
-        let (is_new, forwarded) = (resumed.is_none(), (info.forwarded_to, info.forwarded_by));
-        let mut client = resumed.unwrap_or_else(|| self.new_client(info, &socket));
-        let session = Arc::clone(&client.session);
-        session.set_flags(flags);
-        if departure.resumption.as_ref().is_some_and(|resumption| resumption.is_interrupted) {
-            session.set_flags(SessionFlags::INTERRUPTED);
-        }
-        session.activity.set(client.activity(shared.clock.now()));
-        // In this context, tokio registers the socket with the reactor of the I/O thread.
-        let _context = self.threads[session.thread].enter();
-        let (reader, writer) = match socket.open() {
-            Ok(halves) => halves,
-            Err(error) => {
-                session.interrupt();
-                let shared = Arc::clone(shared);
-                tokio::spawn(async move { shared.disconnect(&mut client) });
-                return tracing::debug!("Lost a connection: {error}");
-            }
-        };
-        let mut info = session.info.lock();
-        (info.fd, (info.forwarded_to, info.forwarded_by)) = (writer.as_fd().as_raw_fd(), forwarded);
-        drop(info);
-        let link = Arc::new(Link::new(session, writer, permit));
-        // The first turn sends what the session has got while it was detached.
-        link.full.store(!is_new, Ordering::Relaxed);
-        shared.add(&link);
-        shared.atomics.connections_received.fetch_add(1, Ordering::Relaxed);
-        event_loop::register(shared, Connection::new(Arc::clone(shared), link, reader, client, departure));
-    }
-
-    /// Adds a session to the registry.
-    fn new_client(&self, info: ClientInfo, socket: &NewSocket) -> Client {
-        let (shared, id) = (&self.shared, self.shared.next_id());
-        let session = Session::new(id, Session::thread_of(id, self.threads.len()), shared.clock.now(), info);
-        let client = Client::new(Arc::clone(&session), !shared.atomics.auth_required.load(Ordering::Relaxed));
-        let cluster = shared.cluster.as_ref().filter(|cluster| cluster.can_move(socket));
-        session.change_attachment(|fixed| if cluster.is_some() { Attachment::Movable } else { fixed });
-        shared.registry.insert(id, Arc::clone(&session));
-        // The engine may have released its clients since this one was routed.
-        let leave = |it| if it == Attachment::Movable { Attachment::Leaving(None) } else { it };
-        if cluster.is_some_and(|cluster| *cluster.leadership().borrow() != Leadership::Own)
-            && session.change_attachment(leave) == Attachment::Leaving(None)
-        {
-            session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
-        }
-        client
+        self.cluster.as_ref().map_or(self.dispatcher.first_thread(), |cluster| cluster.forwarding_runtime())
     }
 }
 

@@ -3,7 +3,8 @@
 //! The queue of the kernel holds only `tcp-backlog` connections. The kernel of any further client would repeat its
 //! attempt after longer and longer pauses, so the client could come too late to renew its lock.
 
-use super::acceptor::{MAXCLIENTS_REACHED, Protocol, send_refusal};
+use super::acceptor::{Protocol, send_refusal};
+use crate::net::dispatcher::MAXCLIENTS_REACHED;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{SockAddr, Socket};
 use std::io;

@@ -1,10 +1,11 @@
 //! The [`Environment`] of the engine in a running server: threads, sockets, log and process title.
 
 use super::listener::ListenerHandle;
-use super::{event_loop, logging, migrate_client, signals, title};
+use super::{logging, migrate_client, title};
 use crate::config::{Config, LogLevel};
 use crate::engine::{Environment, ListenError, MigrateBatch, MigrateReply};
 use crate::keyspace::Garbage;
+use crate::net::{event_loop, request_shutdown};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -53,7 +54,7 @@ impl Environment for ServerProcess {
     }
 
     fn begin_shutdown(&self) {
-        signals::request_shutdown();
+        request_shutdown();
     }
 
     fn set_log_level(&self, level: LogLevel) {

@@ -37,8 +37,13 @@ fn load_and_export(config: &Config, dir: &Path) -> Result<usize, StartError> {
     written.map_err(|error| StartError::Other(format!("Cannot write {}: {error}", dir.display())))
 }
 
+/// Fails if a server with these settings could not load its data. The text is complete.
+pub(super) fn check_data(config: &Config) -> Result<(), String> {
+    load_data(config).map(drop).map_err(|error| error.to_string())
+}
+
 /// An engine with the data that a server with these settings would load.
-pub(super) fn load_data(config: &Config) -> Result<Engine, StartError> {
+fn load_data(config: &Config) -> Result<Engine, StartError> {
     let cannot_load = |error: String| StartError::Other(format!("Cannot load the data: {error}"));
     let log_dir = config.log_dir();
     let has_log = Wal::exists(&log_dir);

@@ -1,11 +1,12 @@
 //! Tasks that run without a request: expiry and time-outs, a check of all connections once a second, and sending
 //! replies that the journal has committed.
 
-use super::link::{Link, MAX_IDLE_BUFFER_BYTES};
-use super::shared::Shared;
-use super::tls::HANDSHAKE_TIMEOUT;
+use crate::cluster::Cluster;
 use crate::config::OutputLimits;
 use crate::engine::Engine;
+use crate::net::Shared;
+use crate::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
+use crate::net::tls::HANDSHAKE_TIMEOUT;
 use crate::session::{SessionFlags, Verdict};
 use crate::time::{Clock, Millis};
 use std::io;
@@ -32,7 +33,7 @@ const IDLE_BUFFER_MS: i64 = 2000;
 const STANDSTILL_MS: i64 = 200;
 
 /// Starts the tasks on the current tokio runtime.
-pub(super) fn start(shared: &Arc<Shared>) -> io::Result<()> {
+pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>) -> io::Result<()> {
     let watch = shared.timer.watch()?;
     let timed = Arc::clone(shared);
     tokio::spawn(async move {
@@ -47,8 +48,8 @@ pub(super) fn start(shared: &Arc<Shared>) -> io::Result<()> {
             run_timers(&timed, due.unwrap_or_else(|| timed.clock.now())).await;
         }
     });
-    tokio::spawn(check_connections(Arc::clone(shared)));
-    tokio::spawn(follow_journal(Arc::clone(shared)));
+    tokio::spawn(check_connections(Arc::clone(shared), cluster.clone()));
+    tokio::spawn(follow_journal(Arc::clone(shared), cluster));
     Ok(())
 }
 
@@ -92,7 +93,7 @@ fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> 
 
 /// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an
 /// output buffer limit, or have not finished their TLS handshake in time. Frees the output buffers of idle clients.
-async fn check_connections(shared: Arc<Shared>) {
+async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last_check = shared.clock.now();
@@ -105,7 +106,7 @@ async fn check_connections(shared: Arc<Shared>) {
         shared.with_engine(|engine| {
             engine.tick();
             limits = Some(engine.config().client_output_buffer_limit);
-            if let Some(cluster) = &shared.cluster {
+            if let Some(cluster) = &cluster {
                 cluster.follow_level(engine);
                 must_leave = cluster.check_disk(engine);
             }
@@ -159,12 +160,12 @@ fn breaks_limit(shared: &Shared, link: &Link, limits: &OutputLimits, now: Millis
 }
 
 /// Sends delayed output when the journal has committed the entries that it depends on.
-async fn follow_journal(shared: Arc<Shared>) {
+async fn follow_journal(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
     /// Sending to this many sessions takes about a millisecond. Then other tasks run.
     const SESSIONS_PER_SLICE: usize = 400;
     let mut engine_followed = true;
     loop {
-        let progress = shared.on_progress.notified();
+        let progress = shared.commits.progress();
         if engine_followed {
             progress.await;
         } else {
@@ -172,12 +173,16 @@ async fn follow_journal(shared: Arc<Shared>) {
             let _ = tokio::time::timeout(BUSY_RETRY, progress).await;
         }
         let start_us = shared.clock.now_us();
-        engine_followed = shared.follow_journal(!engine_followed);
+        engine_followed = shared.follow_journal(!engine_followed, |engine| {
+            if let Some(cluster) = &cluster {
+                cluster.follow_journal(engine);
+            }
+        });
         if shared.clock.now_us() - start_us > EXPIRE_SLICE_US {
             // On a slow follower the next notification is always there already.
             tokio::task::yield_now().await;
         }
-        for sessions in shared.take_delayed_sessions().chunks(SESSIONS_PER_SLICE) {
+        for sessions in shared.commits.take_delayed_sessions().chunks(SESSIONS_PER_SLICE) {
             shared.send_scheduled(sessions);
             if sessions.len() == SESSIONS_PER_SLICE {
                 tokio::task::yield_now().await;

@@ -4,10 +4,11 @@
 use super::acceptor::{Acceptor, ListeningSocket, Protocol};
 use super::early_clients::EarlyClients;
 use super::process::StartError;
-use super::shared::Shared;
-use super::tls::{PeerTls, ServerConfig, server_config};
+use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::engine::ListenError;
+use crate::net::Shared;
+use crate::net::tls::{PeerTls, ServerConfig, server_config};
 use parking_lot::Mutex;
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use std::io;
@@ -95,10 +96,11 @@ impl BoundListeners {
         self,
         early_clients: EarlyClients,
         shared: &Arc<Shared>,
+        cluster: Option<Arc<Cluster>>,
         threads: &[Handle],
         handle: &ListenerHandle,
     ) -> io::Result<()> {
-        let acceptor = Acceptor::new(shared, threads, self.tls);
+        let acceptor = Acceptor::new(shared, cluster, threads, self.tls);
         early_clients.finish()?.into_iter().try_for_each(|client| acceptor.accept_early(client))?;
         let mut listeners = Vec::new();
         for (address, bound) in self.tcp {
@@ -173,7 +175,7 @@ impl Listener {
             listener.set_nonblocking(true)?;
             self.sockets.push(listener.try_clone()?);
             let task_acceptor = Arc::clone(acceptor);
-            let thread = match (&acceptor.shared.cluster, protocol) {
+            let thread = match (&acceptor.cluster, protocol) {
                 (Some(cluster), Protocol::Cluster) => cluster.runtime(),
                 (Some(cluster), Protocol::Sentinel { .. }) => cluster.sentinel_runtime(),
                 _ => acceptor.accepting_thread(),
@@ -263,7 +265,7 @@ impl ListenerHandle {
             }
             ListenError::Address
         })?;
-        if let (Some(cluster), Some(tls)) = (&active.acceptor.shared.cluster, peer_tls) {
+        if let (Some(cluster), Some(tls)) = (&active.acceptor.cluster, peer_tls) {
             cluster.set_tls(tls);
         }
         Ok(())

@@ -1,59 +1,45 @@
-//! The server around the engine: listeners, connections, timer, signals, log. Only this module and `journal` use tokio.
+//! The process of a server: start and shutdown, ports, signals, periodic tasks, HTTP, log.
 //!
-//! Each I/O thread is a tokio runtime with one worker. All of them share the engine and lock it once for each batch of
-//! requests. When a script is slow, tokio's `block_in_place` moves the other connections of its thread to a new thread.
+//! It connects the modules below it: it starts the engine and the I/O threads of `net`, and passes each new connection
+//! to them, or to `cluster`.
 
 mod abort;
 mod acceptor;
-mod cluster;
-mod connection;
+mod certificate_renewal;
 mod early_clients;
 mod environment;
-mod event_loop;
 mod export;
-mod frames;
 mod housekeeping;
 mod http;
-mod leaving;
-mod link;
 mod listener;
 mod log_output;
 mod logging;
 mod migrate_client;
 mod process;
-mod shared;
 mod signals;
-mod stream;
 mod supervisor;
-mod tcp_io;
-mod timer;
 mod title;
-mod tls;
 
 pub use export::export_aof;
 pub use logging::{flush_log, start_log};
 pub use process::{StartError, crash_on_panic, has_one_output, prepare};
 
+use crate::cluster::{self, Cluster};
 use crate::config::Config;
 use crate::engine::{Engine, open_journal};
+use crate::net::threads::{STACK_BYTES, io_thread};
+use crate::net::timer::Timer;
+use crate::net::{Shared, event_loop};
 use crate::server_commands::FAMILIES;
 use crate::time::{Clock, Machine};
-use cluster::Cluster;
 use environment::ServerProcess;
 use listener::BoundListeners;
-use shared::Shared;
 use signals::ShutdownSignals;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::channel;
-use std::time::Duration;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::Runtime;
 use tokio::sync::mpsc::unbounded_channel;
-
-/// The stack of a thread that may use the engine, and so run Lua. Lua can nest 200 C calls, each with a few kilobytes
-/// of state for pattern matching.
-const STACK_BYTES: usize = 16 << 20;
 
 /// Serves clients until SHUTDOWN, SIGTERM or SIGINT. Returns the exit status.
 ///
@@ -90,7 +76,10 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let manager = config.notify_socket.clone();
     supervisor::notify(manager.as_deref(), supervisor::LOADING);
     let cluster = config.is_clustered().then(|| Cluster::new(&mut config)).transpose().map_err(StartError::Other)?;
-    let opened = cluster.as_ref().map_or_else(|| open_journal(&config, &guard), |it| it.open_journal(&config, &guard));
+    let opened = match &cluster {
+        Some(cluster) => cluster.open_journal(&config, &guard, export::check_data),
+        None => open_journal(&config, &guard),
+    };
     let (journal, logged_time) = opened.map_err(StartError::Other)?;
     let clock = Arc::new(Clock::resume(Machine::Real, logged_time));
     let start_us = clock.now_us();
@@ -99,7 +88,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     engine.keep_locks(locks, guard);
     engine.finish_startup(clock.now_us() - start_us).map_err(StartError::Other)?;
     let runtimes: Vec<Runtime> = (0..threads).map(io_thread).collect::<io::Result<_>>()?;
-    let shared = Arc::new(Shared::new(engine, threads, timer::Timer::new()?, cluster));
+    let shared = Arc::new(Shared::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
     for (thread, runtime) in runtimes.iter().enumerate() {
         runtime.spawn(event_loop::serve(Arc::clone(&shared), thread, 0));
     }
@@ -107,18 +96,18 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let first = &runtimes[0];
     let signals = {
         let _context = first.enter();
-        housekeeping::start(&shared)?;
+        housekeeping::start(&shared, cluster.clone())?;
         abort::report_on_signal(&shared)?;
-        let signals = ShutdownSignals::receive(Arc::clone(&process.listeners))?;
+        let signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
         let engine = shared.lock();
-        listeners.serve(early_clients, &shared, &handles, &process.listeners)?;
+        listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners)?;
         drop(engine);
-        if let Some(cluster) = &shared.cluster {
+        if let Some(cluster) = &cluster {
             cluster.form(&shared);
             cluster.operations_runtime().spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(&shared)));
             let (shared, listeners) = (Arc::clone(&shared), Arc::clone(&process.listeners));
             let thread = std::thread::Builder::new().name("certificates".to_owned()).stack_size(STACK_BYTES);
-            thread.spawn(move || cluster::follow_certificates(&shared, &listeners))?;
+            thread.spawn(move || certificate_renewal::follow_certificates(&shared, &listeners))?;
         }
         signals
     };
@@ -136,36 +125,6 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     tracing::warn!("holdfast is now ready to exit, bye bye...");
     runtimes.into_iter().for_each(Runtime::shutdown_background);
     Ok(status)
-}
-
-/// Starts a thread that runs tasks which take no time from the I/O threads. It runs until the process ends.
-fn run_thread(name: &str) -> io::Result<Handle> {
-    let (sender, receiver) = channel();
-    let mut builder = Builder::new_current_thread();
-    builder.thread_name(name);
-    std::thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
-        let runtime = build_runtime(&mut builder)?;
-        // The caller waits for this handle, so the receiver exists.
-        let _ = sender.send(runtime.handle().clone());
-        runtime.block_on(std::future::pending::<io::Result<()>>())
-    })?;
-    receiver.recv().map_err(io::Error::other)
-}
-
-fn io_thread(number: usize) -> io::Result<Runtime> {
-    let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(1).thread_name(format!("io-{number}"));
-    // For `block_in_place`. Only one slow script can run at a time.
-    build_runtime(builder.max_blocking_threads(8))
-}
-
-fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {
-    let forever = Duration::from_secs(u32::MAX.into());
-    let runtime = builder.thread_stack_size(STACK_BYTES).thread_keep_alive(forever).enable_all().build()?;
-    // Starts a spare thread for slow scripts, lookups of host names and other blocking work. tokio would panic if it
-    // needed such a thread, and the system could start none.
-    runtime.spawn_blocking(|| ());
-    Ok(runtime)
 }
 
 /// Files that the server removes when it exits.
@@ -190,31 +149,5 @@ impl Cleanup {
 fn remove(path: &std::path::Path) {
     if let Err(error) = std::fs::remove_file(path) {
         tracing::warn!("Cannot remove {}: {error}", path.display());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::fs::{read_dir, read_to_string};
-
-    #[test]
-    fn each_runtime_has_a_spare_thread() {
-        let _runtime = io_thread(77).expect("a thread");
-        wait_for_two_threads("io-77\n");
-        run_thread("other-77").expect("a thread");
-        wait_for_two_threads("other-77\n");
-    }
-
-    fn wait_for_two_threads(wanted: &str) {
-        let is_named = |path: PathBuf| read_to_string(path.join("comm")).is_ok_and(|name| name == wanted);
-        let threads =
-            || read_dir("/proc/self/task").expect("threads").flatten().filter(|it| is_named(it.path())).count();
-        let clock = Clock::system();
-        let start_us = clock.now_us();
-        while threads() < 2 {
-            assert!(clock.now_us() - start_us < 60_000_000, "there is no second thread");
-            std::thread::yield_now();
-        }
     }
 }

@@ -1,11 +1,10 @@
 //! Shutdown by the command SHUTDOWN, SIGTERM or SIGINT.
 
-use super::cluster::STOP_TIMEOUT;
 use super::listener::ListenerHandle;
-use super::run_thread;
-use super::shared::Shared;
+use crate::cluster::{Cluster, STOP_TIMEOUT};
 use crate::engine::{ShutdownResult, unfinished_image};
-use nix::sys::signal::raise;
+use crate::net::Shared;
+use crate::net::threads::run_thread;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,20 +24,17 @@ pub(super) struct ShutdownSignals {
     /// Runs the shutdown. It starts early, because later the system may refuse to start a thread.
     thread: Handle,
     listeners: Arc<ListenerHandle>,
+    /// `None` on a single server.
+    cluster: Option<Arc<Cluster>>,
 }
 
 impl ShutdownSignals {
     /// Receives the signals from now on. Before this call they kill the process. Must be called inside a tokio runtime.
-    pub(super) fn receive(listeners: Arc<ListenerHandle>) -> io::Result<Self> {
+    pub(super) fn receive(listeners: Arc<ListenerHandle>, cluster: Option<Arc<Cluster>>) -> io::Result<Self> {
         let thread = run_thread("shutdown")?;
-        Ok(Self { term: signal(SignalKind::terminate())?, int: signal(SignalKind::interrupt())?, thread, listeners })
+        let (term, int) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        Ok(Self { term, int, thread, listeners, cluster })
     }
-}
-
-/// Shuts the server down as after SIGTERM.
-pub(super) fn request_shutdown() {
-    // Fails only if the number of the signal is invalid.
-    let _ = raise(nix::sys::signal::Signal::SIGTERM);
 }
 
 /// Waits until the server must exit, and returns the exit status. After a signal the server saves its data as the
@@ -85,9 +81,9 @@ async fn shut_down(
     // While this is set, a second SIGINT ends the process at once.
     shared.atomics.shutting_down.store(true, Ordering::Relaxed);
     // On another thread, because saving may take long and this one must receive a second SIGINT.
-    let listeners = Arc::clone(&signals.listeners);
+    let (listeners, cluster) = (Arc::clone(&signals.listeners), signals.cluster.clone());
     let mut shutdown = signals.thread.spawn(async move {
-        let Some(cluster) = &own.cluster else { return shut_down_engine(&own, is_term) };
+        let Some(cluster) = &cluster else { return shut_down_engine(&own, is_term) };
         let time_is_up = tokio::time::sleep(STOP_TIMEOUT);
         listeners.set_stopping(true);
         // Stays like this if a slow script holds the engine. The transfer then waits for its end.

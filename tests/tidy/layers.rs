@@ -49,8 +49,9 @@ const MODULES: &[(&str, &[&str])] = &[
             "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
         ],
     ),
+    ("net", &["time", "reply", "request", "resp", "config", "journal", "replication", "session", "engine"]),
     (
-        "server",
+        "cluster",
         &[
             "glob",
             "time",
@@ -60,13 +61,14 @@ const MODULES: &[(&str, &[&str])] = &[
             "config",
             "journal",
             "replication",
-            "keyspace",
             "command",
             "session",
             "engine",
             "server_commands",
+            "net",
         ],
     ),
+    ("server", &["time", "resp", "config", "journal", "session", "engine", "server_commands", "net", "cluster"]),
     ("main", &["config", "server"]),
 ];
 
@@ -87,14 +89,14 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
     RestrictedWord { word: "mlua", allowed_in: &["src/script/"], why: "the Lua module hides its VM" },
     RestrictedWord {
         word: "tokio",
-        allowed_in: &["src/server/", "src/journal/"],
+        allowed_in: &["src/net/", "src/cluster/", "src/server/"],
         why: "all other modules run without an async runtime",
     },
     RestrictedWord { word: "raft", allowed_in: &["src/replication/"], why: "no other module makes a Raft decision" },
     RestrictedWord { word: "hyper", allowed_in: &["src/server/http/"], why: "all other clients speak RESP" },
     RestrictedWord {
         word: "rustls",
-        allowed_in: &["src/server/tls/"],
+        allowed_in: &["src/net/tls/"],
         why: "the rest of the server reads and writes plain text",
     },
     RestrictedWord { word: "Instant", allowed_in: &["src/time.rs"], why: "other modules get the time from `Clock`" },

@@ -10,8 +10,8 @@ mod metrics;
 mod routes;
 
 use super::acceptor::Acceptor;
-use super::run_thread;
-use super::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
+use crate::net::threads::run_thread;
+use crate::net::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};

@@ -3,8 +3,8 @@
 use super::client::{CallError, CommandClient, to_bytes};
 use super::metrics;
 use crate::engine::Handshake;
+use crate::net::Shared;
 use crate::server::acceptor::Acceptor;
-use crate::server::shared::Shared;
 use crate::server_commands::{LockMetrics, lock_metrics};
 use crate::session::{Client, ClientInfo, Session};
 use base64ct::{Base64, Encoding};
@@ -208,7 +208,7 @@ async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpRespons
 
 async fn connect(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<CommandClient, HttpResponse> {
     // A busy I/O thread closes the connections of earlier requests late. They must not take all file descriptors.
-    while acceptor.shared.extra_permit_count() >= super::MAX_CONNECTIONS as u64 {
+    while acceptor.shared.limiter.extra_permit_count() >= super::MAX_CONNECTIONS as u64 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let stream = acceptor.connect_internally(peer).map_err(|error| HttpResponse::from(CallError::Closed(error)))?;

@@ -1,4 +1,4 @@
-//! Planned changes of the leader. Does what `server/cluster/leader_transfer.rs` does around the engine, and brings the
+//! Planned changes of the leader. Does what `cluster/leader_transfer.rs` does around the engine, and brings the
 //! connections to the new leader in a random order.
 
 use super::{Event, Server, World};

@@ -14,7 +14,7 @@ impl World {
         self.old_until_us.get(&id).is_some_and(|until_us| self.now_us < *until_us)
     }
 
-    /// Does for a node what `server/cluster/levels.rs` does, and checks its level.
+    /// Does for a node what `cluster/levels.rs` does, and checks its level.
     pub(super) fn follow_level(&mut self, id: NodeId) {
         let members = self.nodes[&id].server.as_ref().expect("it runs").stepper.members();
         let support = |other| {

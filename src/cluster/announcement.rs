@@ -1,0 +1,171 @@
+//! What the leader tells the other nodes before a planned change.
+//!
+//! ```text
+//! leader       connects to each node
+//! each node    the clients of its Sentinel port that will switch by themselves
+//! leader       only to its successor, while no request runs: its clients
+//! successor    an empty message, when it has them
+//! ```
+
+use super::peers::{read_frame, write_frame};
+use super::sentinel::SwitchTimes;
+use super::{Cluster, PeerStream, Purpose};
+use crate::engine::Handover;
+use crate::journal::NodeId;
+use crate::net::Shared;
+use crate::replication::NodeHandle;
+use crate::request::ClientId;
+use crate::time::{Clock, Millis};
+use borsh::{BorshDeserialize, BorshSerialize};
+use parking_lot::Mutex;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
+
+/// How long a node may take to name its clients.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long requests wait while the successor gets the clients.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long after its announcement the old leader may take to release all connections.
+const RELEASE_MS: i64 = 5000;
+
+/// What this node has learned from announcements.
+pub(super) struct Announcements {
+    /// Unlike server time, it does not jump when this node begins to lead.
+    clock: Clock,
+    /// The node that has made the last one, and when.
+    last: Mutex<(NodeId, Millis)>,
+    /// When the clients of the Sentinel ports will have switched to this node.
+    switched_at: Mutex<Millis>,
+}
+
+impl Default for Announcements {
+    fn default() -> Self {
+        Self { clock: Clock::system(), last: Mutex::default(), switched_at: Mutex::default() }
+    }
+}
+
+impl Announcements {
+    /// How long `node` may still take to release a connection after a planned change.
+    pub(super) fn release_time(&self, node: NodeId) -> Duration {
+        let (leader, at) = *self.last.lock();
+        if leader == node { self.time_until(Millis(at.0 + RELEASE_MS)) } else { Duration::ZERO }
+    }
+
+    /// Whether a planned change may still be under way.
+    pub(super) fn is_recent(&self) -> bool {
+        self.clock.now().since(self.last.lock().1) < RELEASE_MS
+    }
+
+    fn note(&self, leader: NodeId) {
+        *self.last.lock() = (leader, self.clock.now());
+    }
+
+    /// How long clients may still take to switch to this node. If the leader changed again meanwhile, they would switch
+    /// a second time after their delay has ended.
+    pub(super) fn switch_time(&self) -> Duration {
+        self.time_until(*self.switched_at.lock())
+    }
+
+    fn time_until(&self, at: Millis) -> Duration {
+        Duration::from_millis(u64::try_from(at.since(self.clock.now())).unwrap_or(0))
+    }
+}
+
+/// A change that the other nodes expect.
+pub(super) struct Announcement {
+    /// `None` if the successor is too old to take over clients.
+    successor: Option<PeerStream>,
+    /// Of all nodes.
+    pub(super) switch_times: SwitchTimes,
+}
+
+#[derive(BorshSerialize, BorshDeserialize)]
+struct Clients {
+    /// Clients keep their ids, because CLIENT TRACKING and CLIENT UNBLOCK use them.
+    unused_id: ClientId,
+    switch_ms: i64,
+    handover: Handover,
+}
+
+pub(super) async fn send(stream: &mut PeerStream, message: &impl BorshSerialize) -> io::Result<()> {
+    let mut frame = Vec::new();
+    write_frame(&mut frame, &borsh::to_vec(message)?).await?;
+    stream.write_all(&frame).await?;
+    stream.flush().await
+}
+
+pub(super) async fn receive<T: BorshDeserialize>(stream: &mut PeerStream) -> io::Result<T> {
+    borsh::from_slice(&read_frame(stream, u32::MAX).await?)
+}
+
+impl Cluster {
+    /// Tells all other nodes that this one is about to end its leadership.
+    ///
+    /// # Errors
+    /// The successor does not answer.
+    pub(super) async fn announce_transfer(&self, successor: NodeId) -> io::Result<Announcement> {
+        self.announcements.note(self.node);
+        let mut announcement = Announcement { successor: None, switch_times: self.switching_clients.switch_times() };
+        let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
+        for node in peers.iter().filter(|peer| peer.is_online() || peer.node == successor).map(|peer| peer.node) {
+            let answer = timeout(ANSWER_TIMEOUT, async {
+                let mut stream = self.connect(node, Purpose::Announcement).await?;
+                io::Result::Ok((receive::<SwitchTimes>(&mut stream).await?, stream))
+            });
+            match answer.await.unwrap_or_else(|ended| Err(ended.into())) {
+                Ok((times, stream)) => {
+                    announcement.switch_times.extend(times);
+                    if node == successor {
+                        announcement.successor = Some(stream);
+                    }
+                }
+                Err(error) if node == successor && error.kind() != io::ErrorKind::Unsupported => return Err(error),
+                Err(error) => tracing::debug!("Cannot announce the change to node {}: {error}", self.name(node)),
+            }
+        }
+        Ok(announcement)
+    }
+
+    /// Serves the announcement of `leader`, on another thread: this one must not wait for the engine.
+    pub(super) async fn accept_announcement(
+        self: &Arc<Self>,
+        mut stream: PeerStream,
+        leader: NodeId,
+        shared: &Arc<Shared>,
+    ) -> io::Result<()> {
+        let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
+        let served = self.operations_runtime.spawn(async move {
+            let known = &cluster.announcements;
+            known.note(leader);
+            send(&mut stream, &cluster.switching_clients.switch_times()).await?;
+            let Clients { unused_id, switch_ms, handover } = receive(&mut stream).await?;
+            *known.switched_at.lock() = Millis(known.clock.now().0 + switch_ms);
+            shared.skip_ids_below(unused_id);
+            shared.with_engine(|engine| engine.expect_clients(handover));
+            send(&mut stream, &()).await
+        });
+        served.await?
+    }
+}
+
+impl Announcement {
+    /// Sends the clients of this node to its successor. The engine must hold all requests.
+    pub(super) async fn hand_over_clients(self, shared: &Shared) -> io::Result<()> {
+        let Some(mut successor) = self.successor else { return Ok(()) };
+        let mut handover = None;
+        shared.with_engine(|engine| handover = engine.export_clients());
+        let clients = Clients {
+            handover: handover.ok_or_else(|| io::Error::other("this node no longer leads"))?,
+            unused_id: shared.next_id(),
+            switch_ms: self.switch_times.iter().map(|(_, ms)| *ms).max().unwrap_or(0),
+        };
+        let confirmed = async {
+            send(&mut successor, &clients).await?;
+            receive(&mut successor).await
+        };
+        timeout(HANDOVER_TIMEOUT, confirmed).await?
+    }
+}

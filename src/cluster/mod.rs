@@ -1,0 +1,465 @@
+//! One node of a cluster: its connections to the other nodes, and how clients reach the leader. It carries the messages
+//! of `replication`, and makes no Raft decision.
+//!
+//! - `founding.rs` decides when separate nodes become a cluster; `formation.rs` asks the other nodes for that.
+//! - `backup.rs` loads the backup from which a new cluster starts.
+//! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
+//! - `authentication.rs` lets two nodes prove that they know the shared secret; `connecting.rs` does this on a socket.
+//! - `cluster_port.rs` accepts the connections of other nodes.
+//! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved. `resolver.rs` looks up
+//!   their host names, and `names.rs` keeps these while DNS lags.
+//! - `members.rs` follows the members of the cluster, which can change while it runs. `member_operations.rs` changes
+//!   them for an administrator.
+//! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
+//!   `stopping.rs` closes the forwarded connections when the node stops.
+//! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
+//!   because its disk is full. `announcement.rs` prepares the other nodes for that.
+//! - `levels.rs` tells the engine which feature level the members allow.
+//! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
+//!   helps if no user may do it any more.
+//!
+//! All of this has its own thread: heartbeats must arrive while a slow script or a burst of requests occupies the I/O
+//! threads. Other threads serve the Sentinel port, do the handshakes on the cluster port, and accept and forward
+//! clients.
+
+mod addresses;
+mod announcement;
+mod authentication;
+mod backup;
+mod cluster_port;
+mod connecting;
+mod formation;
+pub(crate) mod forwarding;
+mod founding;
+mod leader_transfer;
+mod levels;
+mod member_operations;
+mod members;
+mod names;
+mod node_file;
+mod operations;
+mod peers;
+mod resolver;
+mod restored_users;
+pub(crate) mod sentinel;
+mod stopping;
+
+pub(crate) use leader_transfer::leave_full_disks;
+pub(crate) use node_file::check_directory;
+pub(crate) use stopping::STOP_TIMEOUT;
+
+use crate::config::{Config, NodeAddress};
+use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
+use crate::journal::{Journal, Memory, NodeId, Wal};
+use crate::net::ClusterNode;
+use crate::net::leaving::LeavingConnection;
+use crate::net::peer_stream::PeerStream;
+use crate::net::stream::NewSocket;
+use crate::net::threads::run_thread;
+use crate::net::tls::PeerTls;
+use crate::replication::{FeatureLevel, Leader, LevelSupport, Members, Membership, NodeHandle, RaftOptions};
+use crate::session::Session;
+use crate::time::{Clock, LoggedTime, Millis};
+use announcement::Announcements;
+use authentication::ClusterId;
+use bytes::Bytes;
+use cluster_port::{Handshakes, KnownAddresses};
+use connecting::Identity;
+use forwarding::MovingClients;
+use founding::Statement;
+use leader_transfer::Transfer;
+use levels::Levels;
+use node_file::NodeFile;
+use parking_lot::Mutex;
+use peers::Queues;
+use rand::TryRngCore;
+use rand::rngs::OsRng;
+use sentinel::{NamedLeader, Sentinel, SwitchingClients};
+use std::collections::HashMap;
+use std::io;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+
+/// For connections to and from another node.
+const FILES_PER_NODE: usize = 8;
+// The files are enough for nine nodes.
+const _: () = assert!(2 * cluster_port::HANDSHAKES_MAX + 9 * FILES_PER_NODE <= crate::config::Settings::CLUSTER_FILES);
+
+/// After so many checks, one a second, without a message of the log, this node does not lead any more.
+const SILENT_SECONDS_MAX: u32 = 2;
+
+/// Who serves clients, as far as this node knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Leadership {
+    /// No node, or one that this node does not know.
+    #[default]
+    Unknown,
+    /// This node.
+    Own,
+    Peer(NodeId),
+}
+
+/// What a connection between two nodes carries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Raft messages, from the node that has opened the connection to the other one.
+    Messages,
+    /// The [`Statement`] of the other node.
+    Founding,
+    /// The bytes of one client connection, in both directions.
+    Client(ClientOrigin),
+    /// One request of an administrator for the leader, and its reply.
+    Operation,
+    /// The [`Readiness`](leader_transfer::Readiness) of the other node.
+    Readiness,
+    /// The leader is about to change (`announcement.rs`).
+    Announcement,
+    /// Like `Client`, for a connection that comes from the leader before.
+    Resume(ClientOrigin),
+}
+
+impl Purpose {
+    /// The level that the program of the other node must support.
+    fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Messages | Self::Founding | Self::Client(_) | Self::Operation | Self::Readiness => FeatureLevel::ZERO,
+            Self::Announcement | Self::Resume(_) => FeatureLevel::ONE,
+        }
+    }
+}
+
+/// Where a forwarded client connection comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ClientOrigin {
+    /// The address of the client.
+    pub(crate) addr: String,
+    /// The address to which the client connected.
+    pub(crate) laddr: String,
+    pub(crate) is_tls: bool,
+}
+
+/// This node and what it knows about the others.
+pub(crate) struct Cluster {
+    node: NodeId,
+    /// See [`Config::cluster_secrets`].
+    secrets: Vec<Vec<u8>>,
+    levels: Levels,
+    /// For new connections; `None` if none uses TLS.
+    tls: Mutex<Option<PeerTls>>,
+    /// The addresses in `cluster-nodes`.
+    listed: Vec<NodeAddress>,
+    /// `--restore-users`.
+    restores_users: bool,
+    /// What this node tells others that ask.
+    statement: Mutex<Statement>,
+    file: Mutex<NodeFile>,
+    lagging_names: Mutex<names::LaggingNames>,
+    /// Set once this node belongs to a cluster and its log is open.
+    log: OnceLock<NodeHandle>,
+    /// See [`Cluster::check_disk`].
+    silent_seconds: AtomicU32,
+    queues: Queues,
+    /// The members that this node has found in its log.
+    members: Mutex<Arc<Members>>,
+    /// Notified when the cluster has removed this node.
+    removal: Notify,
+    leadership: watch::Sender<Leadership>,
+    /// For clients of the Sentinel port.
+    named_leader: watch::Sender<NamedLeader>,
+    sentinel: Sentinel,
+    handshakes: Handshakes,
+    known_addresses: KnownAddresses,
+    transfer: Transfer,
+    announcements: Announcements,
+    switching_clients: SwitchingClients,
+    moving_clients: MovingClients,
+    /// Becomes true when clients must leave, because the process ends.
+    closes_clients: watch::Sender<bool>,
+    /// When each node last told this one, as the leader, that it stops.
+    announced_stops: Mutex<HashMap<NodeId, Millis>>,
+    /// The thread of the cluster.
+    runtime: Handle,
+    /// The thread that does the handshakes on the cluster port. Any client of another node can cause one, and with TLS
+    /// they would delay heartbeats.
+    handshakes_runtime: Handle,
+    /// The thread of the Sentinel port. It serves clients and administrators while a slow script blocks I/O threads.
+    sentinel_runtime: Handle,
+    /// The thread that runs operations. All requests wait during a FAILOVER, so no client may delay it.
+    operations_runtime: Handle,
+    /// The thread that accepts clients, and forwards them to the leader.
+    forwarding_runtime: Handle,
+}
+
+/// The text of addresses, for [`NodeFile::listed`].
+fn list(addresses: &[NodeAddress]) -> String {
+    addresses.iter().map(NodeAddress::to_string).collect::<Vec<_>>().join(" ")
+}
+
+impl Cluster {
+    /// Reads the id of this node and its cluster, if it belongs to one. At the first start it gets a random id. Sets
+    /// `databases` to that of the cluster.
+    ///
+    /// # Errors
+    /// The file `cluster-config-file` cannot be used. The text is complete.
+    pub(crate) fn new(config: &mut Config) -> Result<Arc<Self>, String> {
+        let file = NodeFile::open(config)?;
+        if file.is_removed {
+            return Err(members::REMOVED.to_owned());
+        }
+        if let Some(membership) = &file.membership {
+            config.set_databases(membership.databases);
+            if file.listed != list(&config.cluster_nodes()) {
+                tracing::warn!(
+                    "`cluster-nodes` has changed. This adds and removes no node: CLUSTER MEET and CLUSTER FORGET do"
+                );
+            }
+        }
+        cluster_port::warn_of_weak_checks(config);
+        let start = |name| run_thread(name).map_err(|error| format!("Cannot start a thread: {error}"));
+        Ok(Arc::new(Self {
+            node: file.node,
+            secrets: config.cluster_secrets(),
+            levels: Levels::new(LevelSupport::up_to(config.feature_level_max())),
+            tls: Mutex::new(PeerTls::new(config)?),
+            listed: config.cluster_nodes(),
+            restores_users: config.restore_users,
+            statement: Mutex::new(formation::first_statement(config, &file)),
+            lagging_names: Mutex::new(file.lagging_names.clone()),
+            file: Mutex::new(file),
+            log: OnceLock::new(),
+            silent_seconds: AtomicU32::default(),
+            queues: Queues::default(),
+            members: Mutex::default(),
+            removal: Notify::new(),
+            leadership: watch::Sender::default(),
+            named_leader: watch::Sender::default(),
+            sentinel: Sentinel::new(config),
+            handshakes: Handshakes::default(),
+            known_addresses: KnownAddresses::default(),
+            transfer: Transfer::default(),
+            announcements: Announcements::default(),
+            switching_clients: SwitchingClients::new(Clock::system()),
+            moving_clients: MovingClients::default(),
+            closes_clients: watch::Sender::default(),
+            announced_stops: Mutex::default(),
+            runtime: start("cluster")?,
+            handshakes_runtime: start("handshakes")?,
+            sentinel_runtime: start("sentinel")?,
+            operations_runtime: start("operations")?,
+            forwarding_runtime: start("forwarding")?,
+        }))
+    }
+
+    /// Changes with each new leader.
+    pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.subscribe()
+    }
+
+    /// Opens an authenticated connection to the cluster port of `node`. The other side knows its purpose.
+    ///
+    /// # Errors
+    /// The node is unknown, does not answer within two seconds, or refuses the connection.
+    pub(crate) async fn connect(&self, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
+        let address = self.address(node).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        PeerStream::connect(self.identity(), &address, Some(node), &purpose).await
+    }
+
+    /// The thread of the cluster.
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.runtime
+    }
+
+    /// The thread that runs operations.
+    pub(crate) fn operations_runtime(&self) -> &Handle {
+        &self.operations_runtime
+    }
+
+    /// The thread of the Sentinel port.
+    pub(crate) fn sentinel_runtime(&self) -> &Handle {
+        &self.sentinel_runtime
+    }
+
+    /// The thread that accepts clients, and forwards them to the leader.
+    pub(crate) fn forwarding_runtime(&self) -> &Handle {
+        &self.forwarding_runtime
+    }
+
+    /// The id and the address of a node, for the server's log.
+    fn name(&self, node: NodeId) -> String {
+        self.address(node).map_or_else(|| format!("{node:016x}"), |address| format!("{node:016x} at {address}"))
+    }
+
+    fn identity(&self) -> Identity<'_> {
+        let cluster = self.statement.lock().membership.as_ref().map_or(ClusterId::default(), founding::Membership::id);
+        Identity {
+            node: self.node,
+            cluster,
+            secrets: &self.secrets,
+            levels: &self.levels,
+            tls: self.tls.lock().clone(),
+        }
+    }
+
+    /// Uses other certificates for new connections between nodes.
+    pub(crate) fn set_tls(&self, tls: Option<PeerTls>) {
+        *self.tls.lock() = tls;
+    }
+
+    /// The journal at the start of the server: the log of this node, or nothing until the cluster is founded.
+    /// `check_data` loads the data of a single server.
+    ///
+    /// # Errors
+    /// The log cannot be opened, or the log of a single server cannot be loaded.
+    pub(crate) fn open_journal(
+        self: &Arc<Self>,
+        config: &Config,
+        guard: &DirectoryGuard,
+        check_data: fn(&Config) -> Result<(), String>,
+    ) -> Result<(Box<dyn Journal>, LoggedTime), String> {
+        if self.statement.lock().membership.is_none() {
+            if node_file::has_node_log(config) {
+                return Err(format!(
+                    "The log in {} belongs to a node, but {} is not the file of that node. Restore the file. Or empty \
+                     `dir`, start the node, and send the command CLUSTER MEET that it logs",
+                    config.log_dir().display(),
+                    config.dir.join(&config.cluster.config_file).display()
+                ));
+            }
+            if EarlierData::is_backup(config) {
+                backup::import(config, guard)?;
+                self.statement.lock().data = EarlierData::Log;
+            } else if self.statement.lock().data == EarlierData::Log {
+                // Load it first: after the founding no single server can use it, and `databases` cannot change.
+                check_data(config)?;
+            }
+            return Ok((Box::new(Memory::following()), LoggedTime::default()));
+        }
+        let log = self.open_log(config, guard)?;
+        let time = log.logged_time();
+        Ok((Box::new(log), time))
+    }
+
+    /// Opens the log of this node, and connects it with the other nodes.
+    fn open_log(self: &Arc<Self>, config: &Config, guard: &DirectoryGuard) -> Result<Wal, String> {
+        let mut file = self.file.lock();
+        if file.has_log && !Wal::exists(&config.log_dir()) {
+            let dir = config.log_dir();
+            return Err(format!(
+                "The log of this node is missing in {}. Restore it: without it, the node may have forgotten its vote. Or \
+                 empty `dir`, start the node, and send the command CLUSTER MEET that it logs",
+                dir.display()
+            ));
+        }
+        let cluster = Arc::downgrade(self);
+        let send = move |node, message| {
+            if let Some(cluster) = cluster.upgrade() {
+                cluster.silent_seconds.store(0, Ordering::Relaxed);
+                cluster.queues.send(node, message);
+            }
+        };
+        let seed = OsRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?;
+        let is_founder = file.membership.as_ref().is_some_and(|membership| membership.seed == self.node);
+        let options =
+            RaftOptions { is_founder, former: file.former, ..RaftOptions::new(self.node, self.founders(), seed) };
+        let log = open_member_log(config, guard, Membership { options, send: Arc::new(send) })?;
+        if !file.has_log {
+            file.has_log = true;
+            file.save()?;
+        }
+        let node = log.node().expect("it is the log of a node");
+        assert!(self.log.set(node).is_ok(), "the log is opened once");
+        drop(file);
+        self.follow_members();
+        self.runtime.spawn(Arc::clone(self).return_to_names());
+        Ok(log)
+    }
+
+    /// Passes a message of another node to the log.
+    fn receive(&self, from: NodeId, message: Bytes) {
+        if let Some(log) = self.log.get() {
+            log.receive(from, message);
+            // Until the engine has loaded its data, no thread calls `follow`. Clients must not wait for that.
+            if log.is_loading() && log.leader().node != self.node {
+                self.set_leadership(false);
+            }
+        }
+    }
+
+    /// Names the leader that the log knows to clients of the Sentinel port, and returns it.
+    fn follow_leader(&self) -> Leader {
+        let mut known = self.log.get().map_or_else(Leader::default, NodeHandle::leader);
+        if known.node == self.node && self.is_silent() {
+            known = Leader::default();
+        }
+        self.named_leader.send_if_modified(|named| named.follow(known));
+        known
+    }
+
+    /// Must be called once a second. Returns whether all clients must leave, because the disk of the leader hangs. Its
+    /// log then does not learn that the other nodes have elected another leader.
+    pub(crate) fn check_disk(&self, engine: &Engine) -> bool {
+        let has_others = self.members.lock().iter().count() > 1;
+        if !has_others || !engine.leads() {
+            self.silent_seconds.store(0, Ordering::Relaxed);
+            return false;
+        }
+        let is_new = self.silent_seconds.fetch_add(1, Ordering::Relaxed) + 1 == SILENT_SECONDS_MAX;
+        if is_new {
+            tracing::error!("The disk has not answered for a second. Another node may lead, so all clients must leave");
+            self.log.get().inspect(|log| log.step_down());
+            self.follow(engine);
+        }
+        is_new
+    }
+
+    /// Whether the log has sent nothing for more than a second. A leader sends several messages each second.
+    fn is_silent(&self) -> bool {
+        self.silent_seconds.load(Ordering::Relaxed) >= SILENT_SECONDS_MAX
+    }
+
+    /// Must be called after each change of the journal.
+    pub(crate) fn follow_journal(self: &Arc<Self>, engine: &mut Engine) {
+        self.follow_members();
+        self.follow_level(engine);
+        self.follow(engine);
+    }
+
+    fn follow(&self, engine: &Engine) {
+        self.set_leadership(engine.leads());
+    }
+
+    fn set_leadership(&self, engine_leads: bool) {
+        let leadership = match self.follow_leader().node {
+            _ if engine_leads && !self.is_silent() => Leadership::Own,
+            leader if leader == 0 || leader == self.node => Leadership::Unknown,
+            leader => Leadership::Peer(leader),
+        };
+        if self.leadership.send_if_modified(|known| std::mem::replace(known, leadership) != leadership) {
+            // Some may have moved while another node led.
+            self.publish_addresses();
+        }
+    }
+}
+
+impl ClusterNode for Cluster {
+    fn leads(&self) -> bool {
+        *self.leadership.borrow() == Leadership::Own
+    }
+
+    fn can_move(&self, socket: &NewSocket) -> bool {
+        match socket {
+            NewSocket::Peer(stream) => stream.moves_clients(),
+            socket => !socket.is_tls() || self.tls.lock().as_ref().is_some_and(|tls| tls.connects),
+        }
+    }
+
+    fn move_connection(&self, connection: LeavingConnection) {
+        self.moving_clients.send(connection);
+    }
+
+    fn is_forwarded_by_stopping_node(&self, session: &Session) -> bool {
+        self.has_announced_stop(session)
+    }
+}

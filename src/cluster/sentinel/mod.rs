@@ -1,0 +1,218 @@
+//! The Sentinel port: each node tells clients which node leads, as Redis Sentinel does. Administrators send their
+//! requests to this port, too (`operations.rs`).
+//!
+//! Clients must find a leader that serves them, or none. So a node names a leader only after that one has committed an
+//! entry of its own term, and a question for the leader waits up to 800 ms for one.
+
+mod health;
+mod requests;
+mod switching;
+mod view;
+
+pub(super) use health::silent_nodes;
+pub(super) use requests::NO_SUCH_MASTER;
+pub(super) use switching::{SwitchTimes, SwitchingClients, repeatable_bytes};
+pub(super) use view::NamedLeader;
+
+use super::Cluster;
+use super::forwarding::{LEADER_TIMEOUT, Stream, open, session_timeout};
+use super::operations::encode_error;
+use crate::config::Config;
+use crate::engine::{Flow, UNAUTHENTICATED_OUTPUT_MAX};
+use crate::journal::NodeId;
+use crate::net::Shared;
+use crate::net::dispatcher::{Dispatcher, NewClient};
+use crate::replication::NodeHandle;
+use crate::resp::{Limits, Parsed, Parser};
+use crate::session::{Client, Session};
+use health::{DownNodes, Health};
+use requests::{Subscriber, asks_for_leader, lists_nodes};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::select;
+use tokio::task::yield_now;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use view::{Event, Options, View};
+
+/// No request has more or longer arguments. An inline request has the limit of one argument.
+const ARGS_MAX: usize = 100;
+const ARG_BYTES_MAX: usize = 4096;
+
+/// How long the leader waits before it names itself. go-redis asks all nodes at once and stays connected to the one
+/// that replies first. If that is the leader, go-redis needs three seconds to ask another node after the leader's loss.
+const OWN_NAME_DELAY: Duration = Duration::from_millis(20);
+
+/// How often a subscriber learns of followers that have failed or returned.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What all clients of the Sentinel port share.
+pub(super) struct Sentinel {
+    pub(super) options: Options,
+    health: tokio::sync::Mutex<Health>,
+}
+
+impl Sentinel {
+    pub(super) fn new(config: &Config) -> Self {
+        Self { options: Options::new(config), health: tokio::sync::Mutex::default() }
+    }
+}
+
+/// Serves a client of the Sentinel port.
+pub(crate) async fn serve(
+    client: NewClient,
+    dispatcher: Arc<Dispatcher>,
+    cluster: Arc<Cluster>,
+    _replaceable: Arc<()>,
+) {
+    let NewClient { permit, info, flags, socket } = client;
+    let addr = info.addr.clone();
+    let shared = &dispatcher.shared;
+    let session = Session::new(shared.next_id(), 0, shared.clock.now(), info);
+    session.set_flags(flags);
+    let watcher = cluster.switching_clients.watcher(session.id, &addr);
+    let client = Client::new(session, !shared.atomics.auth_required.load(Ordering::Relaxed));
+    let served = async {
+        let stream = open(socket, session_timeout(&dispatcher)).await?;
+        serve_requests(stream, Subscriber::new(client), watcher, &cluster, shared).await
+    };
+    if let Err(error) = served.await {
+        tracing::debug!("Lost the Sentinel connection from {addr}: {error}");
+    }
+    drop(permit);
+}
+
+async fn serve_requests(
+    mut stream: impl Stream,
+    mut client: Subscriber,
+    mut watcher: switching::Watcher<'_>,
+    cluster: &Arc<Cluster>,
+    shared: &Arc<Shared>,
+) -> io::Result<()> {
+    let mut named = cluster.named_leader.subscribe();
+    let mut last = *named.borrow_and_update();
+    let mut closes = cluster.closes_clients.subscribe();
+    let (mut parser, mut input, mut buffer) = (Parser::new(), Vec::new(), [0; 1024]);
+    let mut bytes_without_login = 0;
+    let (mut health_checks, mut last_down) = (interval(HEALTH_INTERVAL), None);
+    health_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        let mut reply = Vec::new();
+        select! {
+            count = stream.read(&mut buffer) => match count? {
+                0 => return Ok(()),
+                count => input.extend_from_slice(&buffer[..count]),
+            },
+            _ = async { closes.wait_for(|closes| *closes).await.is_ok() } => return Ok(()),
+            _ = health_checks.tick(), if client.follows_health() => {
+                client.announce(&cluster.health_events(shared, &mut last_down).await, &mut reply);
+            }
+            // This ends only with the server.
+            _ = named.changed() => {
+                let leader = *named.borrow_and_update();
+                if leader.is_current {
+                    if let (Some(old), Some(new)) = (cluster.address(last.node), cluster.address(leader.node))
+                        && last.node != leader.node
+                    {
+                        client.announce(&cluster.view().switch_events(&old, &new), &mut reply);
+                    }
+                    last = leader;
+                }
+            }
+        }
+        let mut used = 0;
+        loop {
+            match parser.parse(&input[used..], &limits(&client)) {
+                Ok(Parsed::Incomplete) => break,
+                Ok(Parsed::Empty { consumed }) => used += consumed,
+                Ok(Parsed::Request { consumed }) => {
+                    let source = parser.source(&input[used..]);
+                    let argv: Vec<&[u8]> = parser.args().iter().map(|at| &source[at.clone()]).collect();
+                    if client.is_authenticated() {
+                        watcher.note_request(&argv);
+                    }
+                    if answer(&argv, &mut client, cluster, shared, &mut reply).await == Flow::Close {
+                        return stream.write_all(&reply).await;
+                    }
+                    used += consumed;
+                }
+                Err(error) => return stream.write_all(&[b"-", &*error.wire_text(), b"\r\n"].concat()).await,
+            }
+        }
+        input.drain(..used);
+        stream.write_all(&reply).await?;
+        stream.flush().await?;
+        bytes_without_login += if client.is_authenticated() { 0 } else { reply.len() };
+        if bytes_without_login > UNAUTHENTICATED_OUTPUT_MAX {
+            return Ok(());
+        }
+        // Otherwise this client could send thousands of requests before others are served.
+        yield_now().await;
+    }
+}
+
+/// Appends the reply to one request, once this node knows what the reply needs.
+async fn answer(
+    argv: &[&[u8]],
+    client: &mut Subscriber,
+    cluster: &Arc<Cluster>,
+    shared: &Arc<Shared>,
+    reply: &mut Vec<u8>,
+) -> Flow {
+    if let Some(operation) = client.operation(argv, &shared.busy_handler) {
+        match operation {
+            Ok(operation) => reply.extend(operation.run(argv, cluster, shared).await),
+            Err(error) => reply.extend(encode_error(&error)),
+        }
+        return Flow::Next;
+    }
+    if client.is_authenticated() && asks_for_leader(argv) {
+        cluster.wait_for_leader().await;
+    }
+    let needs_health = client.is_authenticated() && lists_nodes(argv);
+    let down = if needs_health { cluster.down_nodes(shared).await } else { DownNodes::new() };
+    client.execute(argv, || View { down: down.clone(), ..cluster.view() }, &shared.busy_handler, reply)
+}
+
+fn limits(client: &Subscriber) -> Limits {
+    let authenticated = client.is_authenticated();
+    Limits { max_multibulk: ARGS_MAX, proto_max_bulk_len: ARG_BYTES_MAX, max_line: ARG_BYTES_MAX, authenticated }
+}
+
+impl Cluster {
+    /// The connection from `node` has closed. If this is the leader, it has probably failed. The log notices that only
+    /// after the election timeout, so questions for the leader wait until then.
+    pub(super) async fn suspect(&self, node: NodeId) {
+        if self.named_leader.send_if_modified(|named| named.suspect(node)) {
+            sleep(LEADER_TIMEOUT).await;
+            self.named_leader.send_modify(NamedLeader::trust);
+            self.follow_leader();
+        }
+    }
+
+    /// Waits until a leader is known, for at most [`LEADER_TIMEOUT`]. If this node leads, also waits for
+    /// [`OWN_NAME_DELAY`].
+    async fn wait_for_leader(&self) {
+        let mut named = self.named_leader.subscribe();
+        let _ = timeout(LEADER_TIMEOUT, named.wait_for(|leader| leader.is_current)).await;
+        if named.borrow().node == self.node {
+            sleep(OWN_NAME_DELAY).await;
+        }
+    }
+
+    /// The messages about followers that have failed or returned since `last_down`, which this updates.
+    async fn health_events(self: &Arc<Self>, shared: &Arc<Shared>, last_down: &mut Option<DownNodes>) -> Vec<Event> {
+        let view = View { down: self.down_nodes(shared).await, ..self.view() };
+        let before = view.leader().and_then(|_| last_down.replace(view.down.clone()));
+        before.map_or_else(Vec::new, |before| view.health_events(&before))
+    }
+
+    fn view(&self) -> View {
+        let members = self.known_nodes();
+        let (leader, options) = (*self.named_leader.borrow(), self.sentinel.options.clone());
+        let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
+        View { own: self.node, members, leader, options, down: DownNodes::new(), peers }
+    }
+}

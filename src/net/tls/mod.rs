@@ -1,0 +1,29 @@
+//! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
+//! between two nodes of a cluster. `pacing` lets other tasks run between handshakes.
+
+mod certificates;
+mod pacing;
+mod peers;
+mod socket;
+
+pub(crate) use certificates::server_config;
+use pacing::YieldingReader;
+pub(crate) use pacing::pace;
+pub(crate) use peers::{PeerTls, session_key};
+pub(crate) use rustls::ServerConfig;
+pub(crate) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, join};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+
+/// The server closes a connection whose handshake takes longer, because it counts towards `maxclients`.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Does the handshake of a connection that is not split into halves.
+pub(crate) async fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<impl AsyncRead + AsyncWrite> {
+    let (reader, writer) = stream.into_split();
+    pace(TlsAcceptor::from(config).accept(join(YieldingReader::new(reader), writer))).await
+}
