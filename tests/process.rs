@@ -1,9 +1,9 @@
 //! The process of the server: its title, signals, service manager, open files.
 
-use crate::harness::{Scratch, Server, command, free_port, process_status, send_signal};
+use crate::harness::{Connection, Scratch, Server, command, free_port, process_status, send_signal, wait_for};
 use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
-use nix::unistd::mkfifo;
+use nix::unistd::{Pid, getsid, mkfifo};
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 use std::os::linux::net::SocketAddrExt;
@@ -222,6 +222,29 @@ fn daemonize_fails_in_the_foreground_if_the_port_is_in_use() {
     let output = output.expect("it ends");
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && text.contains("Address already in use"), "{text}");
+}
+
+#[test]
+fn server_in_the_background_leaves_the_session_and_streams_of_its_parent() {
+    let (dir, port) = (Scratch::new("background"), free_port());
+    let args = ["--port", &port.to_string(), "--daemonize", "yes", "--dir", dir.text(), "--pidfile", "pid"];
+    // Returns only when no process has the pipes any more.
+    let output = command().args(args).stdout(Stdio::piped()).stderr(Stdio::piped()).output().expect("it ends");
+    assert!(output.status.success(), "{output:?}");
+    let pid_file = dir.path().join("pid");
+    let read_pid = || std::fs::read_to_string(&pid_file).ok()?.strip_suffix('\n')?.parse::<i32>().ok();
+    wait_for("the pid file", || read_pid().is_some());
+    let pid = read_pid().expect("a pid");
+    let links = ["cwd", "fd/0", "fd/1", "fd/2"].map(|name| std::fs::read_link(format!("/proc/{pid}/{name}")).ok());
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let session = getsid(Some(Pid::from_raw(pid)));
+    // Before the assertions, so that a failure leaves no server.
+    Connection::to(port).send("SHUTDOWN NOSAVE");
+    wait_for("the removal of the pid file", || !pid_file.exists());
+    let null = || Some("/dev/null".into());
+    assert_eq!(links, [dir.path().canonicalize().ok(), null(), null(), null()]);
+    assert!(status.contains("Umask:\t0027\n"), "{status}");
+    assert_ne!(session.expect("it ran"), getsid(None).expect("a session"));
 }
 
 /// Otherwise the kernel blocks all threads that accept clients each time it doubles the table.

@@ -6,7 +6,8 @@ use crate::engine::{DirectoryGuard, DirectoryLocks};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
-use nix::unistd::close;
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{close, daemon};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -51,6 +52,9 @@ impl StartError {
 const BLOCKED_SIGNALS: [Signal; 5] =
     [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGXFSZ, Signal::SIGALRM];
 
+/// In the background, only the owner may change new files, and only its group may also read them.
+const BACKGROUND_UMASK: Mode = Mode::from_bits_truncate(0o027);
+
 /// Changes to the directory `dir`, and continues in the background if `daemonize` is on. Must be called before threads
 /// start, because `daemonize` forks.
 ///
@@ -64,11 +68,9 @@ pub fn prepare(config: &Config) -> Result<(), StartError> {
         // Tried here, because the terminal does not show errors of the background process, which does all this again.
         let locks = lock_directories(config)?;
         drop((BoundListeners::bind(config)?, locks));
-        let directory = config.dir.clone();
-        daemonize::Daemonize::new()
-            .working_directory(directory)
-            .start()
-            .map_err(|error| StartError::Other(format!("Cannot go into the background: {error}")))?;
+        // Keeps the directory, and connects the standard streams to /dev/null.
+        daemon(true, false).map_err(|error| StartError::Other(format!("Cannot go into the background: {error}")))?;
+        umask(BACKGROUND_UMASK);
     }
     Ok(())
 }
