@@ -33,6 +33,7 @@
 //!
 //! A module uses only modules above it in this list. `tests/tidy/layers.rs` holds the exact table and checks it.
 //!
+//! - `limits`: the fixed limits that a user can meet, each with its reason. Every module may use them.
 //! - [`number`]: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
 //! - [`event`]: classes of keyspace events. [`glob`]: pattern matching. [`shrink`]: frees unused capacity.
 //! - [`time`]: points in time, and the clock. **Invariant:** no other module reads a clock.

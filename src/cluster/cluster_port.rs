@@ -4,12 +4,13 @@
 //! connect, this node ends some of their handshakes, but none from an address from which a node has connected before.
 
 use super::PeerStream;
-use super::connecting::{HANDSHAKE_TIMEOUT, is_own};
+use super::connecting::is_own;
 use super::peers::{read_messages, write_frame};
 use super::resolver::resolve;
 use super::{Cluster, Purpose, forwarding, operations};
 use crate::config::Config;
 use crate::journal::NodeId;
+use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX};
 use crate::net::dispatcher::Dispatcher;
 use crate::net::tls::pace;
 use parking_lot::Mutex;
@@ -25,9 +26,6 @@ use tokio::select;
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
-
-/// The greatest number of handshakes at the same time with known addresses, and also with strangers.
-pub(super) const HANDSHAKES_MAX: usize = 64;
 
 /// The pause between the starts of TLS handshakes of strangers. Each takes a millisecond or more, and the
 /// handshakes of nodes must not wait.
@@ -50,10 +48,10 @@ impl Handshakes {
     fn add(&self, handshake: AbortHandle, is_node: bool) {
         let mut handshakes = if is_node { self.with_nodes.lock() } else { self.with_strangers.lock() };
         handshakes.retain(|handshake| !handshake.is_finished());
-        if handshakes.len() >= HANDSHAKES_MAX {
+        if handshakes.len() >= PEER_HANDSHAKES_MAX {
             // Not the oldest one: a node that comes from a new address would never get through.
             let random = OsRng.try_next_u64().unwrap_or_default() as usize;
-            handshakes.swap_remove(random % HANDSHAKES_MAX).abort();
+            handshakes.swap_remove(random % PEER_HANDSHAKES_MAX).abort();
         }
         handshakes.push(handshake);
     }
@@ -94,7 +92,7 @@ impl Cluster {
         let is_node = self.known_addresses.contains(ip);
         // The thread of the cluster still polls the socket, so other handshakes cannot delay its messages.
         let handshake = self.handshakes_runtime.spawn(async move {
-            let admitted = timeout(HANDSHAKE_TIMEOUT, cluster.admit(stream, ip, is_node)).await;
+            let admitted = timeout(PEER_HANDSHAKE_TIMEOUT, cluster.admit(stream, ip, is_node)).await;
             match admitted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok((stream, node, purpose)) => {
                     cluster.known_addresses.add(ip);
@@ -227,7 +225,7 @@ mod tests {
         let strangers: Vec<_> = (0..1000).map(|_| tokio::spawn(pending::<()>())).collect();
         handshakes.add(node.abort_handle(), true);
         strangers.iter().for_each(|stranger| handshakes.add(stranger.abort_handle(), false));
-        while strangers.iter().filter(|stranger| !stranger.is_finished()).count() > HANDSHAKES_MAX {
+        while strangers.iter().filter(|stranger| !stranger.is_finished()).count() > PEER_HANDSHAKES_MAX {
             tokio::task::yield_now().await;
         }
         assert!(!node.is_finished());

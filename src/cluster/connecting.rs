@@ -6,6 +6,7 @@ use super::resolver::socket_addresses;
 use super::{ClusterId, Purpose};
 use crate::config::NodeAddress;
 use crate::journal::NodeId;
+use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_SILENCE_MAX};
 use crate::net::peer_stream::{PeerStream, Transport};
 use crate::net::tls::PeerTls;
 use crate::replication::LevelSupport;
@@ -17,11 +18,6 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-/// A connection must be open and authenticated after this time.
-pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The kernel closes a connection whose other side has not answered for this time.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// What a node says of itself in a handshake.
 pub(super) struct Identity<'a> {
@@ -50,7 +46,7 @@ impl PeerStream {
         expected: Option<NodeId>,
         purpose: &Purpose,
     ) -> io::Result<Self> {
-        let opened = timeout(HANDSHAKE_TIMEOUT, async {
+        let opened = timeout(PEER_HANDSHAKE_TIMEOUT, async {
             let socket = TcpStream::connect(&*socket_addresses(&address.host, address.cluster_port).await?).await?;
             set_options(&socket)?;
             let transport = match &own.tls {
@@ -126,7 +122,7 @@ fn set_options(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let second = Duration::from_secs(1);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(second).with_interval(second))?;
-    socket.set_tcp_user_timeout(Some(SILENCE_MAX))
+    socket.set_tcp_user_timeout(Some(PEER_SILENCE_MAX))
 }
 
 /// Sends a message of the handshake.

@@ -24,10 +24,11 @@ use super::announcement::{receive, send};
 use super::peers::write_frame;
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
+use crate::limits::{LEADER_TIMEOUT, TLS_HANDSHAKE_TIMEOUT};
 use crate::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
 use crate::net::leaving::Departure;
 use crate::net::stream::{NewSocket, close_after_silence};
-use crate::net::tls::{self, HANDSHAKE_TIMEOUT};
+use crate::net::tls::{self};
 use crate::session::{Client, ClientInfo, ResumeError, Resumption, SessionFlags};
 use relay::{Relay, read_more};
 use socket2::SockRef;
@@ -47,9 +48,6 @@ use tokio::select;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-/// How long a request waits for a leader, or for a known leader to serve it. An election is shorter. Most clients wait
-/// longer for a reply: ioredis one second, Jedis two, Redisson three.
-pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
 /// How often a follower tries to connect to the leader, and the pause between two attempts.
 const ATTEMPTS: u32 = 40;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -146,7 +144,7 @@ async fn pass_to_leader(
             Poll::Pending if !writer.is_handshaking() => Poll::Ready(Ok(true)),
             polled => polled,
         });
-        timeout(HANDSHAKE_TIMEOUT, tls::pace(handshake)).await??;
+        timeout(TLS_HANDSHAKE_TIMEOUT, tls::pace(handshake)).await??;
     }
     // The HTTP port uses a Unix socket, and shows the address of its own client.
     let delay = cluster.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
@@ -332,7 +330,7 @@ async fn has_request(socket: &NewSocket) -> io::Result<bool> {
     let peek = input.async_io(Interest::READABLE, |fd| SockRef::from(fd).peek(&mut [MaybeUninit::uninit()]));
     let count = match socket {
         // Its first bytes are those of the handshake.
-        NewSocket::Tls(..) => timeout(HANDSHAKE_TIMEOUT, peek).await??,
+        NewSocket::Tls(..) => timeout(TLS_HANDSHAKE_TIMEOUT, peek).await??,
         _ => peek.await?,
     };
     Ok(count > 0)
@@ -416,7 +414,7 @@ pub(super) async fn open(socket: NewSocket, silence: Duration) -> io::Result<Box
         }
         NewSocket::Tls(socket, config) => {
             close_after_silence(&socket, silence)?;
-            Box::new(timeout(HANDSHAKE_TIMEOUT, tls::accept(TcpStream::from_std(socket)?, config)).await??)
+            Box::new(timeout(TLS_HANDSHAKE_TIMEOUT, tls::accept(TcpStream::from_std(socket)?, config)).await??)
         }
         NewSocket::Unix(socket) => Box::new(UnixStream::from_std(socket)?),
         NewSocket::Peer(stream) => Box::new(stream),
@@ -458,7 +456,7 @@ mod tests {
         client.write_all(b"PING").await.expect("sent");
         assert!(timeout(HALF_CLOSED_TIMEOUT * 3, has_given_up(&near)).await.is_err(), "it still waits");
         drop(client);
-        timeout(HANDSHAKE_TIMEOUT, has_given_up(&near)).await.expect("noticed").expect("a socket");
+        timeout(TLS_HANDSHAKE_TIMEOUT, has_given_up(&near)).await.expect("noticed").expect("a socket");
     }
 
     #[tokio::test]

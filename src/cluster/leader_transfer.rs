@@ -11,6 +11,7 @@ use super::{Cluster, Leadership, Purpose};
 use crate::command::{CommandError, args};
 use crate::engine::Engine;
 use crate::journal::{NodeId, PeerStatus};
+use crate::limits::{FAILOVER_TIMEOUT, FAILOVER_TIMEOUT_MAX};
 use crate::net::Shared;
 use crate::replication::NodeHandle;
 use crate::time::Millis;
@@ -23,9 +24,6 @@ use tokio::select;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-/// The time limit without the option TIMEOUT, and the greatest one.
-const LIMIT: Duration = Duration::from_secs(10);
-const LIMIT_MAX: Duration = Duration::from_secs(60);
 /// The pause between two looks at the other nodes, or at a slow script.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long new requests wait while the leader sends the replies to earlier ones.
@@ -103,7 +101,7 @@ pub(super) fn parse_id(word: &[u8]) -> Option<NodeId> {
 
 impl Options {
     fn parse(mut words: &[&[u8]]) -> Result<Self, CommandError> {
-        let mut options = Self { to: None, limit: LIMIT, aborts: false };
+        let mut options = Self { to: None, limit: FAILOVER_TIMEOUT, aborts: false };
         if matches!(words, [word] if args::is(word, "ABORT")) {
             return Ok(Self { aborts: true, ..options });
         }
@@ -121,7 +119,7 @@ impl Options {
                 }
                 [ms, rest @ ..] if args::is(word, "TIMEOUT") => {
                     let limit = u64::try_from(args::int(ms)?).ok().map(Duration::from_millis);
-                    let valid = limit.filter(|limit| !limit.is_zero() && *limit <= LIMIT_MAX);
+                    let valid = limit.filter(|limit| !limit.is_zero() && *limit <= FAILOVER_TIMEOUT_MAX);
                     options.limit = valid.ok_or(CommandError::Text("ERR FAILOVER timeout must be 1 to 60000 ms"))?;
                     rest
                 }
@@ -175,9 +173,9 @@ pub(crate) async fn leave_full_disks(cluster: Arc<Cluster>, shared: Arc<Shared>)
         }
         let Some(successor) = cluster.find_ready(None, &[], Readiness::Ready).await else { continue };
         tracing::warn!("The disk is full or too slow, but another node takes new data");
-        if let Err(why) = cluster.transfer_leadership(&shared, Some(successor), LIMIT).await {
+        if let Err(why) = cluster.transfer_leadership(&shared, Some(successor), FAILOVER_TIMEOUT).await {
             tracing::warn!("Cannot transfer the leadership to a node with space: {why}");
-            sleep(LIMIT).await;
+            sleep(FAILOVER_TIMEOUT).await;
         }
     }
 }
@@ -395,14 +393,14 @@ mod tests {
 
     #[test]
     fn options_of_failover_are_those_that_make_sense() {
-        let default = Options { to: None, limit: LIMIT, aborts: false };
+        let default = Options { to: None, limit: FAILOVER_TIMEOUT, aborts: false };
         assert_eq!(parse(""), Ok(default));
         let limit = Duration::from_millis(500);
         let to = Some(Target::Address("10.0.0.2".to_owned(), 6379));
         assert_eq!(parse("to 10.0.0.2 6379 timeout 500"), Ok(Options { to, limit, aborts: false }));
         let to = Some(Target::Id(0x2c9a_7eab_678d_2c7a));
         assert_eq!(parse("timeout 500 to 2c9a7eab678d2c7a"), Ok(Options { to, limit, aborts: false }));
-        assert_eq!(parse("ABORT"), Ok(Options { to: None, limit: LIMIT, aborts: true }));
+        assert_eq!(parse("ABORT"), Ok(Options { to: None, limit: FAILOVER_TIMEOUT, aborts: true }));
         let refused = [
             ("TO 10.0.0.2", "syntax error"),
             ("TO a 1 TO b 2", "syntax error"),

@@ -9,6 +9,7 @@ use crate::command::{CommandError, args};
 use crate::config::NodeAddress;
 use crate::engine::EarlierData;
 use crate::journal::{NodeId, PeerStatus};
+use crate::limits::MEMBER_CHANGE_TIMEOUT;
 use crate::replication::{MemberChange, Members, NodeHandle};
 use crate::reply::Sink;
 use crate::resp::Encoder;
@@ -18,8 +19,6 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-/// How long a change may take until it is committed.
-const LIMIT: Duration = Duration::from_secs(10);
 /// How long the other nodes may take to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The pause between two looks at the members.
@@ -98,7 +97,7 @@ pub(super) fn forget(request: Request<'_>) -> Running<'_> {
         let change = MemberChange::Remove(node);
         if node == cluster.node {
             cluster.check_majority(&members, &change).await?;
-            let moved = cluster.transfer_leadership(request.shared, None, LIMIT).await;
+            let moved = cluster.transfer_leadership(request.shared, None, MEMBER_CHANGE_TIMEOUT).await;
             moved.map_err(|why| CommandError::Owned(format!("ERR {why}")))?;
             let argv: [&[u8]; 3] = [b"CLUSTER", b"FORGET", id];
             let operation = Operation::find(&argv).ok_or(CommandError::Syntax)??;
@@ -194,7 +193,7 @@ impl Cluster {
             let members = log.members();
             members.with(change) == *members
         };
-        let made = timeout(LIMIT, async {
+        let made = timeout(MEMBER_CHANGE_TIMEOUT, async {
             while !is_made() && *self.leadership.borrow() == Leadership::Own {
                 sleep(PAUSE).await;
             }

@@ -46,11 +46,11 @@ mod stopping;
 
 pub(crate) use leader_transfer::leave_full_disks;
 pub(crate) use node_file::check_directory;
-pub(crate) use stopping::STOP_TIMEOUT;
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
 use crate::journal::{Journal, Memory, NodeId, Wal};
+use crate::limits::PEER_HANDSHAKES_MAX;
 use crate::net::ClusterNode;
 use crate::net::leaving::LeavingConnection;
 use crate::net::peer_stream::PeerStream;
@@ -85,7 +85,7 @@ use tokio::sync::{Notify, watch};
 /// For connections to and from another node.
 const FILES_PER_NODE: usize = 8;
 // The files are enough for nine nodes.
-const _: () = assert!(2 * cluster_port::HANDSHAKES_MAX + 9 * FILES_PER_NODE <= crate::config::Settings::CLUSTER_FILES);
+const _: () = assert!(2 * PEER_HANDSHAKES_MAX + 9 * FILES_PER_NODE <= crate::config::Settings::CLUSTER_FILES);
 
 /// After so many checks, one a second, without a message of the log, this node does not lead any more.
 const SILENT_SECONDS_MAX: u32 = 2;

@@ -15,6 +15,7 @@ use super::sentinel::silent_nodes;
 use super::stopping::{drain, note_stop};
 use super::{Cluster, PeerStream, Purpose};
 use crate::command::CommandError;
+use crate::limits::CLUSTER_OPERATION_TIMEOUT;
 use crate::net::Shared;
 use crate::net::request_shutdown;
 use crate::reply::Sink;
@@ -25,15 +26,12 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The longest request and the longest reply.
 const BYTES_MAX: u32 = 1 << 20;
-/// How long the leader may take. Each operation must have a shorter limit of its own.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 const OPERATIONS: &[Operation] = &[
     Operation { name: &["FAILOVER"], args: 0..=5, right: "failover", place: Place::Leader, run: failover },
@@ -151,7 +149,9 @@ impl Operation {
         match find_leader(&mut cluster.leadership(), connect).await {
             Some(Leader::Own) => self.run_here(argv, cluster, shared).await,
             Some(Leader::Peer(node, leader)) => {
-                let passed = timeout(TIMEOUT, pass(leader, argv)).await.unwrap_or_else(|ended| Err(ended.into()));
+                let passed = timeout(CLUSTER_OPERATION_TIMEOUT, pass(leader, argv))
+                    .await
+                    .unwrap_or_else(|ended| Err(ended.into()));
                 passed.unwrap_or_else(|error| {
                     let leader = cluster.name(node);
                     encode_error(&CommandError::Owned(format!(

@@ -9,6 +9,7 @@ use super::leader_transfer::parse_id;
 use super::operations::{NODE_DRAIN, NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
 use super::{Cluster, Leadership};
 use crate::command::CommandError;
+use crate::limits::STOP_TIMEOUT;
 use crate::net::Shared;
 use crate::session::{Session, SessionFlags};
 use std::sync::Arc;
@@ -16,11 +17,11 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// When each step has ended, counted from the signal: the search for a successor, the move of the connections to it,
-/// the draining, and all steps.
+/// and the draining.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 const MOVE_TIMEOUT: Duration = Duration::from_millis(3200);
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(4400);
-pub(crate) const STOP_TIMEOUT: Duration = Duration::from_millis(4700);
+const _: () = assert!(DRAIN_TIMEOUT.as_millis() < STOP_TIMEOUT.as_millis(), "clients get their last replies after it");
 /// The pause before the node asks again for the draining, because the leader changes.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const CHECK_PAUSE: Duration = Duration::from_millis(10);

@@ -13,6 +13,7 @@ use super::Shared;
 use super::leaving::{Departure, LeavingConnection};
 use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
 use super::stream::Reader;
+use crate::limits::{LOGIN_REDUCED_INPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::resp::Parser;
 use crate::session::{Attachment, Client, Resumption, Session, SessionFlags};
 use requests::Stopped;
@@ -29,16 +30,13 @@ thread_local! {
 }
 
 /// The limit for one read from a client that must log in, because the parser splits words slowly.
-const UNAUTHENTICATED_READ_BYTES: usize = 4 * 1024;
+const UNAUTHENTICATED_READ_BYTES: usize = LOGIN_REDUCED_INPUT_BYTES_MAX / 2;
 /// The limit for one read from a client that has finished its TLS handshake and must log in. A TLS key update has only
 /// 27 bytes, and takes as long as several requests.
 const UNAUTHENTICATED_TLS_READ_BYTES: usize = 512;
 
 /// How often a connection reads before other connections are served.
 const READS_PER_TURN: usize = 2;
-
-/// A client with more unsent output than this must receive some of it before its next request runs.
-const MAX_UNSENT_BYTES: usize = 64 * 1024 * 1024;
 
 /// The half of a connection that only its I/O thread uses.
 pub(super) struct Connection {
@@ -56,7 +54,7 @@ pub(super) struct Connection {
     unauthenticated_bytes: usize,
     /// Whether `input` may contain a complete request.
     may_have_request: bool,
-    /// Whether the outbox exceeded [`MAX_UNSENT_BYTES`] after the last requests. Saves a lock of the outbox.
+    /// Whether the outbox exceeded [`UNREAD_REPLY_BYTES_MAX`] after the last requests. Saves a lock of the outbox.
     was_backlogged: bool,
     /// The connection has read ahead up to the end of its input.
     has_read_all: bool,
@@ -273,9 +271,9 @@ impl Connection {
         if self.closing { self.link.has_output() } else { self.backlogged() }
     }
 
-    /// Whether more than [`MAX_UNSENT_BYTES`] wait for the client or for the journal.
+    /// Whether more than [`UNREAD_REPLY_BYTES_MAX`] wait for the client or for the journal.
     fn backlogged(&self) -> bool {
-        self.was_backlogged && self.session().outbox.lock().len() > MAX_UNSENT_BYTES
+        self.was_backlogged && self.session().outbox.lock().len() > UNREAD_REPLY_BYTES_MAX
     }
 
     /// Whether the connection reads requests that cannot run before it has sent output. Many clients send a whole
@@ -286,7 +284,7 @@ impl Connection {
 
     /// Sends the replies at the end of the round. `unsent` is the length of the outbox.
     fn queue_replies(&mut self, unsent: usize) {
-        self.was_backlogged = unsent > MAX_UNSENT_BYTES;
+        self.was_backlogged = unsent > UNREAD_REPLY_BYTES_MAX;
         if unsent > 0 {
             self.shared.event_loop(self.link.session.thread).queue_replies(&self.link);
         }

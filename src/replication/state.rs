@@ -5,6 +5,7 @@ use super::members::Members;
 use super::mistake::{Mistake, is_made};
 use super::work::{Leader, RaftEntry, Status};
 use crate::journal::{Entry, EntryId, NodeId, PeerStatus, Position, Ticket, entries_of_batch};
+use crate::limits::UNAPPLIED_BYTES_MAX;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -307,8 +308,7 @@ impl NodeState {
     /// Whether so many entries wait for the engine that the node must take no more. A follower can be slower than its
     /// leader for any length of time.
     pub(super) fn is_far_behind(&self) -> bool {
-        const WAITING_BYTES_MAX: usize = 256 << 20;
-        self.state.lock().waiting.bytes > WAITING_BYTES_MAX
+        self.state.lock().waiting.bytes > UNAPPLIED_BYTES_MAX
     }
 
     /// Notes whether the engine reads the log to rebuild its State.

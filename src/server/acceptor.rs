@@ -5,11 +5,12 @@ use super::early_clients::EarlyClient;
 use super::http::HttpThread;
 use crate::cluster::{Cluster, forwarding, sentinel};
 use crate::engine::Engine;
+use crate::limits::TLS_HANDSHAKE_TIMEOUT;
 use crate::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
 use crate::net::leaving::Departure;
 use crate::net::limiter::ClientPermit;
 use crate::net::stream::NewSocket;
-use crate::net::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
+use crate::net::tls::{self, ServerConfig};
 use crate::net::{ClusterNode, Shared};
 use crate::session::{ClientInfo, SessionFlags};
 use parking_lot::Mutex;
@@ -271,7 +272,7 @@ impl Acceptor {
     fn refuse_after_handshake(&self, permit: ClientPermit, stream: TcpStream, tls: Arc<ServerConfig>) {
         let Ok(refusal) = Arc::clone(&self.refusals).try_acquire_owned() else { return };
         tokio::spawn(async move {
-            let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls::refuse(stream, tls, PROTECTED_MODE)).await;
+            let _ = tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, tls::refuse(stream, tls, PROTECTED_MODE)).await;
             drop((permit, refusal));
         });
     }

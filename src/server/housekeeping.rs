@@ -4,9 +4,9 @@
 use crate::cluster::Cluster;
 use crate::config::OutputLimits;
 use crate::engine::Engine;
+use crate::limits::TLS_HANDSHAKE_TIMEOUT;
 use crate::net::Shared;
 use crate::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
-use crate::net::tls::HANDSHAKE_TIMEOUT;
 use crate::session::{SessionFlags, Verdict};
 use crate::time::{Clock, Millis};
 use std::io;
@@ -139,7 +139,7 @@ fn breaks_limit(shared: &Shared, link: &Link, limits: &OutputLimits, now: Millis
     let inactive_ms = now.since(session.last_active());
     let idle_ms = shared.atomics.timeout_s.load(Ordering::Relaxed) as i64 * 1000;
     let idle = idle_ms > 0 && !exempt && !stood_still && inactive_ms > idle_ms;
-    let no_handshake = !stood_still && inactive_ms > HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking();
+    let no_handshake = !stood_still && inactive_ms > TLS_HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking();
     let limit = session.output_limit(limits);
     let overrun = session.outbox.lock().verdict(limit, now) == Verdict::Overrun;
     if !(idle || overrun || no_handshake) {

@@ -4,6 +4,7 @@
 //! output such as a stopped terminal. It waits briefly for its line, so that a client finds the line after its reply.
 //! A thread does not wait if there are very many lines, or if the disk is slow.
 
+use crate::limits::{LOG_ERROR_QUEUE_BYTES_MAX, LOG_QUEUE_BYTES_MAX};
 use parking_lot::{Condvar, Mutex};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -15,9 +16,6 @@ use std::time::Duration;
 const LINE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long a process that ends waits for its last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// Further lines are omitted while so many bytes wait. Errors have a higher limit, because they may explain a crash.
-const QUEUED_BYTES_MAX: usize = 64 << 10;
-const QUEUED_BYTES_MAX_FOR_ERRORS: usize = 1 << 20;
 
 /// The lines that wait, shared with the thread that writes them.
 #[derive(Default)]
@@ -51,7 +49,7 @@ impl LogOutput {
     /// Adds a line with its line break. Without `waits`, this waits for the line only if the queue is half full.
     pub(super) fn add(&self, line: &str, is_error: bool, waits: bool) {
         let mut queue = self.queue.lock();
-        if queue.text.len() < if is_error { QUEUED_BYTES_MAX_FOR_ERRORS } else { QUEUED_BYTES_MAX } {
+        if queue.text.len() < if is_error { LOG_ERROR_QUEUE_BYTES_MAX } else { LOG_QUEUE_BYTES_MAX } {
             queue.text.push_str(line);
         } else {
             queue.omitted += 1;
@@ -59,7 +57,7 @@ impl LogOutput {
         queue.added += 1;
         let number = queue.added;
         self.has_lines.notify_one();
-        if !waits && queue.text.len() < QUEUED_BYTES_MAX / 2 {
+        if !waits && queue.text.len() < LOG_QUEUE_BYTES_MAX / 2 {
             return;
         }
         self.has_written.wait_while_for(&mut queue, |queue| queue.written < number && !queue.is_slow, LINE_TIMEOUT);

@@ -1,12 +1,13 @@
 //! The log: lines in the format of redis-server, `PID:M 01 Dec 2026 10:20:30.123 * text`, to a file or to standard
 //! output.
 //!
-//! The field `limited` marks events that clients can cause without a password. Only [`LINES_PER_MINUTE`] of each such
+//! The field `limited` marks events that clients can cause without a password. Only [`LOG_LINES_PER_MINUTE_MAX`] of each such
 //! event are logged, so that an unauthenticated client cannot fill the disk.
 
 use super::StartError;
 use super::log_output::LogOutput;
 use crate::config::{Config, LogLevel};
+use crate::limits::LOG_LINES_PER_MINUTE_MAX;
 use crate::time::{Clock, Millis};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -17,9 +18,6 @@ use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
-
-/// Limit for each `limited` event.
-const LINES_PER_MINUTE: u32 = 10;
 
 /// The [`severity`] of the least severe level that is logged. One process has one log.
 static LEVEL: AtomicU8 = AtomicU8::new(0);
@@ -124,13 +122,13 @@ impl<S: Subscriber> Layer<S> for Log {
             Some(_) => self.quotas.lock().entry(metadata.callsite()).or_default().count(self.clock.now()),
             None => 0,
         };
-        if count > LINES_PER_MINUTE {
+        if count > LOG_LINES_PER_MINUTE_MAX {
             return;
         }
         let mut message = Message::default();
         event.record(&mut message);
         self.write(metadata.level(), &message.0);
-        if count == LINES_PER_MINUTE {
+        if count == LOG_LINES_PER_MINUTE_MAX {
             self.write(metadata.level(), "Similar lines are omitted for up to a minute");
         }
     }

@@ -1,8 +1,9 @@
 //! Shutdown by the command SHUTDOWN, SIGTERM or SIGINT.
 
 use super::listener::ListenerHandle;
-use crate::cluster::{Cluster, STOP_TIMEOUT};
+use crate::cluster::Cluster;
 use crate::engine::{ShutdownResult, unfinished_image};
+use crate::limits::STOP_TIMEOUT;
 use crate::net::Shared;
 use crate::net::threads::run_thread;
 use std::io;

@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 /// The modules in reading order, bottom to top, each with the modules that it may use. The table is exact: it must not
 /// allow a module that is not used.
 const MODULES: &[(&str, &[&str])] = &[
+    ("limits", &[]),
     ("number", &[]),
     ("event", &[]),
     ("glob", &[]),
@@ -72,8 +73,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("main", &["config", "server"]),
 ];
 
-/// Items of the crate root that all modules may use.
-const ROOT_ITEMS: &[&str] = &["REDIS_VERSION"];
+/// Constants that all modules may use.
+const ROOT_ITEMS: &[&str] = &["REDIS_VERSION", "limits"];
 
 /// A keyword, crate, type or macro that only some files may use.
 struct RestrictedWord {

@@ -11,7 +11,7 @@
 
 use super::relay::{read_more, read_until_end};
 use super::{Cluster, MovingClient, route};
-use crate::engine::DETACHED_MS_MAX;
+use crate::limits::HANDOVER_MS_MAX;
 use crate::net::dispatcher::{Dispatcher, NewClient};
 use crate::net::frames::LAST_FRAME;
 use crate::net::leaving::{Departure, LeavingConnection};
@@ -28,7 +28,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
 /// After this time, the new leader has given up the session.
-const TIMEOUT: Duration = Duration::from_millis(DETACHED_MS_MAX as u64);
+const TIMEOUT: Duration = Duration::from_millis(HANDOVER_MS_MAX as u64);
 
 /// The connections whose requests are on their way to a leader.
 pub(in crate::cluster) struct MovingClients {

@@ -15,11 +15,12 @@ pub(super) use switching::{SwitchTimes, SwitchingClients, repeatable_bytes};
 pub(super) use view::NamedLeader;
 
 use super::Cluster;
-use super::forwarding::{LEADER_TIMEOUT, Stream, open, session_timeout};
+use super::forwarding::{Stream, open, session_timeout};
 use super::operations::encode_error;
 use crate::config::Config;
-use crate::engine::{Flow, UNAUTHENTICATED_OUTPUT_MAX};
+use crate::engine::Flow;
 use crate::journal::NodeId;
+use crate::limits::{LEADER_TIMEOUT, LOGIN_OUTPUT_BYTES_MAX, SENTINEL_ARGUMENT_BYTES_MAX, SENTINEL_ARGUMENTS_MAX};
 use crate::net::Shared;
 use crate::net::dispatcher::{Dispatcher, NewClient};
 use crate::replication::NodeHandle;
@@ -36,10 +37,6 @@ use tokio::select;
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use view::{Event, Options, View};
-
-/// No request has more or longer arguments. An inline request has the limit of one argument.
-const ARGS_MAX: usize = 100;
-const ARG_BYTES_MAX: usize = 4096;
 
 /// How long the leader waits before it names itself. go-redis asks all nodes at once and stays connected to the one
 /// that replies first. If that is the leader, go-redis needs three seconds to ask another node after the leader's loss.
@@ -145,7 +142,7 @@ async fn serve_requests(
         stream.write_all(&reply).await?;
         stream.flush().await?;
         bytes_without_login += if client.is_authenticated() { 0 } else { reply.len() };
-        if bytes_without_login > UNAUTHENTICATED_OUTPUT_MAX {
+        if bytes_without_login > LOGIN_OUTPUT_BYTES_MAX {
             return Ok(());
         }
         // Otherwise this client could send thousands of requests before others are served.
@@ -178,7 +175,12 @@ async fn answer(
 
 fn limits(client: &Subscriber) -> Limits {
     let authenticated = client.is_authenticated();
-    Limits { max_multibulk: ARGS_MAX, proto_max_bulk_len: ARG_BYTES_MAX, max_line: ARG_BYTES_MAX, authenticated }
+    Limits {
+        max_multibulk: SENTINEL_ARGUMENTS_MAX,
+        proto_max_bulk_len: SENTINEL_ARGUMENT_BYTES_MAX,
+        max_line: SENTINEL_ARGUMENT_BYTES_MAX,
+        authenticated,
+    }
 }
 
 impl Cluster {

@@ -9,15 +9,13 @@ use crate::config::NodeAddress;
 use crate::engine::{BusyHandler, Flow, Handshake, ServerResult, refuse_http};
 use crate::glob;
 use crate::journal::NodeId;
+use crate::limits::SENTINEL_SUBSCRIPTIONS_MAX;
 use crate::reply::Sink;
 use crate::resp::Encoder;
 use crate::session::Client;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
-
-/// Channels and patterns of one client.
-const SUBSCRIPTIONS_MAX: usize = 100;
 
 pub(in crate::cluster) const NO_SUCH_MASTER: CommandError = CommandError::Text("ERR No such master with that name");
 
@@ -166,7 +164,7 @@ impl Subscriber {
         let other = if name.starts_with(b"P") { self.channels.len() } else { self.patterns.len() };
         let names = if name.starts_with(b"P") { &mut self.patterns } else { &mut self.channels };
         let subscribes = !name.ends_with(b"UNSUBSCRIBE");
-        if subscribes && names.len() + args.len() > SUBSCRIPTIONS_MAX {
+        if subscribes && names.len() + args.len() > SENTINEL_SUBSCRIPTIONS_MAX {
             return Err(CommandError::Text("ERR too many subscriptions"));
         }
         let changed: Vec<Option<Vec<u8>>> = match args {

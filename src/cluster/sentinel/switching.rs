@@ -6,6 +6,7 @@
 //! address from which they use a Sentinel port.
 
 use super::requests::lists_nodes;
+use crate::limits::SENTINEL_SWITCH_MS_MAX;
 use crate::request::ClientId;
 use crate::resp::{Limits, Parsed, Parser};
 use crate::session::ip_of;
@@ -15,9 +16,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The delay for a client that polls. Redisson asks once a second, and then opens its pool on the new leader. After
-/// three seconds it would repeat a request without closing the connection.
-const POLLING_DELAY_MS: i64 = 2300;
 /// A client polls if it has asked within this time, and stays connected. Redisson asks a random node each time.
 const POLLING_INTERVAL_MS_MAX: i64 = 10_000;
 /// A client also polls if it has asked for the leader and the other nodes within this time, and then left. Redisson
@@ -83,13 +81,13 @@ impl SwitchingClients {
     pub(in crate::cluster) fn switch_times(&self) -> SwitchTimes {
         let now = self.clock.now();
         let time = |&(ip, method): &(IpAddr, Method)| match method {
-            Method::AskedAt(at) => (now.since(at) <= POLLING_INTERVAL_MS_MAX).then_some((ip, POLLING_DELAY_MS)),
+            Method::AskedAt(at) => (now.since(at) <= POLLING_INTERVAL_MS_MAX).then_some((ip, SENTINEL_SWITCH_MS_MAX)),
             Method::Subscription => Some((ip, SUBSCRIBER_DELAY_MS)),
         };
         let mut times: SwitchTimes = self.watchers.lock().values().filter_map(time).collect();
         let former = self.former_askers.lock();
         let recent = former.iter().filter(|(_, at)| now.since(**at) <= FIRST_POLL_MS_MAX);
-        times.extend(recent.map(|(ip, _)| (*ip, POLLING_DELAY_MS)));
+        times.extend(recent.map(|(ip, _)| (*ip, SENTINEL_SWITCH_MS_MAX)));
         times
     }
 

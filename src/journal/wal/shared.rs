@@ -7,13 +7,11 @@ use super::snapshot::SnapshotWriter;
 use super::status::WalStatus;
 use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
 use crate::journal::{Callback, Entry, Position};
+use crate::limits::JOURNAL_QUEUE_BYTES_MAX;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
-
-/// Bytes that may wait for the disk before new data are refused.
-pub(super) const QUEUED_BYTES_MAX: usize = if cfg!(test) { 8 << 20 } else { 256 << 20 };
 
 /// The state that both sides see.
 pub(super) struct Shared {
@@ -117,7 +115,7 @@ impl Shared {
         let (last, wake) = (queue.last, queue.batch.len() > FLUSHED_BYTES && std::mem::take(&mut queue.is_idle));
         let queued_bytes = queue.batch.len();
         drop(queue);
-        if queued_bytes > QUEUED_BYTES_MAX && !self.space.refuses_writes() {
+        if queued_bytes > JOURNAL_QUEUE_BYTES_MAX && !self.space.refuses_writes() {
             // Locks can be renewed and released meanwhile, as on a full disk.
             let free = queued_bytes as u64 + self.space.segment_bytes();
             self.refuse_writes("the disk does not keep up".to_owned(), free);

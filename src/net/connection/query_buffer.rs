@@ -1,15 +1,9 @@
 //! The input of a connection that has not run yet: frees it, reports its size, and limits it.
 
-use super::{Connection, READ_BUFFER_BYTES, UNAUTHENTICATED_READ_BYTES};
+use super::{Connection, READ_BUFFER_BYTES};
+use crate::limits::{LOGIN_INPUT_BYTES_MAX, LOGIN_REDUCED_INPUT_BYTES_MAX, LOGIN_TOTAL_INPUT_BYTES_MAX};
 use crate::net::link::MAX_IDLE_BUFFER_BYTES;
 use std::sync::atomic::Ordering;
-
-/// The query buffer limit of a client that must log in. During CLIENT PAUSE its requests are not parsed.
-const MAX_UNAUTHENTICATED_INPUT_BYTES: usize = 256 * 1024;
-/// While the query buffers of all such clients exceed this sum, their limit is [`REDUCED_INPUT_BYTES`]. Otherwise
-/// clients without the password could take more than a gigabyte.
-const MAX_UNAUTHENTICATED_TOTAL_BYTES: usize = 16 * 1024 * 1024;
-const REDUCED_INPUT_BYTES: usize = 2 * UNAUTHENTICATED_READ_BYTES;
 
 impl Connection {
     pub(super) fn consume(&mut self, count: usize) {
@@ -42,10 +36,10 @@ impl Connection {
     pub(super) fn query_buffer_limit(&self) -> usize {
         if !self.must_log_in() {
             self.shared.query_buffer_limit()
-        } else if self.shared.unauthenticated_input_bytes.load(Ordering::Relaxed) > MAX_UNAUTHENTICATED_TOTAL_BYTES {
-            REDUCED_INPUT_BYTES
+        } else if self.shared.unauthenticated_input_bytes.load(Ordering::Relaxed) > LOGIN_TOTAL_INPUT_BYTES_MAX {
+            LOGIN_REDUCED_INPUT_BYTES_MAX
         } else {
-            MAX_UNAUTHENTICATED_INPUT_BYTES
+            LOGIN_INPUT_BYTES_MAX
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Parses the requests of one turn, and runs them on the engine or on the busy handler.
 
-use super::{Connection, MAX_UNSENT_BYTES};
-use crate::engine::{Engine, Flow, UNAUTHENTICATED_OUTPUT_MAX};
+use super::Connection;
+use crate::engine::{Engine, Flow};
+use crate::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_OUTPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::reply::Sink;
 use crate::resp::{Encoder, Limits, Parsed, Parser, ProtocolError};
 use crate::session::SessionFlags;
@@ -14,8 +15,6 @@ const TURN_BYTES: usize = 1024 * 1024;
 /// The turn of a client that must log in ends after this many requests, including empty ones. Thousands of such clients
 /// could otherwise delay other logins for seconds.
 const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
-/// The longest inline request of such a client, because the parser splits words slowly.
-const UNAUTHENTICATED_LINE_BYTES: usize = 16 * 1024;
 
 /// Why the requests of a connection stopped running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,7 +100,7 @@ impl Connection {
                 self.parser = Parser::new();
                 return None;
             }
-            limits.max_line = UNAUTHENTICATED_LINE_BYTES;
+            limits.max_line = LOGIN_ARGUMENT_BYTES_MAX;
         }
         Some(self.parser.parse(bytes, &limits))
     }
@@ -148,7 +147,7 @@ impl Connection {
                 self.closing = true;
                 return (Stopped::Suspended, used);
             }
-            let backlogged = self.client.reply.len() > MAX_UNSENT_BYTES;
+            let backlogged = self.client.reply.len() > UNREAD_REPLY_BYTES_MAX;
             if backlogged || used > TURN_BYTES || engine.turn_us() > TURN_US {
                 return (Stopped::TurnLimit, used);
             }
@@ -200,7 +199,7 @@ impl Connection {
         outbox.push(&reply, None);
         let unsent = outbox.len();
         drop(outbox);
-        if self.must_log_in() && unsent > UNAUTHENTICATED_OUTPUT_MAX {
+        if self.must_log_in() && unsent > LOGIN_OUTPUT_BYTES_MAX {
             self.session().interrupt();
         }
         self.shared.limit_clients(self.session());

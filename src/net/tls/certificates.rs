@@ -2,6 +2,7 @@
 
 use super::ServerConfig;
 use crate::config::{ClientCerts, Tls};
+use crate::limits::{TLS_FILE_BYTES_MAX, TLS_INTERMEDIATES_MAX};
 use pkcs8::{EncryptedPrivateKeyInfo, SecretDocument};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -118,14 +119,13 @@ impl ServerCertVerifier for AnyName {
 /// subject. The verifier checks signatures on all paths through them, on the thread that serves clients. That takes
 /// minutes for 50 forged ones, and still 70 ms for four that have the subject of the authority.
 fn first_intermediates<'der>(all: &[CertificateDer<'der>]) -> Vec<CertificateDer<'der>> {
-    const INTERMEDIATES_MAX: usize = 4;
     // This store trusts nothing. It only parses the subjects.
     let mut parsed = RootCertStore::empty();
     let has_new_subject = |certificate: &&CertificateDer<'_>| {
         parsed.add((*certificate).clone()).is_ok()
             && parsed.roots.split_last().is_some_and(|(new, old)| old.iter().all(|old| old.subject != new.subject))
     };
-    all.iter().take(INTERMEDIATES_MAX).filter(has_new_subject).cloned().collect()
+    all.iter().take(TLS_INTERMEDIATES_MAX).filter(has_new_subject).cloned().collect()
 }
 
 /// Checks the certificate of a client with [`first_intermediates`].
@@ -265,11 +265,9 @@ fn private_key(path: &Path, pass: &[u8]) -> Result<PrivateKeyDer<'static>, Strin
 
 /// Reads a regular file. All clients wait meanwhile, and reading a pipe or a device may never end.
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    /// No certificate or key is as large.
-    const BYTES_MAX: u64 = 16 << 20;
     let reason = |error| crate::config::ConfigError::reason(&error);
     let file = std::fs::metadata(path).map_err(reason)?;
-    if !file.is_file() || file.len() > BYTES_MAX {
+    if !file.is_file() || file.len() > TLS_FILE_BYTES_MAX {
         return Err("it must be a regular file of at most 16 MB".to_owned());
     }
     // Files in /proc have the length 0, whatever they contain.

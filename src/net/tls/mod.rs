@@ -14,13 +14,9 @@ pub(crate) use rustls::ServerConfig;
 pub(crate) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, join};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-
-/// The server closes a connection whose handshake takes longer, because it counts towards `maxclients`.
-pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Does the handshake of a connection that is not split into halves.
 pub(crate) async fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<impl AsyncRead + AsyncWrite> {

@@ -5,6 +5,7 @@
 //! in the session and count as written. The next write, from any thread, starts with them.
 
 use super::ServerConfig;
+use crate::limits::TLS_HANDSHAKE_BYTES_MAX;
 use crate::net::tcp_io;
 use parking_lot::Mutex;
 use rustls::ServerConnection;
@@ -18,9 +19,6 @@ use tokio::net::{TcpStream, tcp};
 
 /// The greatest size of a TLS record: 16 KiB of plaintext, plus encryption and header.
 const MAX_RECORD_BYTES: usize = 16 * 1024 + 2048 + 5;
-
-/// The most that a client may send for its handshake. The session keeps up to three times as much.
-const MAX_HANDSHAKE_BYTES: usize = 32 * 1024;
 
 /// The greatest size of one read from the socket.
 const MAX_READ_BYTES: usize = 32 * 1024;
@@ -90,7 +88,7 @@ impl TlsReader {
             let count = CIPHERTEXT.with_borrow_mut(|bytes| {
                 let count = ready!(tcp_io::poll_read(self.half.as_ref(), cx, &mut bytes[..room]))?;
                 (self.ended, has_more) = (count == 0, count == room);
-                self.buffered_bytes = MAX_HANDSHAKE_BYTES.min(self.buffered_bytes + count);
+                self.buffered_bytes = TLS_HANDSHAKE_BYTES_MAX.min(self.buffered_bytes + count);
                 Poll::Ready(self.decrypt(&bytes[..count], out))
             });
             let count = ready!(count).inspect_err(|error| self.log_error(error))?;
@@ -146,7 +144,7 @@ impl TlsReader {
                 }
             }
         }
-        if session.is_handshaking() && self.buffered_bytes == MAX_HANDSHAKE_BYTES {
+        if session.is_handshaking() && self.buffered_bytes == TLS_HANDSHAKE_BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the handshake is longer than 32 KB"));
         }
         Ok(filled)

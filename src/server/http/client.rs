@@ -4,6 +4,7 @@
 //! converts them back.
 
 use crate::command::CommandError;
+use crate::limits::HTTP_REPLY_BYTES_MAX;
 use serde_json::{Map, Value};
 use std::io;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Take};
@@ -30,10 +31,7 @@ impl From<CommandError> for CallError {
     }
 }
 
-/// The replies for one HTTP request. As JSON they can take six times as much, which no other limit counts.
-const REPLY_BYTES_MAX: u64 = 8 << 20;
-
-/// An internal connection that uses RESP3. It counts as closed after [`REPLY_BYTES_MAX`].
+/// An internal connection that uses RESP3. It counts as closed after [`HTTP_REPLY_BYTES_MAX`].
 pub(super) struct CommandClient(BufReader<Take<UnixStream>>);
 
 /// One character for each byte.
@@ -48,7 +46,7 @@ pub(super) fn to_bytes(text: &str) -> Option<Vec<u8>> {
 
 impl CommandClient {
     pub(super) fn new(stream: UnixStream) -> Self {
-        Self(BufReader::new(stream.take(REPLY_BYTES_MAX)))
+        Self(BufReader::new(stream.take(HTTP_REPLY_BYTES_MAX)))
     }
 
     /// Runs one command and returns its reply.

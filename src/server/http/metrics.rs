@@ -2,6 +2,7 @@
 
 use super::client::to_bytes;
 use crate::keyspace::{BOUNDS_MS, Histogram};
+use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCK_SERIES_MAX};
 use crate::server_commands::LockMetrics;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet, text};
@@ -14,11 +15,6 @@ use std::collections::HashSet;
 use std::fmt;
 
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-
-/// The number of slow locks in a response. Limited because Prometheus stores a time series for each.
-const MAX_SLOW: usize = 20;
-/// Longer labels are cut.
-const MAX_LABEL_CHARS: usize = 100;
 
 type Labels = [(&'static str, String); 5];
 
@@ -45,19 +41,19 @@ fn slow_locks(reply: &Value) -> Vec<(Labels, f64)> {
     let name = |slow: &Value| (slow["db"].as_i64(), slow["key"].as_str().map(str::to_owned));
     let mut awaited = HashSet::new();
     let waits = current().filter(|slow| slow["what"] == "wait" && awaited.insert(name(slow)));
-    let mut chosen: Vec<&Value> = waits.take(MAX_SLOW / 2).collect();
+    let mut chosen: Vec<&Value> = waits.take(SLOW_LOCK_SERIES_MAX / 2).collect();
     let mut holds: Vec<&Value> = current().filter(|slow| slow["what"] == "hold").collect();
     holds.sort_by_key(|hold| !awaited.contains(&name(hold)));
     chosen.extend(holds);
     with_labels(chosen)
 }
 
-/// At most [`MAX_SLOW`] holds and waits with different labels.
+/// At most [`SLOW_LOCK_SERIES_MAX`] holds and waits with different labels.
 fn with_labels(chosen: Vec<&Value>) -> Vec<(Labels, f64)> {
     let label = |value: &Value| {
         let bytes = value.as_str().and_then(to_bytes).unwrap_or_default();
         let visible = |char: char| if char.is_control() { char::REPLACEMENT_CHARACTER } else { char };
-        String::from_utf8_lossy(&bytes).chars().take(MAX_LABEL_CHARS).map(visible).collect::<String>()
+        String::from_utf8_lossy(&bytes).chars().take(SHOWN_NAME_BYTES_MAX).map(visible).collect::<String>()
     };
     let mut seen = HashSet::new();
     let all = chosen.into_iter().map(|slow| {
@@ -72,7 +68,7 @@ fn with_labels(chosen: Vec<&Value>) -> Vec<(Labels, f64)> {
         (labels, slow["ms"].as_f64().unwrap_or_default() / 1000.0)
     });
     // Two long keys may be equal once cut, and Prometheus refuses a response that names a time series twice.
-    all.filter(|(labels, _)| seen.insert(labels.clone())).take(MAX_SLOW).collect()
+    all.filter(|(labels, _)| seen.insert(labels.clone())).take(SLOW_LOCK_SERIES_MAX).collect()
 }
 
 /// Writes metrics into a response.
@@ -152,7 +148,7 @@ mod tests {
                 "holdfast_slow_lock_seconds{{what=\"hold\",key=\"{key}\",db=\"0\",owner=\"a\",client=\"127.0.0.1:1 billing\"}} 12.5"
             )
         };
-        assert_eq!(lines, [line("a\\\"} 1\u{fffd}\\\\"), line("\u{fffd}"), line(&long[..MAX_LABEL_CHARS])]);
+        assert_eq!(lines, [line("a\\\"} 1\u{fffd}\\\\"), line("\u{fffd}"), line(&long[..SHOWN_NAME_BYTES_MAX])]);
     }
 
     #[test]
@@ -182,6 +178,6 @@ mod tests {
         let chosen = slow_locks(&all.into());
         let named: Vec<[&str; 3]> = chosen.iter().map(|(labels, _)| [0, 1, 3].map(|at| &*labels[at].1)).collect();
         assert_eq!(named[..3], [["wait", "stuck", "0"], ["hold", "stuck", "a"], ["hold", "0", "a"]]);
-        assert_eq!(named.len(), MAX_SLOW);
+        assert_eq!(named.len(), SLOW_LOCK_SERIES_MAX);
     }
 }

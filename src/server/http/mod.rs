@@ -10,8 +10,11 @@ mod metrics;
 mod routes;
 
 use super::acceptor::Acceptor;
+use crate::limits::{
+    HTTP_CLIENT_TIMEOUT, HTTP_CONNECTION_AGE_MAX, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX, TLS_HANDSHAKE_TIMEOUT,
+};
 use crate::net::threads::run_thread;
-use crate::net::tls::{self, HANDSHAKE_TIMEOUT, ServerConfig};
+use crate::net::tls::{self, ServerConfig};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -21,25 +24,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-
-/// One more connection closes the oldest one. So clients that only occupy connections cannot keep a health check out.
-const MAX_CONNECTIONS: usize = crate::config::Settings::HTTP_FILES / FILES_PER_CONNECTION;
-/// Each connection has a socket for HTTP and two for its commands.
-const FILES_PER_CONNECTION: usize = 3;
-/// A connection is closed if it sends no complete request head for this time.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longer request heads are refused. The URL may contain the name of a key.
-const MAX_HEAD_BYTES: usize = 64 * 1024;
-/// After this time a connection is closed as soon as it has no request under way.
-const MAX_CONNECTION_AGE: Duration = Duration::from_secs(600);
-/// A client must read a response within this time.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The thread that serves HTTP.
 pub(super) struct HttpThread {
@@ -73,10 +62,13 @@ impl HttpThread {
         let mut connections = self.connections.lock();
         connections.retain(|connection| !connection.is_finished());
         connections.push_back(task);
-        if connections.len() <= MAX_CONNECTIONS {
+        if connections.len() <= HTTP_CONNECTIONS_MAX {
             return None;
         }
-        tracing::warn!(limited = true, "Closed the oldest of {MAX_CONNECTIONS} HTTP connections for one from {peer}");
+        tracing::warn!(
+            limited = true,
+            "Closed the oldest of {HTTP_CONNECTIONS_MAX} HTTP connections for one from {peer}"
+        );
         connections.pop_front().inspect(JoinHandle::abort)
     }
 }
@@ -92,7 +84,7 @@ async fn serve_stream(
     match tls {
         None => serve_requests(stream, peer, acceptor).await,
         Some(tls) => {
-            let stream = timeout(HANDSHAKE_TIMEOUT, tls::accept(stream, tls)).await??;
+            let stream = timeout(TLS_HANDSHAKE_TIMEOUT, tls::accept(stream, tls)).await??;
             serve_requests(stream, peer, acceptor).await
         }
     }
@@ -105,13 +97,13 @@ async fn serve_requests(
 ) -> io::Result<()> {
     let service = service_fn(move |request| routes::respond(request, peer, Arc::clone(&acceptor)));
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(MAX_HEAD_BYTES);
+    http.timer(TokioTimer::new()).header_read_timeout(HTTP_CLIENT_TIMEOUT).max_buf_size(HTTP_REQUEST_BYTES_MAX);
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
-    let end = match timeout(MAX_CONNECTION_AGE, connection.as_mut()).await {
+    let end = match timeout(HTTP_CONNECTION_AGE_MAX, connection.as_mut()).await {
         Ok(end) => end,
         Err(_) => {
             connection.as_mut().graceful_shutdown();
-            timeout(CLOSE_TIMEOUT, connection).await?
+            timeout(HTTP_CLIENT_TIMEOUT, connection).await?
         }
     };
     end.map_err(io::Error::other)

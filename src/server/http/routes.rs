@@ -3,6 +3,7 @@
 use super::client::{CallError, CommandClient, to_bytes};
 use super::metrics;
 use crate::engine::Handshake;
+use crate::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
 use crate::net::Shared;
 use crate::server::acceptor::Acceptor;
 use crate::server_commands::{LockMetrics, lock_metrics};
@@ -38,10 +39,6 @@ static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
         hash("style")
     )
 });
-
-/// For all commands of a request.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_BODY_BYTES: usize = 64 * 1024;
 
 type HttpResponse = Response<Full<Bytes>>;
 
@@ -83,7 +80,7 @@ pub(super) async fn respond(
     peer: SocketAddr,
     acceptor: Arc<Acceptor>,
 ) -> Result<HttpResponse, Infallible> {
-    let result = tokio::time::timeout(COMMAND_TIMEOUT, route(request, peer, &acceptor)).await;
+    let result = tokio::time::timeout(HTTP_COMMAND_TIMEOUT, route(request, peer, &acceptor)).await;
     let mut response = match result {
         Ok(Ok(response) | Err(response)) => response,
         Err(_) => plain(StatusCode::SERVICE_UNAVAILABLE, "The server did not reply in time"),
@@ -208,7 +205,7 @@ async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpRespons
 
 async fn connect(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<CommandClient, HttpResponse> {
     // A busy I/O thread closes the connections of earlier requests late. They must not take all file descriptors.
-    while acceptor.shared.limiter.extra_permit_count() >= super::MAX_CONNECTIONS as u64 {
+    while acceptor.shared.limiter.extra_permit_count() >= HTTP_CONNECTIONS_MAX as u64 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let stream = acceptor.connect_internally(peer).map_err(|error| HttpResponse::from(CallError::Closed(error)))?;
@@ -279,7 +276,7 @@ async fn release(request: Request<Incoming>, client: &mut CommandClient) -> Resu
         return Err(plain(StatusCode::FORBIDDEN, "Only the page of this server may send this request"));
     }
     let invalid = || plain(StatusCode::BAD_REQUEST, "The body must be JSON with the fields db, key and owner");
-    let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await.map_err(|_| invalid())?;
+    let body = Limited::new(request.into_body(), HTTP_REQUEST_BYTES_MAX).collect().await.map_err(|_| invalid())?;
     let body: Value = serde_json::from_slice(&body.to_bytes()).map_err(|_| invalid())?;
     let field = |name: &str| body[name].as_str().and_then(to_bytes).ok_or_else(invalid);
     let db = body["db"].as_u64().ok_or_else(invalid)?;

@@ -4,10 +4,8 @@
 
 use crate::journal::wal::shared::Shared;
 use crate::journal::wal::{NO_SPACE, log_warning};
+use crate::limits::CLUSTER_LOG_BYTES_MAX;
 use std::sync::atomic::Ordering;
-
-/// A Raft node keeps the entries since the newest snapshot in memory. With more than this, a snapshot is due.
-const CLUSTER_LOG_BYTES_MAX: u64 = 256 << 20;
 
 /// The fields of [`WalStatus`](crate::journal::WalStatus) that have the same names.
 pub(in crate::journal::wal) struct SpaceStatus {

@@ -2,12 +2,12 @@
 
 use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::{Files, NEXT, snapshot_name};
-use crate::journal::wal::shared::QUEUED_BYTES_MAX;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::tests::{SEGMENT, entries, entry, open, options, recovered, take_small_snapshot, write};
 use crate::journal::wal::writer::{Next, Task};
 use crate::journal::wal::{Wal, WalError, WalOptions};
 use crate::journal::{Entry, Journal, Position, Progress, WriteClass};
+use crate::limits::JOURNAL_QUEUE_BYTES_MAX;
 use crate::time::{Clock, LoggedTime, Machine, Millis};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -438,7 +438,7 @@ fn locks_are_renewed_and_released_while_the_disk_is_slow() {
     let disk = Arc::new(Simulated::default());
     let opened = Wal::without_thread(disk, &options(), 0, Clock::manual(Millis(0)));
     let (mut wal, mut writer) = opened.expect("an empty directory");
-    let large = entry_of(QUEUED_BYTES_MAX as u64);
+    let large = entry_of(JOURNAL_QUEUE_BYTES_MAX as u64);
     for _ in 0..3 {
         wal.append(&large);
         for _ in 0..10 {
@@ -458,7 +458,7 @@ fn slow_disk_does_not_count_as_full_while_a_compaction_removes_files() {
     let disk = Simulated::default();
     let opened = Wal::without_thread(Arc::new(disk.clone()), &options(), 0, Clock::manual(Millis(0)));
     let (mut wal, mut writer) = opened.expect("an empty directory");
-    wal.append(&entry_of(QUEUED_BYTES_MAX as u64));
+    wal.append(&entry_of(JOURNAL_QUEUE_BYTES_MAX as u64));
     let _reserve = wal.shared.space.file.lock(&disk);
     writer.prepare().expect("a sound disk");
     assert_eq!(wal.check_space(WriteClass::Release), Ok(()));
