@@ -90,7 +90,7 @@ impl CommitWatch {
         }
     }
 
-    /// The sessions with delayed output. The caller must pass them to [`Shared::send_scheduled`](super::Shared::send_scheduled).
+    /// The sessions with delayed output. The caller must pass them to [`super::Shared::send_scheduled`].
     pub(crate) fn take_delayed_sessions(&self) -> Vec<Arc<Session>> {
         std::mem::take(&mut *self.delayed_sessions.lock())
     }

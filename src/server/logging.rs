@@ -1,8 +1,8 @@
 //! The log: lines in the format of redis-server, `PID:M 01 Dec 2026 10:20:30.123 * text`, to a file or to standard
 //! output.
 //!
-//! The field `limited` marks events that clients can cause without a password. Only [`LOG_LINES_PER_MINUTE_MAX`] of each such
-//! event are logged, so that an unauthenticated client cannot fill the disk.
+//! The field `limited` marks events that clients can cause without a password. Only [`LOG_LINES_PER_MINUTE_MAX`] of
+//! each such event are logged, so that an unauthenticated client cannot fill the disk.
 
 use super::StartError;
 use super::log_output::LogOutput;

@@ -69,7 +69,10 @@ const MODULES: &[(&str, &[&str])] = &[
             "net",
         ],
     ),
-    ("server", &["time", "resp", "config", "journal", "session", "engine", "server_commands", "net", "cluster"]),
+    (
+        "server",
+        &["time", "config", "journal", "keyspace", "command", "session", "engine", "server_commands", "net", "cluster"],
+    ),
     ("main", &["config", "server"]),
 ];
 

@@ -3,13 +3,13 @@
 //! That is promised on an ext4 or XFS volume that only this server uses. Everywhere else it is best effort.
 //!
 //! The log reserves space ahead: when less than half a segment is left, it prepares the next one. If the disk has no
-//! space for it, that half is the reserve, which only releases and renewals of locks may use ([`WriteClass`]), and the
+//! space for it, that half is the reserve, which only releases and renewals of locks may use (`WriteClass`), and the
 //! writer asks for space every 50 ms. Compaction has a reserve of its own, so it can free space on a full disk. A start
 //! continues in the newest segment, whose space is reserved already. The log takes no more data than it can compact
 //! (`data_size.rs`). On a nearly full disk, a single server reuses its old files (`reuse.rs`).
 //!
 //! The engine refuses a request whose entry would not fit, but it can only estimate the size. If a batch does not fit,
-//! the log discards it and all later records, and reports [`Progress::Lost`]: no reply has depended on them, and
+//! the log discards it and all later records, and reports `Progress::Lost`: no reply has depended on them, and
 //! renewals must not wait for space. If the reserve is used up anyway, the batch waits for space instead.
 //!
 //! # Interface
@@ -21,7 +21,7 @@
 //! - The functions of `startup.rs` keep what the last process has reserved.
 //! - A few functions of `file.rs`, `reuse.rs` and `snapshots.rs` help a single operation that finds the disk full.
 //!
-//! No other code sees the file of the reserve (`file.rs`), the size of the data, or which files are reused.
+//! No other code changes the file of the reserve (`file.rs`), or sees the size of the data or which files are reused.
 
 mod admission;
 mod data_size;

@@ -22,8 +22,8 @@ impl Shared {
         if is_limited { self.space.free_bytes.load(Ordering::Relaxed) } else { u64::MAX }
     }
 
-    /// Refuses writes from now on, except those that [`Admission`](super::Admission) admits while the `free` bytes of the log
-    /// last.
+    /// Refuses writes from now on, except those that [`Admission`](super::Admission) admits while the `free` bytes
+    /// of the log last.
     pub(in crate::journal::wal) fn refuse_writes(&self, text: String, free: u64) {
         let left = self.set_free(free);
         let is_known = self.space.refusal.lock().replace(text.clone()).is_some();
@@ -75,6 +75,7 @@ impl Shared {
         let (space, size) = (&self.space, &self.space.data_size);
         let log_bytes = size.log_bytes();
         let frees = space.has_spare_files() || size.may_free_segment();
+        let refusal = space.refusal.lock().clone();
         SpaceStatus {
             log_bytes,
             snapshot_bytes: size.snapshot_bytes(),
@@ -83,11 +84,7 @@ impl Shared {
                 // Otherwise the log would soon refuse updates: see `DataSize::update_bytes_min`.
                 || !self.is_cluster() && log_bytes > (self.usable_bytes() / 2).max(space.release_bytes_min())
                 || self.is_cluster() && log_bytes > CLUSTER_LOG_BYTES_MAX,
-            write_error: space
-                .refusal
-                .lock()
-                .clone()
-                .or_else(|| self.exceeds_data_limit().then(|| NO_SPACE.to_owned())),
+            write_error: refusal.or_else(|| self.exceeds_data_limit().then(|| NO_SPACE.to_owned())),
         }
     }
 }
