@@ -238,8 +238,9 @@ fn server_in_the_background_leaves_the_session_and_streams_of_its_parent() {
     let links = ["cwd", "fd/0", "fd/1", "fd/2"].map(|name| std::fs::read_link(format!("/proc/{pid}/{name}")).ok());
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let session = getsid(Some(Pid::from_raw(pid)));
-    // Before the assertions, so that a failure leaves no server.
-    Connection::to(port).send("SHUTDOWN NOSAVE");
+    // Before the assertions, so that a failure leaves no server. A server that starts ignores closed connections.
+    let mut client = Connection::to(port);
+    client.send("SHUTDOWN NOSAVE");
     wait_for("the removal of the pid file", || !pid_file.exists());
     let null = || Some("/dev/null".into());
     assert_eq!(links, [dir.path().canonicalize().ok(), null(), null(), null()]);
