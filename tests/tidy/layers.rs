@@ -20,7 +20,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("config", &["event", "glob", "reply", "resp"]),
     ("wheel", &[]),
     ("value", &["number", "shrink"]),
-    ("lock", &["glob", "value"]),
+    ("lock", &["glob", "shrink", "time", "request", "value"]),
     ("rdb", &["number", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),
@@ -28,9 +28,12 @@ const MODULES: &[(&str, &[&str])] = &[
     ("tracking", &["shrink", "reply", "request"]),
     ("journal", &["time"]),
     ("replication", &["time", "journal"]),
-    ("keyspace", &["event", "shrink", "time", "wheel", "value", "lock", "journal"]),
+    ("keyspace", &["event", "time", "request", "wheel", "value", "lock", "journal"]),
     // `journal` declares `Entry`, which `apply` runs as commands.
-    ("command", &["number", "event", "glob", "time", "reply", "request", "value", "rdb", "journal", "keyspace"]),
+    (
+        "command",
+        &["number", "event", "glob", "time", "reply", "request", "value", "lock", "rdb", "journal", "keyspace"],
+    ),
     ("replica", &["time", "value", "journal", "keyspace", "command"]),
     ("exchange", &["number", "time", "resp", "value", "rdb", "script", "journal", "keyspace", "command"]),
     // `resp` splits the rules in a selector into words.
@@ -46,7 +49,7 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "server_commands",
         &[
-            "number", "glob", "shrink", "time", "reply", "request", "resp", "config", "value", "lock", "rdb", "pubsub",
+            "number", "glob", "time", "reply", "request", "resp", "config", "value", "lock", "rdb", "pubsub",
             "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
         ],
     ),
