@@ -4,7 +4,7 @@ use super::message;
 use crate::journal::NodeId;
 use bytes::Bytes;
 
-/// An entry of the Raft log: the body of one batch, a list of [`Members`], or nothing if the core added the entry
+/// An entry of the Raft log: the body of one batch, a list of members, or nothing if the core added the entry
 /// itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RaftEntry {
@@ -74,7 +74,7 @@ fn has_space(message: &raft::eraftpb::Message) -> bool {
 /// What the caller must do, in the order of the fields.
 #[derive(Debug, Default)]
 pub(super) struct Work {
-    /// To be passed to [`Core::persisted`] once hard state and entries are durable.
+    /// To be passed to [`Core::persisted`](super::core::Core::persisted) once hard state and entries are durable.
     pub(super) number: u64,
     /// To be sent at once.
     pub(super) messages: Vec<Outgoing>,
