@@ -1,9 +1,11 @@
-//! A server takes no more data than its disk can compact, and renews locks at that limit.
+//! A server takes no more data than its disk can compact. Each lock library renews and releases its locks at that
+//! limit, on a full disk, and above `maxmemory`.
 
 use crate::full_disk::{
     FULL, SmallDisk, UNLOCK, grow_until_refused, renew, start_with_lock, wait_until_lock_is_granted,
 };
 use crate::harness::{Connection, Server};
+use std::time::Duration;
 
 /// Begins like a renewal, and then adds data.
 const PUSH: &str = "redis.call('incr', KEYS[1]) for n = 1, 20 do redis.call('rpush', 'jobs', ('x'):rep(900)) end";
@@ -162,4 +164,172 @@ fn write_without_effect_does_not_prevent_other_renewals_at_the_limit() {
     assert_eq!(client.ask("SET lock longer-token IFEQ token"), FULL);
     assert_eq!(client.ask("EXPIRE count 10 LT"), FULL);
     assert_eq!(client.ask("EXPIRE count 0"), ":1");
+}
+
+/// How a library uses a lock. Each request is followed by the beginning of its reply. A name of [`SCRIPTS`] stands for
+/// EVAL and that script.
+struct Library {
+    name: &'static str,
+    takes: &'static [(&'static str, &'static str)],
+    renews_and_releases: &'static [(&'static str, &'static str)],
+}
+
+/// Each script calls the same commands in the same order as that of its library.
+const SCRIPTS: &[(&str, &str)] = &[
+    ("redisson-acquire", include_str!("../benches/acquire.lua")),
+    ("redisson-renew-all", include_str!("../benches/renew.lua")),
+    ("redisson-release", include_str!("../benches/release.lua")),
+    (
+        "redisson-renew-one",
+        "if redis.call('hexists', KEYS[1], ARGV[2]) == 0 then return 0 end \
+         redis.call('pexpire', KEYS[1], ARGV[1]) return 1",
+    ),
+    (
+        "redisson-release-without-latch",
+        "if redis.call('hexists', KEYS[1], ARGV[3]) == 0 then return nil end \
+         if redis.call('hincrby', KEYS[1], ARGV[3], -1) > 0 then redis.call('pexpire', KEYS[1], ARGV[2]) return 0 end \
+         redis.call('del', KEYS[1]) redis.call('publish', KEYS[2], ARGV[1]) return 1",
+    ),
+    (
+        "redis-py-extend",
+        "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end local left = redis.call('pttl', KEYS[1]) \
+         redis.call('pexpire', KEYS[1], ARGV[3] == '0' and ARGV[2] + left or ARGV[2]) return 1",
+    ),
+    ("compare-and-extend", include_str!("../lua/compare_and_extend.lua")),
+    ("compare-and-delete", include_str!("../lua/compare_and_delete.lua")),
+];
+
+const LIBRARIES: &[Library] = &[
+    Library {
+        name: "Redisson before 3.24",
+        takes: &[("redisson-acquire 1 r3 600000 me", "nil"), ("redisson-acquire 1 r3 600000 me", "nil")],
+        renews_and_releases: &[
+            ("redisson-renew-one 1 r3 600000 me", ":1"),
+            ("redisson-release-without-latch 2 r3 redisson_lock__channel:{r3} 0 600000 me", ":0"),
+            ("redisson-release-without-latch 2 r3 redisson_lock__channel:{r3} 0 600000 me", ":1"),
+        ],
+    },
+    Library {
+        name: "Redisson 3.44 to 4",
+        takes: &[("redisson-acquire 1 r4 600000 me", "nil"), ("redisson-acquire 1 r4 600000 me", "nil")],
+        renews_and_releases: &[
+            ("redisson-renew-all 2 lost r4 600000 me me", "[:0, :1]"),
+            ("redisson-release 3 r4 channel redisson_unlock_latch:{r4}:a 0 600000 me PUBLISH 16000", ":0"),
+            ("DEL redisson_unlock_latch:{r4}:a", ":1"),
+            ("redisson-release 3 r4 channel redisson_unlock_latch:{r4}:b 0 600000 me PUBLISH 16000", ":1"),
+            ("DEL redisson_unlock_latch:{r4}:b", ":1"),
+        ],
+    },
+    Library {
+        name: "redis-py",
+        takes: &[("SET py token NX PX 600000", "+OK")],
+        renews_and_releases: &[
+            ("redis-py-extend 1 py token 1000 0", ":1"),
+            ("redis-py-extend 1 py token 600000 1", ":1"),
+            // The commands of `reacquire` and `release`.
+            ("compare-and-extend 1 py token 600000", ":1"),
+            ("compare-and-delete 1 py token", ":1"),
+        ],
+    },
+    Library {
+        name: "SET NX",
+        takes: &[("SET a token NX PX 600000", "+OK"), ("SET b token NX PX 600000", "+OK")],
+        renews_and_releases: &[
+            ("PEXPIRE a 600000", ":1"),
+            ("SET a token XX PX 600000", "+OK"),
+            ("SET b token IFEQ token PX 600000", "+OK"),
+            ("compare-and-delete 1 a token", ":1"),
+            ("DELEX b IFEQ token", ":1"),
+        ],
+    },
+    Library {
+        name: "LOCK",
+        takes: &[("LOCK lease me PX 600000", ":"), ("LOCK session me SESSION", ":")],
+        renews_and_releases: &[
+            ("LOCK lease me PX 600000", ":"),
+            ("LOCK lease me PX 600000 XX", ":"),
+            ("LOCK lost me PX 600000 XX", "nil"),
+            ("LOCK session me SESSION", ":"),
+            ("LOCK session me SESSION XX", ":"),
+            ("UNLOCK lease me", ":1"),
+            ("UNLOCK session me", ":1"),
+        ],
+    },
+];
+
+#[derive(Debug, Clone, Copy)]
+enum Limit {
+    Maxmemory,
+    FarAboveMaxmemory,
+    /// Another program has filled the disk.
+    FullExt4,
+    /// Scripts have used up the margin for updates.
+    DataLimitOfExt4,
+}
+
+impl Limit {
+    /// Makes the server refuse new locks, and returns the beginning of the error.
+    fn reach(self, client: &mut Connection, disk: Option<&SmallDisk>) -> &'static str {
+        match self {
+            Self::Maxmemory => {
+                assert_eq!(client.ask("CONFIG SET maxmemory 1"), "+OK");
+                return "-OOM";
+            }
+            Self::FarAboveMaxmemory => {
+                for key in ["large1", "large2"] {
+                    let reply = client.ask_within(&format!("SETRANGE {key} 300000000 x"), Duration::from_secs(120));
+                    assert_eq!(reply.as_deref(), Some(":300000001"));
+                }
+                return Self::Maxmemory.reach(client, disk);
+            }
+            Self::FullExt4 => {
+                disk.expect("a disk").fill();
+                grow_until_refused(client, |n| format!("SET filler{} {}", n % 10, "x".repeat(100_000)));
+            }
+            Self::DataLimitOfExt4 => {
+                assert_eq!(client.ask("SET count 0"), "+OK");
+                grow_until_refused(client, |_| format!("EVAL \"{PUSH}\" 1 count"));
+            }
+        }
+        FULL
+    }
+}
+
+fn play(client: &mut Connection, requests: &[(&str, &str)], what: &str) {
+    for (request, expected) in requests {
+        let mut words: Vec<&str> = request.split(' ').collect();
+        if let Some((_, script)) = SCRIPTS.iter().find(|(name, _)| *name == words[0]) {
+            words.splice(..1, ["EVAL", script]);
+        }
+        client.send_raw(&redis::cmd(words[0]).arg(&words[1..]).get_packed_command());
+        let reply = client.reply();
+        assert!(reply.starts_with(expected), "{what}: {request}: {reply}");
+    }
+}
+
+#[test]
+fn each_library_renews_and_releases_its_locks_at_each_limit() {
+    for limit in [Limit::Maxmemory, Limit::FarAboveMaxmemory, Limit::FullExt4, Limit::DataLimitOfExt4] {
+        let megabytes = match limit {
+            Limit::Maxmemory | Limit::FarAboveMaxmemory => None,
+            Limit::FullExt4 => Some(96),
+            Limit::DataLimitOfExt4 => Some(80),
+        };
+        let disk = match megabytes.map(|megabytes| SmallDisk::in_file("mkfs.ext4 -q", megabytes)) {
+            Some(None) => continue,
+            disk => disk.flatten(),
+        };
+        let options = disk.as_ref().map_or(Vec::new(), |disk| vec!["--dir", disk.0.text(), "--appendonly", "yes"]);
+        let server = Server::start(&options);
+        let mut client = server.connect();
+        LIBRARIES.iter().for_each(|library| play(&mut client, library.takes, library.name));
+        let refusal = limit.reach(&mut client, disk.as_ref());
+        let new_locks = ["SET new token NX PX 1000", "LOCK new me PX 1000", "redisson-acquire 1 new 1000 me"];
+        for library in LIBRARIES {
+            let what = format!("{} at {limit:?}", library.name);
+            play(&mut client, &new_locks.map(|request| (request, refusal)), &what);
+            play(&mut client, library.renews_and_releases, &what);
+        }
+        assert_eq!(client.ask("EXISTS r3 r4 py a b lease session"), ":0");
+    }
 }
