@@ -1,12 +1,14 @@
-//! Runs random commands and checks that the journal entries rebuild the same State.
+//! Runs random commands and checks that the journal entries rebuild the same State, and that the costs of the commands
+//! are true.
 //!
 //! Random requests of all groups run on two connections in several databases, inside and outside of transactions, while
 //! the clock advances and keys expire. `replay/requests.txt` lists them.
 
-use crate::command::{Flags, Packer};
+use crate::command::{Flags, Packer, data_bytes};
 use crate::config::Config;
 use crate::engine::{Commands, Family};
 use crate::journal::Memory;
+use crate::quota::{Added, NUMBER_BYTES_MAX, Purpose};
 use crate::server_commands::FAMILIES;
 use crate::transcript::{BEGINNING, Stage, split, state_of};
 use rand::rngs::SmallRng;
@@ -172,4 +174,42 @@ fn snapshot_scan_between_random_commands_returns_the_initial_state() {
         entries.extend(packer.finish());
         assert_eq!(state_of(&entries), before, "with seed {seed}");
     }
+}
+
+#[test]
+fn no_request_adds_more_data_than_its_cost_says() {
+    /// What a snapshot needs besides the arguments: lengths, scores, and the effects for attributes.
+    const OVERHEAD_BYTES: usize = 128;
+    const WRITE_NUMBERS: &[&str] = &["INCR", "DECR", "INCRBY", "DECRBY", "HINCRBY", "HSET", "HMSET"];
+    let mut checked = 0;
+    for seed in 0..150 {
+        let mut generator = Generator::new(seed);
+        for _ in 0..400 {
+            let request = generator.request();
+            let argv: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
+            let Some(cost) = generator.stage.engine.cost_after_change(&argv) else {
+                generator.send("A", request);
+                continue;
+            };
+            let bytes_before = data_bytes(&generator.stage.engine.replica.state);
+            generator.stage.send("A", request.clone());
+            let added_bytes = data_bytes(&generator.stage.engine.replica.state).saturating_sub(bytes_before);
+            let is_number = WRITE_NUMBERS.iter().any(|name| name.as_bytes() == argv[0]);
+            let bytes_max = match cost.added {
+                Added::Nothing if is_number && cost.purpose != Purpose::Growth => NUMBER_BYTES_MAX,
+                Added::Nothing => 0,
+                Added::Attribute => argv[1].len() + OVERHEAD_BYTES,
+                Added::Arguments => argv.concat().len() + OVERHEAD_BYTES,
+                Added::Unknown => usize::MAX,
+            };
+            let shown = argv.join(&b' ');
+            assert!(added_bytes <= bytes_max, "{} adds {added_bytes} bytes with {cost:?}", shown.escape_ascii());
+            checked += usize::from(cost.added == Added::Nothing);
+            // A blocked request must end before the next one is measured.
+            while generator.stage.next_reply("A").is_none() {
+                generator.stage.advance(5);
+            }
+        }
+    }
+    assert!(checked > 10_000, "{checked}");
 }

@@ -4,7 +4,7 @@
 use crate::full_disk::{
     FULL, SmallDisk, UNLOCK, grow_until_refused, renew, start_with_lock, wait_until_lock_is_granted,
 };
-use crate::harness::{Connection, Server};
+use crate::harness::{Connection, Server, info};
 use std::time::Duration;
 
 /// Begins like a renewal, and then adds data.
@@ -324,6 +324,8 @@ fn each_library_renews_and_releases_its_locks_at_each_limit() {
         let mut client = server.connect();
         LIBRARIES.iter().for_each(|library| play(&mut client, library.takes, library.name));
         let refusal = limit.reach(&mut client, disk.as_ref());
+        let is_critical = matches!(limit, Limit::FarAboveMaxmemory | Limit::DataLimitOfExt4);
+        assert_eq!(info(&mut client, "quota_level"), if is_critical { "critical" } else { "tight" }, "{limit:?}");
         let new_locks = ["SET new token NX PX 1000", "LOCK new me PX 1000", "redisson-acquire 1 new 1000 me"];
         for library in LIBRARIES {
             let what = format!("{} at {limit:?}", library.name);

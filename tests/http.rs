@@ -1,7 +1,7 @@
 //! The HTTP port over real sockets: health checks, metrics, the data of the page, passwords, TLS and hostile clients.
 
 use crate::certificates::{Certificates, finish_handshake};
-use crate::harness::{Connection, Server, free_port, send_signal, wait_for_listener};
+use crate::harness::{Connection, Server, free_port, info, send_signal, wait_for_listener};
 use nix::sys::signal::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -56,6 +56,22 @@ fn the_page_and_the_metrics_name_the_holder_of_a_slow_lock() {
     assert!(get(port, "/nosuch").starts_with("HTTP/1.1 404"));
     // Some health checks send HEAD.
     assert!(request(port, "HEAD /healthz", "Host: localhost\r\n").starts_with("HTTP/1.1 200"));
+}
+
+#[test]
+fn metrics_and_info_show_the_levels_of_the_quota() {
+    let (server, port) = start(&[]);
+    let mut client = server.connect();
+    for (maxmemory, number, name) in [(1, 1, "tight"), (0, 0, "normal")] {
+        assert_eq!(client.ask(&format!("CONFIG SET maxmemory {maxmemory}")), "+OK");
+        let metrics = get(port, "/metrics");
+        for (resource, number) in [("memory", number), ("disk", 0)] {
+            let line = format!("\nholdfast_quota_level{{resource=\"{resource}\"}} {number}\n");
+            assert!(metrics.contains(&line), "{metrics}");
+        }
+        let levels = ["quota_level", "quota_memory_level", "quota_disk_level"].map(|field| info(&mut client, field));
+        assert_eq!(levels, [name, name, "normal"]);
+    }
 }
 
 #[test]

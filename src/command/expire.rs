@@ -1,6 +1,7 @@
 //! The deadlines of keys: EXPIRE, TTL, PERSIST and related commands.
 
 use super::args::{self, TimeUnit, is};
+use super::cost::{Added, Cost, CostContext, DeclaredCost};
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::event::EventClasses;
 use crate::keyspace::{Event, RecorderMode};
@@ -9,6 +10,9 @@ use crate::time::Deadline;
 
 pub(super) const COMMANDS: &[DataCommand] =
     &[EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT, TTL, PTTL, EXPIRETIME, PEXPIRETIME, PERSIST];
+
+pub(super) const COSTS: &[DeclaredCost] =
+    &[EXPIRE.costs(expire_cost), PEXPIRE.costs(expire_cost), EXPIREAT.costs(expire_cost), PEXPIREAT.costs(expire_cost)];
 
 const WRITTEN: &[KeySpec] = &[KeySpec::one(1, Access::RW.union(Access::UPDATE))];
 const READ: &[KeySpec] = &[KeySpec::one(1, Access::RO.union(Access::ACCESS))];
@@ -132,6 +136,12 @@ fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command:
     }
     out.int(1);
     Ok(())
+}
+
+fn expire_cost(cx: &mut CostContext<'_>) -> Cost {
+    let allows_first = Conditions::parse(&cx.args[3..], false).is_ok_and(|it| !it.volatile && !it.later);
+    let sets_deadline = allows_first && args::int(cx.args[2]).is_ok_and(|time| time > 0);
+    Cost::RELEASE.adding_if(sets_deadline && cx.is_persistent(1), Added::Attribute)
 }
 
 /// The declaration of a command that returns a deadline.

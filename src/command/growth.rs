@@ -5,6 +5,7 @@
 use super::{CommandError, CommandResult};
 use crate::journal::{Effects, Full};
 use crate::keyspace::{Recorder, State};
+use crate::quota::UNLOGGED_BYTES_MIN;
 use crate::value::{IntBuffer, Scalar, Value};
 
 /// The greatest length of a score in a snapshot. It can be much shorter in a request (`.1`).
@@ -16,14 +17,13 @@ impl From<Full> for CommandError {
     }
 }
 
-/// Must be called before a command adds `bytes` of data that its entry does not contain.
+/// Checks and counts `bytes` of data that a command is about to add, and that its entry does not contain.
 ///
 /// # Errors
 /// The journal could not compact the data after that. The command must change nothing.
 pub(super) fn admit_bytes(recorder: &mut Recorder, bytes: usize) -> CommandResult {
-    /// The engine decides about smaller changes before the first write, so that no script ends halfway.
-    const SMALL_BYTES: usize = 64 << 10;
-    if recorder.counts_growth() && recorder.unlogged_bytes + bytes > recorder.unlogged_bytes_max.max(SMALL_BYTES) {
+    let bytes_max = recorder.unlogged_bytes_max.max(UNLOGGED_BYTES_MIN);
+    if recorder.counts_growth() && recorder.unlogged_bytes + bytes > bytes_max {
         recorder.refused_bytes = Some(recorder.unlogged_bytes + bytes);
         return Err(Full::no_space().into());
     }

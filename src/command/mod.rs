@@ -3,10 +3,12 @@
 //!
 //! They get a [`DataContext`] and a sink, and reach no client, Lua VM or journal. To add a command, edit one file:
 //! write the declaration and the function, and add the `const` to the `COMMANDS` slice of the file. Commands that need
-//! more (MULTI, EVAL, SUBSCRIBE, BLPOP, CLIENT) are in `engine/` and `server_commands/`.
+//! more (MULTI, EVAL, SUBSCRIBE, BLPOP, CLIENT) are in `engine/` and `server_commands/`. `cost.rs` says when a write
+//! must also declare its cost.
 
 pub mod args;
 mod compare;
+pub(crate) mod cost;
 pub mod error;
 mod expire;
 mod generic;
@@ -30,7 +32,6 @@ pub use growth::data_bytes;
 pub(crate) use levels::{LEVEL_EFFECT, fits_level, own_effect_level};
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
-pub(crate) use string::would_set;
 
 use crate::journal::Entry;
 use crate::keyspace::{DbHandle, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State};

@@ -315,8 +315,7 @@ pub struct Spec {
     pub flags: Flags,
     /// Options with which the command only replaces existing values, so that it adds no data (`XX` of SET).
     pub replaces_with: &'static [&'static str],
-    /// Clients count with it how often an owner holds a lock (the key is a hash, and the next argument its field), or
-    /// how many permits a semaphore has (the key is a string).
+    /// Has no effect, and exists only for compatibility. The cost of a command says whether it changes a lock.
     pub counts_holds: bool,
     /// The request is short, but its effect can contain much stored data, such as the value of its key.
     pub logs_data: bool,
@@ -375,8 +374,8 @@ impl Spec {
         if self.arity >= 0 { argc == self.arity as usize } else { argc >= self.arity.unsigned_abs() as usize }
     }
 
-    /// Whether the request may add data. Other writes only delete, move, or change deadlines; when the disk is almost
-    /// full, they are still allowed.
+    /// Whether the request may add data, judged by its flags and options. Other writes only delete, move, or change
+    /// deadlines. This is the cost of a command that declares none.
     pub fn may_grow(&self, argv: &[&[u8]]) -> bool {
         const WITH_OPERAND: &[&str] = &["EX", "PX", "EXAT", "PXAT", "IFEQ", "IFNE"];
         let mut words = argv.iter().skip(self.arity.unsigned_abs() as usize);

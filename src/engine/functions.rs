@@ -1,7 +1,7 @@
 //! FUNCTION, FCALL, FCALL_RO.
 //!
 //! State contains the code of the libraries. `Local` contains the VM with the loaded functions. After a restart or any
-//! other new State, [`Engine::reload_functions`] loads the code into a new VM.
+//! other new State, [`Libraries::reload`] loads the code into a new VM.
 
 use super::Engine;
 use super::busy_handler::SCRIPT_BUSY;
@@ -15,6 +15,7 @@ use crate::glob;
 use crate::keyspace::LibraryChange;
 use crate::number;
 use crate::rdb;
+use crate::replica::Replica;
 use crate::reply::{Sink, one_line};
 use crate::request::Argv;
 use crate::script::{Function, Functions, Host, Interrupt, Limits, LogLevel, RestorePolicy};
@@ -177,8 +178,8 @@ fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         return Err(CommandError::quoting(&[b"ERR Unknown option given: ", other]));
     }
     let replace = !options.is_empty();
-    let name = cx.engine.load_functions(|functions, host| functions.load(code, replace, host))?;
-    cx.engine.change_libraries([LibraryChange::Load { name: &name, code }]);
+    let name = Libraries::of(cx.engine).load(|functions, host| functions.load(code, replace, host))?;
+    Libraries::of(cx.engine).change([LibraryChange::Load { name: &name, code }]);
     out.bulk(&name);
     Ok(Flow::Next)
 }
@@ -191,7 +192,7 @@ fn delete(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if let Some(functions) = &mut cx.engine.local.functions {
         functions.delete(name);
     }
-    cx.engine.change_libraries([LibraryChange::Delete(name)]);
+    Libraries::of(cx.engine).change([LibraryChange::Delete(name)]);
     out.status("OK");
     Ok(Flow::Next)
 }
@@ -204,7 +205,7 @@ fn flush(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         _ => return Err(cx.subcommand_syntax()),
     }
     if cx.engine.local.functions.take().is_some() {
-        cx.engine.change_libraries([LibraryChange::Flush]);
+        Libraries::of(cx.engine).change([LibraryChange::Flush]);
     }
     out.status("OK");
     Ok(Flow::Next)
@@ -308,10 +309,10 @@ fn restore(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let codes = read_payload(cx.args[2])?;
     // The payload is compressed, and the entry is not.
     cx.engine.check_new_data(codes.iter().map(Vec::len).sum())?;
-    let names = cx.engine.load_functions(|functions, host| functions.restore(&codes, policy, host))?;
+    let names = Libraries::of(cx.engine).load(|functions, host| functions.restore(&codes, policy, host))?;
     let flush = (policy == RestorePolicy::Flush).then_some(LibraryChange::Flush);
     let loads = names.iter().zip(&codes).map(|(name, code)| LibraryChange::Load { name, code });
-    cx.engine.change_libraries(flush.into_iter().chain(loads));
+    Libraries::of(cx.engine).change(flush.into_iter().chain(loads));
     out.status("OK");
     Ok(Flow::Next)
 }
@@ -336,27 +337,37 @@ impl ServerContext<'_> {
 /// How long the code of a library may run when FUNCTION LOAD or FUNCTION RESTORE loads it.
 const LOAD_TIMEOUT_US: i64 = 500_000;
 
-impl Engine {
+/// The libraries of this server: their code in State, and their functions in the VM.
+pub(super) struct Libraries<'a> {
+    local: &'a mut Local,
+    replica: &'a mut Replica,
+}
+
+impl<'a> Libraries<'a> {
+    pub(super) fn of(engine: &'a mut Engine) -> Self {
+        Self { local: &mut engine.local, replica: &mut engine.replica }
+    }
+
     /// Calls `load` with the VM for functions; creates the VM if there is none.
-    fn load_functions<T>(
+    fn load<T>(
         &mut self,
         load: impl FnOnce(&mut Functions, &mut dyn Host) -> Result<T, Vec<u8>>,
     ) -> Result<T, CommandError> {
-        let Local { functions, config, .. } = &mut self.local;
+        let Local { functions, config, .. } = &mut *self.local;
         let clock = &self.replica.clock;
         let vm = functions.get_or_insert_with(|| Box::new(Functions::new(script_limits(config))));
         load(vm, &mut LoadingHost::new(clock, clock.now_us() + LOAD_TIMEOUT_US, "FUNCTION LOAD timeout"))
             .map_err(CommandError::from)
     }
 
-    fn change_libraries<'a>(&mut self, changes: impl IntoIterator<Item = LibraryChange<'a>>) {
+    fn change<'c>(&mut self, changes: impl IntoIterator<Item = LibraryChange<'c>>) {
         for change in changes {
             self.replica.state.change_libraries(&mut self.replica.recorder, change);
         }
-        self.count_libraries();
+        self.count();
     }
 
-    fn count_libraries(&mut self) {
+    fn count(&mut self) {
         let codes = self.replica.state.library_bytes();
         let functions = self.local.functions.as_ref();
         self.local.function_counts = functions.map_or(FunctionCounts::default(), |functions| FunctionCounts {
@@ -370,7 +381,7 @@ impl Engine {
     /// Loads all libraries of a new State into a new VM. The memory limit is higher: in another order, or with other
     /// settings, the libraries may need more than before. A library that fails stays in State without its functions,
     /// because the server must start.
-    pub(crate) fn reload_functions(&mut self) {
+    pub(super) fn reload(&mut self) {
         const TIMEOUT_US: i64 = 20 * LOAD_TIMEOUT_US;
         const EXTRA_MEMORY_BYTES: usize = if cfg!(test) { 16 << 20 } else { 1 << 30 };
         self.local.functions = None;
@@ -393,7 +404,7 @@ impl Engine {
             functions.set_memory_limit(limits.memory_bytes);
             self.local.functions = Some(functions);
         }
-        self.count_libraries();
+        self.count();
     }
 }
 

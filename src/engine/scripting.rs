@@ -7,21 +7,21 @@ use super::call::JOURNAL_LOST;
 use super::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::error_recorder::ErrorRecorder;
 use super::function_stats::RunningFunction;
-use super::functions::LoadingHost;
-use super::quota::FirstWrite;
-use super::quota::OUT_OF_MEMORY;
+use super::quota::{Request, ScriptQuota};
 use super::{Engine, rights};
 use crate::acl::Origin;
-use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec, keys_with_access};
+use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::keyspace::ScriptSource;
 use crate::number;
 use crate::reply::Sink;
 use crate::request::Argv;
-use crate::script::{self, Host, Interrupt, LogLevel, RunStatus, Script, Sha, Vm};
+use crate::script::{self, Host, Interrupt, LogLevel, RunStatus, Script, Sha};
 use crate::session::Client;
 use std::sync::Arc;
 
 mod replicated;
+
+pub(super) use replicated::Scripts;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[EVAL, EVALSHA, EVAL_RO, EVALSHA_RO, SCRIPT];
 
@@ -159,8 +159,8 @@ const SCRIPT: ServerCommand = Command {
 };
 
 fn load(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let script = cx.engine.load_script(cx.args[2], true)?;
-    cx.engine.replicate_script(&script.sha, cx.args[2], ScriptSource::Load);
+    let script = Scripts::of(cx.engine).load(cx.args[2], true)?;
+    cx.replicate_script(&script.sha, cx.args[2], ScriptSource::Load);
     out.bulk(&script.sha.0);
     Ok(Flow::Next)
 }
@@ -169,7 +169,7 @@ fn exists(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let shas = &cx.args[2..];
     out.array(shas.len());
     for sha in shas {
-        let known = Sha::parse(sha).is_some_and(|sha| cx.engine.knows_script(&sha));
+        let known = Sha::parse(sha).is_some_and(|sha| Scripts::of(cx.engine).contains(&sha));
         out.int(i64::from(known));
     }
     Ok(Flow::Next)
@@ -181,7 +181,7 @@ fn flush(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         [mode] if mode.eq_ignore_ascii_case(b"ASYNC") || mode.eq_ignore_ascii_case(b"SYNC") => {}
         _ => return Err(CommandError::Text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
-    cx.engine.flush_scripts();
+    Scripts::of(cx.engine).flush();
     out.status("OK");
     Ok(Flow::Next)
 }
@@ -206,9 +206,6 @@ fn debug(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 const NO_SCRIPT: CommandError = CommandError::Text("NOSCRIPT No matching script. Please use EVAL.");
-
-/// How long the compilation of a script may take. Scripts of less than 16 KB are compiled in any case.
-const COMPILE_TIMEOUT_US: i64 = 1_000_000;
 
 /// The keys and the other arguments after `numkeys`.
 pub(crate) fn split_keys(args: Argv<'_>) -> Result<(Argv<'_>, Argv<'_>), CommandError> {
@@ -238,8 +235,8 @@ impl ServerContext<'_> {
             return Err(NO_DEBUGGER);
         }
         let (keys, argv) = split_keys(self.args)?;
-        let script = self.engine.load_script(self.args[1], false)?;
-        self.engine.replicate_script(&script.sha, self.args[1], ScriptSource::Eval);
+        let script = Scripts::of(self.engine).load(self.args[1], false)?;
+        self.replicate_script(&script.sha, self.args[1], ScriptSource::Eval);
         self.run_script(&script, keys, argv, read_only, out)
     }
 
@@ -249,7 +246,7 @@ impl ServerContext<'_> {
             return Err(CommandError::Text("ERR Please use EVAL instead of EVALSHA for debugging"));
         }
         let (keys, argv) = split_keys(self.args)?;
-        let script = self.engine.find_script(&sha).ok_or(NO_SCRIPT)?;
+        let script = Scripts::of(self.engine).find(&sha).ok_or(NO_SCRIPT)?;
         self.run_script(&script, keys, argv, read_only, out)
     }
 
@@ -293,15 +290,14 @@ impl ServerContext<'_> {
         let (db, no_touch) = (self.client.db, self.client.no_touch);
         let (keys, _) = split_keys(self.args)?;
         self.engine.local.busy_handler.start_script(self.context == Context::Exec);
+        let sha_at_limit = self.engine.is_data_margin_used_up().then(|| match name {
+            ScriptName::Sha(sha) => *sha,
+            ScriptName::Function(name) => Sha::of(name),
+        });
         let mut host = ScriptHost {
             started_us: self.engine.read_us,
             read_only: read_only || no_writes,
-            out_of_memory_at_start: out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM),
-            sha_at_limit: self.engine.is_data_margin_used_up().then(|| match name {
-                ScriptName::Sha(sha) => *sha,
-                ScriptName::Function(name) => Sha::of(name),
-            }),
-            first_write: None,
+            quota: ScriptQuota::new(out_of_memory_at_start && !flags.contains(script::Flags::ALLOW_OOM), sha_at_limit),
             wrote: false,
             slow: false,
             function: if let ScriptName::Function(name) = name { Some((name, self.args)) } else { None },
@@ -324,52 +320,6 @@ impl ServerContext<'_> {
             error_recorder.errors.iter().for_each(|text| stats.error(text));
         }
         Ok(Flow::Next)
-    }
-}
-
-impl Engine {
-    /// The flags of the command. For EVAL, FCALL and their variants, the flags that the script or function declares, if
-    /// it declares any (Redis 7.0).
-    pub(crate) fn request_flags(&mut self, row: &Row, argv: Argv<'_>) -> Flags {
-        let declared = match (row.spec.name, argv) {
-            ("eval" | "eval_ro", [_, source, ..]) => self.load_script(source, false).ok().map(|script| script.flags),
-            ("evalsha" | "evalsha_ro", [_, sha, ..]) => {
-                Sha::parse(sha).and_then(|sha| self.find_script(&sha)).map(|script| script.flags)
-            }
-            ("fcall" | "fcall_ro", [_, name, ..]) => {
-                let functions = self.local.functions.as_ref();
-                functions.and_then(|functions| functions.find(name)).map(|function| function.flags)
-            }
-            _ => None,
-        };
-        let Some(declared) = declared.filter(|flags| !flags.contains(script::Flags::COMPAT)) else {
-            return row.spec.flags;
-        };
-        let mut flags = row.spec.flags - Flags::MAY_REPLICATE;
-        if !declared.contains(script::Flags::NO_WRITES) {
-            flags |= Flags::WRITE;
-            flags.set(Flags::DENYOOM, !declared.contains(script::Flags::ALLOW_OOM));
-        }
-        flags
-    }
-
-    /// Whether the request names keys and all of them exist. A script whose first write is such a request counts as one
-    /// that releases or renews a lock, for example with HINCRBY on a reentrant lock.
-    pub(super) fn all_keys_exist(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> bool {
-        let keys = keys_with_access(row.spec, argv);
-        let database = self.replica.db_handle(db);
-        !keys.is_empty() && keys.iter().all(|(at, _)| database.peek(argv[*at]).is_some())
-    }
-
-    /// Finds or compiles the script of a client.
-    fn load_script(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
-        let vm = self.local.vm.as_deref_mut().expect("no script runs");
-        let until_us = self.read_us + COMPILE_TIMEOUT_US;
-        vm.load_with_host(source, keep, &mut LoadingHost::new(&self.replica.clock, until_us, "it takes too long"))
-    }
-
-    fn vm(&mut self) -> &mut Vm {
-        self.local.vm.as_deref_mut().expect("no script runs")
     }
 }
 
@@ -409,12 +359,7 @@ struct ScriptHost<'a> {
     /// The name of the running function, and the request that called it; `None` for a script.
     function: Option<(&'a [u8], Argv<'a>)>,
     read_only: bool,
-    /// At the start of the script, `maxmemory` was exceeded.
-    out_of_memory_at_start: bool,
-    /// If the data must not grow: the SHA-1 of the script or of the function's name.
-    sha_at_limit: Option<Sha>,
-    /// Set only if the data must not grow.
-    first_write: Option<FirstWrite>,
+    quota: ScriptQuota,
     /// The script has called a write command, so it cannot be killed any more.
     wrote: bool,
     /// The script has run longer than `busy-reply-threshold`: the busy handler replies to other clients.
@@ -458,37 +403,14 @@ impl ScriptHost<'_> {
         if self.read_only && row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
             return Err(CommandError::Text("ERR Write commands are not allowed from read-only scripts."));
         }
-        if row.is(Flags::WRITE) {
-            let (db, first_key) = (self.client.db, self.keys.first().copied());
-            self.engine.check_write(|engine| engine.script_write_class(db, row, argv, first_key))?;
-            if let Some(sha) = self.sha_at_limit {
-                self.check_growth(sha, row, argv)?;
-            }
-            self.engine.check_script_size(db, row, argv)?;
-            self.engine.check_hard_memory_limit(db, row, argv)?;
+        if !row.is(Flags::WRITE) {
+            return Ok(());
         }
-        if row.is(Flags::WRITE) && !self.wrote {
-            self.engine.check_replicas()?;
-            let needs_memory = self.out_of_memory_at_start && row.is(Flags::DENYOOM);
-            if needs_memory && !self.engine.changes_lock(self.client.db, row, argv) {
-                return Err(OUT_OF_MEMORY);
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks a write while the data must not grow.
-    #[cold]
-    fn check_growth(&mut self, sha: Sha, row: &'static Row, argv: Argv<'_>) -> Result<(), CommandError> {
-        let first_write =
-            *self.first_write.get_or_insert_with(|| self.engine.describe_first_write(sha, self.client.db, row, argv));
         if !self.wrote {
-            self.engine.refuse_growing_script(first_write)?;
+            self.engine.check_replicas()?;
         }
-        if self.engine.adds_data(self.client.db, row, argv) {
-            self.engine.admit_growth_at_limit(first_write, self.client.db, row, argv)?;
-        }
-        Ok(())
+        let request = Request { db: self.client.db, row, argv, script_keys: Some(self.keys) };
+        self.engine.check_script_quota(&mut self.quota, request, !self.wrote)
     }
 
     /// Whether the script was killed before this command. If not, and the command writes, the script cannot be killed

@@ -4,9 +4,10 @@
 //! A failed SET NX is no change. A key whose deadline had already passed at the time of WATCH counts as missing, so its
 //! deletion is no change either (Redis 7.0).
 
-use super::commands::{Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
+use super::commands::{Commands, Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::connection_command::ConnectionContext;
 use super::deferred::Deferred;
+use super::local::Local;
 use super::{Engine, rights};
 use crate::acl::Origin;
 use crate::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec, args};
@@ -60,9 +61,9 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         return Err(CommandError::Text("ERR EXEC without MULTI"));
     };
     cx.client.session.clear_flags(SessionFlags::TRANSACTION);
-    cx.engine.expire_watched(cx.client);
+    expire_watched(cx.engine, cx.client);
     let watched_key_changed = cx.client.session.has(SessionFlags::WATCH_BROKEN);
-    cx.engine.unwatch(cx.client);
+    cx.engine.local.unwatch(cx.client);
     if transaction.aborted {
         return Err(CommandError::Text("EXECABORT Transaction discarded because of previous errors."));
     }
@@ -81,8 +82,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             // Checked again, because the rights may have changed since the request was queued.
             let allowed = cx.engine.check_rights(cx.client, row, &argv, Origin::Multi);
             allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)))?;
-            cx.engine.check_transaction_size(cx.client.db, row, &argv)?;
-            cx.engine.check_hard_memory_limit(cx.client.db, row, &argv).map(|()| row)
+            cx.engine.check_queued_quota(cx.client.db, row, &argv).map(|()| row)
         });
         match checked.map(|row| cx.engine.call(cx.client, row, &argv, Context::Exec, out)) {
             Ok(Flow::Close) => flow = Flow::Close,
@@ -168,36 +168,36 @@ fn unwatch(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult {
     Ok(Flow::Next)
 }
 
-impl Engine {
-    /// From now on, a change of the key makes the next EXEC of the session fail.
-    pub(super) fn add_watch(&mut self, session: Arc<Session>, watched: WatchedKey) {
-        let (db, key) = &watched;
-        // Deletes the key if its deadline has passed, even during a pause, so that a later deletion is no change.
-        self.replica.recorder.expired_keys = self.expired_watched_keys();
-        self.replica.db_handle(*db).exists(key);
-        self.notify_of_changes(None);
-        self.local.watchers.entry(watched).or_default().insert(session.id, session);
-    }
+/// From now on, a change of the key makes the next EXEC of the session fail.
+pub(super) fn add_watch(engine: &mut Engine, session: Arc<Session>, watched: WatchedKey) {
+    let (db, key) = &watched;
+    // Deletes the key if its deadline has passed, even during a pause, so that a later deletion is no change.
+    engine.replica.recorder.expired_keys = expired_watched_keys(engine);
+    engine.replica.db_handle(*db).exists(key);
+    engine.notify_of_changes(None);
+    engine.local.watchers.entry(watched).or_default().insert(session.id, session);
+}
 
-    /// What happens to watched keys whose deadline has passed.
-    fn expired_watched_keys(&self) -> ExpiredKeys {
-        if self.can_log(WriteClass::Expiry) && self.can_log_long_keys() {
-            ExpiredKeys::Delete
-        } else {
-            ExpiredKeys::Keep
-        }
+/// What happens to watched keys whose deadline has passed.
+fn expired_watched_keys(engine: &Engine) -> ExpiredKeys {
+    if engine.can_log(WriteClass::Expiry) && engine.can_log_long_keys() {
+        ExpiredKeys::Delete
+    } else {
+        ExpiredKeys::Keep
     }
+}
 
-    /// Deletes watched keys whose deadline has passed, because their expiry counts as a change.
-    fn expire_watched(&mut self, client: &Client) {
-        self.replica.recorder.has_listeners = self.local.has_listeners();
-        self.replica.recorder.expired_keys = self.expired_watched_keys();
-        for (db, key) in &client.watched {
-            self.replica.db_handle(*db).exists(key);
-        }
-        self.notify_of_changes(None);
+/// Deletes watched keys whose deadline has passed, because their expiry counts as a change.
+fn expire_watched(engine: &mut Engine, client: &Client) {
+    engine.replica.recorder.has_listeners = engine.local.has_listeners();
+    engine.replica.recorder.expired_keys = expired_watched_keys(engine);
+    for (db, key) in &client.watched {
+        engine.replica.db_handle(*db).exists(key);
     }
+    engine.notify_of_changes(None);
+}
 
+impl Local {
     /// Removes all watches of a client.
     pub(crate) fn unwatch(&mut self, client: &mut Client) {
         let watched = std::mem::take(&mut client.watched);
@@ -207,7 +207,7 @@ impl Engine {
     /// Removes the watches of a session. `watched` must be all keys that it watches.
     pub(super) fn remove_watches(&mut self, session: &Session, watched: WatchedKeys) {
         for key in watched {
-            let Some(sessions) = self.local.watchers.get_mut(&key) else {
+            let Some(sessions) = self.watchers.get_mut(&key) else {
                 debug_assert!(
                     session.has(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::WATCH_BROKEN),
                     "`watchers` contains all unbroken watches of open connections"
@@ -216,7 +216,7 @@ impl Engine {
             };
             sessions.remove(&session.id);
             if sessions.is_empty() {
-                self.local.watchers.remove(&key);
+                self.watchers.remove(&key);
             }
         }
         session.clear_flags(SessionFlags::WATCH_BROKEN);
@@ -247,28 +247,27 @@ pub(super) fn queued_requests<'a>(client: &'a Client, row: &Row) -> impl Iterato
 }
 
 /// The index that the request names, if it is SELECT.
-fn selected_db(row: &Row, argv: Argv<'_>) -> Option<usize> {
+pub(super) fn selected_db(row: &Row, argv: Argv<'_>) -> Option<usize> {
     if row.spec.name == "select" { args::count(argv[1]).ok() } else { None }
 }
 
-impl Engine {
-    /// Calls `visit` for the request, and if it is EXEC for all queued requests. Also passes the database in which each
-    /// one will run.
-    pub(super) fn for_each_request(
-        &mut self,
-        client: &Client,
-        row: &Row,
-        argv: Argv<'_>,
-        mut visit: impl FnMut(&mut Self, usize, &Row, Argv<'_>),
-    ) {
-        let (mut db, databases) = (client.db, self.replica.state.databases());
-        let exists = |db: &usize| *db < databases;
-        visit(self, client.transaction.as_ref().and_then(|it| it.selected_db).filter(exists).unwrap_or(db), row, argv);
-        for argv in queued_requests(client, row).map(Owned::argv) {
-            let Ok(row) = self.lookup(&argv) else { continue };
-            visit(self, db, row, &argv);
-            db = selected_db(row, &argv).filter(exists).unwrap_or(db);
-        }
+/// Calls `visit` for the request, and if it is EXEC for all queued requests. Also passes the database in which each one
+/// will run. `databases` is their number.
+pub(super) fn for_each_request(
+    commands: &'static Commands,
+    databases: usize,
+    client: &Client,
+    row: &Row,
+    argv: Argv<'_>,
+    mut visit: impl FnMut(usize, &Row, Argv<'_>),
+) {
+    let mut db = client.db;
+    let exists = |db: &usize| *db < databases;
+    visit(client.transaction.as_ref().and_then(|it| it.selected_db).filter(exists).unwrap_or(db), row, argv);
+    for argv in queued_requests(client, row).map(Owned::argv) {
+        let Ok(row) = commands.lookup(&argv) else { continue };
+        visit(db, row, &argv);
+        db = selected_db(row, &argv).filter(exists).unwrap_or(db);
     }
 }
 
@@ -310,8 +309,10 @@ mod tests {
         let connect = |id| Session::new(id, 0, BEGINNING, ClientInfo::default());
         let sessions: Vec<_> = (1..=100_000).map(connect).collect();
         let watched: WatchedKey = (0, Box::from(*b"k"));
-        sessions.iter().for_each(|session| engine.add_watch(Arc::clone(session), watched.clone()));
-        sessions.iter().for_each(|session| engine.remove_watches(session, WatchedKeys::from_iter([watched.clone()])));
+        sessions.iter().for_each(|session| add_watch(&mut engine, Arc::clone(session), watched.clone()));
+        sessions
+            .iter()
+            .for_each(|session| engine.local.remove_watches(session, WatchedKeys::from_iter([watched.clone()])));
         assert!(engine.local.watchers.is_empty());
     }
 

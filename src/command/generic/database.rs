@@ -2,9 +2,13 @@
 
 use super::{READ_FAST, WRITE_FAST};
 use crate::command::args::is;
+use crate::command::cost::{Cost, CostContext, DeclaredCost};
 use crate::command::{Categories, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec};
 use crate::number;
 use crate::reply::Sink;
+
+pub(super) const COSTS: &[DeclaredCost] =
+    &[FLUSHDB.costs(|_| Cost::DELETION), FLUSHALL.costs(|_| Cost::DELETION), SWAPDB.costs(swapdb_cost)];
 
 pub(super) const DBSIZE: DataCommand = Command::new(
     Spec {
@@ -85,6 +89,12 @@ fn swapdb(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     cx.keys.swap(first, second);
     out.status("OK");
     Ok(())
+}
+
+/// The entry contains the key of each session lock.
+fn swapdb_cost(cx: &mut CostContext<'_>) -> Cost {
+    const TOKEN_BYTES: usize = 64;
+    Cost::RELEASE.logging(cx.keys.state.session_locks().iter().map(|(_, key, _)| key.len() + TOKEN_BYTES).sum())
 }
 
 fn index(arg: &[u8], invalid: &'static str) -> Result<i32, CommandError> {

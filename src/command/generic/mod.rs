@@ -7,6 +7,7 @@ mod relocate;
 mod scan;
 mod sort;
 
+use crate::command::cost::{Cost, DeclaredCost};
 use crate::command::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::reply::Sink;
 
@@ -33,6 +34,9 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     database::FLUSHALL,
     database::SWAPDB,
 ];
+
+pub(super) const COSTS: &[&[DeclaredCost]] =
+    &[&[DEL.costs(|_| Cost::DELETION), UNLINK.costs(|_| Cost::DELETION)], database::COSTS, relocate::COSTS];
 
 const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);

@@ -2,6 +2,7 @@
 
 use super::WRITE_FAST;
 use crate::command::args::{self, is};
+use crate::command::cost::{Added, Cost, CostContext, DeclaredCost, growth_if_key_exists};
 use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth,
@@ -11,6 +12,9 @@ use crate::keyspace::{Event, NewDeadline};
 use crate::reply::Sink;
 use crate::time::Deadline;
 use crate::value::Value;
+
+pub(super) const COSTS: &[DeclaredCost] =
+    &[RENAME.costs(rename_cost), RENAMENX.costs(rename_cost), COPY.costs(growth_if_key_exists)];
 
 const fn event(name: &'static str) -> Event {
     Event::new(EventClasses::GENERIC, name)
@@ -65,6 +69,10 @@ fn rename(cx: &mut DataContext<'_>, replace: bool) -> Result<bool, CommandError>
     cx.keys.changed_by(from, Some(event("rename_from")), 0);
     cx.keys.changed(to, event("rename_to"));
     Ok(true)
+}
+
+fn rename_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::RELEASE.adding_if(cx.args[1].len() < cx.args[2].len(), Added::Arguments)
 }
 
 /// Stores a value and replaces an existing one, which counts as a new key (event `new`), as in Redis 7.0.

@@ -7,6 +7,7 @@ mod tests;
 mod write;
 
 use super::{Access, DataCommand, KeySpec};
+use crate::command::cost::DeclaredCost;
 use crate::event::EventClasses;
 use crate::keyspace::Event;
 
@@ -28,6 +29,8 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     pick::HSCAN,
     pick::HRANDFIELD,
 ];
+
+pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS];
 
 /// The hash is the first argument of every command here.
 const fn key(access: Access) -> [KeySpec; 1] {

@@ -1,13 +1,22 @@
 //! HSET, HMSET, HSETNX, HDEL, HINCRBY, HINCRBYFLOAT.
 
 use super::{event, key};
+use crate::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
 use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
 use crate::number::LongDouble;
+use crate::quota::NUMBER_BYTES_MAX;
 use crate::reply::Sink;
 use crate::value::{Hash, IncrementError, IntBuffer};
+
+pub(super) const COSTS: &[DeclaredCost] = &[
+    HSET.costs(set_fields_cost),
+    HMSET.costs(set_fields_cost),
+    HSETNX.costs(hsetnx_cost),
+    HINCRBY.costs(hincrby_cost),
+];
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 
@@ -58,6 +67,24 @@ fn set_fields(cx: &mut DataContext<'_>, spec: &Spec) -> Result<i64, CommandError
     Ok(created)
 }
 
+/// Some libraries store the number of holds or the end of a lease with HSET.
+fn set_fields_cost(cx: &mut CostContext<'_>) -> Cost {
+    let old_len = |field| field_len(cx, field);
+    match cx.args[2..].as_chunks() {
+        ([[field, number]], []) if number.len() <= NUMBER_BYTES_MAX && old_len(field).is_some() => Cost::UPDATE,
+        (pairs, _) => {
+            let adds = pairs.iter().any(|[field, value]| old_len(field).is_none_or(|len| len < value.len()));
+            Cost::GROWTH.adding_if(adds, Added::Arguments)
+        }
+    }
+}
+
+/// The length of the value that a field of the request's key has; `None` if it has none.
+fn field_len(cx: &CostContext<'_>, field: &[u8]) -> Option<usize> {
+    let hash = cx.keys.peek_as::<Hash>(cx.args[1]).ok()??;
+    Some(hash.get(field)?.bytes(&mut IntBuffer::new()).len())
+}
+
 pub(super) const HSETNX: DataCommand = Command::new(
     Spec {
         keys: &key(Access::RW.union(Access::INSERT)),
@@ -77,6 +104,10 @@ pub(super) const HSETNX: DataCommand = Command::new(
         Ok(())
     },
 );
+
+fn hsetnx_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::GROWTH.adding_if(field_len(cx, cx.args[2]).is_none(), Added::Arguments)
+}
 
 pub(super) const HDEL: DataCommand = Command::new(
     Spec {
@@ -112,7 +143,6 @@ pub(super) const HINCRBY: DataCommand = Command::new(
         since: "2.0.0",
         summary: "Adds to the integer in a field and returns the sum. A missing field counts as 0.",
         syntax: "key field increment",
-        counts_holds: true,
         ..Spec::new("hincrby", 4, Group::Hash, ADDS)
     },
     hincrby,
@@ -129,6 +159,15 @@ fn hincrby(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     cx.keys.changed(cx.args[1], event("hincrby"));
     out.int(sum);
     Ok(())
+}
+
+/// Scripts count in a field how often its owner holds a reentrant lock.
+fn hincrby_cost(cx: &mut CostContext<'_>) -> Cost {
+    match field_len(cx, cx.args[2]) {
+        Some(_) if cx.script_keys.is_some() => Cost::RELEASE,
+        Some(_) => Cost::UPDATE,
+        None => Cost::new(Purpose::Growth, Added::Arguments),
+    }
 }
 
 pub(super) const HINCRBYFLOAT: DataCommand = Command::new(

@@ -1,6 +1,7 @@
 //! LPUSH, RPUSH, LPUSHX, RPUSHX, LPOP, RPOP, LMPOP.
 
 use super::{End, key};
+use crate::command::cost::{DeclaredCost, growth_if_key_exists};
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args,
 };
@@ -8,6 +9,8 @@ use crate::keyspace::{DbHandle, WrongType};
 use crate::number;
 use crate::reply::Sink;
 use crate::value::{IntBuffer, List, StringValue};
+
+pub(super) const COSTS: &[DeclaredCost] = &[LPUSHX.costs(growth_if_key_exists), RPUSHX.costs(growth_if_key_exists)];
 
 const ADDS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const PUSH_COST: &str = "O(1) for each element added, so O(N) to add N elements when the command is called with \

@@ -13,6 +13,7 @@ pub(crate) use ends::{MultiPop, pop};
 pub(crate) use transfer::{transfer, two_ends};
 
 use super::{Access, CommandError, DataCommand, KeySpec, args};
+use crate::command::cost::DeclaredCost;
 use crate::event::EventClasses;
 use crate::keyspace::Event;
 use crate::value::{List, StringValue};
@@ -36,6 +37,8 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     read::LINDEX,
     read::LPOS,
 ];
+
+pub(super) const COSTS: &[&[DeclaredCost]] = &[ends::COSTS, transfer::COSTS];
 
 /// One end of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

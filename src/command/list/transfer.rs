@@ -1,12 +1,15 @@
 //! LMOVE and RPOPLPUSH.
 
 use super::End;
+use crate::command::cost::{DeclaredCost, growth_if_key_exists};
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::keyspace::{DbHandle, WrongType};
 use crate::reply::Sink;
 use crate::value::{IntBuffer, List, StringValue};
+
+pub(super) const COSTS: &[DeclaredCost] = &[LMOVE.costs(growth_if_key_exists), RPOPLPUSH.costs(growth_if_key_exists)];
 
 const FROM: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
 const TO: Access = Access::RW.union(Access::INSERT);

@@ -6,6 +6,7 @@ mod pick;
 #[cfg(test)]
 mod tests;
 
+use super::cost::{Added, Cost, CostContext, DeclaredCost};
 use super::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth};
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline};
@@ -31,6 +32,8 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     algebra::SDIFF,
     algebra::SDIFFSTORE,
 ];
+
+pub(super) const COSTS: &[&[DeclaredCost]] = &[&[SADD.costs(sadd_cost), SMOVE.costs(smove_cost)], pick::COSTS];
 
 /// Requests for random tests of this group.
 #[cfg(test)]
@@ -110,6 +113,12 @@ fn sadd(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     }
     out.int(added as i64);
     Ok(())
+}
+
+fn sadd_cost(cx: &mut CostContext<'_>) -> Cost {
+    let set = cx.keys.peek_as::<Set>(cx.args[1]).ok().flatten();
+    let has_all = set.is_some_and(|set| cx.args[2..].iter().all(|member| set.contains(member)));
+    Cost::GROWTH.adding_if(!has_all, Added::Arguments)
 }
 
 const SREM: DataCommand = Command::new(
@@ -239,4 +248,8 @@ fn smove(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     }
     out.int((found == Some(true)).into());
     Ok(())
+}
+
+fn smove_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::RELEASE.adding_if(cx.exists(1) && !cx.exists(2), Added::Arguments)
 }

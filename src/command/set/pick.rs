@@ -1,13 +1,17 @@
 //! SPOP, SRANDMEMBER and SSCAN.
 
 use super::{event, key, write_members};
+use crate::command::cost::{Cost, CostContext, DeclaredCost};
 use crate::command::scan::{self, ScanOptions};
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
+use crate::journal::Effects;
 use crate::reply::Sink;
 use crate::value::{IntBuffer, Set, Value};
 use rand::seq::index;
+
+pub(super) const COSTS: &[DeclaredCost] = &[SPOP.costs(spop_cost)];
 
 pub(super) const SPOP: DataCommand = Command::new(
     Spec {
@@ -29,6 +33,16 @@ fn spop(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         [count] => pop_many(cx, args::count(count)?, out),
         _ => Err(CommandError::Syntax),
     }
+}
+
+/// The entry contains the members that SPOP removes, which may be the longest ones.
+fn spop_cost(cx: &mut CostContext<'_>) -> Cost {
+    /// The set is measured only if it has at most this many members for each one that SPOP removes.
+    const MEMBERS_PER_POP_MAX: usize = 16;
+    let count = cx.args.get(2).map_or(1, |count| args::count(count).unwrap_or(0));
+    let set = cx.keys.peek_as::<Set>(cx.args[1]).ok().flatten();
+    let members = set.filter(|set| set.len() / MEMBERS_PER_POP_MAX <= count).into_iter().flat_map(Set::iter);
+    Cost::RELEASE.logging(members.map(|member| Effects::bytes_of(&[member.bytes(&mut IntBuffer::new())])).sum())
 }
 
 fn pop_one(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {

@@ -12,6 +12,7 @@ mod tests;
 mod write;
 
 use super::{Access, DataCommand, Flags, KeySpec};
+use crate::command::cost::DeclaredCost;
 use crate::event::EventClasses;
 use crate::keyspace::Event;
 use crate::reply::Sink;
@@ -50,6 +51,8 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     pick::ZRANDMEMBER,
     pick::ZSCAN,
 ];
+
+pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS];
 
 /// Requests for random tests of this group, with its blocking commands.
 #[cfg(test)]

@@ -2,12 +2,15 @@
 
 use super::span::{By, Span};
 use super::{event, key};
+use crate::command::cost::{Added, Cost, CostContext, DeclaredCost};
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args, growth,
 };
 use crate::reply::Sink;
 use crate::value::{EncodingLimits, Inserted, SortedSet};
 use smallvec::SmallVec;
+
+pub(super) const COSTS: &[DeclaredCost] = &[ZADD.costs(add_cost), ZINCRBY.costs(add_cost)];
 
 const REMOVE_RANGE_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of \
                                  elements removed by the operation.";
@@ -148,6 +151,17 @@ fn add(cx: &mut DataContext<'_>, increment: bool, out: &mut dyn Sink) -> Command
         _ => out.int((if rules.count_updates { added + updated } else { added }) as i64),
     }
     Ok(())
+}
+
+/// Some libraries store the end of a lease as a score. A script that renews several locks may have lost one of them.
+fn add_cost(cx: &mut CostContext<'_>) -> Cost {
+    let (rules, pairs) = Rules::parse(false, &cx.args[2..]);
+    let set = cx.keys.peek_as::<SortedSet>(cx.args[1]).ok().flatten();
+    let has_all = set.is_some_and(|set| pairs.iter().skip(1).step_by(2).all(|member| set.score(member).is_some()));
+    if rules.only_present || has_all && pairs.len() == 2 {
+        return Cost::UPDATE;
+    }
+    Cost::GROWTH.adding_if(!has_all, Added::Arguments)
 }
 
 pub(super) const ZREM: DataCommand = Command::new(

@@ -4,8 +4,7 @@ mod lcs;
 mod number;
 mod set;
 
-pub(crate) use set::would_set;
-
+use crate::command::cost::DeclaredCost;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args, growth,
 };
@@ -38,6 +37,8 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     number::INCRBYFLOAT,
     lcs::LCS,
 ];
+
+pub(super) const COSTS: &[&[DeclaredCost]] = &[set::COSTS, number::COSTS];
 
 const READ: Flags = Flags::READONLY;
 const READ_FAST: Flags = READ.union(Flags::FAST);

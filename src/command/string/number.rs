@@ -1,6 +1,7 @@
 //! Strings as numbers: INCR and related commands.
 
 use super::{WRITE_FAST, event};
+use crate::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Group, KeySpec, Spec, args,
 };
@@ -8,6 +9,13 @@ use crate::keyspace::{Event, NewDeadline};
 use crate::number::LongDouble;
 use crate::reply::Sink;
 use crate::value::{IntBuffer, StringValue, Value};
+
+pub(super) const COSTS: &[DeclaredCost] = &[
+    INCR.costs(increment_cost),
+    DECR.costs(increment_cost),
+    INCRBY.costs(increment_cost),
+    DECRBY.costs(increment_cost),
+];
 
 const KEYS: &[KeySpec] = &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE))];
 /// The event of all four integer commands.
@@ -18,7 +26,6 @@ pub(super) const INCR: DataCommand = Command::new(
         keys: KEYS,
         summary: "Adds 1 to the integer value of a key. A missing key counts as 0.",
         syntax: "key",
-        counts_holds: true,
         ..Spec::new("incr", 2, Group::String, WRITE_FAST)
     },
     |cx, out| if cx.keys.check_token_counter(cx.args[1]) { draw_token(cx, out) } else { increment(cx, out, 1) },
@@ -46,7 +53,6 @@ pub(super) const DECR: DataCommand = Command::new(
         keys: KEYS,
         summary: "Subtracts 1 from the integer value of a key. A missing key counts as 0.",
         syntax: "key",
-        counts_holds: true,
         ..Spec::new("decr", 2, Group::String, WRITE_FAST)
     },
     |cx, out| increment(cx, out, -1),
@@ -57,7 +63,6 @@ pub(super) const INCRBY: DataCommand = Command::new(
         keys: KEYS,
         summary: "Adds to the integer value of a key. A missing key counts as 0.",
         syntax: "key increment",
-        counts_holds: true,
         ..Spec::new("incrby", 3, Group::String, WRITE_FAST)
     },
     |cx, out| increment(cx, out, args::int(cx.args[2])?),
@@ -68,7 +73,6 @@ pub(super) const DECRBY: DataCommand = Command::new(
         keys: KEYS,
         summary: "Subtracts from the integer value of a key. A missing key counts as 0.",
         syntax: "key decrement",
-        counts_holds: true,
         ..Spec::new("decrby", 3, Group::String, WRITE_FAST)
     },
     |cx, out| {
@@ -94,6 +98,16 @@ fn increment(cx: &mut DataContext<'_>, out: &mut dyn Sink, by: i64) -> CommandRe
     cx.keys.changed(key, INCREMENTED);
     out.int(sum);
     Ok(())
+}
+
+/// The counter of a semaphore is the first key of its scripts. Many scripts that release no lock change other counters.
+fn increment_cost(cx: &mut CostContext<'_>) -> Cost {
+    let key = cx.args[1];
+    match cx.keys.peek(key) {
+        Some(Value::String(_)) if cx.script_keys.is_some_and(|keys| keys.first() == Some(&key)) => Cost::RELEASE,
+        Some(Value::String(_)) => Cost::UPDATE,
+        _ => Cost::new(Purpose::Growth, Added::Arguments),
+    }
 }
 
 pub(super) const INCRBYFLOAT: DataCommand = Command::new(

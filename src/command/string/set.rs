@@ -3,15 +3,27 @@
 
 use super::{WRITE, WRITE_FAST, event, write_string};
 use crate::command::args::{self, TimeUnit, is};
+use crate::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
 use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
 };
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::lock::UNLOCK_LATCH_PREFIX;
+use crate::quota::TOKEN_BYTES_MAX;
 use crate::reply::Sink;
 use crate::time::Deadline;
 use crate::value::{StringValue, Value};
+
+pub(super) const COSTS: &[DeclaredCost] = &[
+    SET.costs(set_cost),
+    SETNX.costs(setnx_cost),
+    SETEX.costs(set_for_cost),
+    PSETEX.costs(set_for_cost),
+    GETSET.costs(getset_cost),
+    GETEX.costs(getex_cost),
+];
 
 const SET_EVENT: Event = event("set");
 const EXPIRE_EVENT: Event = Event::new(EventClasses::GENERIC, "expire");
@@ -128,11 +140,6 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Whether the SET request `argv` has valid options, and its condition holds.
-pub(crate) fn would_set(keys: &mut DbHandle<'_>, argv: &[&[u8]]) -> bool {
-    Options::parse(&argv[3..], keys).and_then(|options| options.condition.holds(keys, argv[1])).unwrap_or(false)
-}
-
 fn time_unit(word: &[u8]) -> Option<TimeUnit> {
     match word.len() {
         2 if is(word, "px") => Some(TimeUnit::Millis),
@@ -186,6 +193,46 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     Ok(())
 }
 
+fn set_cost(cx: &mut CostContext<'_>) -> Cost {
+    let (key, value) = (cx.args[1], cx.args[2]);
+    let only_replaces = !SET.spec.may_grow(cx.args);
+    let purpose = match only_replaces {
+        true if value.len() <= TOKEN_BYTES_MAX => Purpose::Release,
+        true => Purpose::Replacement,
+        false => store_purpose(cx, value),
+    };
+    // Each release of Redisson stores its result for some seconds.
+    let is_latch =
+        cx.has_changed_data && matches!(cx.args[2..], [[_], b"px", _]) && key.starts_with(UNLOCK_LATCH_PREFIX);
+    let options = Options::parse(&cx.args[3..], &cx.keys).ok().filter(|_| !is_latch);
+    // A script that renews several locks sends a write without effect for each lock that it has lost.
+    let effective = options.filter(|options| match cx.exists(1) {
+        true => options.condition.holds(&mut cx.keys, key).unwrap_or(false),
+        false => !only_replaces,
+    });
+    Cost::new(purpose, effective.map_or(Added::Nothing, |options| store_adds(cx, value, options.lifetime.is_some())))
+}
+
+/// To store the token that a lock already has is a renewal.
+fn store_purpose(cx: &mut CostContext<'_>, value: &[u8]) -> Purpose {
+    let is_same = matches!(cx.keys.peek(cx.args[1]), Some(Value::String(held)) if held.scalar() == *value);
+    if is_same && value.len() <= TOKEN_BYTES_MAX && !cx.is_persistent(1) { Purpose::Release } else { Purpose::Growth }
+}
+
+/// What [`store`] adds to the data.
+fn store_adds(cx: &mut CostContext<'_>, value: &[u8], sets_deadline: bool) -> Added {
+    match cx.keys.peek(cx.args[1]) {
+        Some(Value::String(old)) if old.len() >= value.len() => {
+            if sets_deadline && cx.is_persistent(1) {
+                Added::Attribute
+            } else {
+                Added::Nothing
+            }
+        }
+        _ => Added::Arguments,
+    }
+}
+
 /// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself.
 fn store(keys: &mut DbHandle<'_>, key: &[u8], value: &[u8], keep: NewDeadline) {
     keys.put(key, Value::String(StringValue::new(value)), keep);
@@ -213,6 +260,10 @@ fn setnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     }
     out.int(i64::from(free));
     Ok(())
+}
+
+fn setnx_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::GROWTH.adding_if(!cx.exists(1), Added::Arguments)
 }
 
 pub(super) const SETEX: DataCommand = Command::new(
@@ -244,6 +295,11 @@ fn set_for(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command
     Ok(())
 }
 
+fn set_for_cost(cx: &mut CostContext<'_>) -> Cost {
+    let value = cx.args[3];
+    Cost::new(store_purpose(cx, value), store_adds(cx, value, true))
+}
+
 pub(super) const GETSET: DataCommand = Command::new(
     Spec {
         keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE))],
@@ -259,6 +315,10 @@ fn getset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     write_string(cx.keys.read_as(cx.args[1])?, out);
     store(&mut cx.keys, cx.args[1], cx.args[2], NewDeadline::None);
     Ok(())
+}
+
+fn getset_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::new(Purpose::Growth, store_adds(cx, cx.args[2], false))
 }
 
 pub(super) const GETEX: DataCommand = Command::new(
@@ -310,6 +370,11 @@ fn getex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         None => {}
     }
     Ok(())
+}
+
+fn getex_cost(cx: &mut CostContext<'_>) -> Cost {
+    let sets_deadline = cx.args[2..].iter().any(|word| time_unit(word).is_some());
+    Cost::RELEASE.adding_if(sets_deadline && cx.is_persistent(1), Added::Attribute)
 }
 
 pub(super) const GETDEL: DataCommand = Command::new(

@@ -53,7 +53,7 @@ fn libraries_that_need_more_memory_than_allowed_do_not_prevent_a_start() {
         A= +OK
         "##,
     );
-    stage.engine.reload_functions();
+    super::Libraries::of(&mut stage.engine).reload();
     stage.play("A: CONFIG SET lua-memory-limit 10mb\nA= +OK\nA: FCALL f 0\nA= :3000000");
 }
 
@@ -62,7 +62,7 @@ fn libraries_that_need_more_memory_than_allowed_do_not_prevent_a_start() {
 fn library_that_cannot_be_loaded_again_does_not_prevent_a_start() {
     let mut stage = Stage::new();
     let good = b"#!lua name=good\nredis.register_function('f', function() return 7 end)";
-    stage.engine.change_libraries([
+    super::Libraries::of(&mut stage.engine).change([
         super::LibraryChange::Load { name: b"bad", code: b"#!lua name=bad\nfail()" },
         super::LibraryChange::Load { name: b"good", code: good },
     ]);
@@ -74,8 +74,8 @@ fn library_that_cannot_be_loaded_again_does_not_prevent_a_start() {
 fn libraries_cannot_take_all_memory_at_a_start() {
     let mut stage = Stage::with_options(&["--lua-memory-limit", "1mb"]);
     let code = b"#!lua name=huge\nlocal data = ('x'):rep(2e7) redis.register_function('f', function() return 7 end)";
-    stage.engine.change_libraries([super::LibraryChange::Load { name: b"huge", code }]);
-    stage.engine.reload_functions();
+    super::Libraries::of(&mut stage.engine).change([super::LibraryChange::Load { name: b"huge", code }]);
+    super::Libraries::of(&mut stage.engine).reload();
     stage.play("A: FCALL f 0\nA= -ERR Function not found");
 }
 
@@ -87,7 +87,7 @@ fn limits_apply_to_all_restored_libraries_together() {
     };
     let mut stage = Stage::with_options(&["--lua-memory-limit", "4mb"]);
     for (count, delay_us, error) in [(2, 0, ""), (50, 0, "not enough memory"), (2, 1_000_000, "LOAD timeout")] {
-        let restored = stage.engine.load_functions(|functions, host| {
+        let restored = super::Libraries::of(&mut stage.engine).load(|functions, host| {
             stage.clock.advance_us(delay_us);
             functions.restore(&(0..count).map(code).collect::<Vec<_>>(), super::RestorePolicy::Flush, host)
         });
@@ -105,7 +105,9 @@ fn restore_can_move_a_function_to_another_library() {
     let mut stage = Stage::new();
     for codes in [[code("a", "g"), code("b", "f")], [code("a", "f"), code("b", "g")]] {
         let policy = super::RestorePolicy::Replace;
-        stage.engine.load_functions(|functions, host| functions.restore(&codes, policy, host)).expect("valid code");
+        super::Libraries::of(&mut stage.engine)
+            .load(|functions, host| functions.restore(&codes, policy, host))
+            .expect("valid code");
         stage.play("A: FCALL f 0\nA= :7\nA: FCALL g 0\nA= :7");
     }
 }

@@ -1,33 +1,96 @@
+//! Finds the scripts of clients, and replicates them.
+//!
 //! The leader of a cluster adds the scripts of its clients to State, so that the next leader knows them too, and no
 //! client gets NOSCRIPT after a change of the leader. A new leader compiles a script when a client first runs it.
 //!
 //! A single server does not do this: it forgets its scripts when it ends, as Redis does.
 
-use crate::engine::Engine;
+use crate::command::Flags;
+use crate::engine::commands::Row;
+use crate::engine::functions::LoadingHost;
+use crate::engine::local::Local;
+use crate::engine::{Engine, ServerContext};
 use crate::journal::WriteClass;
 use crate::keyspace::{ScriptChange, ScriptSource};
-use crate::script::{Script, Sha};
+use crate::replica::Replica;
+use crate::request::Argv;
+use crate::script::{self, Script, Sha, Vm};
 
-impl Engine {
-    fn replicates_scripts(&self) -> bool {
+/// How long the compilation of a script may take. Scripts of less than 16 KB are compiled in any case.
+const COMPILE_TIMEOUT_US: i64 = 1_000_000;
+
+impl ServerContext<'_> {
+    /// Adds a script that the client has sent, and that was compiled, to State. If the disk is almost full, only this
+    /// leader knows the script: the client may need it to release a lock.
+    pub(super) fn replicate_script(&mut self, sha: &Sha, text: &[u8], source: ScriptSource) {
+        let engine = &mut *self.engine;
+        if Scripts::of(engine).are_replicated() {
+            engine.replica.recorder.touch_libraries();
+            if engine.check_journal(WriteClass::Growth).is_ok() && engine.check_new_data(text.len()).is_ok() {
+                let bytes_max = Scripts::of(engine).stored_bytes_max();
+                engine.replica.state.scripts.add(&mut engine.replica.recorder, &sha.0, text, source, bytes_max);
+            }
+        }
+    }
+}
+
+/// The scripts that this server knows: compiled in its VM, or as texts in State. No script may be running.
+pub(in crate::engine) struct Scripts<'a> {
+    local: &'a mut Local,
+    replica: &'a mut Replica,
+    /// The server time when the request began.
+    now_us: i64,
+}
+
+impl<'a> Scripts<'a> {
+    #[inline(always)]
+    pub(in crate::engine) fn of(engine: &'a mut Engine) -> Self {
+        Self { local: &mut engine.local, replica: &mut engine.replica, now_us: engine.read_us }
+    }
+
+    fn are_replicated(&self) -> bool {
         self.replica.term() > 0
     }
 
-    /// Must be called when a client has sent the text of a script, and the text was compiled. If the disk is almost
-    /// full, only this leader knows the script: the client may need it to release a lock.
-    pub(super) fn replicate_script(&mut self, sha: &Sha, text: &[u8], source: ScriptSource) {
-        if self.replicates_scripts() {
-            self.replica.recorder.touch_libraries();
-            if self.check_journal(WriteClass::Growth).is_ok() && self.check_new_data(text.len()).is_ok() {
-                let bytes_max = self.stored_script_bytes_max();
-                self.replica.state.scripts.add(&mut self.replica.recorder, &sha.0, text, source, bytes_max);
+    fn vm(&mut self) -> &mut Vm {
+        self.local.vm.as_deref_mut().expect("no script runs")
+    }
+
+    /// Finds or compiles the script of a client.
+    pub(super) fn load(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
+        let vm = self.local.vm.as_deref_mut().expect("no script runs");
+        let until_us = self.now_us + COMPILE_TIMEOUT_US;
+        vm.load_with_host(source, keep, &mut LoadingHost::new(&self.replica.clock, until_us, "it takes too long"))
+    }
+
+    /// The flags of the command. For EVAL, FCALL and their variants, the flags that the script or function declares, if
+    /// it declares any (Redis 7.0).
+    pub(in crate::engine) fn request_flags(&mut self, row: &Row, argv: Argv<'_>) -> Flags {
+        let declared = match (row.spec.name, argv) {
+            ("eval" | "eval_ro", [_, source, ..]) => self.load(source, false).ok().map(|script| script.flags),
+            ("evalsha" | "evalsha_ro", [_, sha, ..]) => {
+                Sha::parse(sha).and_then(|sha| self.find(&sha)).map(|script| script.flags)
             }
+            ("fcall" | "fcall_ro", [_, name, ..]) => {
+                let functions = self.local.functions.as_ref();
+                functions.and_then(|functions| functions.find(name)).map(|function| function.flags)
+            }
+            _ => None,
+        };
+        let Some(declared) = declared.filter(|flags| !flags.contains(script::Flags::COMPAT)) else {
+            return row.spec.flags;
+        };
+        let mut flags = row.spec.flags - Flags::MAY_REPLICATE;
+        if !declared.contains(script::Flags::NO_WRITES) {
+            flags |= Flags::WRITE;
+            flags.set(Flags::DENYOOM, !declared.contains(script::Flags::ALLOW_OOM));
         }
+        flags
     }
 
     /// The limit for the texts of each [`ScriptSource`]. Scripts must leave most of `maxmemory` to the keys, because
     /// a restart does not remove them.
-    fn stored_script_bytes_max(&self) -> usize {
+    fn stored_bytes_max(&self) -> usize {
         const BYTES_MIN: usize = 1 << 20;
         const BYTES_MAX: usize = 64 << 20;
         match self.local.config.maxmemory_bytes as usize {
@@ -37,9 +100,10 @@ impl Engine {
     }
 
     /// The compiled script with this SHA-1.
-    pub(super) fn find_script(&mut self, sha: &Sha) -> Option<Script> {
+    #[inline]
+    pub(super) fn find(&mut self, sha: &Sha) -> Option<Script> {
         let compiled = self.vm().find(sha);
-        if !self.replicates_scripts() {
+        if !self.are_replicated() {
             return compiled;
         }
         self.replica.recorder.touch_libraries();
@@ -54,8 +118,8 @@ impl Engine {
     }
 
     /// Whether a script with this SHA-1 is known. Does not count as a use.
-    pub(super) fn knows_script(&mut self, sha: &Sha) -> bool {
-        if !self.replicates_scripts() {
+    pub(super) fn contains(&mut self, sha: &Sha) -> bool {
+        if !self.are_replicated() {
             return self.vm().contains(sha);
         }
         self.replica.recorder.touch_libraries();
@@ -63,16 +127,15 @@ impl Engine {
     }
 
     /// Removes all scripts.
-    pub(super) fn flush_scripts(&mut self) {
+    pub(super) fn flush(&mut self) {
         self.vm().flush();
         if !self.replica.state.scripts.is_empty() {
             self.replica.state.scripts.change(&mut self.replica.recorder, ScriptChange::Flush);
         }
     }
 
-    /// Must be called when this server begins to lead: another leader may have removed scripts that this one compiled
-    /// earlier.
-    pub(in crate::engine) fn forget_compiled_scripts(&mut self) {
+    /// Removes the compiled scripts, for a server that begins to lead: another leader may have removed some of them.
+    pub(in crate::engine) fn forget_compiled(&mut self) {
         self.vm().flush();
     }
 }

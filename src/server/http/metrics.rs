@@ -3,6 +3,7 @@
 use super::client::to_bytes;
 use crate::keyspace::{BOUNDS_MS, Histogram};
 use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCK_SERIES_MAX};
+use crate::quota::Levels;
 use crate::server_commands::LockMetrics;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet, text};
@@ -22,13 +23,14 @@ type Labels = [(&'static str, String); 5];
 #[derive(Debug)]
 struct Metrics {
     server: LockMetrics,
+    levels: Levels,
     slow: Vec<(Labels, f64)>,
 }
 
 /// The body of a response. `slow` is the reply to LOCKS SLOW.
-pub(super) fn text(server: &LockMetrics, slow: &Value) -> String {
+pub(super) fn text(server: &LockMetrics, levels: Levels, slow: &Value) -> String {
     let mut registry = Registry::with_prefix("holdfast");
-    registry.register_collector(Box::new(Metrics { server: server.clone(), slow: slow_locks(slow) }));
+    registry.register_collector(Box::new(Metrics { server: server.clone(), levels, slow: slow_locks(slow) }));
     let mut out = String::new();
     text::encode(&mut out, &registry).expect("a string takes all text");
     out
@@ -112,6 +114,11 @@ impl Collector for Metrics {
         out.write("journal_lag_entries", "Entries that are not committed yet", &ConstGauge::new(server.lag as i64))?;
         out.write("leader", "1 if this server is the leader, otherwise 0", &ConstGauge::new(i64::from(server.leader)))?;
         out.write("term", "The term of the newest journal entry", &ConstGauge::new(i64::from(server.term)))?;
+        let help = "How short memory or disk space is: 0 normal, 1 tight (no new locks), 2 critical, 3 exhausted";
+        let mut levels = out.0.encode_descriptor("quota_level", help, None, MetricType::Gauge)?;
+        for (resource, level) in [("memory", self.levels.memory), ("disk", self.levels.disk)] {
+            ConstGauge::new(level as i64).encode(levels.encode_family(&[("resource", resource)])?)?;
+        }
         let help = "Holds and waits that last longer than lock-log-slower-than";
         let mut slow = out.0.encode_descriptor("slow_lock_seconds", help, None, MetricType::Gauge)?;
         for (labels, seconds) in &self.slow {
@@ -141,7 +148,7 @@ mod tests {
             slow(&format!("{long}2"), "lasts"),
             slow("b", "released")
         ]);
-        let out = super::text(&LockMetrics::default(), &reply);
+        let out = super::text(&LockMetrics::default(), Levels::default(), &reply);
         let lines: Vec<&str> = out.lines().filter(|line| line.starts_with("holdfast_slow_lock_seconds{")).collect();
         let line = |key: &str| {
             format!(
@@ -153,7 +160,7 @@ mod tests {
 
     #[test]
     fn dashboard_and_alerts_use_only_metrics_that_exist() {
-        let metrics = super::text(&LockMetrics::default(), &json!([slow("a", "lasts")]));
+        let metrics = super::text(&LockMetrics::default(), Levels::default(), &json!([slow("a", "lasts")]));
         let dashboard = include_str!("grafana-dashboard.json");
         assert!(serde_json::from_str::<Value>(dashboard).is_ok());
         for file in [dashboard, include_str!("prometheus-alerts.yml")] {

@@ -2,11 +2,11 @@
 
 use super::client::{CallError, CommandClient, to_bytes};
 use super::metrics;
-use crate::engine::Handshake;
+use crate::engine::{Engine, Handshake};
 use crate::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
 use crate::net::Shared;
 use crate::server::acceptor::Acceptor;
-use crate::server_commands::{LockMetrics, lock_metrics};
+use crate::server_commands::lock_metrics;
 use crate::session::{Client, ClientInfo, Session};
 use base64ct::{Base64, Encoding};
 use http_body_util::{BodyExt, Full, Limited};
@@ -157,7 +157,8 @@ async fn metrics(
     if peer.ip().to_canonical().is_loopback() {
         check_host(headers, user_has_password(headers, &acceptor.shared))?;
     }
-    Ok(typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&totals(acceptor)?, &slow)))
+    let (totals, levels) = read_engine(acceptor, |engine| (lock_metrics(engine), engine.quota_levels()))?;
+    Ok(typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&totals, levels, &slow)))
 }
 
 /// Checks whether the user whom HELLO names may run a command, without the engine.
@@ -171,15 +172,15 @@ fn check_right(hello: &[Vec<u8>], command: &str, shared: &Shared) -> Result<(), 
     Ok(())
 }
 
-fn totals(acceptor: &Arc<Acceptor>) -> Result<LockMetrics, HttpResponse> {
-    let mut totals = None;
-    acceptor.with_engine(|engine| totals = Some(lock_metrics(engine)));
-    totals.ok_or_else(|| plain(StatusCode::SERVICE_UNAVAILABLE, "BUSY A slow script is running"))
+fn read_engine<T>(acceptor: &Arc<Acceptor>, read: impl Fn(&mut Engine) -> T) -> Result<T, HttpResponse> {
+    let mut found = None;
+    acceptor.with_engine(|engine| found = Some(read(engine)));
+    found.ok_or_else(|| plain(StatusCode::SERVICE_UNAVAILABLE, "BUSY A slow script is running"))
 }
 
 /// Adds the number of all locks to the locks that were found.
 fn with_totals(found: Value, acceptor: &Arc<Acceptor>) -> Result<Value, HttpResponse> {
-    let totals = totals(acceptor)?;
+    let totals = read_engine(acceptor, lock_metrics)?;
     Ok(json!({
         "locks": totals.locks,
         // Clients wait at the leader, so a follower has no number of them.

@@ -124,6 +124,9 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
         ("lazyfree_pending_objects", "0"),
         ("lazyfreed_objects", "0"),
     ]);
+    let levels = engine.quota_levels();
+    page.line("quota_level", levels.highest().name());
+    page.line("quota_memory_level", levels.memory.name());
 }
 
 fn scripting(scripts: ScriptMemory, page: &mut Page) {
@@ -201,6 +204,7 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
         page.line("aof_delayed_fsync", 0);
         page.line("aof_fsyncs", log.syncs);
     }
+    page.line("quota_disk_level", engine.quota_levels().disk.name());
 }
 
 pub(super) fn replication(engine: &mut Engine, page: &mut Page) {

@@ -1,0 +1,57 @@
+//! Checks the levels that the engine reports, and the check for LOCK.
+
+use super::LockChange;
+use crate::config::Config;
+use crate::journal::WriteClass;
+use crate::transcript::Stage;
+
+fn assert_levels(stage: &mut Stage, [highest, memory, disk]: [&str; 3]) {
+    stage.play("A: INFO");
+    let info = stage.next_reply("A").expect("a reply");
+    for (field, level) in [("quota_level", highest), ("quota_memory_level", memory), ("quota_disk_level", disk)] {
+        assert!(info.contains(&format!("\\n{field}:{level}\\r")), "{field}:{level} in {info}");
+    }
+}
+
+#[test]
+fn info_shows_the_level_of_the_disk() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    for (refused, level) in [(0, "normal"), (1, "tight"), (3, "critical"), (4, "exhausted"), (5, "exhausted")] {
+        journal.refuse(&WriteClass::ALL[..refused]);
+        assert_levels(&mut stage, [level, "normal", level]);
+    }
+}
+
+#[test]
+fn script_that_is_too_long_can_still_store_the_result_of_its_release() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    journal.limit_size(2 << 20);
+    let script = "while pcall(redis.call, 'rpush', 'list', 1) do end \
+                  redis.call('del', 'list') return redis.call('set', 'result', 1)";
+    stage.play(&format!("A: EVAL \"{script}\" 0"));
+    journal.commit_all();
+    stage.play("A= +OK");
+}
+
+#[test]
+fn renewal_with_the_same_token_runs_on_a_tight_disk() {
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    stage.play("A: SET lock token PX 1000");
+    journal.refuse(&[WriteClass::Growth, WriteClass::Update]);
+    stage.play("A: SET lock token PX 2000\nA: PSETEX lock 3000 token\nA: PSETEX lock 4000 other");
+    journal.commit_all();
+    stage.play("A= +OK\nA= +OK\nA= +OK\nA~ -MISCONF");
+}
+
+#[test]
+fn limits_refuse_new_locks_but_no_grant_and_no_renewal() {
+    let admitted = |stage: &mut Stage| {
+        [LockChange::Take, LockChange::Grant, LockChange::Renew { adds_connection: false }]
+            .map(|change| stage.engine.check_lock_change(change, 0, b"lock", b"owner").is_ok())
+    };
+    let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
+    assert_eq!(admitted(&mut stage), [true; 3]);
+    journal.refuse(&[WriteClass::Growth]);
+    assert_eq!(admitted(&mut stage), [false, true, true]);
+    assert_eq!(admitted(&mut Stage::with_options(&["--maxmemory", "1"])), [false, true, true]);
+}

@@ -1,0 +1,86 @@
+//! Checks the rule of the quota without a server.
+
+use super::Level::{Critical, Exhausted, Normal, Tight};
+use super::*;
+
+const NEW_KEY: Cost = Cost::new(Purpose::Growth, Added::Arguments);
+const DEADLINE: Cost = Cost::new(Purpose::Release, Added::Attribute);
+
+/// The bytes that `take` admits in requests of 128 bytes.
+fn admitted_bytes(mut take: impl FnMut(usize) -> bool) -> usize {
+    128 * (0..100_000).take_while(|_| take(128)).count()
+}
+
+#[test]
+fn level_of_memory_rises_in_equal_steps() {
+    let step = MEMORY_LEVEL_BYTES;
+    let levels = [0, 1, step, step + 1, 2 * step, 2 * step + 1, u64::MAX].map(Level::of_memory);
+    assert_eq!(levels, [Normal, Tight, Tight, Critical, Critical, Exhausted, Exhausted]);
+}
+
+#[test]
+fn each_cost_has_its_highest_levels() {
+    let callers = [Caller::Client, Caller::Script { may_hold_lock: false }, Caller::Script { may_hold_lock: true }];
+    for (cost, memory, disk) in [
+        (Cost::GROWTH, Normal, [Normal, Normal, Tight]),
+        (Cost::new(Purpose::Replacement, Added::Nothing), Normal, [Tight; 3]),
+        (Cost::UPDATE, Exhausted, [Normal, Tight, Tight]),
+        (Cost::new(Purpose::Release, Added::Arguments), Tight, [Critical; 3]),
+        (DEADLINE, Exhausted, [Critical; 3]),
+        (Cost::RELEASE, Exhausted, [Critical; 3]),
+        (Cost::RELEASE.logging(0), Exhausted, [Normal; 3]),
+        (Cost::DELETION, Exhausted, [Exhausted, Critical, Critical]),
+    ] {
+        assert_eq!((cost.memory_level(), callers.map(|caller| cost.disk_level(caller))), (memory, disk), "{cost:?}");
+    }
+}
+
+#[test]
+fn loop_of_other_writes_leaves_allowance_for_a_release_and_for_a_deadline() {
+    let mut allowance = Allowance::default();
+    for _ in 0..2 {
+        allowance.begin_request();
+        let admitted = [Cost::GROWTH, NEW_KEY, Cost::RELEASE, DEADLINE]
+            .map(|cost| admitted_bytes(|bytes| allowance.take(cost, bytes, Critical)));
+        assert_eq!(admitted, [0, SMALL_WRITE_BYTES, ALLOWANCE_BYTES - SMALL_WRITE_BYTES, ALLOWANCE_BYTES]);
+    }
+}
+
+#[test]
+fn exhausted_memory_has_no_allowance_for_data() {
+    let taken = [NEW_KEY, Cost::RELEASE, DEADLINE].map(|cost| Allowance::default().take(cost, 100, Exhausted));
+    assert_eq!(taken, [false, true, true]);
+}
+
+#[test]
+fn lock_with_a_long_name_gets_its_deadline() {
+    let mut allowance = Allowance::default();
+    assert_eq!([(); 2].map(|()| allowance.take(DEADLINE, 10 * ALLOWANCE_BYTES, Normal)), [true, false]);
+}
+
+#[test]
+fn loop_leaves_half_of_the_shared_allowance_to_small_scripts() {
+    let mut allowance = Allowance::default();
+    assert_eq!(admitted_bytes(|bytes| allowance.take_shared(None, Cost::GROWTH, bytes)), ALLOWANCE_BYTES);
+    assert_eq!(admitted_bytes(|bytes| allowance.take_shared(None, DEADLINE, bytes)), ALLOWANCE_BYTES);
+    let small_script = |bytes| {
+        allowance.begin_request();
+        allowance.take_shared(None, Cost::GROWTH, bytes)
+    };
+    assert_eq!(admitted_bytes(small_script), ALLOWANCE_BYTES);
+    assert!(allowance.take_shared(None, DEADLINE, 100));
+    allowance.refill();
+    assert!(allowance.take_shared(None, Cost::GROWTH, 100));
+}
+
+#[test]
+fn script_counts_as_growing_until_the_refill() {
+    let mut allowance = Allowance::default();
+    assert!(allowance.take_shared(Some(RunId(1)), NEW_KEY, 100));
+    assert!(!allowance.take_shared(Some(RunId(2)), NEW_KEY, 10 * ALLOWANCE_BYTES));
+    assert_eq!([1, 2, 3].map(|id| allowance.is_growing(RunId(id))), [true, true, false]);
+    (0..2 * GROWING_SCRIPTS_MAX).for_each(|id| _ = allowance.take_shared(Some(RunId(id as u64)), NEW_KEY, 100));
+    assert_eq!(allowance.growing_scripts.len(), GROWING_SCRIPTS_MAX);
+    allowance.refill();
+    assert!(!allowance.is_growing(RunId(1)));
+}
