@@ -3,6 +3,7 @@
 use super::error::CommandError;
 use super::spec::Spec;
 use crate::keyspace::{DbHandle, RecorderMode};
+use crate::limits::RANDOM_COUNT_MIN;
 use crate::number;
 use crate::time::{Deadline, Millis};
 use crate::value::IntBuffer;
@@ -61,11 +62,8 @@ pub fn count(arg: &[u8]) -> Result<usize, CommandError> {
 pub fn signed_count(arg: &[u8]) -> Result<i64, CommandError> {
     const TOO_LOW: CommandError =
         CommandError::Text("ERR value is out of range, value must between -1000000 and 9223372036854775807");
-    int(arg).and_then(|count| if count < COUNT_MIN { Err(TOO_LOW) } else { Ok(count) })
+    int(arg).and_then(|count| if count < RANDOM_COUNT_MIN { Err(TOO_LOW) } else { Ok(count) })
 }
-
-/// Other clients wait for tens of milliseconds while a million members are drawn. Redis accepts -2^63 + 1.
-const COUNT_MIN: i64 = -1_000_000;
 
 /// A count and the option that requests values too (HRANDFIELD, ZRANDMEMBER). Errors come in the order of Redis 7.0.15.
 /// With the option, twice the count must fit in 63 bits.

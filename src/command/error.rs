@@ -73,7 +73,7 @@ pub fn clip_word(word: &[u8]) -> &[u8] {
 }
 
 /// See [`clip_word`].
-pub const CLIPPED_MAX: usize = 128;
+pub const CLIPPED_MAX: usize = crate::limits::QUOTED_WORD_BYTES_MAX;
 
 impl From<Vec<u8>> for CommandError {
     fn from(text: Vec<u8>) -> Self {

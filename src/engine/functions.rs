@@ -13,6 +13,7 @@ use super::scripting::{KEYS, KEYS_RO, RUNNING, ScriptCall, ScriptName};
 use crate::command::{Command, CommandError, Flags, Group, Spec};
 use crate::glob;
 use crate::keyspace::LibraryChange;
+use crate::limits::FUNCTION_LOAD_TIMEOUT_US;
 use crate::number;
 use crate::rdb;
 use crate::replica::Replica;
@@ -334,9 +335,6 @@ impl ServerContext<'_> {
     }
 }
 
-/// How long the code of a library may run when FUNCTION LOAD or FUNCTION RESTORE loads it.
-const LOAD_TIMEOUT_US: i64 = 500_000;
-
 /// The libraries of this server: their code in State, and their functions in the VM.
 pub(super) struct Libraries<'a> {
     local: &'a mut Local,
@@ -356,7 +354,7 @@ impl<'a> Libraries<'a> {
         let Local { functions, config, .. } = &mut *self.local;
         let clock = &self.replica.clock;
         let vm = functions.get_or_insert_with(|| Box::new(Functions::new(script_limits(config))));
-        load(vm, &mut LoadingHost::new(clock, clock.now_us() + LOAD_TIMEOUT_US, "FUNCTION LOAD timeout"))
+        load(vm, &mut LoadingHost::new(clock, clock.now_us() + FUNCTION_LOAD_TIMEOUT_US, "FUNCTION LOAD timeout"))
             .map_err(CommandError::from)
     }
 
@@ -382,7 +380,7 @@ impl<'a> Libraries<'a> {
     /// settings, the libraries may need more than before. A library that fails stays in State without its functions,
     /// because the server must start.
     pub(super) fn reload(&mut self) {
-        const TIMEOUT_US: i64 = 20 * LOAD_TIMEOUT_US;
+        const TIMEOUT_US: i64 = 20 * FUNCTION_LOAD_TIMEOUT_US;
         const EXTRA_MEMORY_BYTES: usize = if cfg!(test) { 16 << 20 } else { 1 << 30 };
         self.local.functions = None;
         let (libraries, clock) = (self.replica.state.libraries(), &self.replica.clock);

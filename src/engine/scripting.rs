@@ -12,6 +12,7 @@ use super::{Engine, rights};
 use crate::acl::Origin;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::keyspace::ScriptSource;
+use crate::limits::SCRIPT_LOG_BYTES_MAX;
 use crate::number;
 use crate::reply::Sink;
 use crate::request::Argv;
@@ -338,8 +339,7 @@ pub(crate) enum ScriptName<'a> {
 
 /// Logs a message of `redis.log`.
 pub(crate) fn log_script_message(level: LogLevel, message: &[u8]) {
-    const BYTES_MAX: usize = 16 * 1024;
-    let message = String::from_utf8_lossy(&message[..message.len().min(BYTES_MAX)]);
+    let message = String::from_utf8_lossy(&message[..message.len().min(SCRIPT_LOG_BYTES_MAX)]);
     match level {
         LogLevel::Debug => tracing::trace!("{message}"),
         LogLevel::Verbose => tracing::debug!("{message}"),

@@ -8,6 +8,7 @@ use crate::command::{
 };
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::limits::SORT_STORE_BYTES_MAX;
 use crate::number;
 use crate::reply::Sink;
 use crate::value::{List, Scalar, Value};
@@ -61,9 +62,6 @@ const BY_DENIED: CommandError = CommandError::Text("ERR BY option of SORT denied
 const GET_DENIED: CommandError =
     CommandError::Text("ERR GET option of SORT denied due to insufficient ACL permissions.");
 const TOO_LARGE: CommandError = CommandError::Text("ERR The result of SORT is too large to be stored");
-
-/// The memory that STORE may take. With GET, a short request can copy a large value once for each element.
-const STORED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
 
 struct Options<'a> {
     by: Option<&'a [u8]>,
@@ -137,7 +135,7 @@ fn sort(cx: &mut DataContext<'_>, out: &mut dyn Sink, may_store: bool) -> Comman
     if let Some(key) = options.store {
         // Earlier versions have logged commands with any result.
         let mut bytes_left =
-            if cx.keys.recorder.mode == RecorderMode::Executing { STORED_BYTES_MAX } else { usize::MAX };
+            if cx.keys.recorder.mode == RecorderMode::Executing { SORT_STORE_BYTES_MAX } else { usize::MAX };
         let mut list = List::new();
         for (pattern, element) in results {
             let found = substitute(cx, pattern, element).unwrap_or_default();

@@ -45,8 +45,7 @@ const READ_FAST: Flags = READ.union(Flags::FAST);
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const WRITE_FAST: Flags = WRITE.union(Flags::FAST);
 
-/// The maximum length of a string that a command may create: the default of proto-max-bulk-len.
-pub(super) const LONGEST: usize = 512 * 1024 * 1024;
+pub(super) const LONGEST: usize = crate::limits::STRING_BYTES_MAX;
 
 const fn event(name: &'static str) -> Event {
     Event::new(EventClasses::STRING, name)

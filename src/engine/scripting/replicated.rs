@@ -12,12 +12,10 @@ use crate::engine::local::Local;
 use crate::engine::{Engine, ServerContext};
 use crate::journal::WriteClass;
 use crate::keyspace::{ScriptChange, ScriptSource};
+use crate::limits::{COMPILE_TIMEOUT_US, STORED_SCRIPT_BYTES_MAX, STORED_SCRIPT_BYTES_MIN};
 use crate::replica::Replica;
 use crate::request::Argv;
 use crate::script::{self, Script, Sha, Vm};
-
-/// How long the compilation of a script may take. Scripts of less than 16 KB are compiled in any case.
-const COMPILE_TIMEOUT_US: i64 = 1_000_000;
 
 impl ServerContext<'_> {
     /// Adds a script that the client has sent, and that was compiled, to State. If the disk is almost full, only this
@@ -91,11 +89,9 @@ impl<'a> Scripts<'a> {
     /// The limit for the texts of each [`ScriptSource`]. Scripts must leave most of `maxmemory` to the keys, because
     /// a restart does not remove them.
     fn stored_bytes_max(&self) -> usize {
-        const BYTES_MIN: usize = 1 << 20;
-        const BYTES_MAX: usize = 64 << 20;
         match self.local.config.maxmemory_bytes as usize {
-            0 => BYTES_MAX,
-            limit => (limit / 16).clamp(BYTES_MIN, BYTES_MAX),
+            0 => STORED_SCRIPT_BYTES_MAX,
+            limit => (limit / 16).clamp(STORED_SCRIPT_BYTES_MIN, STORED_SCRIPT_BYTES_MAX),
         }
     }
 
