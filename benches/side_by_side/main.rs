@@ -214,12 +214,20 @@ fn moments_table(options: &Options, servers: &[Server], loaded: &[Loaded]) -> io
             if options.little && moments.times.len() < moments.expected {
                 return Err(io::Error::other("events are missing"));
             }
+            if moments.times.is_empty() {
+                return Ok("none received".to_owned());
+            }
             let (p50, p99) = (at(&moments, 0.5) as f64 / 1e6, at(&moments, 0.99) as f64 / 1e6);
             Ok(format!("{p50:.2} ms / {p99:.2} ms, {}", moments.times.len()))
         })?;
     }
     line("memory per held lock, 900,000 locks", &|server, _| {
         Ok(format!("{:.0} bytes", moments::bytes_a_lock(server, few(900_000))?))
+    })?;
+    line("500,000 session locks: memory for each, and use of a core while idle", &|server, _| match server.name {
+        "holdfast" => moments::session_locks(server, few(500_000), Duration::from_millis(few(30_000) as u64))
+            .map(|(bytes, cpu)| format!("{bytes:.0} bytes, {:.1} %", cpu * 100.0)),
+        _ => Ok("no such locks".to_owned()),
     })?;
     if lines.is_empty() {
         return Ok(String::new());

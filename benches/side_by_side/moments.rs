@@ -252,6 +252,28 @@ pub(crate) fn bytes_a_lock(server: &Server, locks: usize) -> io::Result<f64> {
     Ok(server.resident_bytes().saturating_sub(before) as f64 / locks as f64)
 }
 
+/// Takes `locks` session locks on one connection, with the names of [`bytes_a_lock`], and then waits for `idle`.
+/// Returns the resident bytes for each, and the part of a core that the server has used during the wait.
+pub(crate) fn session_locks(server: &Server, locks: usize, idle: Duration) -> io::Result<(f64, f64)> {
+    let server = server.fresh()?;
+    let mut talk = server.talk()?;
+    let take = |index, out: &mut Vec<u8>| request(out, &[b"LOCK", &held_lock(index), &owner(index), b"SESSION"]);
+    talk.ask_all(1000, take)?;
+    let before = server.resident_bytes();
+    talk.ask_all(locks, |index, out| take(1000 + index, out))?;
+    let (bytes, cpu_before) = (server.resident_bytes().saturating_sub(before), server.cpu_seconds());
+    std::thread::sleep(idle);
+    let cpu = (server.cpu_seconds() - cpu_before) / idle.as_secs_f64();
+    let state = [talk.ask(&[b"DBSIZE"])?, talk.ask(&[b"PTTL", &held_lock(locks)])?].concat();
+    if state != format!(":{}\r\n:10000\r\n", 1000 + locks).as_bytes() {
+        return Err(io::Error::other(format!(
+            "{locks} locks were taken, but DBSIZE and PTTL return {}",
+            state.escape_ascii()
+        )));
+    }
+    Ok((bytes as f64 / locks as f64, cpu))
+}
+
 fn unix_nanos() -> u128 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos())
 }

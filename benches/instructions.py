@@ -1,0 +1,104 @@
+#!/usr/bin/env python3
+"""Counts the instructions that the server executes for one lock cycle, with callgrind.
+
+    instructions.py BINARY [BINARY ...]
+
+Unlike times, these counts hardly depend on the load of the machine. With several binaries, the table compares each with
+the first. One client sends 16 cycles at a time. The start of the server and the kernel do not count.
+"""
+
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from hashlib import sha1
+from pathlib import Path
+
+CYCLES = 20_000
+PIPELINE = 16
+OWNER = "8743c9c0-0795-4907-87fd-6c719a6b0001:1"
+ACQUIRE, RELEASE = ((Path(__file__).parent / name).read_text() for name in ("acquire.lua", "release.lua"))
+DELETE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end"
+
+Cycle = Callable[[str], list[list[str]]]
+
+
+def evalsha(script: str, keys: list[str], args: list[str]) -> list[str]:
+    return ["EVALSHA", sha1(script.encode()).hexdigest(), str(len(keys)), *keys, *args]
+
+
+def redisson(key: str) -> list[list[str]]:
+    latch = f"redisson_unlock_latch:{{{key}}}:1"
+    keys = [key, f"redisson_lock__channel:{{{key}}}", latch]
+    release = evalsha(RELEASE, keys, ["0", "30000", OWNER, "PUBLISH", "13500"])
+    return [evalsha(ACQUIRE, [key], ["30000", OWNER]), release, ["DEL", latch]]
+
+
+WORKLOADS: dict[str, Cycle] = {
+    "Redisson": redisson,
+    "`SET NX PX`, compare and delete": lambda key: [
+        ["SET", key, OWNER, "NX", "PX", "30000"],
+        evalsha(DELETE, [key], [OWNER]),
+    ],
+    "`LOCK .. PX`, `UNLOCK`": lambda key: [["LOCK", key, OWNER, "PX", "30000"], ["UNLOCK", key, OWNER]],
+    "`LOCK .. SESSION`, `UNLOCK`": lambda key: [["LOCK", key, OWNER, "SESSION"], ["UNLOCK", key, OWNER]],
+}
+
+
+def ask(connection: socket.socket, requests: list[list[str]]) -> list[bytes]:
+    """Returns the lines of the replies. None may be an error."""
+    arrays = [*requests, ["PING"]]
+    words = (f"*{len(argv)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in argv) for argv in arrays)
+    connection.sendall("".join(words).encode())
+    replies = b""
+    while not replies.endswith(b"+PONG\r\n"):
+        replies += connection.recv(65536) or sys.exit("the server has closed the connection")
+    lines = replies.split(b"\r\n")[:-2]
+    if any(line.startswith(b"-") for line in lines):
+        sys.exit(f"the server replies {replies!r}")
+    return lines
+
+
+def connect(path: str, server: subprocess.Popen[bytes]) -> socket.socket:
+    connection = socket.socket(socket.AF_UNIX)
+    while connection.connect_ex(path) != 0:
+        if server.poll() is not None:
+            sys.exit("the server does not start")
+        time.sleep(0.1)
+    return connection
+
+
+def count(binary: str, options: list[str], cycle: Cycle, cycles: int) -> int:
+    """All instructions of a server that starts, runs the cycles and ends."""
+    with tempfile.TemporaryDirectory() as directory:
+        profile, path = Path(directory, "profile"), f"{directory}/socket"
+        valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}"]
+        settings = ["--port", "0", "--unixsocket", path, "--dir", directory, "--slowlog-log-slower-than", "-1"]
+        with subprocess.Popen([*valgrind, binary, *settings, *options], stdout=subprocess.DEVNULL) as server:
+            try:
+                with connect(path, server) as connection:
+                    ask(connection, [["SCRIPT", "LOAD", script] for script in (ACQUIRE, RELEASE, DELETE)])
+                    for first in range(0, cycles, PIPELINE):
+                        batch = [argv for nth in range(first, first + PIPELINE) for argv in cycle(f"lock:{nth}")]
+                        if ask(connection, batch)[-1] != b":1":
+                            sys.exit("a cycle has not released its lock")
+            finally:
+                server.terminate()
+        total = re.search(r"^(?:summary|totals): (\d+)", profile.read_text(), re.MULTILINE)
+        return int(total[1]) if total else sys.exit("callgrind has written no total")
+
+
+def main(binaries: list[str]) -> None:
+    print("| cycle | log |", " | ".join(binaries), "|\n|---|---|" + "---:|" * len(binaries))
+    for log, options in {"no": [], "yes": ["--appendonly", "yes"]}.items():
+        for name, cycle in WORKLOADS.items():
+            totals = [count(it, options, cycle, CYCLES) - count(it, options, cycle, 0) for it in binaries]
+            cells = [f"{total / CYCLES:.0f} ({total / totals[0]:.3f}x)" for total in totals]
+            print(f"| {name} | {log} |", " | ".join(cells), "|", flush=True)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:] or sys.exit(__doc__))
