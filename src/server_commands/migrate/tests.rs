@@ -128,9 +128,11 @@ fn start_migrate() -> (Stage, Flaky, Arc<Target>) {
 fn keys_are_sent_after_they_are_committed() {
     let (mut stage, journal, target) = start_migrate();
     journal.commit_all();
-    while *target.batches.lock() == 0 || journal.len() < 3 {
-        stage.advance(1);
-    }
+    stage.advance(2);
+    // The clock stands still meanwhile, so MIGRATE cannot time out on a slow machine.
+    target.threads.lock().drain(..).for_each(|thread| thread.join().expect("it ends"));
+    stage.advance(2);
+    assert_eq!((*target.batches.lock(), journal.len()), (1, 3));
     journal.commit_all();
     stage.play("A= +OK\nA= +OK\nB= +OK\nB: EXISTS k\nB= :0");
 }
