@@ -22,8 +22,8 @@
 //! 6. The database handle records each change in the [`Recorder`](keyspace::Recorder). After each command the engine
 //!    notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
 //! 7. `engine/finish.rs` finishes the command, script or transaction: it appends one entry to the [`journal`] and puts
-//!    messages into outboxes. Then `engine/serve_blocked.rs` serves the clients that were blocked on a changed key,
-//!    oldest first.
+//!    messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest first
+//!    (`engine/waiters/`). For LOCK, the [`lock`] module decides who is next.
 //! 8. The replies go into the outbox of the connection ([`session`]), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
 //! 9. When the thread has served all connections that had input (`net/event_loop.rs`), it starts writing the journal
@@ -44,7 +44,9 @@
 //!   values; others apply them.
 //! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
 //! - [`value`]: the five data types. **Invariant:** no keys, no deadlines, no replies; encodings stay private.
-//! - [`lock`]: what a lock looks like as a key with its value. **Invariant:** no deadlines, no clients.
+//! - [`lock`]: formats, queue, sessions and tokens of locks, and the conventions of client libraries. **Invariant:**
+//!   events go in and decisions come out; no engine, no keyspace, no sockets.
+//! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
 //! - [`script`]: Lua 5.1 as EVAL offers it. **Invariant:** it knows the server only as [`script::Host`]; `unsafe` is
 //!   allowed here only.
 //! - [`rdb`]: values in the format of DUMP and dump.rdb. **Invariant:** no keyspace, no clock; invalid bytes are
@@ -56,7 +58,7 @@
 //! - `replication`: one Raft group on that log. **Invariant:** no sockets, no threads; only it uses the crate `raft`.
 //! - [`keyspace`]: the databases. **Invariant:** no commands, no clients; every change goes through a database handle.
 //! - [`command`]: data commands, and how commands are declared. **Invariant:** they reach no client, no script, no
-//!   journal. Only `apply`, which replays entries, knows what an entry is.
+//!   journal. Only `apply`, which replays entries, and `snapshot`, which makes them, know what an entry is.
 //! - [`replica`]: the data set of this server, its clock and its role. **Invariant:** only a leader runs commands and
 //!   deletes expired keys; a follower applies entries and decides nothing.
 //! - [`exchange`]: files of redis-server, read and written. **Invariant:** it never changes a file that it reads.
@@ -77,8 +79,8 @@
 //! You edit one file. Write a `const` with the declaration next to the function, in the file of its Redis group:
 //! `command/` if the command only needs keys, `server_commands/` if it needs clients, scripts or settings. Add the
 //! `const` to the `COMMANDS` slice of that file or of its `mod.rs`. COMMAND, COMMAND DOCS, ACL categories, arity, key
-//! positions and HELP derive from the declaration. Then write a transcript next to it: what a client sends, and what
-//! redis-server replies.
+//! positions and HELP derive from the declaration. A write also declares its cost, unless the default fits
+//! (`command/cost.rs`). Then write a transcript next to it: what a client sends, and what redis-server replies.
 //!
 //! The tests report what is missing:
 //!
@@ -86,7 +88,8 @@
 //! - summary, version, syntax, or flags that contradict the keys: `server_commands/command_info/tests.rs`;
 //! - the feature level of the next release, `..Spec::new(..).needs_level(2)`: `engine/feature_level/tests.rs`. A
 //!   replicated setting needs the same call, and an effect that is no command a line in `command/levels.rs`. Code that
-//!   logs such an effect, or a new option of an old command, first calls `Engine::check_feature_level`;
+//!   logs such an effect, or a new option of an old command, first calls `engine.levels().check(..)`;
+//! - the page in `docs/reference/`, which `make reference` writes;
 //! - a write that has no line in `replay/requests.txt`;
 //! - a write that is not recorded, or one that depends on the time or on chance and is logged as it was sent: tests run
 //!   the lines in that file with random arguments, and compare the replayed state.
@@ -125,8 +128,8 @@
 //! leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
 //! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
 //! a planned change of the leader, the old leader sends all replies and ends its leadership itself, so that nothing is
-//! lost (`engine/leader_transfer.rs`). It hands its sessions to the successor, where their connections continue
-//! (`engine/handover/`). Entries of the log also add and remove nodes (`replication/members.rs`).
+//! lost (`engine/leader_transfer.rs`). It hands its sessions to the successor, where their connections continue.
+//! Entries of the log also add and remove nodes (`replication/members.rs`).
 //! `cluster/` connects the nodes, and forwards clients of a follower to the leader. `simulation/` runs three
 //! nodes with real engines.
 //!
@@ -137,8 +140,8 @@
 //! A *snapshot* is State at one moment: `dump.rdb`, or the entries that replace an older part of the log. It is taken
 //! while commands run: a timer scans the keys in slices of half a millisecond, a command that is about to change a key
 //! copies it for the snapshot first, and a thread encodes and writes the keys (`keyspace/snapshot_scan.rs`,
-//! `engine/saving/`). CONFIG SET appendonly yes starts a log the same way: a restart uses the log only if it contains
-//! such a snapshot (`engine/log_start.rs`).
+//! `engine/persistence/`). CONFIG SET appendonly yes starts a log the same way: a restart uses the log only if it
+//! contains such a snapshot.
 //!
 //! # Decisions that may surprise
 //!
@@ -151,8 +154,11 @@
 //! - A connection owns its [`session::Client`] and lends it to the engine with each request. Only the state that other
 //!   threads need is shared ([`session::Session`]). So the common path needs no lookup and no second lock.
 //! - LOCK stores a lock in Redisson's format, so both exclude each other. The queue for a lock consists of connections.
-//!   So the engine keeps it (`engine/lock/`), and it survives only a planned change of the leader. Fencing tokens
-//!   survive each one: they are part of State.
+//!   So the engine keeps it, and it survives only a planned change of the leader. Fencing tokens survive each one: they
+//!   are part of State.
+//! - The sessions of LOCK .. SESSION are in State, although no journal contains them: the keyspace asks them before it
+//!   lets a key expire. So an idle session lock needs no timer.
+//! - The cost of a command is no field of its declaration, which is a public struct, but an entry beside it.
 //! - Messages are sent when the command ends, not when it publishes them, because a message must wait for the
 //!   journal entry that it depends on.
 //! - When a command locks a directory, the engine waits up to half a second for the thread that locks the file in it.

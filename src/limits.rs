@@ -2,10 +2,7 @@
 //!
 //! `make reference` copies the comments to `docs/reference/limits.md`, so write them for users. Sizes of buffers,
 //! slices of work and other values that no client can observe stay beside their code. Limits that a setting changes are
-//! declared in `config`, and the allowances at `maxmemory` and on a full disk belong to the quota. This module imports
-//! nothing from the crate.
-
-#![allow(dead_code, reason = "some modules still have their own copy of a limit")]
+//! declared in `config`. This module imports nothing from the crate.
 
 use std::time::Duration;
 
@@ -76,6 +73,9 @@ limits! {
         /// A lock stays free for this time when it is the turn of Redisson's clients, which must first get a message.
         /// Then the next waiter of `LOCK` gets it.
         const REDISSON_TURN_MS: i64 = 20;
+        /// The messages that a new subscriber of one of Redisson's semaphores gets: one for each free permit, and each
+        /// wakes one waiter. Further waiters wake at the next release.
+        const SEMAPHORE_MESSAGES_MAX: i64 = 100;
         /// With `lock-shared-tokens`, a counter of `RFencedLock` above this does not raise the tokens of the server.
         /// Tokens pass through Lua, which is exact up to 2^53.
         const SHARED_TOKEN_MAX: u64 = 1 << 52;
@@ -250,7 +250,43 @@ limits! {
         const LUA_PAUSE_PERCENT_MIN: i32 = 120;
     }
 
+    "Above maxmemory and on a full disk" {
+        /// The distance between the levels of memory: `tight` begins at `maxmemory`, and `critical` and `exhausted`
+        /// each this much higher. A script that has begun to write may exceed `maxmemory`, but a loop must not fill the
+        /// memory of the machine.
+        const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
+        /// The memory that a script or transaction may take for its journal entry and its messages, from the level
+        /// `critical` on. Its further writes get `OOM`.
+        const SCRIPT_MEMORY_BYTES_MAX: u64 = MEMORY_LEVEL_BYTES / 8;
+        /// The usual renewal or release, also as a transaction. A longer request cannot use the last part of the disk
+        /// reserve, and a longer transaction cannot read above `maxmemory`.
+        const SMALL_WRITE_BYTES: usize = 4 * KB;
+        /// The requests that a script or transaction may still make after a limit has refused one, so that it does not
+        /// end halfway. Its further writes fail. The journal keeps a margin of twice this size.
+        const ALLOWANCE_BYTES: usize = 256 * KB;
+        /// The token that a renewal with `SET` writes. A longer value counts as new data.
+        const TOKEN_BYTES_MAX: usize = SMALL_WRITE_BYTES / 4;
+        /// The value that a renewal with `HSET` writes: a number of holds, or the end of a lease. A longer one counts
+        /// as new data.
+        const NUMBER_BYTES_MAX: usize = 32;
+        /// The owner that gets a lock after a wait, from the memory level `critical` on. A longer one gets `OOM`. The
+        /// owners of usual lock libraries are shorter.
+        const SHORT_TOKEN_BYTES: usize = 128;
+        /// The connections that hold one session lock, from the memory level `critical` on. A further one gets `OOM`.
+        /// An owner may need several, because an interrupted connection counts until its timeout.
+        const SESSIONS_PER_LOCK_MAX: usize = 8;
+        /// A transaction at the memory level `tight`, because some clients renew many locks with one. A longer one gets
+        /// `OOM`.
+        const TRANSACTION_BYTES_MAX: usize = 4 * MB;
+        /// The memory for a blocked request, or for the first `WATCH` of a client, from the memory level `critical` on.
+        /// A larger request gets `OOM`.
+        const KEPT_BYTES_MAX: usize = 16 * KB;
+    }
+
     "Journal" {
+        /// The changes of one command, script or transaction. Further writes get an error, because the journal stores
+        /// lengths in 32 bits.
+        const ENTRY_BYTES_MAX: usize = 2048 * MB;
         /// The changes that wait for the disk. Above it, writes that add data are refused, so that a slow disk cannot
         /// fill the memory.
         #[in_unit_tests(8 * MB)]
@@ -354,6 +390,9 @@ const _: () = assert!(SLOW_LOCK_SERIES_MAX <= SLOW_LOCKS_MAX, "the metric is a p
 const _: () = assert!(REDISSON_TURN_MS < LOCK_PLACE_KEPT_MS, "a place outlasts a turn of Redisson");
 const _: () = assert!(SHARED_TOKEN_MAX < 1 << f64::MANTISSA_DIGITS, "Lua can count on from a shared token");
 const _: () = assert!(SHARED_TOKEN_MAX < RESTORED_TOKEN_MAX, "a backup keeps a shared token");
+
+const _: () = assert!(SHORT_TOKEN_BYTES <= TOKEN_BYTES_MAX && SMALL_WRITE_BYTES < ALLOWANCE_BYTES);
+const _: () = assert!(ENTRY_BYTES_MAX < u32::MAX as usize, "the journal can store the length of an entry");
 
 const _: () = assert!(LOGIN_ARGUMENTS_MAX * LOGIN_ARGUMENT_BYTES_MAX < LOGIN_INPUT_BYTES_MAX, "a valid request fits");
 const _: () = assert!(LOGIN_ARGUMENT_BYTES_MAX <= INLINE_REQUEST_BYTES_MAX, "a login lowers no limit");

@@ -7,36 +7,13 @@
 //! This module is only the rule. It measures nothing, and knows no command: `command/cost.rs` finds the cost of a
 //! request, and `engine/quota/` finds the levels.
 
+use crate::limits::{ALLOWANCE_BYTES, MEMORY_LEVEL_BYTES, SMALL_WRITE_BYTES};
 use std::collections::HashSet;
 
-/// The distance between the levels of memory above `maxmemory`. Redis 7.0 lets a script that has begun to write exceed
-/// `maxmemory` without a limit, but a loop must not fill the memory of the machine.
-pub(crate) const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
-/// The memory that a script or transaction may take from the level `critical` on, with writes that add no data. They
-/// need it for their journal entry and for messages.
-pub(crate) const SCRIPT_MEMORY_BYTES_MAX: u64 = 64 << 20;
-/// The usual renewal or release is not longer than this, also as a transaction. A longer request cannot use the last
-/// part of the disk reserve. A script or transaction may add this much data from its allowance.
-pub(crate) const SMALL_WRITE_BYTES: usize = 4096;
-/// The size of the [`Allowance`]. Twice this size must fit into the margin that the journal keeps for updates.
-pub(crate) const ALLOWANCE_BYTES: usize = 256 << 10;
 /// The number of scripts that the [`Allowance`] remembers. A client can send a new text each time.
 pub(crate) const GROWING_SCRIPTS_MAX: usize = 10_000;
-/// The longest token that a renewal with SET may write above `maxmemory`, and into the last part of the disk reserve.
-pub(crate) const TOKEN_BYTES_MAX: usize = 1024;
-/// The longest value of a hash field that counts as a number of holds, or as the end of a lease.
-pub(crate) const NUMBER_BYTES_MAX: usize = 32;
-/// The longest owner that gets a lock after a wait, from the memory level `critical` on. The owners of usual lock
-/// libraries are not longer.
-pub(crate) const SHORT_TOKEN_BYTES: usize = 128;
-/// The size of a transaction at the memory level `tight`. Some clients renew many locks with one transaction.
-pub(crate) const TRANSACTION_BYTES_MAX: usize = 4 << 20;
-/// The memory for a blocked request, or for the first WATCH of a client, from the memory level `critical` on.
-pub(crate) const KEPT_BYTES_MAX: usize = 16 << 10;
 /// The journal has reserved space for smaller entries. For larger ones, the engine asks it before each write.
 pub(crate) const LARGE_ENTRY_BYTES: usize = 1 << 20;
-/// The size of one journal entry. The journal stores lengths in 32 bits.
-pub(crate) const ENTRY_BYTES_MAX: usize = 2 << 30;
 /// The data that COPY, SETRANGE and similar commands may add to those in their entry, whatever space the disk has. The
 /// engine decides about such small changes before the first write, so that no script ends halfway.
 pub(crate) const UNLOGGED_BYTES_MIN: usize = 64 << 10;
@@ -97,7 +74,7 @@ impl Levels {
 pub(crate) enum Purpose {
     /// It stores data, for example a new lock.
     Growth,
-    /// It replaces a value with one that is longer than [`TOKEN_BYTES_MAX`], and creates no key.
+    /// It replaces a value with one that is longer than a token, and creates no key.
     Replacement,
     /// It overwrites a number or a score. Some libraries renew a lock in this way, but so do many other clients.
     Update,
@@ -244,8 +221,8 @@ impl Allowance {
         if self.growing_scripts.len() < GROWING_SCRIPTS_MAX {
             self.growing_scripts.extend(run);
         }
-        // Small scripts have a second half, so that the loop of another script does not make them fail.
-        let is_small = self.own_bytes + bytes <= SMALL_WRITE_BYTES;
+        // Small scripts have a second half, so that a loop or repeated transactions do not make them fail.
+        let is_small = run.is_some() && self.own_bytes + bytes <= SMALL_WRITE_BYTES;
         if self.shared_bytes + bytes > if is_small { 2 * ALLOWANCE_BYTES } else { ALLOWANCE_BYTES } {
             return cost.completes_lock() && self.take(cost, bytes, Level::Normal);
         }

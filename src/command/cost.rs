@@ -7,11 +7,8 @@
 //!
 //! The declaration is no field of [`Spec`], because a new field would break code that builds this public struct.
 
-use super::args::has_option;
-use super::lock::holder;
 use super::{Command, Group, Spec, expire, generic, hash, list, set, sorted_set, string};
 use crate::keyspace::DbHandle;
-use crate::lock::Holder;
 use crate::request::Argv;
 
 pub(crate) use crate::quota::{Added, Cost, Purpose};
@@ -76,21 +73,4 @@ pub(crate) fn cost_of(spec: &Spec, server_costs: &[DeclaredCost], cx: &mut CostC
 /// The cost of a command that adds data, but does nothing if its first key is missing.
 pub(super) fn growth_if_key_exists(cx: &mut CostContext<'_>) -> Cost {
     Cost::GROWTH.adding_if(cx.exists(1), Added::Unknown)
-}
-
-/// The cost of LOCK. UNLOCK has the default cost.
-pub(crate) const LOCK_COST: DeclaredCost = DeclaredCost { name: "lock", group: Group::Generic, function: lock_cost };
-
-/// LOCK renews or waits for a lock that exists.
-pub(crate) fn lock_cost(cx: &mut CostContext<'_>) -> Cost {
-    let (key, owner) = (cx.args[1], cx.args[2]);
-    if !cx.exists(1) {
-        return if has_option(&cx.args[3..], &["xx"]) { Cost::RELEASE } else { Cost::GROWTH };
-    }
-    // A lock from a backup has no token yet. As the first write, LOCK checks the space for that itself, so that the
-    // other renewals of a transaction still run.
-    let adds_token = cx.has_changed_data
-        && cx.keys.state.token(cx.keys.db, key).is_none()
-        && holder(&mut cx.keys, key, owner).is_ok_and(|holder| holder == Holder::Owner);
-    Cost::RELEASE.adding_if(adds_token, Added::Attribute)
 }

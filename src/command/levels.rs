@@ -1,8 +1,9 @@
 //! Declares the feature level of commands and effects. `engine/feature_level.rs` refuses what the cluster lacks.
 
 use super::{Flags, Spec, find};
-use crate::journal::{Entry, FeatureLevel};
+use crate::journal::Entry;
 use crate::keyspace::State;
+use crate::replication::FeatureLevel;
 
 /// The effect that raises the level. A version of level 0 ends with an error that quotes this name.
 pub(crate) const LEVEL_EFFECT: &[u8] = b"REQUIRE-FEATURE-LEVEL";

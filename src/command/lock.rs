@@ -2,14 +2,12 @@
 
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, Token};
-use crate::lock::fields;
+use crate::lock::{Holder, fields};
 use crate::time::Deadline;
 use crate::value::{EncodingLimits, Hash, Value};
 
 use super::CommandError;
 use super::args::log_words;
-
-pub(crate) use crate::lock::Holder;
 
 /// Compares the holder of the lock `key` with `owner`.
 ///

@@ -4,9 +4,10 @@
 use super::LEVEL_EFFECT;
 use super::args::log_words;
 use super::string::LONGEST;
-use crate::journal::{Effects, Entry, FeatureLevel};
+use crate::journal::{Effects, Entry};
 use crate::keyspace::{LibraryChange, ScriptChange, State, StoredScript, Token};
 use crate::number::format_double;
+use crate::replication::FeatureLevel;
 use crate::time::{Deadline, Millis};
 use crate::value::{IntBuffer, Scalar, Value};
 

@@ -239,10 +239,8 @@ const ACCESS: &[Row] = &[
 const DATA: &[Row] = &[
     memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
         "Above it, commands that need memory fail with `OOM`, and nothing is evicted; 0: no limit. Clients can still \
-         renew and release locks: scripts with `#!lua` and functions need the flag `allow-oom`, a token may have 1 KB, \
-         `HSET` may set one field, `MSET` and `MSETNX` count as new data, and a transaction may have 4 MB, must begin \
-         with its write, and can read only in its first 4 KB. A script or transaction that has begun to write can \
-         exceed it by 512 MB, and a compaction can copy large values.",
+         renew and release locks; scripts with `#!lua` and functions need the flag `allow-oom` for that. A script or \
+         transaction that has begun to write can exceed it, and so can a compaction.",
     ),
     row("maxmemory-clients", "0", Kind::MemoryOrPercent)
         .replicated()

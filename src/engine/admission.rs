@@ -6,18 +6,17 @@
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
 use super::draining::NODE_STOPS;
-use super::functions::Libraries;
-use super::rights;
-use super::scripting::Scripts;
-use super::transaction::{self, for_each_request, queue, queued_requests};
+use super::feature_level::LevelCheck;
+use super::rights::{self, Denial};
+use super::scripts::ScriptCache;
+use super::transaction::{for_each_request, queue, queued_requests};
 use super::{Engine, ServerContext};
-use crate::acl::{Origin, Users};
+use crate::acl::{DEFAULT, Denied, Origin, Reason, Record, Users};
 use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::journal::WriteClass;
 use crate::reply::{Sink, quoting};
 use crate::request::Argv;
-use crate::session::{Client, Session, SessionFlags, WatchedKey, WatchedKeys};
-use std::sync::Arc;
+use crate::session::{Client, SessionFlags};
 
 const NO_KEYSPACE: CommandError = CommandError::Text("ERR Replica can't interact with the keyspace");
 
@@ -57,15 +56,13 @@ impl Engine {
                 return Flow::Next;
             }
         };
-        if !self.local.tracking.is_empty() {
+        if !self.local.clients.tracking().is_empty() {
             self.limit_tracking_table();
         }
         if queue(client, row, argv, out) {
             return Flow::Next;
         }
-        let flow = self.call(client, row, argv, Context::Direct, out);
-        self.finish_command();
-        flow
+        self.call_and_finish(client, row, argv, out)
     }
 
     /// Counts a refused request in the statistics of errors and of its command.
@@ -94,7 +91,7 @@ impl Engine {
         check_connection(client, row, &self.local.rights.users)?;
         let origin = if client.transaction.is_some() { Origin::Multi } else { Origin::TopLevel };
         self.check_rights(client, row, argv, origin).map_err(|denied| rights::client_refusal(denied, row))?;
-        self.check_command_level(row)?;
+        self.levels().check_command(row)?;
         let all = row.flags | self.queued_flags(client, row);
         self.check_request_quota(client, row, all, argv)?;
         // Finding the flags that a script declares is slow, so it is done only if they matter.
@@ -138,7 +135,7 @@ impl Engine {
     fn declared_flags(&mut self, client: &Client, row: &'static Row, argv: Argv<'_>) -> Flags {
         let mut flags = Flags::empty();
         for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |_, row, argv| {
-            flags |= Scripts::of(self).request_flags(row, argv);
+            flags |= ScriptCache::of(self).request_flags(row, argv);
         });
         flags
     }
@@ -158,28 +155,44 @@ impl Engine {
         }
         Ok(())
     }
-}
 
-/// Shorthands for functions of `transaction.rs`, `scripting/` and `functions.rs`.
-impl Engine {
-    pub(super) fn add_watch(&mut self, session: Arc<Session>, watched: WatchedKey) {
-        transaction::add_watch(self, session, watched);
+    /// Whether `client` may run this request. Logs a refusal.
+    pub(crate) fn check_rights(
+        &mut self,
+        client: &Client,
+        row: &Row,
+        argv: Argv<'_>,
+        origin: Origin,
+    ) -> Result<(), Denied> {
+        if self.local.rights.is_unrestricted(client) {
+            return Ok(());
+        }
+        rights::check(&self.local.rights.users, client, row, argv).inspect_err(|denied| {
+            let denial = Denial::new(*denied, origin, client, row, argv);
+            self.log_denial(denial, Some((client, argv)));
+        })
     }
 
-    pub(super) fn remove_watches(&mut self, session: &Session, watched: WatchedKeys) {
-        self.local.remove_watches(session, watched);
+    /// Records a refused request in ACL LOG and counts it. `own` is the client whose request runs, and that request.
+    pub(crate) fn log_denial(&mut self, denial: Denial, own: Option<(&Client, Argv<'_>)>) {
+        let Denial { reason, origin, object, user, session } = denial;
+        let username = user.as_deref().unwrap_or(DEFAULT).to_vec();
+        if reason == Reason::Auth {
+            // Quoted, because a line end in the name would let the client write its own line into the log.
+            let name = String::from_utf8_lossy(clip_word(&username));
+            tracing::warn!(limited = true, "Failed login as {name:?} from {}", session.info.lock().addr);
+        }
+        let mut client_info = self.describe_session(&session, own);
+        client_info.pop();
+        self.local.stats.denied[reason as usize] += 1;
+        let record = Record { count: 1, reason, origin, object, username, at: self.replica.now, client_info };
+        self.local.rights.log.add(record, self.local.config.acllog_max_len);
     }
 
-    pub(crate) fn unwatch(&mut self, client: &mut Client) {
-        self.local.unwatch(client);
-    }
-
-    pub(super) fn forget_compiled_scripts(&mut self) {
-        Scripts::of(self).forget_compiled();
-    }
-
-    pub(crate) fn reload_functions(&mut self) {
-        Libraries::of(self).reload();
+    /// What the feature level of the cluster allows.
+    #[inline]
+    pub(crate) fn levels(&self) -> LevelCheck<'_> {
+        LevelCheck::new(&self.replica, &self.local.node_settings.level_obstacle)
     }
 }
 

@@ -1,12 +1,12 @@
 //! Blocking commands on lists, and WAIT: BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP, WAIT, WAITAOF.
 //!
 //! Each list command first tries to run like its variant without blocking. If there is no element, the client is
-//! blocked, and the engine tries again after each change of a key (`serve_blocked.rs`). The journal gets the variant
+//! blocked, and the engine tries again after each change of a key (`waiters/serve.rs`). The journal gets the variant
 //! without blocking.
 
-use super::acknowledgements::{self, Demand, NO_LOG};
-use super::blocked_clients::{Attempt, Wait};
 use super::commands::{Context, ServerCommand, ServerContext, ServerResult};
+use super::waiters::acknowledgements::{self, Demand, NO_LOG};
+use super::waiters::{Attempt, Wait};
 use crate::command::list::{self, End, MultiPop};
 use crate::command::{Access, Categories, CommandError, DataContext, Flags, Group, KeySpec, Spec, args};
 use crate::number::{self, TimeoutError};

@@ -1,8 +1,8 @@
 //! Blocking commands on sorted sets: BZPOPMIN, BZPOPMAX, BZMPOP. The journal gets ZPOPMIN or ZPOPMAX.
 
-use super::blocked_clients::{Attempt, Wait};
 use super::blocking;
 use super::commands::{ServerCommand, ServerContext, ServerResult};
+use super::waiters::{Attempt, Wait};
 use crate::command::sorted_set::pop::{End, MultiKeyPop, POP_ACCESS, pop, write_popped};
 use crate::command::{CommandError, DataContext, Flags, Group, KeySpec, Spec};
 use crate::reply::{Reply, Sink};

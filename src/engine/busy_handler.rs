@@ -8,7 +8,7 @@
 use super::commands::Commands;
 use super::deferred::Deferred;
 use super::environment::Environment;
-use super::function_stats::RunningFunction;
+use super::scripts::function_stats::RunningFunction;
 use super::shared_atomics::SharedAtomics;
 use crate::acl::Users;
 use crate::command::CommandError;

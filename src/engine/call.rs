@@ -4,15 +4,15 @@
 
 use super::commands::{Context, Flow, Function, Row, ServerFunction};
 use super::connection_command::{ConnectionContext, Runner};
-use super::observer::Call;
+use super::observer::{Call, Observer, Observers};
 use super::{Engine, ServerContext};
 use crate::command::{CommandError, DataContext, Flags};
-use crate::journal::mistake::{Mistake, is_made};
-use crate::keyspace::{Change, ExpiredKeys};
+use crate::keyspace::ExpiredKeys;
 use crate::replica::Replica;
+use crate::replication::mistake::{Mistake, is_made};
 use crate::reply::Sink;
 use crate::request::{Argv, ClientId};
-use crate::session::{Client, SessionFlags};
+use crate::session::Client;
 
 /// The error that ends scripts and transactions after the journal has lost entries. No client gets it, because the
 /// engine closes all connections.
@@ -22,10 +22,35 @@ pub(crate) const JOURNAL_LOST: &str = "ERR The journal lost entries";
 const SLOW_MS: i64 = 10;
 
 impl Engine {
+    /// Runs the admitted request of a client, and finishes it.
+    #[inline]
+    pub(super) fn call_and_finish(
+        &mut self,
+        client: &mut Client,
+        row: &'static Row,
+        argv: Argv<'_>,
+        out: &mut dyn Sink,
+    ) -> Flow {
+        let flow = self.call(client, row, argv, Context::Direct, out);
+        self.finish_command();
+        flow
+    }
+
+    /// Runs a command of the running script. The script is finished later, with all its changes.
+    #[inline]
+    pub(super) fn call_in_script(
+        &mut self,
+        client: &mut Client,
+        row: &'static Row,
+        argv: Argv<'_>,
+        out: &mut dyn Sink,
+    ) {
+        self.call(client, row, argv, Context::Script, out);
+    }
+
     /// Runs a command that has passed the checks, and writes its reply or error to `out`. Notifies of its changes, so
-    /// that the next command of the same script or transaction sees their effects. The caller must call
-    /// [`Engine::finish_command`] after the command, script or transaction.
-    pub(crate) fn call(
+    /// that the next command of the same script or transaction sees their effects.
+    fn call(
         &mut self,
         client: &mut Client,
         row: &'static Row,
@@ -74,8 +99,8 @@ impl Engine {
         if !self.replica.recorder.locks.events.is_empty() && context != Context::Script {
             self.report_lock_events(Some(Call { client, row, argv, context }));
         }
-        if !self.local.tracking.is_empty() && context != Context::Script {
-            self.track_reads(client, row, argv);
+        if !self.local.clients.tracking().is_empty() && context != Context::Script {
+            self.local.clients.track_reads(client, row, argv);
         }
         self.read_us = self.replica.clock.now_us();
         self.just_read = true;
@@ -118,7 +143,7 @@ impl Engine {
             self.replica.recorder.unlogged_bytes_max = self.journal.growth_bytes_max();
         }
         // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
-        let reads_all = !row.is(Flags::MOVABLEKEYS) || self.reads_all_keys(client, row, argv);
+        let reads_all = !row.is(Flags::MOVABLEKEYS) || self.local.rights.reads_all_keys(client, row, argv);
         if row.is(Flags::WRITE) && row.spec.keys.is_empty() {
             self.replica.recorder.listened_keys = self.local.listened_keys(&self.replica.state);
         }
@@ -137,7 +162,7 @@ impl Engine {
         // Not only at the end of a script or transaction, which can replace a large value again and again.
         self.discard_garbage();
         if std::mem::take(&mut self.replica.recorder.flushed_all) {
-            self.databases_flushed();
+            self.storage().databases_flushed();
         }
         if !self.replica.recorder.moved_session_locks.is_empty() {
             self.replica.state.renew_moved_tokens(&mut self.replica.recorder, self.replica.now);
@@ -165,22 +190,27 @@ impl Engine {
     /// `author` is the client that made the changes; `None` for changes by a script (Redis 7.0).
     pub(crate) fn notify_of_changes(&mut self, author: Option<ClientId>) {
         let mut changes = std::mem::take(&mut self.replica.recorder.changes);
-        if !self.local.tracking.is_empty() {
-            self.invalidate_changes(&changes, author);
+        if !self.local.clients.tracking().is_empty() {
+            self.local.clients.invalidate_changes(&changes, author);
         }
         for mut change in changes.drain(..) {
             if change.kind.changes_value() {
-                self.break_watches(&mut change);
-                self.local.blocked_clients.signal(change.db, &change.key);
-                if !self.local.blocked_clients.locks.key_changed(change.db, &change.key)
-                    && self.local.pubsub.has_lock_channels()
+                self.local.clients.break_watches(&mut change);
+                self.local.waiters.signal(change.db, &change.key);
+                if !self.local.waiters.locks_mut().key_changed(change.db, &change.key)
+                    && self.local.clients.pubsub().has_lock_channels()
                     && self.replica.db_handle(change.db).peek(&change.key).is_none()
                 {
-                    self.local.blocked_clients.wakeups.key_deleted(change.db, &change.key);
+                    self.local.waiters.wakeups_mut().key_deleted(change.db, &change.key);
                 }
             }
             if let Some(event) = change.event {
-                self.publish_event(change.db, &change.key, event);
+                self.local.clients.publish_event(
+                    self.local.config.notify_keyspace_events,
+                    change.db,
+                    &change.key,
+                    event,
+                );
             }
         }
         // The recorder reuses the buffer for the next command.
@@ -188,18 +218,23 @@ impl Engine {
         self.replica.recorder.miss_bytes = 0;
     }
 
-    /// Makes the next EXEC of all clients fail that watch the changed key. Removes their watches of this key, so that
-    /// thousands of clients delay only one change.
-    fn break_watches(&mut self, change: &mut Change) {
-        if self.local.watchers.is_empty() {
-            return;
-        }
-        // Moved, because a copy of the key would take as long as the rest.
-        let watched = (change.db, std::mem::take(&mut change.key));
-        for session in self.local.watchers.remove(&watched).unwrap_or_default().into_values() {
-            session.set_flags(SessionFlags::WATCH_BROKEN);
-        }
-        change.key = watched.1;
+    /// Notifies the observers of what the recorder reports about locks.
+    #[cold]
+    pub(super) fn report_lock_events(&mut self, call: Option<Call<'_>>) {
+        let events = std::mem::take(&mut self.replica.recorder.locks.events);
+        self.notify(|observer, engine| observer.locks_changed(engine, &events, call));
+    }
+
+    /// Notifies each observer of an event.
+    pub(crate) fn notify(&mut self, event: impl FnMut(&mut dyn Observer, &mut Self)) {
+        Observers::notify(self, event);
+    }
+}
+
+impl ServerContext<'_> {
+    /// Runs a command of the transaction that EXEC runs. EXEC itself is finished later, with all its changes.
+    pub(super) fn call_queued(&mut self, row: &'static Row, argv: Argv<'_>, out: &mut dyn Sink) -> Flow {
+        self.engine.call(self.client, row, argv, Context::Exec, out)
     }
 }
 

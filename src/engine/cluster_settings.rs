@@ -1,4 +1,4 @@
-//! Settings and users that apply to all nodes of a cluster.
+//! What applies to all nodes of a cluster: settings, users, and the [feature level](super::feature_level).
 //!
 //! Each node begins with the settings and users of its own files. When CONFIG SET changes a setting that applies to the
 //! whole cluster, or ACL changes a user, the leader adds the change to State. Every node then adopts it, also one that
@@ -7,11 +7,13 @@
 //! A single server does none of this: its files decide.
 
 use super::Engine;
+use super::feature_level::common_level;
 use crate::acl::{UserChange, Users};
-use crate::command::CommandError;
+use crate::command::{CommandError, LEVEL_EFFECT};
 use crate::config::Config;
-use crate::journal::{Position, WriteClass};
+use crate::journal::{NodeId, Position, WriteClass};
 use crate::keyspace::SettingChange;
+use crate::replication::{FeatureLevel, LevelSupport};
 use std::sync::Arc;
 
 /// The settings and users of this node's own files.
@@ -55,7 +57,10 @@ impl Engine {
             return Ok(());
         }
         let changes = self.user_changes(users);
-        changes.iter().filter_map(|(_, rules)| rules.as_ref()).try_for_each(|rules| self.check_rules_level(rules))?;
+        changes
+            .iter()
+            .filter_map(|(_, rules)| rules.as_ref())
+            .try_for_each(|rules| self.levels().check_rules(self.local.commands, rules))?;
         let bytes = |(name, rules): &UserChange| name.len() + rules.as_ref().map_or(0, |rules| rules.len());
         self.check_cluster_settings(|| changes.iter().map(bytes).sum())
     }
@@ -66,8 +71,9 @@ impl Engine {
         users.changes_since(Some(&*self.local.rights.users).filter(|_| !is_first))
     }
 
-    /// Must be called after CONFIG SET has changed settings with these names. Stores those that apply to the cluster.
-    pub(crate) fn store_settings(&mut self, names: &[&[u8]]) {
+    /// CONFIG SET has changed the settings with these names. Uses `config`, and stores those that apply to the cluster.
+    pub(crate) fn change_settings(&mut self, config: Config, names: &[&[u8]]) {
+        self.set_config(config);
         if self.replica.term() == 0 {
             return;
         }
@@ -88,7 +94,7 @@ impl Engine {
                 });
             }
         }
-        self.local.set_users(users);
+        self.local.set_users(Arc::new(users));
     }
 
     /// The users of this node's own files, in the format of an ACL file.
@@ -124,8 +130,7 @@ impl Engine {
         self.local.node_settings.adopted = Some(self.replica.state.cluster_settings.revision);
     }
 
-    /// Uses the settings and users of the cluster if they have changed. Must be called after State was replaced, and
-    /// after entries of the leader were applied. Cheap if nothing has changed.
+    /// Uses the settings and users of the cluster if State has other ones than at the last call. Cheap otherwise.
     pub(super) fn adopt_cluster_settings(&mut self) {
         let is_single_server = self.replica.leads() && self.replica.term() == 0;
         let stored = &self.replica.state.cluster_settings;
@@ -133,7 +138,8 @@ impl Engine {
         if is_single_server || node.adopted.replace(stored.revision) == Some(stored.revision) {
             return;
         }
-        let (changed, mut errors) = self.local.config.adopt(&node.config, &stored.values);
+        let mut config = self.local.config.clone();
+        let (changed, mut errors) = config.adopt(&node.config, &stored.values);
         let users = if stored.users.is_empty() {
             Arc::clone(&node.users)
         } else {
@@ -143,12 +149,9 @@ impl Engine {
         };
         let changes_users = *users != *self.local.rights.users;
         if changes_users {
-            self.local.rights.users = users;
-            self.local.publish_users();
+            self.local.set_users(users);
         }
-        if !changed.is_empty() {
-            self.apply_config();
-        }
+        self.set_config(config);
         if !changed.is_empty() || changes_users {
             let users = changes_users.then_some("the users");
             let names: Vec<_> = changed.into_iter().chain(users).collect();
@@ -160,5 +163,38 @@ impl Engine {
         for error in errors {
             tracing::warn!("This version cannot use a setting of the cluster: {error}");
         }
+    }
+
+    /// Checks that all members can apply CONFIG SET of this setting.
+    pub(crate) fn check_setting_level(&self, name: &[u8]) -> Result<(), CommandError> {
+        if name.eq_ignore_ascii_case(b"requirepass") {
+            // The first change of a user stores all users of the files.
+            self.check_users(&self.local.rights.users)?;
+        }
+        self.levels().check(&String::from_utf8_lossy(name), FeatureLevel(Config::level_of(name)))
+    }
+
+    /// If this node leads, raises the feature level to the [`common_level`] of `members`. They include learners and
+    /// this node.
+    pub(crate) fn raise_feature_level(
+        &mut self,
+        members: impl Iterator<Item = (NodeId, Option<LevelSupport>)>,
+        name: impl FnOnce(NodeId) -> String,
+    ) {
+        if !self.runs_requests() {
+            return;
+        }
+        let current = self.replica.state.feature_level;
+        let Some((level, mut obstacle)) = common_level(current, members, name) else { return };
+        if level > current && self.check_journal(WriteClass::Release).is_err() {
+            obstacle = "the disk is full".to_owned();
+        } else if level > current {
+            self.replica.read_clock();
+            self.replica.state.feature_level = level;
+            self.replica.recorder.log(0, &[LEVEL_EFFECT, level.to_string().as_bytes()]);
+            self.finish_command();
+            tracing::info!("The cluster rises to feature level {level}. Versions with a lower level cannot join it");
+        }
+        self.local.node_settings.level_obstacle = obstacle;
     }
 }

@@ -10,18 +10,17 @@
 //! Redisson also fails if it must subscribe while the connection for its subscriptions is closed. It subscribes after
 //! an attempt on any other connection, also through another node. So the attempts from its address wait meanwhile.
 
-use super::Engine;
 use crate::command::{CommandError, args};
 use crate::session::{Session, SessionFlags};
 use crate::time::Millis;
-use std::sync::Arc;
+use std::net::IpAddr;
 
 /// Redisson, redis-py, go-redis and redis-rs try again after LOADING.
 pub(super) const NODE_STOPS: CommandError =
     CommandError::Text("LOADING This node stops, and has not executed the request. Send it again to another node");
 
-/// When each step happens, counted from [`Engine::drain`]. The subscribers close first, because Redisson opens only two
-/// connections at a time, in the order in which they have closed.
+/// When each step happens, counted from the start of the stop. The subscribers close first, because Redisson opens only
+/// two connections at a time, in the order in which they have closed.
 const CLOSE_SUBSCRIBERS_MS: i64 = 150;
 /// A connection is at rest after this time without a byte. After an error, Redisson pauses at least 500 ms.
 const REST_MS: i64 = 200;
@@ -35,78 +34,56 @@ fn is_anonymous_subscriber(session: &Session) -> bool {
     session.has(SessionFlags::SUBSCRIBED | SessionFlags::HAD_MESSAGES) && session.is_anonymous()
 }
 
-impl Engine {
-    /// Takes the next step with a connection whose node has begun to stop at `start`. Must be called every few
-    /// milliseconds, until the connection closes. Its client keeps its session locks.
-    pub(crate) fn drain(&mut self, session: &Arc<Session>, start: Millis, has_output: bool) {
-        debug_assert!(self.runs_requests(), "a handover contains the connection");
-        self.replica.read_clock();
-        let (now, is_delayed) = (self.replica.now, session.has(SessionFlags::PAUSED));
-        let is_quiet = match is_anonymous_subscriber(session) {
-            // Messages do not count: a new subscriber gets those that it needs.
-            true => now.since(start) >= CLOSE_SUBSCRIBERS_MS,
-            false => !has_output && now.since(start.max(session.last_active())) >= REST_MS,
-        };
-        if !session.has(SessionFlags::DRAINING) {
-            self.begin_drain(session);
-        } else if is_quiet && !is_delayed || now.since(start) >= CLOSE_ALL_MS {
-            self.close_drained(session);
-        } else if session.has(SessionFlags::BLOCKED) || is_delayed && now.since(start) >= DELAY_MS {
-            self.end_drained_wait(session);
-        }
-    }
+/// What the engine does with a connection whose node stops.
+pub(super) enum Step {
+    /// Delays the writes of anonymous clients at this address until then, and ends the wait of the connection.
+    PauseHost(IpAddr, Millis),
+    /// Ends its blocked command or its delay.
+    EndWait,
+    /// Closes it after its replies.
+    Close,
+}
 
-    fn begin_drain(&mut self, session: &Arc<Session>) {
+/// The next step for a connection whose node has begun to stop at `start`; `None` if it must wait.
+pub(super) fn next_step(session: &Session, start: Millis, now: Millis, has_output: bool) -> Option<Step> {
+    let is_delayed = session.has(SessionFlags::PAUSED);
+    let is_quiet = match is_anonymous_subscriber(session) {
+        // Messages do not count: a new subscriber gets those that it needs.
+        true => now.since(start) >= CLOSE_SUBSCRIBERS_MS,
+        false => !has_output && now.since(start.max(session.last_active())) >= REST_MS,
+    };
+    if !session.has(SessionFlags::DRAINING) {
         session.set_flags(SessionFlags::DRAINING | SessionFlags::INTERRUPTED);
         session.assign_flags(SessionFlags::REFUSED, session.is_anonymous());
-        if let Some(ip) = session.ip().filter(|_| is_anonymous_subscriber(session)) {
-            let until = Millis(self.replica.now.0 + DELAY_MS);
-            self.local.pause.start_for_host(ip, until);
-            self.local.request_timer(until);
-        }
-        self.end_drained_wait(session);
+        let host = session.ip().filter(|_| is_anonymous_subscriber(session));
+        Some(host.map_or(Step::EndWait, |ip| Step::PauseHost(ip, Millis(now.0 + DELAY_MS))))
+    } else if is_quiet && !is_delayed || now.since(start) >= CLOSE_ALL_MS {
+        Some(Step::Close)
+    } else {
+        (session.has(SessionFlags::BLOCKED) || is_delayed && now.since(start) >= DELAY_MS).then_some(Step::EndWait)
     }
+}
 
-    /// Delays the next turn of a drained connection if it must not get an error, and returns true then. `name` is its
-    /// first command.
-    ///
-    /// After an error in a batch, Redisson 3.20 executes the batch three more times, and then reports the error. It
-    /// sends each lock script as a batch, with EVAL. The delay keeps its other connections silent while they close.
-    pub(crate) fn delay_drained_batch(&mut self, session: &Session, name: &[u8], is_pipeline: bool) -> bool {
-        // A subscriber gets no error, and must close on time.
-        let subscribes = is_anonymous_subscriber(session) || args::is(name, "SUBSCRIBE");
-        let is_delayed = session.has(SessionFlags::REFUSED) && !subscribes && (is_pipeline || args::is(name, "EVAL"));
-        if is_delayed {
-            session.clear_flags(SessionFlags::REFUSED);
-            session.set_flags(SessionFlags::PAUSED);
-        }
-        is_delayed
-    }
+/// Whether the client is blocked, and its library repeats such a command after a close, but not after [`NODE_STOPS`].
+pub(super) fn resends_after_close(session: &Session) -> bool {
+    const LIBRARIES: [&[u8]; 2] = [b"Lettuce", b"ioredis"];
+    session.has(SessionFlags::BLOCKED) && LIBRARIES.iter().any(|name| session.info.lock().lib_name.starts_with(name))
+}
 
-    /// Ends the blocked command or the delay of a drained connection.
-    fn end_drained_wait(&mut self, session: &Arc<Session>) {
-        /// How the names of libraries begin that repeat a blocked command after a close, but not after the error.
-        const RESENDING: [&[u8]; 2] = [b"Lettuce", b"ioredis"];
-        if session.has(SessionFlags::BLOCKED) && RESENDING.iter().any(|it| session.info.lock().lib_name.starts_with(it))
-        {
-            return self.close_drained(session);
-        }
-        // After an error of WAIT, Redisson would also repeat the write before it.
-        self.end_wait_with(session.id, |blocked, out| match blocked.keys.is_empty() {
-            true => blocked.on_timeout.replay(out),
-            false => out.error(&NODE_STOPS.wire_text()),
-        });
-        self.local.pause.drop_client(session.id);
-        session.clear_flags(SessionFlags::PAUSED);
-        self.wake(session);
+/// Delays the next turn of a drained connection if it must not get an error, and returns true then. `name` is its first
+/// command. The caller must hold the engine's lock.
+///
+/// After an error in a batch, Redisson 3.20 executes the batch three more times, and then reports the error. It sends
+/// each lock script as a batch, with EVAL. The delay keeps its other connections silent while they close.
+pub(crate) fn delay_drained_batch(session: &Session, name: &[u8], is_pipeline: bool) -> bool {
+    // A subscriber gets no error, and must close on time.
+    let subscribes = is_anonymous_subscriber(session) || args::is(name, "SUBSCRIBE");
+    let is_delayed = session.has(SessionFlags::REFUSED) && !subscribes && (is_pipeline || args::is(name, "EVAL"));
+    if is_delayed {
+        session.clear_flags(SessionFlags::REFUSED);
+        session.set_flags(SessionFlags::PAUSED);
     }
-
-    /// Closes a connection after its replies.
-    fn close_drained(&mut self, session: &Arc<Session>) {
-        session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
-        self.local.remove_blocked_client(session.id, self.replica.now);
-        self.wake(session);
-    }
+    is_delayed
 }
 
 #[cfg(test)]
@@ -130,7 +107,7 @@ mod tests {
             drained.iter().map(|session| session.has(SessionFlags::CLOSE_AFTER_REPLY)).collect::<Vec<_>>()
         };
         assert_eq!(closed_after(&mut stage, ""), [false, false]);
-        let delays = [0, 1].map(|nth| stage.engine.delay_drained_batch(&drained[nth], b"SUBSCRIBE", true));
+        let delays = [0, 1].map(|nth| super::delay_drained_batch(&drained[nth], b"SUBSCRIBE", true));
         assert_eq!(delays, [false, false]);
         stage.play("A: GET key\nA= nil\nA: INCR count\nA!\nNamed: HELLO 3\nNamed~ {\nNamed: INCR count\nNamed= :1");
         assert_eq!(closed_after(&mut stage, "advance 150"), [true, false]);

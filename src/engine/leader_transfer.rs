@@ -6,10 +6,57 @@
 //! 4. [`Engine::end_transfer`]: the connections leave for the new leader, with the requests that wait. Without step 2
 //!    they close after their replies, and these requests never run. If no other node leads, this server leads again and
 //!    runs them.
+//!
+//! The *handover* of step 2 is all that a leader knows about its clients. The new leader takes it over before it runs
+//! its first command. So no message is lost, and no client overtakes a waiter, in whatever order the connections
+//! arrive. A handover is not part of the log. Without it, the connections close, as after a crash.
 
 use super::Engine;
+use super::clients::HandedSession;
+use super::waiters::HandedWait;
 use crate::journal::{NodeId, WriteClass};
+use crate::lock::queue::HandedPlace;
+use crate::lock::sessions::HandedLock;
+use crate::request::{Argv, ClientId};
+use crate::session::{Client, Muted, Session, SessionFlags};
+use crate::time::Millis;
+use borsh::{BorshDeserialize, BorshSerialize};
+use rand::Rng;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
+/// The clients of a leader. Nodes of different versions exchange it, so a change of it or of its parts needs a new
+/// feature level.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(crate) struct Handover {
+    /// The term of the old leader, and the index of its newest entry. The handover fits only the State after it.
+    term: u64,
+    index: u64,
+    sessions: Vec<HandedSession>,
+    session_locks: Vec<HandedLock>,
+    /// The places in the queues of all locks, first to last.
+    places: Vec<HandedPlace>,
+    /// The blocked commands, oldest first.
+    waits: Vec<HandedWait>,
+}
+
+/// The handovers that concern this server.
+#[derive(Default)]
+pub(super) struct Handovers {
+    /// This server has made one, and its transfer has not ended.
+    is_exported: bool,
+    /// That of the leader, which is about to make this server its successor.
+    expected: Option<Handover>,
+}
+
+impl Handovers {
+    /// Drops the expected handover if the log has continued after it, up to `index`.
+    pub(super) fn drop_outdated(&mut self, index: u64) {
+        self.expected.take_if(|handover| handover.index < index);
+    }
+}
+
+/// The old leader.
 impl Engine {
     /// Whether this server leads, and no transfer is under way.
     pub(crate) fn runs_requests(&self) -> bool {
@@ -28,11 +75,29 @@ impl Engine {
 
     /// The next leader continues from this time. Logged even if no key has a deadline: this node keeps its timer
     /// wheels, and no key would expire if it led again at an earlier time.
-    pub(super) fn log_transfer_time(&mut self) {
+    fn log_transfer_time(&mut self) {
         self.replica.read_clock();
         if self.journal.check_space(WriteClass::Release).is_ok() {
             self.log_clock();
         }
+    }
+
+    /// Describes all clients for the next leader. Their connections then stay open until [`Engine::end_transfer`].
+    /// `None` if this server has lost its leadership since [`Engine::hold_requests`].
+    pub(crate) fn export_clients(&mut self) -> Option<Handover> {
+        if !self.leads() || !self.local.pause.is_transferring() {
+            return None;
+        }
+        self.local.handovers.is_exported = true;
+        let (id, waiters) = (self.local.random.random(), &self.local.waiters);
+        Some(Handover {
+            term: self.replica.term(),
+            index: self.journal_offset(),
+            sessions: self.local.clients.export(id, waiters),
+            session_locks: self.replica.state.export_session_locks(),
+            places: waiters.locks().export(),
+            waits: waiters.export(),
+        })
     }
 
     /// Ends the leadership of this server in favour of another node. Returns false if it does not lead, or if replies
@@ -40,14 +105,13 @@ impl Engine {
     pub fn transfer_leadership(&mut self, to: NodeId) -> bool {
         let is_started = self.local.pause.is_transferring() && self.leads() && self.journal.transfer_leadership(to);
         if is_started {
-            self.restart_snapshot();
-            self.cancel_snapshot();
+            self.storage().restart_snapshot();
             self.replica.resign();
         }
         is_started
     }
 
-    /// Runs the requests that wait, or releases all connections if another node leads. Must be called after
+    /// Runs the requests that wait, or releases all connections if another node leads. This ends
     /// [`Engine::hold_requests`], whatever has happened since.
     pub fn end_transfer(&mut self) {
         self.recover_if_lost();
@@ -55,12 +119,80 @@ impl Engine {
         if !self.leads() {
             self.release_clients();
             // The connections whose clients wait for a reply leave first.
-            self.local.ready.splice(..0, waiting);
+            self.local.clients.flush_first(waiting);
             return;
         }
-        self.cancel_handover();
+        if std::mem::take(&mut self.local.handovers.is_exported) {
+            self.local.clients.cancel_export(self.replica.now);
+            // The other node still has the handover. After this entry, it does not fit any more.
+            self.log_transfer_time();
+        }
         waiting.iter().for_each(|session| self.wake(session));
-        self.local.request_timer(self.replica.now);
+        self.local.timer.request(self.replica.now);
+    }
+
+    /// Makes the connections of the handover leave for the next leader. All others close after their replies.
+    pub(super) fn release_clients(&mut self) {
+        // A server that halts has not waited until all replies were safe.
+        if std::mem::take(&mut self.local.handovers.is_exported) && !self.replica.leads() {
+            self.local.clients.complete_export();
+        }
+        self.close_connections(true);
+    }
+}
+
+/// The new leader.
+impl Engine {
+    /// Keeps the handover of the leader until this server leads.
+    pub(crate) fn expect_clients(&mut self, handover: Handover) {
+        self.local.handovers.expected = Some(handover);
+    }
+
+    /// Takes over the clients of the leader before this one, if it has sent them. `index` is that of the newest entry
+    /// at the start of this leadership. No request may have run yet.
+    pub(super) fn import_clients(&mut self, index: u64) {
+        let fits = |handover: &Handover| handover.index == index && handover.term + 1 == self.replica.term();
+        let Some(handover) = self.local.handovers.expected.take().filter(fits) else { return };
+        let imported = handover.sessions.into_iter().filter_map(|handed| self.import_session(handed));
+        let sessions: BTreeMap<ClientId, _> = imported.map(|session| (session.id, session)).collect();
+        // This server does not know which keys the clients cache.
+        self.local.clients.invalidate_all();
+        self.finish_command();
+        for lock in &handover.session_locks {
+            self.replica.state.import_session_lock(lock, |client| sessions.contains_key(&client), self.replica.now);
+        }
+        for place in handover.places {
+            self.local.waiters.locks_mut().import(place, self.replica.now);
+        }
+        for wait in handover.waits {
+            let Some(session) = sessions.get(&wait.client) else { continue };
+            self.run_again(
+                Client { db: wait.db, ..Client::of(Arc::clone(session)) },
+                wait.silent,
+                &wait.request.argv(),
+            );
+            if let Some(deadline_ms) = wait.deadline_ms {
+                self.local.waiters.set_deadline(wait.client, Millis(deadline_ms));
+            }
+        }
+    }
+
+    fn import_session(&mut self, handed: HandedSession) -> Option<Arc<Session>> {
+        let local = &self.local;
+        let session = local.clients.prepare_import(&handed, &local.rights.users, local.config.io_threads)?;
+        if handed.monitors() {
+            self.run_again(Client::of(Arc::clone(&session)), true, &[b"MONITOR"]);
+            session.has(SessionFlags::MONITOR).then_some(())?;
+        }
+        self.local.clients.import(&session, handed, self.replica.now);
+        Some(session)
+    }
+
+    /// Runs a request of a detached session, with all checks.
+    fn run_again(&mut self, mut client: Client, is_silent: bool, argv: Argv<'_>) {
+        client.muted.set(Muted::THIS, is_silent);
+        self.execute(&mut client, argv);
+        self.finish_turn(&mut client);
     }
 }
 

@@ -141,6 +141,16 @@ impl Observers {
     pub(super) fn want_entries(&self) -> bool {
         self.iter().any(Observer::wants_entries)
     }
+
+    /// Calls `event` for each observer. If an observer causes another event meanwhile, only the others get that.
+    pub(super) fn notify(engine: &mut Engine, mut event: impl FnMut(&mut dyn Observer, &mut Engine)) {
+        for at in 0..engine.local.observers.list.len() {
+            let Some(mut observer) = engine.local.observers.list[at].take() else { continue };
+            event(&mut *observer, engine);
+            engine.local.observers.list[at] = Some(observer);
+        }
+        engine.local.observers.calls_from_us = None;
+    }
 }
 
 impl Local {
@@ -151,24 +161,5 @@ impl Local {
     pub(crate) fn observer<T: Observer>(&mut self) -> &mut T {
         let found = self.observers.iter_mut().find_map(|observer| (observer as &mut dyn Any).downcast_mut());
         found.expect("each family's observer is made with the engine")
-    }
-}
-
-impl Engine {
-    /// Notifies the observers of what the recorder reports about locks.
-    #[cold]
-    pub(super) fn report_lock_events(&mut self, call: Option<Call<'_>>) {
-        let events = std::mem::take(&mut self.replica.recorder.locks.events);
-        self.notify(|observer, engine| observer.locks_changed(engine, &events, call));
-    }
-
-    /// Notifies each observer of an event. If an observer causes another event meanwhile, only the others get that.
-    pub(crate) fn notify(&mut self, mut event: impl FnMut(&mut dyn Observer, &mut Self)) {
-        for at in 0..self.local.observers.list.len() {
-            let Some(mut observer) = self.local.observers.list[at].take() else { continue };
-            event(&mut *observer, self);
-            self.local.observers.list[at] = Some(observer);
-        }
-        self.local.observers.calls_from_us = None;
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Pause {
     /// A MIGRATE is running, and no command may change its keys.
     migrating: bool,
     /// When a new log began to replace a deleted one. A crash would lose all changes until it is complete.
-    pub(super) replacing_log_since: Option<Millis>,
+    replacing_log_since: Option<Millis>,
     /// The leadership is being transferred to another node, and no request may run.
     transferring: bool,
     /// Until when the writes of the anonymous clients at each address wait (`draining.rs`).
@@ -67,6 +67,20 @@ impl Pause {
         self.hosts.insert(ip, until);
     }
 
+    /// Delays the commands that may write while a new log replaces a deleted one.
+    pub(super) fn start_for_new_log(&mut self, now: Millis) {
+        self.replacing_log_since = Some(now);
+    }
+
+    pub(super) fn new_log_since(&self) -> Option<Millis> {
+        self.replacing_log_since
+    }
+
+    /// Ends that pause, and returns the clients whose commands must be tried again; `None` if there was no such pause.
+    pub(super) fn end_for_new_log(&mut self) -> Option<Vec<Arc<Session>>> {
+        self.replacing_log_since.take().map(|_| self.take_clients())
+    }
+
     /// Ends the pauses that have timed out. Returns the clients whose commands must be tried again.
     pub(super) fn end_due(&mut self, now: Millis) -> Vec<Arc<Session>> {
         self.current.take_if(|(_, until)| *until <= now);
@@ -81,7 +95,7 @@ impl Pause {
     }
 
     /// Returns the clients whose commands must be tried again.
-    pub(super) fn take_clients(&mut self) -> Vec<Arc<Session>> {
+    fn take_clients(&mut self) -> Vec<Arc<Session>> {
         self.has_resumed |= !self.paused_clients.is_empty();
         self.unmark_clients()
     }

@@ -12,15 +12,10 @@
 //! The journal of a cluster also contains the scripts, and what ACL and CONFIG SET have changed for all nodes.
 
 use super::Engine;
-use super::blocked_clients::BlockedClients;
-use super::local::random_hex_id;
-use super::messages::PendingMessages;
-use super::saving::Purpose;
-use crate::journal::{Position, Progress};
+use super::scripts::ScriptCache;
+use super::scripts::functions::Libraries;
+use crate::journal::Progress;
 use crate::keyspace::Recorder;
-use crate::session::SessionFlags;
-use crate::tracking::Tracking;
-use std::sync::Arc;
 
 /// How often the server reads its journal before an error ends it.
 const READINGS_MAX: usize = 5;
@@ -71,7 +66,7 @@ impl Engine {
         }
         self.journal.take_committed(&mut |entry| self.replica.apply(&entry))?;
         self.adopt_cluster_settings();
-        self.drop_outdated_handover();
+        self.local.handovers.drop_outdated(self.journal.last().index);
         let Some(term) = self.journal.try_lead() else { return Ok(()) };
         if term == self.replica.term() {
             self.replica.resume();
@@ -93,14 +88,14 @@ impl Engine {
             // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
             self.local.pause.end().iter().for_each(|session| self.wake(session));
         }
-        self.forget_compiled_scripts();
+        ScriptCache::of(self).forget_compiled();
         self.replica.restart_session_locks();
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
         tracing::info!("This server leads the cluster in term {term}");
-        self.reload_functions();
+        Libraries::of(self).reload();
         self.apply_wall_clock_step();
         self.import_clients(index);
-        self.local.request_timer(self.replica.now);
+        self.local.timer.request(self.replica.now);
         Ok(())
     }
 
@@ -115,13 +110,13 @@ impl Engine {
         let start = self.replica.now;
         self.notify(|observer, engine| observer.journal_lost(engine));
         self.close_connections(false);
-        self.restart_snapshot();
+        self.storage().restart_snapshot();
         let recorder = Recorder::new(self.wants_entries());
         let lost = std::mem::replace(&mut self.replica.recorder, recorder);
         self.replica.recorder.stats = lost.stats;
         // The newest RDB file may contain lost changes, so it must be saved again.
         self.replica.recorder.dirty = lost.dirty + 1;
-        self.apply_config();
+        self.local.copy_settings(&mut self.replica);
         self.rebuild()?;
         if !self.replica.leads() {
             return Ok(());
@@ -133,48 +128,8 @@ impl Engine {
         // A log loses no entry before its first snapshot is complete. The engine may not have seen that result.
         self.first_snapshot_ended(&Ok(()));
         // The rebuilt State has a new timer wheel.
-        self.local.request_timer(self.replica.now);
+        self.local.timer.request(self.replica.now);
         Ok(())
-    }
-
-    /// Closes all connections, and removes their watched keys, waits, subscriptions, tracked keys and messages. Replies
-    /// that are not sent yet are discarded, or with `after_replies` sent.
-    pub(super) fn close_connections(&mut self, after_replies: bool) {
-        self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
-        let sessions: Vec<_> = self.local.sessions.iter().map(|session| Arc::clone(&session)).collect();
-        for session in sessions {
-            if after_replies {
-                session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
-            } else {
-                session.set_flags(SessionFlags::KILLED);
-                session.outbox.lock().drop_all();
-            }
-            self.remove_client(&session, self.replica.now);
-            self.local.ready.push(session);
-        }
-        self.forget_unattached_sessions();
-        let local = &mut self.local;
-        local.watchers.clear();
-        local.blocked_clients = BlockedClients::default();
-        local.tracking = Tracking::default();
-        local.pending_messages = PendingMessages::default();
-        local.own_messages.clear();
-        local.own_messages_after_reply.clear();
-        local.own_invalidations.clear();
-        local.broadcast_ticket = Position::default();
-        local.running = 0;
-        // New entries will reuse the replication offsets of lost entries.
-        local.identity.replid = random_hex_id(&mut local.random);
-    }
-
-    /// Schedules the running snapshot again, because it contains lost changes.
-    pub(super) fn restart_snapshot(&mut self) {
-        match self.running_snapshot() {
-            Some(Purpose::Image) => self.local.saves.scheduled = true,
-            Some(Purpose::Journal) => self.local.compactions.scheduled = true,
-            // The connections are closed.
-            Some(Purpose::SyncStream) | None => {}
-        }
     }
 
     /// Replaces State by one that is built from the committed entries.
@@ -183,17 +138,14 @@ impl Engine {
             // If it was elected meanwhile, it begins to lead once State is complete.
             self.replica.step_down();
         }
-        self.cancel_snapshot();
-        self.wait_for_omitting_snapshot();
         // Frees the memory of the old State before the new one needs it.
-        let sessions = self.replica.state.detach_sessions();
-        self.replica.state = self.replica.empty_state();
+        let sessions = self.storage().discard_state();
         self.read_journal()?;
         self.replica.state.attach_sessions(sessions);
         self.local.node_settings.state_replaced();
         self.adopt_cluster_settings();
         self.replica.restart_session_locks();
-        self.reload_functions();
+        Libraries::of(self).reload();
         Ok(())
     }
 

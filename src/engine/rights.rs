@@ -1,8 +1,8 @@
 //! Checks whether a user may run a request, and logs refused requests in ACL LOG.
 
 use super::commands::{Commands, Row};
-use super::{BusyHandler, Engine, Local};
-use crate::acl::{AclRequest, Catalog, DEFAULT, Denied, Log, Origin, Reason, Record, Users};
+use super::{BusyHandler, Local};
+use crate::acl::{AclRequest, Catalog, Denied, Log, Origin, Reason, Users};
 use crate::command::{CommandError, Flags, clip_word};
 use crate::config::{Config, Permission};
 use crate::request::Argv;
@@ -28,7 +28,7 @@ impl Rights {
     }
 }
 
-/// A refused request, to be logged by [`Engine::log_denial`].
+/// A refused request, to be logged by [`Engine::log_denial`](super::Engine::log_denial).
 pub(crate) struct Denial {
     pub(crate) reason: Reason,
     pub(crate) origin: Origin,
@@ -57,64 +57,31 @@ impl Denial {
     }
 }
 
-/// Whether `client` may run all commands on all keys and channels. Cheaper than [`check`].
-fn is_unrestricted(users: &Users, client: &Client) -> bool {
-    client.user.is_none() && users.default_is_unrestricted()
-}
-
 /// Whether the user of `client` may run this request. A deleted user may run nothing.
 pub(crate) fn check(users: &Users, client: &Client, row: &Row, argv: Argv<'_>) -> Result<(), Denied> {
     let user = users.of(client.user.as_deref()).ok_or(Denied::Command)?;
     user.check(&AclRequest::new(row.id, row.spec, argv))
 }
 
-impl Engine {
-    /// Whether `client` may run this request. Logs a refusal.
-    pub(crate) fn check_rights(
-        &mut self,
-        client: &Client,
-        row: &Row,
-        argv: Argv<'_>,
-        origin: Origin,
-    ) -> Result<(), Denied> {
-        if is_unrestricted(&self.local.rights.users, client) {
-            return Ok(());
-        }
-        check(&self.local.rights.users, client, row, argv).inspect_err(|denied| {
-            let denial = Denial::new(*denied, origin, client, row, argv);
-            self.log_denial(denial, Some((client, argv)));
-        })
+impl Rights {
+    /// Whether `client` may run all commands on all keys and channels. Cheaper than [`check`].
+    #[inline]
+    pub(super) fn is_unrestricted(&self, client: &Client) -> bool {
+        client.user.is_none() && self.users.default_is_unrestricted()
     }
 
     /// Whether `client` may run this request. Does not log a refusal.
     pub(crate) fn is_allowed(&self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
-        let users = &self.local.rights.users;
-        is_unrestricted(users, client) || check(users, client, row, argv).is_ok()
+        let users = &self.users;
+        self.is_unrestricted(client) || check(users, client, row, argv).is_ok()
     }
 
     /// Whether `client` may run this request and read every key. SORT with BY or GET requires this, because it reads
     /// keys that are not among its arguments.
     pub(crate) fn reads_all_keys(&self, client: &Client, row: &Row, argv: Argv<'_>) -> bool {
-        let users = &self.local.rights.users;
+        let users = &self.users;
         let asked = AclRequest::new(row.id, row.spec, argv);
-        is_unrestricted(users, client)
-            || users.of(client.user.as_deref()).is_some_and(|user| user.reads_all_keys(&asked))
-    }
-
-    /// Records a refused request in ACL LOG and counts it. `own` is the client whose request runs, and that request.
-    pub(crate) fn log_denial(&mut self, denial: Denial, own: Option<(&Client, Argv<'_>)>) {
-        let Denial { reason, origin, object, user, session } = denial;
-        let username = user.as_deref().unwrap_or(DEFAULT).to_vec();
-        if reason == Reason::Auth {
-            // Quoted, because a line end in the name would let the client write its own line into the log.
-            let name = String::from_utf8_lossy(clip_word(&username));
-            tracing::warn!(limited = true, "Failed login as {name:?} from {}", session.info.lock().addr);
-        }
-        let mut client_info = self.describe_session(&session, own);
-        client_info.pop();
-        self.local.stats.denied[reason as usize] += 1;
-        let record = Record { count: 1, reason, origin, object, username, at: self.replica.now, client_info };
-        self.local.rights.log.add(record, self.local.config.acllog_max_len);
+        self.is_unrestricted(client) || users.of(client.user.as_deref()).is_some_and(|user| user.reads_all_keys(&asked))
     }
 }
 
@@ -146,14 +113,9 @@ impl BusyHandler {
 }
 
 impl Local {
-    /// Replaces all users.
-    pub(crate) fn set_users(&mut self, users: Users) {
-        self.rights.users = Arc::new(users);
-        self.publish_users();
-    }
-
-    /// Gives the current users to the busy handler and the I/O threads, which read them without the engine's lock.
-    pub(crate) fn publish_users(&self) {
+    /// Replaces all users, also for the busy handler and the I/O threads, which read them without the engine's lock.
+    pub(super) fn set_users(&mut self, users: Arc<Users>) {
+        self.rights.users = users;
         let users = &self.rights.users;
         self.busy_handler.set_users(Arc::clone(users));
         self.atomics.has_password.store(!users.default_user().has_no_password(), Ordering::Relaxed);

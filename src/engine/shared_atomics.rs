@@ -73,7 +73,7 @@ impl SharedAtomics {
         session.forwarded_to().filter(|_| !self.always_says_master.load(Ordering::Relaxed))
     }
 
-    /// Must be called regularly, because the memory usage of connections may have fallen since the last measurement.
+    /// Allows the next measurement at once: the memory usage of connections may have fallen since the last one.
     pub(super) fn reset_measurement_threshold(&self) {
         self.measurement_threshold_bytes.store(0, Ordering::Relaxed);
     }

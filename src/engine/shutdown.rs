@@ -53,7 +53,7 @@ impl Engine {
         }
         self.check_log_files();
         let forced = self.local.scheduled_shutdown.is_some_and(|options| options.contains(ShutdownOptions::FORCE));
-        if self.local.tick_paused || (self.local.log_start.is_some() && !forced) {
+        if self.local.debug.tick_paused || (self.local.persistence.is_starting_log() && !forced) {
             // Redis checks for signals once a tick. A log that is being started does not contain all data yet.
             return ShutdownResult::Retry;
         }
@@ -79,20 +79,20 @@ impl Engine {
     /// server running, if saving fails or a log is being started; [`ShutdownOptions::FORCE`] ends the server anyway.
     pub(crate) fn save_and_shut_down(&mut self, options: ShutdownOptions) -> bool {
         self.check_log_files();
-        if self.local.log_start.is_some() || self.local.log_is_deleted {
+        if self.local.persistence.is_log_incomplete() {
             if !options.contains(ShutdownOptions::FORCE) {
                 tracing::warn!("Writing initial AOF, can't exit.");
                 return false;
             }
             tracing::warn!("Writing initial AOF. Exit anyway.");
         }
-        self.cancel_snapshot();
+        self.storage().cancel_snapshot();
         let mut is_saved = self.journal.records();
         // A server that waits for its cluster has not loaded its data, and must not replace them.
         let has_data = self.replica.leads() || is_saved;
         if has_data && wants_save(&self.local.config, options) {
             tracing::info!("Saving the final RDB snapshot before exiting.");
-            if self.save_image().is_ok() {
+            if self.storage().save_image().is_ok() {
                 is_saved = true;
             } else {
                 let is_required = options.contains(ShutdownOptions::SAVE) || !self.local.config.saves_implicitly();
@@ -110,14 +110,6 @@ impl Engine {
         self.halted = true;
         self.shut_down(0);
         true
-    }
-
-    /// Starts a new log if someone has just deleted files of the present one.
-    pub(super) fn check_log_files(&mut self) {
-        if self.journal.records() {
-            self.journal.check_files();
-            self.replace_deleted_log();
-        }
     }
 
     /// Logs the number of keys with a deadline, which are probably locks.

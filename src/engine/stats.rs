@@ -1,6 +1,6 @@
 //! The counters of INFO: calls, errors and durations of each command, and rates.
 
-use super::Engine;
+use super::SharedAtomics;
 use crate::limits::ERROR_CODES_MAX;
 use hdrhistogram::Histogram;
 use std::collections::{BTreeMap, VecDeque};
@@ -46,11 +46,6 @@ pub(crate) struct Stats {
     pub(crate) error_replies: u64,
     /// The reply of the running script contains an error.
     pub(crate) fails: bool,
-    pub(crate) output_buffer_kills: u64,
-    /// Clients closed because of `maxmemory-clients`.
-    pub(crate) evicted_clients: u64,
-    /// Started background saves and compactions. Redis counts the processes that it forks for them.
-    pub(crate) background_jobs: u64,
     /// Requests refused by ACL rules, by [`crate::acl::Reason`].
     pub(crate) denied: [u64; 4],
     /// Error replies by their first word.
@@ -119,6 +114,17 @@ impl Stats {
             self.errors.insert(code.to_owned(), 1);
         }
     }
+
+    /// Commands, bytes in and bytes out since the start.
+    pub(crate) fn totals(&self, atomics: &SharedAtomics) -> Totals {
+        let [input, output] = [&atomics.input_bytes, &atomics.output_bytes].map(|bytes| bytes.load(Ordering::Relaxed));
+        [self.commands_processed, input, output]
+    }
+
+    /// Adds a sample for the rates of INFO.
+    pub(crate) fn sample_rates(&mut self, atomics: &SharedAtomics, now_us: i64) {
+        self.rates.add_sample(now_us, self.totals(atomics));
+    }
 }
 
 fn tracked_ns(elapsed_us: u64) -> u64 {
@@ -165,24 +171,6 @@ impl Rates {
             }
             _ => [0.0; 3],
         }
-    }
-}
-
-impl Engine {
-    /// Commands, bytes in and bytes out since the start.
-    pub(crate) fn totals(&self) -> Totals {
-        let atomics = &self.local.atomics;
-        [
-            self.local.stats.commands_processed,
-            atomics.input_bytes.load(Ordering::Relaxed),
-            atomics.output_bytes.load(Ordering::Relaxed),
-        ]
-    }
-
-    /// Adds a sample for the rates of INFO.
-    pub(crate) fn sample_rates(&mut self) {
-        let totals = self.totals();
-        self.local.stats.rates.add_sample(self.replica.clock.now_us(), totals);
     }
 }
 

@@ -4,13 +4,9 @@
 //! to SUBSCRIBE.
 
 use super::commands::{Flow, ServerCommand, ServerContext, ServerResult};
-use super::{Engine, Local};
 use crate::command::{Access, Command, Flags, Group, KeySpec, Spec};
 use crate::pubsub::Kind;
 use crate::reply::Sink;
-use crate::request::Argv;
-use crate::session::{Client, SessionFlags};
-use std::sync::Arc;
 
 pub(crate) const COMMANDS: &[ServerCommand] =
     &[SUBSCRIBE, UNSUBSCRIBE, PSUBSCRIBE, PUNSUBSCRIBE, SSUBSCRIBE, SUNSUBSCRIBE, PUBLISH, SPUBLISH, PUBSUB];
@@ -106,11 +102,11 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.local.blocked_clients.wakeups.client_published(cx.args[1]);
+    cx.engine.local.waiters.wakeups_mut().client_published(cx.args[1]);
     // A registry publishes the key of a lock that it has released, so the server need not.
     cx.engine.replica.recorder.freed_registry_locks.pop_if(|key| **key == *cx.args[2]);
-    let receivers = cx.engine.local.publish(cx.args[1], cx.args[2]);
-    cx.engine.publish_to_observers(cx.client.db, cx.args);
+    let receivers = cx.engine.local.clients.publish(cx.args[1], cx.args[2]);
+    cx.publish_to_observers();
     out.int(receivers as i64);
     Ok(Flow::Next)
 }
@@ -128,9 +124,9 @@ const SPUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn spublish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.local.blocked_clients.wakeups.client_published(cx.args[1]);
-    let receivers = cx.engine.local.publish_without_patterns(Kind::Shard, cx.args[1], cx.args[2]);
-    cx.engine.publish_to_observers(cx.client.db, cx.args);
+    cx.engine.local.waiters.wakeups_mut().client_published(cx.args[1]);
+    let receivers = cx.engine.local.clients.publish_without_patterns(Kind::Shard, cx.args[1], cx.args[2]);
+    cx.publish_to_observers();
     out.int(receivers as i64);
     Ok(Flow::Next)
 }
@@ -163,7 +159,7 @@ const PUBSUB: ServerCommand = Command {
                 ..Spec::new("numpat", 2, Group::PubSub, ASKING)
             },
             |cx, out| {
-                out.int(cx.engine.local.pubsub.active_count(Kind::Pattern) as i64);
+                out.int(cx.engine.local.clients.pubsub().active_count(Kind::Pattern) as i64);
                 Ok(Flow::Next)
             },
         ),
@@ -222,8 +218,8 @@ impl ServerContext<'_> {
         let session = &self.client.session;
         let id = session.id;
         for name in &self.args[1..] {
-            let is_new = self.engine.local.pubsub.subscribe(kind, id, Arc::clone(session), name);
-            let count = self.engine.local.subscriptions(kind, id);
+            let is_new = self.engine.local.clients.subscribe(session, kind, name);
+            let count = self.engine.local.clients.subscription_count(kind, id);
             acknowledge(verbs(kind).0, Some(name), count, out);
             if is_new {
                 self.engine.local.send_missed_messages(
@@ -234,7 +230,6 @@ impl ServerContext<'_> {
                 );
             }
         }
-        self.engine.local.mark_subscribed(self.client);
         Ok(Flow::Next)
     }
 
@@ -243,13 +238,19 @@ impl ServerContext<'_> {
         let verb = verbs(kind).1;
         if self.args.len() > 1 {
             for name in &self.args[1..] {
-                self.engine.local.pubsub.unsubscribe(kind, id, name);
-                acknowledge(verb, Some(name), self.engine.local.subscriptions(kind, id), out);
+                self.engine.local.clients.unsubscribe(&self.client.session, kind, name);
+                acknowledge(verb, Some(name), self.engine.local.clients.subscription_count(kind, id), out);
             }
         } else {
-            self.engine.local.unsubscribe_all(kind, self.client, out);
+            let names = self.engine.local.clients.unsubscribe_all(&self.client.session, kind);
+            let rest = self.engine.local.clients.subscription_count(kind, id);
+            if names.is_empty() {
+                acknowledge(verb, None, rest, out);
+            }
+            for (n, name) in names.iter().enumerate() {
+                acknowledge(verb, Some(name), rest + names.len() - 1 - n, out);
+            }
         }
-        self.engine.local.mark_subscribed(self.client);
         Ok(Flow::Next)
     }
 
@@ -257,7 +258,7 @@ impl ServerContext<'_> {
         if self.args.len() > 3 {
             return Err(self.subcommand_syntax());
         }
-        let names = self.engine.local.pubsub.active(kind, self.args.get(2).copied());
+        let names = self.engine.local.clients.pubsub().active(kind, self.args.get(2).copied());
         out.array(names.len());
         names.iter().for_each(|name| out.bulk(name));
         Ok(Flow::Next)
@@ -268,9 +269,18 @@ impl ServerContext<'_> {
         out.array(names.len() * 2);
         for name in names {
             out.bulk(name);
-            out.int(self.engine.local.pubsub.receiver_count(kind, name) as i64);
+            out.int(self.engine.local.clients.pubsub().receiver_count(kind, name) as i64);
         }
         Ok(Flow::Next)
+    }
+
+    /// Notifies observers of PUBLISH or SPUBLISH, because SYNC sends messages to its clients, too.
+    fn publish_to_observers(&mut self) {
+        let (recorder, observers) = (&self.engine.replica.recorder, &mut self.engine.local.observers);
+        if recorder.is_recording() {
+            let effects = recorder.effects.len();
+            observers.iter_mut().for_each(|observer| observer.message_published(effects, self.client.db, self.args));
+        }
     }
 }
 
@@ -284,48 +294,4 @@ fn acknowledge(verb: &str, name: Option<&[u8]>, count: usize, out: &mut dyn Sink
     }
     out.int(count as i64);
     out.keep();
-}
-
-impl Engine {
-    /// Notifies observers of PUBLISH or SPUBLISH, because SYNC sends messages to its clients, too.
-    fn publish_to_observers(&mut self, db: usize, argv: Argv<'_>) {
-        if !self.replica.recorder.is_recording() {
-            return;
-        }
-        let effects = self.replica.recorder.effects.len();
-        self.local.observers.iter_mut().for_each(|observer| observer.message_published(effects, db, argv));
-    }
-}
-
-impl Local {
-    /// The number of subscriptions in the reply: of channels and patterns together, or of shard channels.
-    fn subscriptions(&self, kind: Kind, id: u64) -> usize {
-        match kind {
-            Kind::Channel | Kind::Pattern => self.pubsub.subscription_count(id),
-            Kind::Shard => self.pubsub.shard_subscription_count(id),
-        }
-    }
-
-    /// Removes all subscriptions of one kind, and writes a reply for each; a single one with nil if there were none.
-    fn unsubscribe_all(&mut self, kind: Kind, client: &Client, out: &mut dyn Sink) {
-        let id = client.session.id;
-        let names = self.pubsub.unsubscribe_all(kind, id);
-        let verb = verbs(kind).1;
-        let rest = self.subscriptions(kind, id);
-        if names.is_empty() {
-            acknowledge(verb, None, rest, out);
-        }
-        for (n, name) in names.iter().enumerate() {
-            acknowledge(verb, Some(name), rest + names.len() - 1 - n, out);
-        }
-    }
-
-    /// Updates the shared state of the session after its subscriptions have changed.
-    pub(super) fn mark_subscribed(&self, client: &Client) {
-        let id = client.session.id;
-        let counts = [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| self.pubsub.count(kind, id));
-        client.session.assign_flags(SessionFlags::SUBSCRIBED, counts.iter().sum::<usize>() > 0);
-        let mut shown = client.session.info.lock();
-        [shown.subscriptions, shown.patterns, shown.shard_subscriptions] = counts;
-    }
 }

@@ -1,11 +1,13 @@
-//! Work that no request triggers: expiry of keys, timeouts, and periodic tasks.
+//! Work that time triggers: expiry of keys, timeouts, periodic tasks, and steps of the wall clock.
 //!
 //! The caller runs the timer: it calls [`Engine::run_timers`] at the time that this returned or that
 //! [`Engine::take_next_wakeup`] returns, and [`Engine::tick`] once a second.
 
-use super::log_start::LogStart;
-use super::{Engine, saving};
+use super::Engine;
+use super::persistence::SLICE_US;
 use crate::journal::WriteClass;
+use crate::replica::CLOCK_STEP_MS;
+use crate::session::Client;
 use crate::shrink::Shrink;
 use crate::time::Millis;
 
@@ -13,20 +15,32 @@ use crate::time::Millis;
 /// that deleting a key takes.
 const EXPIRIES_PER_CLOCK_READ: u32 = 8;
 
+/// The server logs the time if it has logged nothing else for so long.
+const IDLE_MS: i64 = 60_000;
+/// The same for the leader of a cluster. If it fails, the next leader continues from the newest entry, so leases last
+/// longer by this time. Less than the second between two calls of [`Engine::tick`], which are not exact.
+const IDLE_IN_CLUSTER_MS: i64 = 900;
+
 impl Engine {
     /// Does everything that is due: deletes expired keys, ends waits and pauses that have timed out, and continues a
     /// snapshot. Stops after `budget_us`. Returns the server time at which the caller must call it again; a time that
     /// is not after now means at once.
     pub fn run_timers(&mut self, budget_us: i64) -> Option<Millis> {
         // A slow follower would apply entries much longer than it scans, and never complete its snapshot.
-        let only_scans = !self.replica.leads() && self.scanned_keys().is_some();
+        let only_scans = !self.replica.leads() && self.local.persistence.scanned_keys().is_some();
         if only_scans || self.recover_if_lost() && self.is_stale() {
-            return self.continue_follower_snapshot();
+            if self.journal.is_lost() || self.halted {
+                return None;
+            }
+            // The next slice is due by the clock of this server: the time of the leader moves only with entries.
+            self.snapshot_slice(SLICE_US);
+            self.discard_garbage();
+            return self.local.persistence.next_slice();
         }
         if self.local.pause.is_transferring() {
             return None;
         }
-        self.local.has_just_appended = false;
+        self.has_just_appended = false;
         let start_us = self.replica.clock.now_us();
         self.replica.read_clock();
         self.apply_wall_clock_step();
@@ -34,8 +48,8 @@ impl Engine {
         self.replica.recorder.has_listeners = self.local.has_listeners();
         self.run_lock_timers();
         self.continue_log_start();
-        self.snapshot_slice(saving::SLICE_US);
-        if self.local.compactions.is_check_due() && !self.local.tick_paused {
+        self.snapshot_slice(SLICE_US);
+        if self.local.persistence.compactions().is_check_due() && !self.local.debug.tick_paused {
             self.compact_if_due();
         }
         self.notify(|observer, engine| observer.timers_run(engine));
@@ -49,7 +63,8 @@ impl Engine {
         let mut expired: u32 = 0;
         let mut in_time = true;
         while in_time && self.expires_keys() && self.replica.expire_one() {
-            self.throttle_cleanup(self.replica.recorder.effects.as_bytes().len());
+            let bytes = self.replica.recorder.effects.as_bytes().len();
+            self.storage().throttle_cleanup(bytes);
             self.notify_of_changes(None);
             // One entry for each key, so that a client that reads one key does not wait for the others.
             self.finish_command();
@@ -57,26 +72,16 @@ impl Engine {
             in_time =
                 !expired.is_multiple_of(EXPIRIES_PER_CLOCK_READ) || self.replica.clock.now_us() - start_us <= budget_us;
         }
-        self.local.is_expiry_unfinished = !in_time;
+        self.local.timer.is_expiry_unfinished = !in_time;
         if expired > 0 {
             self.end_expiry(start_us);
         }
         in_time
     }
 
-    /// Whether a timer of a key is due.
-    pub(super) fn is_expiry_due(&self) -> bool {
-        self.replica.state.next_deadline().is_some_and(|at| at <= self.replica.now)
-    }
-
-    /// Whether State may contain expired keys. The locks of an ended session expire without a timer.
-    pub(super) fn has_expired_keys(&self) -> bool {
-        self.is_expiry_due() || self.replica.state.sessions.has_ended()
-    }
-
     /// Whether the timer deletes expired keys now.
     pub(super) fn expires_keys(&self) -> bool {
-        self.local.active_expire && !self.local.backpressure.throttles_cleanup() && !self.defers_expiry()
+        self.local.debug.active_expire && !self.local.persistence.throttles_cleanup() && !self.defers_expiry()
     }
 
     /// Whether expired keys stay in the database for now, and only count as missing: during CLIENT PAUSE, and while the
@@ -94,8 +99,8 @@ impl Engine {
 
     /// Continues what had to wait because the disk was full or the log was replaced.
     pub(super) fn resume_deferred(&mut self) {
-        if self.expires_keys() && self.is_expiry_due() {
-            self.local.request_timer(self.replica.now);
+        if self.expires_keys() && self.replica.is_expiry_due() {
+            self.local.timer.request(self.replica.now);
         }
         self.resume_locks();
     }
@@ -104,12 +109,10 @@ impl Engine {
     pub fn next_timer(&self) -> Option<Millis> {
         let expiry = if self.expires_keys() { self.replica.state.next_deadline() } else { None };
         let observers = self.local.observers.iter().filter_map(|observer| observer.next_timer()).min();
-        let log_start = self.local.log_start.as_ref().map(LogStart::next);
         [
             expiry,
             self.next_wait_timeout(),
-            self.next_slice(),
-            log_start,
+            self.local.persistence.next_timer(),
             observers,
             self.replica.state.sessions.next_timer(),
         ]
@@ -125,12 +128,11 @@ impl Engine {
 
     /// The earliest time since the last call for which a command has requested [`Engine::run_timers`].
     pub fn take_next_wakeup(&mut self) -> Option<Millis> {
-        let next_wakeup = [self.local.next_wakeup.take(), self.replica.recorder.next_wakeup.take()];
+        let next_wakeup = [self.local.timer.take_request(), self.replica.recorder.next_wakeup.take()];
         next_wakeup.into_iter().flatten().min()
     }
 
-    /// Does the periodic work: statistics, memory limits, and saves and compactions that are due. Must be called once a
-    /// second.
+    /// Does the periodic work: statistics, memory limits, and saves and compactions that are due.
     pub fn tick(&mut self) {
         self.local.atomics.reset_measurement_threshold();
         if self.recover_if_lost() {
@@ -147,13 +149,15 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         self.resume_deferred();
-        self.update_directory_locks();
-        self.end_abandoned_sessions();
-        if !self.local.tick_paused {
-            self.sample_rates();
+        self.storage().update_directory_locks();
+        for session in self.local.clients.take_abandoned(self.replica.now) {
+            self.disconnect(&mut Client::of(session));
+        }
+        if !self.local.debug.tick_paused {
+            self.local.stats.sample_rates(&self.local.atomics, self.replica.clock.now_us());
             self.used_memory();
             self.free_unused_memory();
-            self.save_if_due();
+            self.storage().save_if_due();
             self.replace_deleted_log();
             self.compact_if_due();
             self.serve_disk_waits();
@@ -164,24 +168,82 @@ impl Engine {
     }
 
     /// Frees memory that earlier requests needed. Otherwise one large request could leave an empty server above
-    /// `maxmemory`, where no client can take a lock. Must be called regularly.
+    /// `maxmemory`, where no client can take a lock.
     fn free_unused_memory(&mut self) {
-        let local = &mut self.local;
-        local.pubsub.shrink_if_sparse();
-        local.watchers.shrink_if_sparse();
-        local.blocked_clients.shrink_if_sparse();
-        local.own_messages.shrink_if_sparse();
-        local.own_messages_after_reply.shrink_if_sparse();
-        local.own_invalidations.shrink_if_sparse();
-        local.event_channel.clear();
-        local.event_channel.shrink_if_sparse();
+        self.local.clients.shrink_if_sparse();
+        self.local.waiters.shrink_if_sparse();
         self.replica.recorder.listened_keys = Vec::new();
         self.replica.recorder.changes.shrink_if_sparse();
         self.replica.recorder.locks.events.shrink_if_sparse();
-        // Lua collects its garbage only while scripts run. A full collection stops all clients.
         if self.out_of_memory() {
-            self.local.vm.iter().for_each(|vm| vm.free_garbage());
-            self.local.functions.iter_mut().for_each(|functions| functions.free_garbage());
+            self.local.scripts.free_garbage();
         }
     }
 }
+
+/// The clock in the journal.
+impl Engine {
+    /// If the wall clock was stepped, adjusts the deadlines that were given as Unix time.
+    pub(super) fn apply_wall_clock_step(&mut self) {
+        if let Some(offset_ms) = self.replica.stepped_wall_offset_ms()
+            && self.journal.check_space(WriteClass::Release).is_ok()
+        {
+            self.storage().set_wall_offset(offset_ms);
+            self.local.timer.request_any(self.replica.state.next_deadline());
+            self.log_clock();
+        }
+    }
+
+    /// Sets server time back to `start`, so that the time since then counts for no lease. No command and no timer may
+    /// have run since `start`. Does nothing if at most [`CLOCK_STEP_MS`] have passed.
+    pub(super) fn rewind_clock(&mut self, start: Millis) {
+        debug_assert!(self.replica.now <= start, "no entry is newer than the clock");
+        let end = self.replica.clock.now();
+        if end.since(start) <= CLOCK_STEP_MS {
+            return;
+        }
+        // Both times are rounded down. If the log keeps the old anchor, the clock must return to it: otherwise a
+        // restart would shorten leases.
+        for time in [start, end] {
+            self.replica.clock.continue_from(Millis(time.0 + 1));
+            if self.journal.keep_anchor(self.replica.clock.anchor()) {
+                break;
+            }
+        }
+        self.apply_wall_clock_step();
+    }
+
+    /// Logs the server time and the offset of the wall clock.
+    pub(super) fn log_clock(&mut self) {
+        let offset_ms = self.replica.state.wall_offset_ms().to_string();
+        self.replica.recorder.log(0, &[b"CLOCK", offset_ms.as_bytes()]);
+        self.finish_command();
+    }
+
+    /// Logs the time if any key has a deadline. After a boot, server time continues from the newest entry, so leases
+    /// last longer by the time between that entry and the end of the server.
+    pub(super) fn log_time(&mut self) {
+        let state = &self.replica.state;
+        let is_needed = self.journal.records() && (state.next_deadline().is_some() || state.sessions.has_holds());
+        if is_needed && self.journal.check_space(WriteClass::Expiry).is_ok() {
+            self.log_clock();
+        }
+    }
+
+    /// Logs the time if nothing else was logged for a minute, or in a cluster for a second.
+    pub(super) fn log_time_if_idle(&mut self) {
+        let idle_ms = if self.replica.term() > 0 { IDLE_IN_CLUSTER_MS } else { IDLE_MS };
+        let (position, since) = self.local.timer.newest_entry;
+        let is_newer = position != self.journal.last();
+        if !is_newer && self.replica.now.since(since) < idle_ms {
+            return;
+        }
+        if !is_newer {
+            self.log_time();
+        }
+        self.local.timer.newest_entry = (self.journal.last(), self.replica.now);
+    }
+}
+
+#[cfg(test)]
+mod tests;

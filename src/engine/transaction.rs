@@ -4,10 +4,9 @@
 //! A failed SET NX is no change. A key whose deadline had already passed at the time of WATCH counts as missing, so its
 //! deletion is no change either (Redis 7.0).
 
-use super::commands::{Commands, Context, Flow, Row, ServerCommand, ServerContext, ServerResult};
+use super::commands::{Commands, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::connection_command::ConnectionContext;
 use super::deferred::Deferred;
-use super::local::Local;
 use super::{Engine, rights};
 use crate::acl::Origin;
 use crate::command::{Access, Categories, CommandError, Flags, Group, KeySpec, Spec, args};
@@ -15,7 +14,7 @@ use crate::journal::WriteClass;
 use crate::keyspace::ExpiredKeys;
 use crate::reply::Sink;
 use crate::request::{Argv, Owned};
-use crate::session::{Client, Session, SessionFlags, Transaction, WatchedKey, WatchedKeys};
+use crate::session::{Client, Session, SessionFlags, Transaction, WatchedKey};
 use std::sync::Arc;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[MULTI, EXEC, DISCARD, WATCH, UNWATCH];
@@ -63,7 +62,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.client.session.clear_flags(SessionFlags::TRANSACTION);
     expire_watched(cx.engine, cx.client);
     let watched_key_changed = cx.client.session.has(SessionFlags::WATCH_BROKEN);
-    cx.engine.local.unwatch(cx.client);
+    cx.engine.local.clients.unwatch(cx.client);
     if transaction.aborted {
         return Err(CommandError::Text("EXECABORT Transaction discarded because of previous errors."));
     }
@@ -84,7 +83,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
             allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)))?;
             cx.engine.check_queued_quota(cx.client.db, row, &argv).map(|()| row)
         });
-        match checked.map(|row| cx.engine.call(cx.client, row, &argv, Context::Exec, out)) {
+        match checked.map(|row| cx.call_queued(row, &argv, out)) {
             Ok(Flow::Close) => flow = Flow::Close,
             Ok(_) => {}
             Err(error) => {
@@ -175,7 +174,7 @@ pub(super) fn add_watch(engine: &mut Engine, session: Arc<Session>, watched: Wat
     engine.replica.recorder.expired_keys = expired_watched_keys(engine);
     engine.replica.db_handle(*db).exists(key);
     engine.notify_of_changes(None);
-    engine.local.watchers.entry(watched).or_default().insert(session.id, session);
+    engine.local.clients.watch(session, watched);
 }
 
 /// What happens to watched keys whose deadline has passed.
@@ -195,32 +194,6 @@ fn expire_watched(engine: &mut Engine, client: &Client) {
         engine.replica.db_handle(*db).exists(key);
     }
     engine.notify_of_changes(None);
-}
-
-impl Local {
-    /// Removes all watches of a client.
-    pub(crate) fn unwatch(&mut self, client: &mut Client) {
-        let watched = std::mem::take(&mut client.watched);
-        self.remove_watches(&client.session, watched);
-    }
-
-    /// Removes the watches of a session. `watched` must be all keys that it watches.
-    pub(super) fn remove_watches(&mut self, session: &Session, watched: WatchedKeys) {
-        for key in watched {
-            let Some(sessions) = self.watchers.get_mut(&key) else {
-                debug_assert!(
-                    session.has(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::WATCH_BROKEN),
-                    "`watchers` contains all unbroken watches of open connections"
-                );
-                continue;
-            };
-            sessions.remove(&session.id);
-            if sessions.is_empty() {
-                self.watchers.remove(&key);
-            }
-        }
-        session.clear_flags(SessionFlags::WATCH_BROKEN);
-    }
 }
 
 /// Whether a transaction queues this command. The others run at once.
@@ -275,6 +248,7 @@ pub(super) fn for_each_request(
 mod tests {
     use super::*;
     use crate::session::ClientInfo;
+    use crate::session::WatchedKeys;
     use crate::transcript::{BEGINNING, Stage};
 
     #[test]
@@ -285,7 +259,11 @@ mod tests {
         stage.send("A", watch.clone());
         stage.send("A", watch);
         stage.play("A= +OK\nA= +OK\nB: SET k199999 v\nB= +OK");
-        assert_eq!(stage.engine.local.watchers.len(), 199_999, "the broken watch costs no other change any time");
+        assert_eq!(
+            stage.engine.local.clients.watched_keys().count(),
+            199_999,
+            "the broken watch costs no other change any time"
+        );
         stage.play("A: MULTI\nA= +OK\nA: EXEC\nA= *nil\nB: WATCH k0 k0\nB= +OK");
         stage.play("A: SET k0 v\nA= +OK\nB: UNWATCH\nB= +OK\nB: MULTI\nB= +OK\nB: EXEC\nB= []");
     }
@@ -310,10 +288,10 @@ mod tests {
         let sessions: Vec<_> = (1..=100_000).map(connect).collect();
         let watched: WatchedKey = (0, Box::from(*b"k"));
         sessions.iter().for_each(|session| add_watch(&mut engine, Arc::clone(session), watched.clone()));
-        sessions
-            .iter()
-            .for_each(|session| engine.local.remove_watches(session, WatchedKeys::from_iter([watched.clone()])));
-        assert!(engine.local.watchers.is_empty());
+        sessions.iter().for_each(|session| {
+            engine.local.clients.remove_watches(session, WatchedKeys::from_iter([watched.clone()]))
+        });
+        assert!(engine.local.clients.watched_keys().next().is_none());
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Paths in `journal` for items of `replication`. Only for compatibility: new code imports them from there.
 
-pub(crate) use crate::replication::{FeatureLevel, LevelSupport, mistake};
 pub use crate::replication::{
     Leader, MemberChange, Members, Membership, NodeHandle, RaftOptions, SendMessage, carries_data,
 };

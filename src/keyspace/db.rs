@@ -124,9 +124,14 @@ impl Db {
     }
 
     /// The mean TTL of the first thousand keys that have a deadline, as an estimate for all; 0 if there are none.
+    /// Sessions may give their locks more.
     pub fn mean_ttl_ms(&self, now: Millis) -> i64 {
+        self.mean_ttl_ms_by(now, |handle| self.deadline(handle))
+    }
+
+    pub(super) fn mean_ttl_ms_by(&self, now: Millis, deadline: impl Fn(u32) -> Option<Deadline>) -> i64 {
         const SAMPLE: usize = 1000;
-        let deadlines = self.handles().take(SAMPLE).filter_map(|handle| self.deadline(handle));
+        let deadlines = self.handles().take(SAMPLE).filter_map(deadline);
         let ttls = deadlines.map(|deadline| deadline.at.since(now).max(0));
         let (count, sum) = ttls.fold((0i64, 0i64), |(count, sum), ttl_ms| (count + 1, sum.saturating_add(ttl_ms)));
         if count == 0 { 0 } else { sum / count }

@@ -309,6 +309,12 @@ impl Queues {
         self.queue(db, key).is_some_and(|queue| queue.places.contains_key(owner))
     }
 
+    /// The order of the place for which a client waits; `None` if it has no call.
+    pub(crate) fn order_of(&self, client: ClientId) -> Option<u64> {
+        let Call { db, key, owner, .. } = self.calls.get(&client)?;
+        Some(self.queue(*db, key)?.places[owner].order)
+    }
+
     /// The places in all queues, first to last.
     pub(crate) fn export(&self) -> Vec<HandedPlace> {
         let places = self.locks().flat_map(|(db, key)| {

@@ -14,6 +14,7 @@
 //! After a restart or a failover, a session lock has no session. It gets one whole lease, in which its owner can take
 //! it again.
 
+use crate::limits::SESSIONS_PER_LOCK_MAX;
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::{Deadline, Millis};
@@ -30,8 +31,6 @@ const HOLDS_AT_ONCE: usize = 1000;
 const KEY_BYTES_AT_ONCE: usize = 256 << 10;
 /// How long after a pause no grace ends. The pause may have delayed the LOCK of the owner.
 const AFTER_PAUSE_MS: i64 = 1000;
-/// An owner may need this many connections for one lock, because an interrupted one counts until its timeout.
-const USUAL_SESSIONS_MAX: usize = 8;
 
 /// Identifies a hold as long as its key exists: the database, and the handle of the key in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,9 +133,9 @@ impl Sessions {
         self.link(hold, id);
     }
 
-    /// The owner of a session lock with the deadline `stored` is about to renew it. If it has no session, the owner took
-    /// it before a restart. It then stays until that deadline even if the new connection closes, because the owner may
-    /// have given up this attempt and still work.
+    /// The owner of a session lock with the deadline `stored` is about to renew it. If it has no session, the owner
+    /// took it before a restart. It then stays until that deadline even if the new connection closes, because the owner
+    /// may have given up this attempt and still work.
     pub(crate) fn adopt(&mut self, hold: HoldId, stored: Deadline, now: Millis) {
         if self.sessions_of(hold).next().is_some() || stored.is_too_late(now) {
             return;
@@ -316,7 +315,7 @@ impl Sessions {
 
     /// Whether unusually many connections have this hold, and that of `client` is none of them.
     pub(crate) fn is_crowded_without(&self, hold: HoldId, client: ClientId) -> bool {
-        self.sessions_of(hold).nth(USUAL_SESSIONS_MAX - 1).is_some()
+        self.sessions_of(hold).nth(SESSIONS_PER_LOCK_MAX - 1).is_some()
             && self.by_client.get(&client).is_none_or(|id| !self.by_hold.contains(&(hold, *id)))
     }
 

@@ -24,8 +24,8 @@ impl Token {
     }
 }
 
-/// The token after `last`. It is at least the Unix time in microseconds. So tokens grow even after a backup was restored
-/// or the data was lost, unless the wall clock was set back.
+/// The token after `last`. It is at least the Unix time in microseconds. So tokens grow even after a backup was
+/// restored or the data was lost, unless the wall clock was set back.
 pub(crate) fn next_token(last: u64, unix_ms: i64) -> u64 {
     (last + 1).max(u64::try_from(unix_ms.saturating_mul(1000)).unwrap_or(0))
 }

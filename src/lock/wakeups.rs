@@ -12,13 +12,12 @@ use super::channels::Awaited;
 use super::format::{LockKind, kind_of};
 use super::redisson::{fair_queue, redisson_keys, without_owner};
 use super::{LockName, NAME_BYTES_MAX};
+use crate::limits::SEMAPHORE_MESSAGES_MAX;
 use crate::value::{IntBuffer, Value};
 use indexmap::IndexSet;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// The greatest number of messages about one semaphore. Each wakes one client.
-const SEMAPHORE_MESSAGES_MAX: i64 = 100;
 /// After so many channels in one command, the server may publish a second message for a release.
 const PUBLISHED_MAX: usize = 10_000;
 

@@ -63,9 +63,11 @@ fn loop_leaves_half_of_the_shared_allowance_to_small_scripts() {
     let mut allowance = Allowance::default();
     assert_eq!(admitted_bytes(|bytes| allowance.take_shared(None, Cost::GROWTH, bytes)), ALLOWANCE_BYTES);
     assert_eq!(admitted_bytes(|bytes| allowance.take_shared(None, DEADLINE, bytes)), ALLOWANCE_BYTES);
+    allowance.begin_request();
+    assert!(!allowance.take_shared(None, Cost::GROWTH, 4000), "a small transaction");
     let small_script = |bytes| {
         allowance.begin_request();
-        allowance.take_shared(None, Cost::GROWTH, bytes)
+        allowance.take_shared(Some(RunId(1)), Cost::GROWTH, bytes)
     };
     assert_eq!(admitted_bytes(small_script), ALLOWANCE_BYTES);
     assert!(allowance.take_shared(None, DEADLINE, 100));

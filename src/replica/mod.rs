@@ -12,14 +12,17 @@
 
 use crate::command::{apply, fits_level, snapshot};
 use crate::journal::Entry;
-use crate::journal::mistake::{Mistake, is_made};
 use crate::keyspace::{DbHandle, LockCursor, Recorder, State};
+use crate::replication::mistake::{Mistake, is_made};
 use crate::time::{Clock, ClockAnchor, Deadline, Millis};
 use crate::value::EncodingLimits;
 use std::sync::Arc;
 
 /// Receives the entries that make a State, in order.
 pub type TakeEntry<'a> = dyn FnMut(Entry) -> Result<(), String> + 'a;
+
+/// A server ignores a smaller change of the difference between wall time and server time.
+pub(crate) const CLOCK_STEP_MS: i64 = 100;
 
 /// What a server may do with State.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -183,6 +186,29 @@ impl Replica {
     /// Database `db` at this moment.
     pub fn db_handle(&mut self, db: usize) -> DbHandle<'_> {
         self.state.db_handle(&mut self.recorder, db, self.now)
+    }
+
+    /// Whether a timer of a key is due.
+    pub(crate) fn is_expiry_due(&self) -> bool {
+        self.state.next_deadline().is_some_and(|at| at <= self.now)
+    }
+
+    /// Whether State may contain expired keys. The locks of an ended session expire without a timer.
+    pub(crate) fn has_expired_keys(&self) -> bool {
+        self.is_expiry_due() || self.state.sessions.has_ended()
+    }
+
+    /// Wall time minus server time, if it differs from the offset in State by more than 100 ms.
+    pub(crate) fn stepped_wall_offset_ms(&self) -> Option<i64> {
+        let measure = || self.measure_wall_step(self.clock.now_us());
+        // Twice, because a pause of this thread between the two clocks looks like a step.
+        measure().and_then(|_| measure())
+    }
+
+    /// One measurement for [`Replica::stepped_wall_offset_ms`], with a server time that the caller has just read.
+    pub(crate) fn measure_wall_step(&self, now_us: i64) -> Option<i64> {
+        let offset_ms = (self.clock.wall_us() - now_us).div_euclid(1000);
+        ((offset_ms - self.state.wall_offset_ms()).abs() > CLOCK_STEP_MS).then_some(offset_ms)
     }
 
     /// Deletes one key whose deadline has passed. False if there is none.

@@ -2,7 +2,7 @@
 
 use crate::command::{Command, CommandError, Flags, Group, Spec};
 use crate::config::{Config, ConfigError};
-use crate::engine::{Engine, Flow, ListenError, ServerCommand, ServerContext, ServerResult};
+use crate::engine::{DirectoryGuard, Engine, Flow, ListenError, ServerCommand, ServerContext, ServerResult};
 use crate::keyspace::KeyspaceStats;
 use crate::reply::Sink;
 use crate::session::SessionFlags;
@@ -92,27 +92,26 @@ fn set(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.check_cluster_settings(|| args.iter().map(|word| word.len()).sum())?;
     let pairs: Vec<(&[u8], &[u8])> = args.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     pairs.iter().try_for_each(|(name, _)| cx.engine.check_setting_level(name))?;
-    let (before, guard) = (cx.engine.local.config.clone(), cx.engine.local.directory_guard.clone());
     let is_local = cx.client.session.has(SessionFlags::LOCAL);
     let command_error = |error| match error {
         ConfigError::UnknownName(text) => text.into(),
         other => CommandError::Owned(other.to_string()),
     };
-    let changed = cx.engine.local.config.set(&pairs, is_local).map_err(command_error)?;
-    if let Err(error) = apply_changes(cx.engine, &changed, &before) {
-        if changed.contains(&"dir") {
-            // The server needs no working directory: it writes to absolute paths.
-            let _ = std::env::set_current_dir(&before.dir);
-        }
-        (cx.engine.local.config, cx.engine.local.directory_guard) = (before, guard);
-        cx.engine.release_unused_directories();
-        return Err(command_error(error));
+    let mut config = cx.engine.config().clone();
+    let changed = config.set(&pairs, is_local).map_err(command_error)?;
+    let prepared = prepare_changes(cx.engine, &changed, &config);
+    if prepared.is_ok() {
+        cx.engine.change_settings(config, &pairs.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+        complete_changes(cx.engine, &changed);
+    } else if changed.contains(&"dir") {
+        // The server needs no working directory: it writes to absolute paths.
+        let _ = std::env::set_current_dir(&cx.engine.config().dir);
     }
-    drop(guard);
-    cx.engine.release_unused_directories();
-    cx.engine.apply_config();
-    cx.engine.store_settings(&pairs.iter().map(|(name, _)| *name).collect::<Vec<_>>());
-    if cx.engine.local.log_start.is_some() && pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"appendonly")) {
+    cx.engine.storage().release_unused_directories();
+    prepared.map_err(command_error)?;
+    if cx.engine.local.persistence.is_starting_log()
+        && pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"appendonly"))
+    {
         return cx.await_log_start(out);
     }
     out.status("OK");
@@ -139,27 +138,31 @@ pub(super) fn rewrite_file(cx: &mut ServerContext<'_>, all: bool) -> Result<(), 
     Ok(())
 }
 
-/// Applies changed settings to the log, the users, the sockets and the process. Steps that can fail come first, steps
-/// that cannot be undone come last.
-fn apply_changes(engine: &mut Engine, changed: &[&'static str], before: &Config) -> Result<(), ConfigError> {
-    let config = engine.local.config.clone();
-    if config.files_needed() > before.files_needed() {
-        raise_file_limit(&config).map_err(|why| ConfigError::not_applied("maxclients", &why))?;
+/// The steps for a new `config` that can fail: files, directories and sockets. The engine still has the old settings.
+fn prepare_changes(engine: &mut Engine, changed: &[&'static str], config: &Config) -> Result<(), ConfigError> {
+    if config.files_needed() > engine.config().files_needed() {
+        raise_file_limit(config).map_err(|why| ConfigError::not_applied("maxclients", &why))?;
     }
-    lock_directories(engine, changed, before)?;
+    let guard = lock_directories(engine, changed, config)?;
     if changed.contains(&"dir") {
         std::env::set_current_dir(&config.dir)
             .map_err(|error| ConfigError::not_applied("dir", &ConfigError::reason(&error)))?;
     }
-    listen(engine, changed)?;
+    listen(engine, changed, config)?;
+    guard.into_iter().for_each(|guard| engine.storage().keep_directories(guard));
+    Ok(())
+}
+
+/// The steps that cannot be undone: applies the new settings of the engine to the log, the users and the process.
+fn complete_changes(engine: &mut Engine, changed: &[&'static str]) {
     if changed.contains(&"appendonly") {
-        if config.appendonly { engine.start_log() } else { engine.stop_log() }
+        if engine.config().appendonly { engine.start_log() } else { engine.stop_log() }
     } else if changed.contains(&"appendfsync") {
         engine.apply_fsync();
     }
     if changed.contains(&"requirepass") {
         let mut users = (*engine.local.rights.users).clone();
-        users.set_default_password(&config.requirepass);
+        users.set_default_password(&engine.config().requirepass);
         engine.set_users(users);
     }
     let config = &engine.local.config;
@@ -169,30 +172,36 @@ fn apply_changes(engine: &mut Engine, changed: &[&'static str], before: &Config)
     if changed.contains(&"proc-title-template") {
         engine.local.env.set_title(config);
     }
-    Ok(())
 }
 
 /// Locks the directories that the server writes to with the changed settings.
-fn lock_directories(engine: &mut Engine, changed: &[&'static str], before: &Config) -> Result<(), ConfigError> {
-    let appendonly = engine.local.config.appendonly;
+fn lock_directories(
+    engine: &mut Engine,
+    changed: &[&'static str],
+    config: &Config,
+) -> Result<Option<DirectoryGuard>, ConfigError> {
     let Some(name) = ["dir", "appendonly", "save"].into_iter().find(|name| changed.contains(name)) else {
-        return Ok(());
+        return Ok(None);
     };
-    if name == "dir" && before.appendonly && appendonly {
+    if name == "dir" && engine.config().appendonly && config.appendonly {
         return Err(ConfigError::not_applied(name, "the log cannot be moved while appendonly is yes"));
     }
-    engine.lock_directories().map_err(|error| ConfigError::not_applied(name, &ConfigError::reason(&error)))
+    engine
+        .storage()
+        .lock_directories(config)
+        .map(Some)
+        .map_err(|error| ConfigError::not_applied(name, &ConfigError::reason(&error)))
 }
 
 /// Opens other listening sockets, or loads other TLS files, if a setting for them has changed.
-fn listen(engine: &Engine, changed: &[&'static str]) -> Result<(), ConfigError> {
+fn listen(engine: &Engine, changed: &[&'static str], config: &Config) -> Result<(), ConfigError> {
     let is_address = |name: &&str| matches!(*name, "port" | "bind" | "tls-port" | "http-port" | "http-bind");
     let tls = changed.iter().copied().find(|name| name.starts_with("tls-"));
     let address = changed.iter().copied().find(is_address);
     if tls.or(address).is_none() {
         return Ok(());
     }
-    engine.local.env.listen(&engine.local.config, tls.is_some()).map_err(|error| {
+    engine.local.env.listen(config, tls.is_some()).map_err(|error| {
         match (error, tls.unwrap_or_default(), address.unwrap_or_default()) {
             (ListenError::Tls, name, _) => {
                 ConfigError::not_applied(name, "Unable to update TLS configuration. Check server logs.")
@@ -209,6 +218,8 @@ fn listen(engine: &Engine, changed: &[&'static str]) -> Result<(), ConfigError> 
 
 fn reset_counters(engine: &mut Engine) {
     engine.local.stats.reset();
+    engine.local.clients.reset_counters();
+    engine.local.persistence.reset_counters();
     engine.replica.recorder.stats = KeyspaceStats::default();
     let atomics = &engine.local.atomics;
     let counters = [

@@ -187,7 +187,7 @@ fn reply_memory_stats(engine: &mut Engine, out: &mut dyn Sink) {
     let keys = engine.replica.state.key_count();
     let net = figures.used - figures.startup;
     let per_key = if keys == 0 { 0 } else { net / keys as u64 };
-    let scripts = engine.local.scripting();
+    let scripts = engine.local.scripts.memory();
     let before: [(&str, u64); 10] = [
         ("peak.allocated", figures.peak),
         ("total.allocated", figures.used),

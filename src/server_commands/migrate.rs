@@ -228,7 +228,7 @@ impl ServerContext<'_> {
             row,
         });
         self.client.session.set_blocked(request_bytes(self.args), &[]);
-        local.request_timer(self.engine.replica.now);
+        local.timer.request(self.engine.replica.now);
         Ok(Flow::Blocked)
     }
 }

@@ -56,17 +56,7 @@ impl Monitors {
             return;
         }
         let line = line(engine, call);
-        let local = &mut engine.local;
-        local.pending_messages.drop_excess(&local.config.client_output_buffer_limit);
-        let text = local.pending_messages.write(false, |out| out.status(&line));
-        for monitor in &self.sessions {
-            if monitor.id == local.running {
-                // A monitor gets its own command after the reply.
-                local.own_messages_after_reply.extend_from_slice(format!("+{line}\r\n").as_bytes());
-            } else {
-                local.pending_messages.address(monitor, text.clone());
-            }
-        }
+        engine.local.clients.send_to_monitors(&self.sessions, &line);
     }
 }
 

@@ -180,8 +180,9 @@ mod tests {
 
     fn stage() -> Stage {
         let mut stage = Stage::new();
-        let config = &mut stage.engine.local.config;
+        let mut config = stage.engine.config().clone();
         config.set(&[(b"slowlog-log-slower-than", b"0")], true).expect("a known setting");
+        stage.engine.set_config(config);
         stage
     }
 

@@ -413,7 +413,7 @@ impl World {
             {
                 server.stage.run_due_timers();
             }
-            if server.stage.engine.scanned_keys().is_none() {
+            if server.stage.engine.local.persistence.scanned_keys().is_none() {
                 // The work has all that it waits for.
                 let work = std::mem::take(&mut *server.background.0.lock());
                 work.into_iter().for_each(|work| work());

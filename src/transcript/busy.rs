@@ -69,12 +69,12 @@ impl Stage {
         SCENE.set(Some(Scene { busy_handler: self.engine.busy_handler(), connections, committed, lines }));
         let play = || SCENE.with_borrow_mut(|scene| scene.iter_mut().for_each(Scene::play));
         self.engine.local.env = Arc::new(WhenSlow(play));
-        let calls_all = std::mem::replace(&mut self.engine.local.scripts_call_all, true);
+        let calls_all = std::mem::replace(&mut self.engine.local.debug.scripts_call_all, true);
         let argv = split(request);
         let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
         self.engine.execute(&mut runner.client, &argv);
         self.engine.finish_turn(&mut runner.client);
-        self.engine.local.scripts_call_all = calls_all;
+        self.engine.local.debug.scripts_call_all = calls_all;
         let scene = SCENE.take().expect("put there above");
         assert!(scene.lines.is_empty(), "line {number}: this runs no slow script: {line}");
         self.connections = scene.connections;

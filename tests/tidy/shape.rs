@@ -78,7 +78,6 @@ pub(crate) const RULES: &[Rule] = &[
         good: &[
             &[("src/lib.rs", "pub mod a;"), ("src/a.rs", "mod b;"), ("src/a/b.rs", "")],
             &[("src/lib.rs", "const B: &str = include_str!(\"b.txt\");"), ("src/b.txt", "")],
-            &[("src/config/README.md", "# Options")],
             &[
                 ("Cargo.toml", "[[test]]\npath = \"tests/x.rs\""),
                 ("tests/x.rs", "#[path = \"../src/y.rs\"]\nmod y;"),
@@ -196,7 +195,7 @@ fn dead_files(tree: &Tree) -> Vec<String> {
     let named = |path: &str| {
         let (dir, name) = path.rsplit_once('/').expect("inside a directory");
         let [name, dir] = [format!("{name}\""), format!("{dir}\"")];
-        name == "README.md\"" || tree.rust().any(|file| file.text.contains(&name) || file.text.contains(&dir))
+        tree.rust().any(|file| file.text.contains(&name) || file.text.contains(&dir))
     };
     let dead = |file: &&File| if file.path.ends_with(".rs") { !file.reached } else { !named(&file.path) };
     tree.files.iter().filter(inside).filter(dead).map(|file| file.path.clone()).collect()

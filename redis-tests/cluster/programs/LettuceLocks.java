@@ -7,7 +7,7 @@ import io.lettuce.core.masterreplica.MasterReplica;
 import java.util.UUID;
 
 /**
- * Takes new locks with Lettuce, with the settings that the guide recommends. Prints the time of each lock in ms.
+ * Takes new locks with Lettuce, with the settings that the manual recommends. Prints the time of each lock in ms.
  * Arguments: the Sentinel ports.
  */
 public class LettuceLocks {

@@ -9,7 +9,7 @@ import org.redisson.config.ConstantDelay;
 import org.redisson.config.SentinelServersConfig;
 
 /**
- * Takes new locks with Redisson, with the settings that the guide recommends. Prints the time of each lock in ms.
+ * Takes new locks with Redisson, with the settings that the manual recommends. Prints the time of each lock in ms.
  * Arguments: the Sentinel ports.
  */
 public class Locks {

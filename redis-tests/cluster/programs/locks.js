@@ -1,5 +1,5 @@
 // Takes new locks with ioredis or node-redis, which ask the Sentinel ports for the leader. Prints the time of each lock
-// in ms. Arguments: the client, and the Sentinel ports. With DETECTS_FREEZE they use the settings of the guide.
+// in ms. Arguments: the client, and the Sentinel ports. With DETECTS_FREEZE they use the settings of the manual.
 
 const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');

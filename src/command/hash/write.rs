@@ -6,8 +6,8 @@ use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args,
 };
+use crate::limits::NUMBER_BYTES_MAX;
 use crate::number::LongDouble;
-use crate::quota::NUMBER_BYTES_MAX;
 use crate::reply::Sink;
 use crate::value::{Hash, IncrementError, IntBuffer};
 

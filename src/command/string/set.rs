@@ -10,8 +10,8 @@ use crate::command::{
 };
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::limits::TOKEN_BYTES_MAX;
 use crate::lock::UNLOCK_LATCH_PREFIX;
-use crate::quota::TOKEN_BYTES_MAX;
 use crate::reply::Sink;
 use crate::time::Deadline;
 use crate::value::{StringValue, Value};

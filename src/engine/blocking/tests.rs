@@ -414,7 +414,7 @@ fn thousand_blocked_clients_are_served_in_order() {
     for waiter in 0..1000 {
         assert_eq!(stage.next_reply(&format!("w{waiter}")), Some(format!("[\"q\", \"{waiter}\"]")));
     }
-    assert!(stage.engine.local.blocked_clients.by_client.is_empty());
+    assert_eq!(stage.engine.local.waiters.len(), 0);
 }
 
 #[test]

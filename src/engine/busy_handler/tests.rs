@@ -96,7 +96,7 @@ thread_local! {
 fn scripts_and_transactions_finish_although_the_disk_becomes_full() {
     let journal = JOURNAL.with(Flaky::clone);
     let mut stage = Stage::with_journal(Default::default(), Box::new(journal.clone()));
-    stage.engine.local.scripts_call_all = true;
+    stage.engine.local.debug.scripts_call_all = true;
     stage.engine.local.env = Arc::new(WhenSlow(|| JOURNAL.with(|journal| journal.refuse(WriteClass::ALL))));
     stage.play(
         r#"
@@ -313,7 +313,7 @@ fn connection_closed_during_a_slow_script_is_removed_after_it() {
         A= nil
         "#,
     );
-    assert!(stage.engine.local.watchers.is_empty());
+    assert!(stage.engine.local.clients.watched_keys().next().is_none());
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn transaction_does_not_grow_without_a_limit_during_a_slow_script() {
 fn measured_time_of_reset_does_not_depend_on_the_messages_of_others() {
     let mut stage = Stage::new();
     stage.play("S: SUBSCRIBE c");
-    (0..200_000).for_each(|_| assert_eq!(stage.engine.local.publish(b"c", b""), 1));
+    (0..200_000).for_each(|_| assert_eq!(stage.engine.local.clients.publish(b"c", b""), 1));
     let session = Session::new(9, 0, BEGINNING, ClientInfo::default());
     let (handler, mut client) = (stage.engine.busy_handler(), Client::new(session, false));
     handler.set_busy(None);

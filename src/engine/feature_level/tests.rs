@@ -3,7 +3,8 @@
 use crate::command::{LEVEL_EFFECT, apply};
 use crate::config::Config;
 use crate::engine::{Commands, Family, ServerCommand};
-use crate::journal::{Entry, FeatureLevel, LevelSupport};
+use crate::journal::Entry;
+use crate::replication::{FeatureLevel, LevelSupport};
 use crate::server_commands::FAMILIES;
 use crate::transcript::{Stage, config_of};
 

@@ -2,8 +2,8 @@
 
 use crate::command::{CommandError, lock};
 use crate::engine::Engine;
-use crate::engine::quota::{OUT_OF_MEMORY, SHORT_TOKEN_BYTES};
-use crate::journal::{Full, WriteClass};
+use crate::engine::quota::LockChange;
+use crate::journal::WriteClass;
 use crate::lock::queue::{Conditions, Next};
 use crate::lock::request::{Acquire, Action, Lease, LockRequest};
 use crate::lock::wakeups::{Wakeup, redisson_wakeups};
@@ -11,7 +11,6 @@ use crate::replica::Replica;
 use crate::reply::Sink;
 use crate::request::ClientId;
 use crate::resp::Encoder;
-use crate::session::SessionFlags;
 use crate::time::Millis;
 
 /// The longest time that a request waits while the engine deletes expired keys.
@@ -33,23 +32,31 @@ impl Engine {
         let mut keys = self.replica.db_handle(db);
         let deadline = keys.deadline_after(lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
         let holder = lock::holder(&mut keys, key, owner)?;
-        let Some(action) = request.decide(holder, || self.local.blocked_clients.locks.is_reserved(db, key)) else {
+        let Some(action) = request.decide(holder, || self.local.waiters.locks().is_reserved(db, key)) else {
             return Ok(None);
         };
-        self.check_lock_quota(client, request, action)?;
+        let state = &self.replica.state;
+        let hold = (is_session && action == Action::Renew).then(|| state.session_hold(db, key)).flatten();
+        let change = match action {
+            Action::Take if request.acquire == Acquire::Granted => LockChange::Grant,
+            Action::Take => LockChange::Take,
+            Action::Renew => LockChange::Renew {
+                adds_connection: hold.is_some_and(|hold| state.sessions.is_crowded_without(hold, client)),
+            },
+        };
+        self.check_lock_change(change, db, key, owner)?;
         let Replica { state, recorder, limits, now, .. } = &mut self.replica;
         recorder.begin_command();
         let mut keys = state.db_handle(recorder, db, *now);
         let token = match action {
             Action::Take => {
                 // If the owner waits for this lock again, its place is the last one.
-                let calls = self.local.blocked_clients.locks.leave(db, key, owner);
+                let calls = self.local.waiters.locks_mut().leave(db, key, owner);
                 debug_assert!(calls.is_empty(), "a call reserves the lock");
                 lock::take(&mut keys, (key, owner), deadline, is_session, limits)
             }
             Action::Renew => {
-                if is_session
-                    && let Some(hold) = keys.state.session_hold(db, key)
+                if let Some(hold) = hold
                     && let Some(Some(old)) = keys.deadline(key)
                 {
                     keys.state.sessions.adopt(hold, old, *now);
@@ -60,58 +67,15 @@ impl Engine {
         if is_session {
             let hold = state.session_hold(db, key).expect("the lock has just got such a token");
             state.sessions.add_hold(hold, client, *now);
-            self.local.request_timers([state.sessions.next_timer()]);
+            self.local.timer.request_any(state.sessions.next_timer());
         }
         Ok(Some(token.number))
-    }
-
-    fn check_lock_quota(
-        &mut self,
-        client: ClientId,
-        request: &LockRequest<'_>,
-        action: Action,
-    ) -> Result<(), CommandError> {
-        let LockRequest { db, key, owner, lease, acquire } = *request;
-        match action {
-            // A waiter gets the lock above `maxmemory`, but gets OOM far above it if the name of its owner is long.
-            Action::Take if acquire == Acquire::Granted => {
-                if owner.len() > SHORT_TOKEN_BYTES && self.is_far_above_maxmemory(0) {
-                    return Err(OUT_OF_MEMORY);
-                }
-            }
-            Action::Take => {
-                if self.out_of_memory() && (!self.has_changed_data() || self.is_far_above_maxmemory(0)) {
-                    return Err(OUT_OF_MEMORY);
-                }
-                self.check_write(|_| WriteClass::Growth)?;
-                // A snapshot repeats the key for the deadline and for the token.
-                self.check_new_data(3 * key.len() + owner.len())?;
-            }
-            Action::Renew => {
-                // A lock from a backup has no token yet, and a token makes the snapshot larger.
-                if !self.has_changed_data()
-                    && self.is_data_margin_used_up()
-                    && self.replica.state.token(db, key).is_none()
-                {
-                    return Err(Full::no_space().into());
-                }
-                // Each further connection takes memory.
-                if lease == Lease::Session
-                    && self.is_far_above_maxmemory(0)
-                    && let Some(hold) = self.replica.state.session_hold(db, key)
-                    && self.replica.state.sessions.is_crowded_without(hold, client)
-                {
-                    return Err(OUT_OF_MEMORY);
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Releases a lock. If Redisson's clients wait for it, they get the next turn.
     pub(super) fn release_lock(&mut self, db: usize, key: &[u8]) {
         if !self.redisson_wakeups(db, key).is_empty() {
-            self.local.blocked_clients.locks.releasing_for_redisson(db, key);
+            self.local.waiters.locks_mut().releasing_for_redisson(db, key);
         }
         self.replica.recorder.begin_command();
         lock::release(&mut self.replica.db_handle(db), key);
@@ -120,7 +84,7 @@ impl Engine {
     /// Releases some locks of connections that have ended. Postpones this during a pause, and while the disk is full or
     /// does not keep up. Like an expiry, it leaves space for the renewals of other clients.
     pub(in crate::engine) fn release_ended_locks(&mut self) {
-        let must_wait = self.local.pause.may_delay() || self.local.backpressure.throttles_cleanup();
+        let must_wait = self.local.pause.may_delay() || self.local.persistence.throttles_cleanup();
         if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Expiry).is_err() {
             return;
         }
@@ -129,12 +93,13 @@ impl Engine {
         recorder.has_listeners = self.local.has_listeners();
         let locks = state.take_ended_holds(recorder, *now);
         if state.sessions.has_ended() {
-            self.local.request_timer(*now);
+            self.local.timer.request(*now);
         }
         for (db, key) in locks {
             self.release_lock(db, &key);
         }
-        self.throttle_cleanup(self.replica.recorder.effects.as_bytes().len() - before_bytes);
+        let bytes = self.replica.recorder.effects.as_bytes().len() - before_bytes;
+        self.storage().throttle_cleanup(bytes);
         self.notify_of_changes(None);
     }
 
@@ -143,7 +108,7 @@ impl Engine {
     #[cold]
     pub(in crate::engine) fn serve_expired_locks(&mut self) {
         // Only the timer continues an unfinished expiry. Otherwise each renewal would use the whole budget.
-        if !self.local.is_expiry_unfinished && self.is_expiry_due() {
+        if !self.local.timer.is_expiry_unfinished && self.replica.is_expiry_due() {
             self.replica.recorder.has_listeners = self.local.has_listeners();
             self.expire_due(self.read_us, EXPIRY_BUDGET_US);
             // Expiry has read the clock again. The request runs at the time up to which all owners have been served.
@@ -156,31 +121,29 @@ impl Engine {
         // Deletes the key if it has expired.
         if self.replica.db_handle(db).exists(key) {
             if self.replica.state.token(db, key).is_none() {
-                self.local.blocked_clients.locks.taken_by_other_command(db, key);
+                self.local.waiters.locks_mut().taken_by_other_command(db, key);
             }
             return;
         }
         let wakeups = self.redisson_wakeups(db, key);
         let (now, may_grant) = (self.replica.now, self.may_grant_locks());
-        let waiters = &mut self.local.blocked_clients;
-        let is_open = |id| !waiters.by_client[&id].session.has(SessionFlags::KILLED);
-        match waiters.locks.serve(
-            (db, key),
-            Conditions { now, redisson_waits: !wakeups.is_empty(), may_grant },
-            is_open,
-        ) {
+        match self
+            .local
+            .waiters
+            .serve_lock((db, key), Conditions { now, redisson_waits: !wakeups.is_empty(), may_grant })
+        {
             Some(Next::Owner(owner, calls)) => {
                 for (client, lease) in calls {
                     self.grant_lock(client, &LockRequest { db, key, owner: &owner, lease, acquire: Acquire::Granted });
                 }
                 if self.replica.db_handle(db).peek(key).is_none() {
                     // The owner got an error, so the lock is still free for the next one.
-                    self.local.blocked_clients.locks.key_changed(db, key);
+                    self.local.waiters.locks_mut().key_changed(db, key);
                 }
             }
             Some(Next::Redisson) => {
                 self.local.send_wakeups(&wakeups);
-                self.local.request_timers([self.local.blocked_clients.locks.next_timer()]);
+                self.local.timer.request_any(self.local.waiters.locks().next_timer());
             }
             None => {}
         }
@@ -193,7 +156,7 @@ impl Engine {
 
     /// Gives the lock to a client that waits for it. If another client with the same owner has just got it, renews it.
     fn grant_lock(&mut self, client: ClientId, request: &LockRequest<'_>) {
-        let Some(blocked) = self.local.blocked_clients.by_client.get(&client) else { return };
+        let Some(blocked) = self.local.waiters.get(client) else { return };
         self.replica.recorder.author = client;
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, blocked.resp3);
@@ -211,23 +174,23 @@ impl Engine {
         let (now, has_resumed) = (self.replica.now, self.local.pause.take_has_resumed());
         let replica = &mut self.replica;
         replica.state.sessions.run_timers(now, has_resumed || self.local.pause.runs(now));
-        self.local.blocked_clients.locks.run_timers(now, |db, key| replica.db_handle(db).peek(key).is_none());
+        self.local.waiters.locks_mut().run_timers(now, |db, key| replica.db_handle(db).peek(key).is_none());
         self.resume_locks();
     }
 
     /// Grants and releases the locks that had to wait, if the server can write again.
     pub(in crate::engine) fn resume_locks(&mut self) {
-        if self.local.blocked_clients.locks.has_postponed() && self.may_grant_locks() {
-            self.local.blocked_clients.locks.resume();
+        if self.local.waiters.locks().has_postponed() && self.may_grant_locks() {
+            self.local.waiters.locks_mut().resume();
         }
-        if self.local.blocked_clients.any_signalled() || self.replica.state.sessions.has_ended() {
+        if self.local.waiters.any_signalled() || self.replica.state.sessions.has_ended() {
             self.finish_command();
         }
     }
 
     /// Tells Redisson's clients of the free locks without a queue, unless a client has done so.
     pub(in crate::engine) fn announce_freed_locks(&mut self) {
-        for (db, key) in self.local.blocked_clients.wakeups.take_unannounced() {
+        for (db, key) in self.local.waiters.wakeups_mut().take_unannounced() {
             if self.replica.db_handle(db).peek(&key).is_none() {
                 let wakeups = self.redisson_wakeups(db, &key);
                 self.local.send_wakeups(&wakeups);
@@ -237,12 +200,12 @@ impl Engine {
 
     /// The messages for the clients of Redisson that wait for the lock `key`. O(1) while they wait for no lock at all.
     fn redisson_wakeups(&mut self, db: usize, key: &[u8]) -> Vec<Wakeup> {
-        if !self.local.pubsub.has_lock_channels() {
+        if !self.local.clients.pubsub().has_lock_channels() {
             return Vec::new();
         }
         let keys = self.replica.db_handle(db);
         let mut wakeups = redisson_wakeups(key, |key| keys.peek(key));
-        wakeups.retain(|(channel, _)| self.local.pubsub.has_receivers(channel));
+        wakeups.retain(|(channel, _)| self.local.clients.pubsub().has_receivers(channel));
         wakeups
     }
 }

@@ -8,7 +8,8 @@ mod wakeups;
 
 use super::blocking::timeout_ms;
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use crate::command::args::{self, is};
+use crate::command::args::{self, has_option, is};
+use crate::command::cost::{Added, Cost, CostContext, DeclaredCost};
 use crate::command::lock::holder;
 use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};
 use crate::limits::LOCK_ARGUMENT_BYTES_MAX;
@@ -19,6 +20,7 @@ use crate::request::Argv;
 use crate::session::SessionFlags;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[LOCK, UNLOCK];
+pub(super) const COSTS: &[DeclaredCost] = &[LOCK.costs(lock_cost)];
 
 const INVALID_OWNER: CommandError = CommandError::Text("ERR invalid owner");
 
@@ -93,12 +95,29 @@ fn take_lock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         cx.engine.replica.db_handle(request.db).count_refused_owner(request.key, request.owner);
     }
     match request.acquire {
-        Acquire::Block(ttl_ms) if cx.context == Context::Direct => cx.wait_for_lock(&request, ttl_ms),
+        Acquire::Block(ttl_ms) if cx.context == Context::Direct => {
+            cx.wait_for_lock(&request, ttl_ms);
+            Ok(Flow::Blocked)
+        }
         _ => {
             out.nil();
             Ok(Flow::Next)
         }
     }
+}
+
+/// LOCK renews or waits for a lock that exists. UNLOCK has the default cost.
+fn lock_cost(cx: &mut CostContext<'_>) -> Cost {
+    let (key, owner) = (cx.args[1], cx.args[2]);
+    if !cx.exists(1) {
+        return if has_option(&cx.args[3..], &["xx"]) { Cost::RELEASE } else { Cost::GROWTH };
+    }
+    // A lock from a backup has no token yet. As the first write, LOCK checks the space for that itself, so that the
+    // other renewals of a transaction still run.
+    let adds_token = cx.has_changed_data
+        && cx.keys.state.token(cx.keys.db, key).is_none()
+        && holder(&mut cx.keys, key, owner).is_ok_and(|holder| holder == Holder::Owner);
+    Cost::RELEASE.adding_if(adds_token, Added::Attribute)
 }
 
 const UNLOCK: ServerCommand = ServerCommand::engine(
@@ -118,7 +137,7 @@ fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         return Err(INVALID_OWNER);
     }
     let (db, engine) = (cx.client.db, &mut *cx.engine);
-    for (call, _) in engine.local.blocked_clients.locks.leave(db, key, owner) {
+    for (call, _) in engine.local.waiters.locks_mut().leave(db, key, owner) {
         engine.end_wait_with(call, |_, out| out.nil());
     }
     let mut keys = engine.replica.db_handle(db);

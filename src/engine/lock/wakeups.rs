@@ -1,8 +1,8 @@
 //! Sends the [wake-ups](crate::lock::wakeups) to the clients that wait for a lock on a channel.
 
 use crate::acl::AclRequest;
+use crate::engine::clients::messages::{EncodedMessage, PendingMessages};
 use crate::engine::local::Local;
-use crate::engine::messages::{EncodedMessage, PendingMessages};
 use crate::keyspace::DbHandle;
 use crate::lock::channels::Awaited;
 use crate::lock::registry::registries_of;
@@ -44,7 +44,7 @@ impl Local {
     pub(super) fn send_wakeups(&mut self, wakeups: &[Wakeup]) {
         for (channel, message) in wakeups {
             for kind in [Kind::Channel, Kind::Shard] {
-                self.publish_without_patterns(kind, channel, message);
+                self.clients.publish_without_patterns(kind, channel, message);
             }
         }
     }
@@ -61,7 +61,7 @@ impl Local {
         let to = Subscription { session, kind, name: channel };
         let unix_ms = keys.now.0.saturating_add(keys.state.wall_offset_ms());
         if let Some((message, count)) = missed_message((awaited, name), unix_ms, |key| keys.peek(key)) {
-            to.send(&mut self.pending_messages, message, count);
+            to.send(self.clients.messages_mut(), message, count);
         } else if kind != Kind::Shard {
             // Of all databases, as PUBLISH would.
             for (db, key) in keys.state.freed_locks.recent(keys.now) {
@@ -77,7 +77,7 @@ impl Local {
         for format in Awaited::Registry.formats() {
             let kind = if format.is_pattern() { Kind::Pattern } else { Kind::Channel };
             for name in registries_of(key).map(|registry| format.subscription(registry)) {
-                let sessions: Vec<_> = self.pubsub.receivers(kind, &name).cloned().collect();
+                let sessions: Vec<_> = self.clients.pubsub().receivers(kind, &name).cloned().collect();
                 for session in &sessions {
                     self.name_free_lock(Subscription { session, kind, name: &name }, key);
                 }
@@ -91,7 +91,7 @@ impl Local {
             && let Some(user) = { self.rights.users.of(to.session.info.lock().user.as_deref()) }
             && user.check(&AclRequest::new(get.id, get.spec, &[b"get", key])).is_ok()
         {
-            to.send(&mut self.pending_messages, key, 1);
+            to.send(self.clients.messages_mut(), key, 1);
         }
     }
 }

@@ -6,9 +6,8 @@ use crate::command::{CommandError, CommandResult, Flags, keys_with_access};
 use crate::config::Config;
 use crate::engine::commands::Row;
 use crate::journal::{Full, Journal, WriteClass};
-use crate::quota::{
-    Added, Caller, Cost, ENTRY_BYTES_MAX, LARGE_ENTRY_BYTES, Level, RunId, SCRIPT_MEMORY_BYTES_MAX, SMALL_WRITE_BYTES,
-};
+use crate::limits::{ENTRY_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SMALL_WRITE_BYTES};
+use crate::quota::{Added, Caller, Cost, LARGE_ENTRY_BYTES, Level, RunId};
 use crate::replica::Replica;
 use crate::request::Argv;
 use crate::script::Sha;

@@ -7,20 +7,19 @@
 mod gate;
 mod memory;
 
-pub(super) use crate::quota::SHORT_TOKEN_BYTES;
+use crate::limits::SHORT_TOKEN_BYTES;
 pub(super) use gate::Request;
 pub(crate) use memory::request_bytes;
 
 use super::Engine;
 use super::commands::Row;
-use super::scripting::Scripts;
+use super::scripts::ScriptCache;
 use super::transaction::{for_each_request, queued_requests, selected_db};
-use crate::command::cost::{DeclaredCost, LOCK_COST};
+use crate::command::cost::DeclaredCost;
 use crate::command::{CommandError, CommandResult, Flags, Group, data_bytes};
 use crate::journal::{Effects, Full, WriteClass};
-use crate::quota::{
-    Allowance, KEPT_BYTES_MAX, LARGE_ENTRY_BYTES, Level, Levels, RunId, SMALL_WRITE_BYTES, TRANSACTION_BYTES_MAX,
-};
+use crate::limits::{KEPT_BYTES_MAX, SMALL_WRITE_BYTES, TRANSACTION_BYTES_MAX};
+use crate::quota::{Allowance, LARGE_ENTRY_BYTES, Level, Levels, RunId};
 use crate::replica::Replica;
 use crate::request::{Argv, Owned};
 use crate::script::Sha;
@@ -29,7 +28,7 @@ use gate::Gate;
 use memory::MemoryMeter;
 
 /// The costs that server commands declare.
-const SERVER_COSTS: &[DeclaredCost] = &[LOCK_COST];
+const SERVER_COSTS: &[DeclaredCost] = super::lock::COSTS;
 
 pub(super) const OUT_OF_MEMORY: CommandError =
     CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
@@ -88,7 +87,6 @@ impl ScriptQuota {
 
 /// What LOCK is about to do.
 #[derive(Clone, Copy)]
-#[cfg_attr(not(test), allow(dead_code, reason = "LOCK still makes these checks itself"))]
 pub(super) enum LockChange {
     /// It takes a free lock without a wait.
     Take,
@@ -184,7 +182,6 @@ impl Engine {
     /// Checks a change of the lock `key`. LOCK knows only while it runs whether it takes the lock, and a waiter gets
     /// the lock long after its request was admitted.
     #[inline]
-    #[cfg_attr(not(test), allow(dead_code, reason = "LOCK still makes these checks itself"))]
     pub(super) fn check_lock_change(
         &mut self,
         change: LockChange,
@@ -267,10 +264,7 @@ impl Engine {
         if class != WriteClass::Growth {
             return Ok(());
         }
-        if self.local.log_is_deleted {
-            return Err(CommandError::Text("MISCONF The log was deleted, and the new one is not complete yet"));
-        }
-        self.check_saves()
+        self.local.persistence.check_growth(&self.local.config)
     }
 
     /// Applies the level of the disk to a write, unless its script or transaction has changed data. Calls `classify`
@@ -316,7 +310,7 @@ impl Engine {
         for_each_request(self.local.commands, self.replica.state.databases(), client, row, argv, |db, row, argv| {
             // A script can declare the flag. Its cost is not known.
             is_refused = is_refused
-                || Scripts::of(self).request_flags(row, argv).contains(Flags::DENYOOM)
+                || ScriptCache::of(self).request_flags(row, argv).contains(Flags::DENYOOM)
                     && (!row.is(Flags::DENYOOM)
                         || level > self.gate().cost(Request::of_client(db, row, argv)).memory_level());
         });

@@ -2,9 +2,10 @@
 
 use super::*;
 use crate::config::{Config, Invocation};
-use crate::engine::{Environment, Observer, ShutdownResult};
+use crate::engine::{Environment, Observer, Purpose, ShutdownResult};
 use crate::journal::{Entry, Flaky, Journal};
 use crate::transcript::{Scratch, Stage, WhenSlow};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 
 /// A server that has committed 1 as the value of `k`, and then set it to 2 without a commit.
@@ -83,7 +84,7 @@ thread_local! {
 fn loss_ends_a_slow_script_that_has_written() {
     let journal = JOURNAL.with(Flaky::clone);
     let mut stage = Stage::with_journal(Config::default(), Box::new(journal));
-    stage.engine.local.scripts_call_all = true;
+    stage.engine.local.debug.scripts_call_all = true;
     stage.engine.local.env = Arc::new(WhenSlow(|| JOURNAL.with(Flaky::lose)));
     stage.play(
         r#"
@@ -120,7 +121,11 @@ fn recovery_removes_all_state_of_connections() {
     journal.lose();
     assert!(stage.engine.recover_if_lost());
     let local = &stage.engine.local;
-    assert!(local.blocked_clients.by_client.is_empty() && local.watchers.is_empty() && local.tracking.is_empty());
+    assert!(
+        local.waiters.len() == 0
+            && local.clients.watched_keys().next().is_none()
+            && local.clients.tracking().is_empty()
+    );
     assert_eq!((local.pause.client_count(), local.pause.until().is_some()), (0, true), "the pause continues");
     assert_ne!(local.identity.replid, replid);
     stage.play("N: PUBSUB NUMSUB c\nN= [\"c\", :0]\nN: CLIENT UNPAUSE\nN= +OK\nN: RPUSH l x\nN: LLEN l");
@@ -160,13 +165,13 @@ fn image_from_before_the_loss_is_saved_again() {
     let dir = Scratch::new();
     let (mut stage, journal) = with_uncommitted_change(saving_in(&dir));
     stage.play("B: SAVE\nB= +OK");
-    assert_eq!(stage.engine.unsaved_changes(), 0);
+    assert_eq!(stage.engine.local.persistence.saves().unsaved_changes(&stage.engine.replica.recorder), 0);
     journal.lose();
     assert!(stage.engine.recover_if_lost());
-    assert_eq!(stage.engine.unsaved_changes(), 1);
+    assert_eq!(stage.engine.local.persistence.saves().unsaved_changes(&stage.engine.replica.recorder), 1);
     stage.clock.advance_us(3_000_000);
     stage.engine.tick();
-    assert_eq!(stage.engine.running_snapshot(), Some(Purpose::Image));
+    assert_eq!(stage.engine.local.persistence.running_snapshot(), Some(Purpose::Image));
 }
 
 #[test]
@@ -176,9 +181,9 @@ fn running_save_starts_again() {
     stage.play("B: BGSAVE\nB= +Background saving started");
     journal.lose();
     assert!(stage.engine.recover_if_lost());
-    assert_eq!(stage.engine.running_snapshot(), None);
+    assert_eq!(stage.engine.local.persistence.running_snapshot(), None);
     stage.engine.tick();
-    assert_eq!(stage.engine.running_snapshot(), Some(Purpose::Image));
+    assert_eq!(stage.engine.local.persistence.running_snapshot(), Some(Purpose::Image));
 }
 
 static STATUS: AtomicI32 = AtomicI32::new(0);

@@ -18,7 +18,7 @@ fn fill_disk(lock: &str, command: &str, lifetime: &str) -> Stage {
     let disk = Simulated::default();
     let mut stage = Stage::with_journal(Config::default(), Box::new(disk.open_log(SEGMENT_BYTES).expect("a new log")));
     // The tests decide when a compaction begins.
-    stage.engine.local.tick_paused = true;
+    stage.engine.local.debug.tick_paused = true;
     stage.play(&format!("B: {lock}"));
     for n in 0..300 {
         assert!(!request(&mut stage, &format!("{command} {n:01000} A {lifetime}")).starts_with('-'));
@@ -33,10 +33,12 @@ fn fill_disk(lock: &str, command: &str, lifetime: &str) -> Stage {
 /// Runs the compaction that is due but no other timers, and checks that it writes a small snapshot.
 fn compact(stage: &mut Stage) {
     stage.engine.compact_if_due();
-    assert!(stage.engine.running_snapshot().is_some());
+    assert!(stage.engine.local.persistence.running_snapshot().is_some());
     for waited_ms in 0.. {
-        assert!(stage.engine.local.compactions.failures == 0 && waited_ms < 60_000);
-        if stage.engine.running_snapshot().is_none() && stage.engine.journal.check_space(WriteClass::Growth).is_ok() {
+        assert!(stage.engine.local.persistence.compactions().failures == 0 && waited_ms < 60_000);
+        if stage.engine.local.persistence.running_snapshot().is_none()
+            && stage.engine.journal.check_space(WriteClass::Growth).is_ok()
+        {
             return assert!(stage.engine.journal.status().is_some_and(|log| log.snapshot_bytes < SEGMENT_BYTES / 4));
         }
         stage.engine.snapshot_slice(1000);
@@ -84,10 +86,10 @@ fn journal_is_loaded_only_after_the_thread_of_the_compaction_has_ended() {
     let mut stage = fill_disk("SET held A PX 100000000", "SET", "PX 1000");
     stage.advance(2000);
     stage.engine.compact().expect("it begins");
-    while stage.engine.scanned_keys().is_some() {
+    while stage.engine.local.persistence.scanned_keys().is_some() {
         stage.engine.snapshot_slice(1000);
     }
-    stage.engine.cancel_snapshot();
+    stage.engine.storage().cancel_snapshot();
     stage.engine.rebuild().expect("a sound log");
     assert_eq!(stage.engine.replica.state.key_count(), 1);
 }
@@ -99,7 +101,7 @@ fn compaction_begins_after_a_large_value_has_expired() {
     request(&mut stage, &format!("SET large {} PX 5000000", "x".repeat(SEGMENT_BYTES as usize * 2 / 5)));
     let rewrite = |stage: &mut Stage| {
         stage.engine.compact().expect("it begins");
-        while stage.engine.running_snapshot().is_some() {
+        while stage.engine.local.persistence.running_snapshot().is_some() {
             stage.engine.snapshot_slice(1000);
         }
     };

@@ -353,7 +353,7 @@ fn swapdb_does_not_use_the_space_for_releases() {
 fn read_deletes_only_so_many_expired_keys_that_its_entry_is_small() {
     let mut fixture = Fixture::new();
     let fill = "for n = 1, 1000 do redis.call('set', ('k'):rep(2000) .. n, 1, 'px', 1) end";
-    fixture.stage.engine.local.active_expire = false;
+    fixture.stage.engine.local.debug.active_expire = false;
     for (read, reply) in [("SCAN 0 COUNT 10000", "[\"0\", []]"), ("RANDOMKEY", "\"kkk*")] {
         fixture.script(fill, &[], &[], "nil");
         fixture.stage.advance(2);

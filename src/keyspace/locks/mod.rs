@@ -7,3 +7,4 @@ mod scan;
 mod session_holds;
 
 pub use scan::{HeldLock, LockCursor};
+pub(crate) use session_holds::DetachedSessions;

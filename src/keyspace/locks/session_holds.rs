@@ -1,7 +1,7 @@
 //! The items that [sessions](crate::lock::sessions) hold.
 //!
-//! Such an item stores the deadline of its last LOCK, as the journal does. All readers see the lease of its sessions if
-//! that is longer. When the stored deadline passes, the timer of the item leaves the wheel, and the item stays.
+//! Such an item stores a deadline like any other, usually that of its last LOCK. All readers see the lease of its
+//! sessions if that is longer. When the stored deadline passes, the timer leaves the wheel, and the item stays.
 //!
 //! Invariant: only an item that a session holds has a deadline without a linked timer. So an item that leaves its
 //! sessions first gets their lease as its own deadline.
@@ -20,6 +20,11 @@ impl State {
     #[inline]
     pub(in crate::keyspace) fn deadline(&self, db: usize, handle: u32) -> Option<Deadline> {
         Some(self.sessions.deadline(HoldId::new(db, handle), self.dbs[db].deadline(handle)?))
+    }
+
+    /// [`Db::mean_ttl_ms`](crate::keyspace::Db::mean_ttl_ms), with the leases of sessions.
+    pub(crate) fn mean_ttl_ms(&self, db: usize, now: Millis) -> i64 {
+        self.dbs[db].mean_ttl_ms_by(now, |handle| self.deadline(db, handle))
     }
 
     /// Whether an item counts as missing.

@@ -1,7 +1,7 @@
 //! Parses the requests of one turn, and runs them on the engine or on the busy handler.
 
 use super::Connection;
-use crate::engine::{Engine, Flow};
+use crate::engine::{Flow, Turn, delay_drained_batch};
 use crate::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_OUTPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::reply::Sink;
 use crate::resp::{Encoder, Limits, Parsed, Parser, ProtocolError};
@@ -49,13 +49,14 @@ impl Connection {
             Some(mut engine) => {
                 if self.session().has(SessionFlags::DRAINING)
                     && let Ok(Parsed::Request { consumed }) = parsed
-                    && self.delay_drained_turn(&mut engine, &bytes[skipped..], consumed)
+                    && self.delay_drained_turn(&bytes[skipped..], consumed)
                 {
                     self.parser = Parser::new();
                     return (Stopped::Suspended, skipped);
                 }
-                let done = self.run_batch(&mut engine, &bytes[skipped..], parsed);
-                let unsent = engine.finish_turn(&mut self.client);
+                let mut turn = Turn::begin(&mut engine);
+                let done = self.run_batch(&mut turn, &bytes[skipped..], parsed);
+                let unsent = turn.finish(&mut self.client);
                 shared.unlock(engine, self.session(), done.0 == Stopped::TurnLimit);
                 self.queue_replies(unsent);
                 self.last_turn_ran_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE);
@@ -72,9 +73,9 @@ impl Connection {
 
     /// Called before each turn of a drained connection. Returns whether the turn must wait.
     #[cold]
-    fn delay_drained_turn(&mut self, engine: &mut Engine, bytes: &[u8], first_bytes: usize) -> bool {
+    fn delay_drained_turn(&mut self, bytes: &[u8], first_bytes: usize) -> bool {
         let name = &self.parser.source(bytes)[self.parser.args()[0].clone()];
-        let is_delayed = engine.delay_drained_batch(self.session(), name, first_bytes < bytes.len());
+        let is_delayed = delay_drained_batch(self.session(), name, first_bytes < bytes.len());
         self.closes_at_rest = !self.session().has(SessionFlags::REFUSED);
         is_delayed
     }
@@ -108,7 +109,7 @@ impl Connection {
     /// Runs requests on the locked engine. `parsed` is the first one.
     fn run_batch(
         &mut self,
-        engine: &mut Engine,
+        turn: &mut Turn<'_>,
         bytes: &[u8],
         mut parsed: Result<Parsed, ProtocolError>,
     ) -> (Stopped, usize) {
@@ -122,7 +123,7 @@ impl Connection {
                     // `collect` would copy all 16 elements.
                     let mut argv = SmallVec::<[&[u8]; 16]>::new();
                     argv.extend(self.parser.args().iter().map(|at| &source[at.clone()]));
-                    let flow = engine.execute(&mut self.client, &argv);
+                    let flow = turn.execute(&mut self.client, &argv);
                     drop(argv);
                     match flow {
                         Flow::Next => consumed,
@@ -135,7 +136,7 @@ impl Connection {
                     }
                 }
                 Err(error) => {
-                    if engine.protocol_error(&mut self.client, &error) == Flow::Paused {
+                    if turn.protocol_error(&mut self.client, &error) == Flow::Paused {
                         break;
                     }
                     self.close_after_protocol_error();
@@ -148,7 +149,7 @@ impl Connection {
                 return (Stopped::Suspended, used);
             }
             let backlogged = self.client.reply.len() > UNREAD_REPLY_BYTES_MAX;
-            if backlogged || used > TURN_BYTES || engine.turn_us() > TURN_US {
+            if backlogged || used > TURN_BYTES || turn.elapsed_us() > TURN_US {
                 return (Stopped::TurnLimit, used);
             }
             let Some(next) = self.parse(&bytes[used..]) else { return (Stopped::TurnLimit, used) };

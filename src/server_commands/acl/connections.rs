@@ -27,7 +27,7 @@ impl ServerContext<'_> {
     }
 
     fn close_forbidden_subscribers(&mut self, before: &Users, now: &Users) -> Flow {
-        let pubsub = &self.engine.local.pubsub;
+        let pubsub = self.engine.local.clients.pubsub();
         let mut keeps_channels = BTreeMap::new();
         let mut is_forbidden = |session: &Session| {
             let name = session.info.lock().user.clone();

@@ -60,7 +60,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let own = LazyCell::new(|| cx.describe(&cx.client.session));
     let mut text = Vec::new();
     for session in &sessions {
-        if text.len() > crate::engine::REPLY_BYTES_MAX {
+        if text.len() > crate::limits::REPLY_BYTES_MAX {
             return Err(CommandError::Text("ERR The list of clients is too long"));
         }
         if session.id == cx.client.session.id {
@@ -78,7 +78,7 @@ fn sessions_by_id(engine: &Engine, ids: Argv<'_>) -> Result<Vec<Arc<Session>>, C
     let mut sessions = Vec::new();
     for id in ids {
         let id = number::parse_int(id).ok_or(CommandError::Text("ERR Invalid client ID"))?;
-        let known = engine.local.sessions.get(&(id as u64)).map(|session| Arc::clone(&session));
+        let known = engine.local.clients.sessions().get(&(id as u64)).map(|session| Arc::clone(&session));
         sessions.extend(known.filter(|session| !session.has(SessionFlags::KILLED)));
     }
     Ok(sessions)

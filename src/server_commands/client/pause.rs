@@ -36,7 +36,7 @@ fn pause(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     // A timeout that overflows starts no pause (Redis 7.0.15).
     if let Some(until) = now.checked_add(ttl_ms) {
         cx.engine.local.pause.start(mode, until, now);
-        cx.engine.local.request_timer(until);
+        cx.engine.local.timer.request(until);
     }
     out.status("OK");
     Ok(Flow::Next)
@@ -53,7 +53,7 @@ pub(super) const UNPAUSE: ServerCommand = ServerCommand::engine(
         cx.engine.end_pause();
         // The timer deletes the keys that expired during the pause.
         let now = cx.engine.replica.now;
-        cx.engine.local.request_timer(now);
+        cx.engine.local.timer.request(now);
         out.status("OK");
         Ok(Flow::Next)
     },

@@ -26,13 +26,13 @@ fn tracking(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let client = cx.client.session.id;
     match cx.args[2] {
         word if args::is(word, "ON") => {
-            let options = options.check(cx.engine.local.tracking.tracker(client))?;
-            cx.engine.local.tracking.start(client, &options).map_err(refused)?;
+            let options = options.check(cx.engine.local.clients.tracking().tracker(client))?;
+            cx.engine.local.clients.tracking_mut().start(client, &options).map_err(refused)?;
         }
-        word if args::is(word, "OFF") => cx.engine.local.tracking.stop(client),
+        word if args::is(word, "OFF") => cx.engine.local.clients.tracking_mut().stop(client),
         _ => return Err(CommandError::Syntax),
     }
-    let prefixes = cx.engine.local.tracking.tracker(client).map_or(0, |tracker| tracker.prefixes.len());
+    let prefixes = cx.engine.local.clients.tracking().tracker(client).map_or(0, |tracker| tracker.prefixes.len());
     cx.client.session.info.lock().prefixes = prefixes;
     out.status("OK");
     Ok(Flow::Next)
@@ -110,7 +110,8 @@ fn refused(error: TrackingError) -> CommandError {
 impl ServerContext<'_> {
     fn open_client(&self, id: i64) -> Result<ClientId, CommandError> {
         let id = id as ClientId;
-        let is_open = self.engine.local.sessions.get(&id).is_some_and(|session| !session.has(SessionFlags::KILLED));
+        let is_open =
+            self.engine.local.clients.sessions().get(&id).is_some_and(|session| !session.has(SessionFlags::KILLED));
         if is_open { Ok(id) } else { Err(CommandError::Text("ERR The client ID you want redirect to does not exist")) }
     }
 }
@@ -127,7 +128,7 @@ pub(super) const CACHING: ServerCommand = ServerCommand::engine(
 
 fn caching(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let client = cx.client.session.id;
-    let tracking = &mut cx.engine.local.tracking;
+    let tracking = cx.engine.local.clients.tracking_mut();
     if tracking.tracker(client).is_none() {
         return Err(refused(TrackingError::NotTracking));
     }
@@ -149,7 +150,7 @@ pub(super) const GETREDIR: ServerCommand = ServerCommand::engine(
         ..Spec::new("getredir", 2, Group::Connection, OWN)
     },
     |cx, out| {
-        out.int(redirection(cx.engine.local.tracking.tracker(cx.client.session.id)));
+        out.int(redirection(cx.engine.local.clients.tracking().tracker(cx.client.session.id)));
         Ok(Flow::Next)
     },
 );
@@ -164,7 +165,7 @@ pub(super) const TRACKINGINFO: ServerCommand = ServerCommand::engine(
 );
 
 fn trackinginfo(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let tracker = cx.engine.local.tracking.tracker(cx.client.session.id);
+    let tracker = cx.engine.local.clients.tracking().tracker(cx.client.session.id);
     let flags = tracker.map_or_else(|| vec!["off"], flags);
     out.map(3);
     out.bulk(b"flags");

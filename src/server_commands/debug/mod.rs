@@ -128,12 +128,12 @@ impl ServerContext<'_> {
                 self.engine.replica.clock.sleep_us((seconds * 1e6) as i64);
             }
             ("set-active-expire", [on]) => {
-                local.active_expire = is_on(on);
+                local.debug.active_expire = is_on(on);
                 // The timer deletes the keys that have expired while it was off.
-                local.request_timer(self.engine.replica.now);
+                local.timer.request(self.engine.replica.now);
             }
-            ("set-disable-deny-scripts", [on]) => local.scripts_call_all = is_on(on),
-            ("pause-cron", [on]) => local.tick_paused = is_on(on),
+            ("set-disable-deny-scripts", [on]) => local.debug.scripts_call_all = is_on(on),
+            ("pause-cron", [on]) => local.debug.tick_paused = is_on(on),
             ("change-repl-id", []) => local.identity.replid = random_hex_id(&mut local.random),
             ("log", [text]) => tracing::warn!("DEBUG LOG: {}", String::from_utf8_lossy(text)),
             ("quicklist-packed-threshold", [_]) => {}
@@ -147,7 +147,7 @@ impl ServerContext<'_> {
             ("reload", options) => self.engine.reload_image(options)?,
             ("loadaof", []) => {
                 self.engine.reload_log().map_err(|error| CommandError::Owned(format!("ERR {error}")))?;
-                self.engine.invalidate_all();
+                self.engine.local.clients.invalidate_all();
             }
             _ => return Ok(false),
         }

@@ -14,7 +14,7 @@ const HOLDFAST_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) fn server(engine: &mut Engine, page: &mut Page) {
     let (local, now) = (&engine.local, engine.replica.clock.now());
-    let uptime_s = now.since(local.started) / 1000;
+    let uptime_s = now.since(local.identity.started) / 1000;
     page.line("redis_version", REDIS_VERSION);
     page.constants(&[
         ("redis_git_sha1", "00000000"),
@@ -69,15 +69,15 @@ fn operating_system() -> &'static str {
 
 pub(super) fn clients(engine: &mut Engine, page: &mut Page) {
     let buffers = client_buffers(engine);
-    page.line("connected_clients", engine.local.sessions.len());
+    page.line("connected_clients", engine.local.clients.sessions().len());
     page.line("cluster_connections", 0);
     page.line("maxclients", engine.local.config.maxclients);
     page.line("client_recent_max_input_buffer", buffers.largest_input);
     page.line("client_recent_max_output_buffer", buffers.largest_output);
     // Redis 7.0 counts clients paused by CLIENT PAUSE too.
-    page.line("blocked_clients", engine.local.blocked_clients.len() + engine.local.pause.client_count());
-    page.line("tracking_clients", engine.local.tracking.len());
-    page.line("clients_in_timeout_table", engine.local.blocked_clients.with_timeout());
+    page.line("blocked_clients", engine.local.waiters.len() + engine.local.pause.client_count());
+    page.line("tracking_clients", engine.local.clients.tracking().len());
+    page.line("clients_in_timeout_table", engine.local.waiters.with_timeout());
 }
 
 pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
@@ -95,7 +95,7 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
     page.line("allocator_active", figures.resident);
     page.line("allocator_resident", figures.resident);
     page.bytes("total_system_memory", total);
-    scripting(engine.local.scripting(), page);
+    scripting(engine.local.scripts.memory(), page);
     page.bytes("maxmemory", engine.local.config.maxmemory_bytes);
     page.constants(&[
         ("maxmemory_policy", "noeviction"),
@@ -157,8 +157,8 @@ fn total_system_memory() -> u64 {
 }
 
 pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
-    let (now, saves) = (engine.replica.clock.now(), &engine.local.saves);
-    let progress = engine.snapshot_progress();
+    let (now, saves) = (engine.replica.clock.now(), engine.local.persistence.saves());
+    let progress = engine.local.persistence.snapshot_progress();
     let image = progress.filter(|(purpose, ..)| *purpose == Purpose::Image);
     let (passed, keys) = progress.map_or((0, 0), |(_, _, passed, keys)| (passed, keys));
     page.constants(&[
@@ -171,7 +171,7 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
     ]);
     page.line("current_save_keys_processed", passed);
     page.line("current_save_keys_total", keys);
-    page.line("rdb_changes_since_last_save", engine.unsaved_changes());
+    page.line("rdb_changes_since_last_save", saves.unsaved_changes(&engine.replica.recorder));
     page.line("rdb_bgsave_in_progress", u8::from(image.is_some()));
     // As in Redis, this is the start time until the server saves.
     page.line("rdb_last_save_time", saves.last_save_s);
@@ -182,11 +182,11 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
     page.constants(&[("rdb_last_cow_size", "0")]);
     page.line("rdb_last_load_keys_expired", saves.expired);
     page.line("rdb_last_load_keys_loaded", saves.loaded);
-    let (log, compactions) = (engine.journal.status(), &engine.local.compactions);
+    let (log, compactions) = (engine.journal.status(), engine.local.persistence.compactions());
     let compaction = progress.filter(|(purpose, ..)| *purpose == Purpose::Journal);
     let write_error = log.as_ref().is_some_and(|log| log.write_error.is_some());
     page.line("aof_enabled", u8::from(engine.local.config.appendonly));
-    page.line("aof_rewrite_in_progress", u8::from(compaction.is_some() || engine.local.log_start.is_some()));
+    page.line("aof_rewrite_in_progress", u8::from(compaction.is_some() || engine.local.persistence.is_starting_log()));
     page.line("aof_rewrite_scheduled", u8::from(compactions.scheduled));
     page.line("aof_last_rewrite_time_sec", compactions.duration_s.unwrap_or(-1));
     page.line("aof_current_rewrite_time_sec", compaction.map_or(-1, |(_, began, ..)| now.since(began) / 1000));
@@ -208,7 +208,7 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
 }
 
 pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
-    let client = engine.local.sessions.get(&engine.local.running);
+    let client = engine.local.clients.sessions().get(&engine.local.clients.running());
     let leader = client.and_then(|session| engine.local.atomics.shown_master(&session));
     page.line("role", if leader.is_some() { "slave" } else { "master" });
     if let Some(leader) = leader {
@@ -223,8 +223,8 @@ pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
     page.line("connected_slaves", replicas.len());
     if engine.replica.term() > 0 {
         page.line("cluster_term", engine.replica.term());
-        page.line("cluster_feature_level", engine.feature_level());
-        if let Some(why) = engine.level_obstacle() {
+        page.line("cluster_feature_level", engine.replica.state.feature_level);
+        if let Some(why) = engine.levels().obstacle() {
             page.line("cluster_feature_level_held", why);
         }
         let peers = engine.journal.status().map_or(Vec::new(), |status| status.peers);
@@ -275,9 +275,10 @@ pub(super) fn keyspace(engine: &mut Engine, page: &mut Page) {
     for index in 0..engine.replica.state.databases() {
         let db = engine.replica.state.db(index);
         if !db.is_empty() {
+            let ttl_ms = engine.replica.state.mean_ttl_ms(index, now);
             page.line(
                 &format!("db{index}"),
-                format_args!("keys={},expires={},avg_ttl={}", db.len(), db.volatile(), db.mean_ttl_ms(now)),
+                format_args!("keys={},expires={},avg_ttl={ttl_ms}", db.len(), db.volatile()),
             );
         }
     }

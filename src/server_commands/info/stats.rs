@@ -8,9 +8,9 @@ use crate::server_commands::latency;
 use std::sync::atomic::Ordering;
 
 pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
-    let totals = engine.totals();
+    let totals = engine.local.stats.totals(&engine.local.atomics);
     let [ops, input, output] = engine.local.stats.rates.per_second(engine.replica.clock.now_us(), totals);
-    engine.sample_rates();
+    engine.local.stats.sample_rates(&engine.local.atomics, engine.replica.clock.now_us());
     let (stats, atomics, keys) = (&engine.local.stats, &engine.local.atomics, &engine.replica.recorder.stats);
     page.line("total_connections_received", atomics.connections_received.load(Ordering::Relaxed));
     page.line("total_commands_processed", totals[0]);
@@ -25,17 +25,17 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     page.constants(&[("sync_full", "0"), ("sync_partial_ok", "0"), ("sync_partial_err", "0")]);
     page.line("expired_keys", keys.expired);
     page.constants(EXPIRY_AND_EVICTION);
-    page.line("evicted_clients", stats.evicted_clients);
+    page.line("evicted_clients", engine.local.clients.closed().evicted);
     page.line("keyspace_hits", keys.hits);
     page.line("keyspace_misses", keys.misses);
-    page.line("pubsub_channels", engine.local.pubsub.active_count(Kind::Channel));
-    page.line("pubsub_patterns", engine.local.pubsub.active_count(Kind::Pattern));
-    page.line("pubsubshard_channels", engine.local.pubsub.active_count(Kind::Shard));
-    page.line("total_forks", stats.background_jobs);
+    page.line("pubsub_channels", engine.local.clients.pubsub().active_count(Kind::Channel));
+    page.line("pubsub_patterns", engine.local.clients.pubsub().active_count(Kind::Pattern));
+    page.line("pubsubshard_channels", engine.local.clients.pubsub().active_count(Kind::Shard));
+    page.line("total_forks", engine.local.persistence.background_jobs());
     page.constants(FORKS_AND_DEFRAGMENTATION);
-    page.line("tracking_total_keys", engine.local.tracking.keys());
-    page.line("tracking_total_items", engine.local.tracking.items());
-    page.line("tracking_total_prefixes", engine.local.tracking.prefixes());
+    page.line("tracking_total_keys", engine.local.clients.tracking().keys());
+    page.line("tracking_total_items", engine.local.clients.tracking().items());
+    page.line("tracking_total_prefixes", engine.local.clients.tracking().prefixes());
     page.line("unexpected_error_replies", 0);
     page.line("total_error_replies", stats.error_replies);
     page.constants(&[("dump_payload_sanitizations", "0")]);
@@ -48,7 +48,7 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
         ("reply_buffer_expands", "0"),
     ]);
     page.line("client_query_buffer_limit_disconnections", atomics.query_buffer_kills.load(Ordering::Relaxed));
-    page.line("client_output_buffer_limit_disconnections", stats.output_buffer_kills);
+    page.line("client_output_buffer_limit_disconnections", engine.local.clients.closed().for_output);
     for (reason, name) in DENIED {
         page.line(&format!("acl_access_denied_{name}"), stats.denied[*reason as usize]);
     }
@@ -140,7 +140,7 @@ pub(in crate::server_commands) struct Buffers {
 /// O(clients).
 pub(in crate::server_commands) fn client_buffers(engine: &Engine) -> Buffers {
     let mut buffers = Buffers::default();
-    for session in engine.local.sessions.iter() {
+    for session in engine.local.clients.sessions().iter() {
         let input = session.query_buffer_bytes();
         let (output, output_buffer) = {
             let outbox = session.outbox.lock();

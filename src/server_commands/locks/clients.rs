@@ -55,14 +55,14 @@ impl ClientLabels {
     /// The client whose id ends in these [`ID_BITS`], which [`LeaseInfo`](crate::keyspace::LeaseInfo) stores; the
     /// newest one of several. `None` if it is unknown.
     pub(super) fn find(&self, engine: &Engine, id_bits: u64) -> Option<ClientLabel> {
-        let newest = self.newest.max(engine.replica.recorder.author).max(engine.local.running);
+        let newest = self.newest.max(engine.replica.recorder.author).max(engine.local.clients.running());
         let ids = (0..=newest >> ID_BITS).rev().map(|high| high << ID_BITS | id_bits);
         ids.filter(|id| *id != 0).find_map(|id| self.get(engine, id))
     }
 
     /// The client with this id; `None` if it is unknown.
     pub(super) fn get(&self, engine: &Engine, id: ClientId) -> Option<ClientLabel> {
-        let connected = engine.local.sessions.get(&id).map(|session| ClientLabel::of(&session));
+        let connected = engine.local.clients.sessions().get(&id).map(|session| ClientLabel::of(&session));
         connected.or_else(|| self.disconnected.get(&id).cloned())
     }
 }

@@ -4,12 +4,11 @@
 use super::monitor::{LockMonitor, scan_slice};
 use super::report::LockView;
 use super::top_locks::TopLocks;
-use crate::engine::Engine;
+use crate::engine::{Engine, WaitId};
 use crate::glob;
 use crate::keyspace::LockCursor;
 use crate::lock::NAME_BYTES_MAX;
 use crate::reply::Reply;
-use crate::request::ClientId;
 
 /// The number of handles that a scan with a pattern visits before it reads the clock.
 const MATCH_HANDLES_PER_CLOCK_READ: usize = 16;
@@ -27,15 +26,14 @@ pub(super) struct ListRequest {
     pattern: Option<Vec<u8>>,
     cursor: LockCursor,
     found: TopLocks,
-    /// The client that waits for the reply, and the `order` of its wait, which
-    /// [`Engine::reply_to_blocked_client`] needs.
-    pub(super) client: (ClientId, u64),
+    /// The wait of the client for the reply.
+    pub(super) wait: WaitId,
 }
 
 impl ListRequest {
     pub(super) fn new(order: ListOrder, pattern: Option<&[u8]>, count: usize) -> Self {
         let pattern = pattern.map(<[u8]>::to_vec);
-        Self { order, pattern, cursor: LockCursor::default(), found: TopLocks::new(count), client: (0, 0) }
+        Self { order, pattern, cursor: LockCursor::default(), found: TopLocks::new(count), wait: WaitId::default() }
     }
 
     /// Scans for one slice of time. Returns true when the scan is complete.
@@ -72,9 +70,9 @@ impl LockMonitor {
     pub(super) fn continue_list_request(&mut self, engine: &mut Engine) -> bool {
         let mut request = self.list_requests.remove(0);
         if request.scan(engine, self) {
-            let (client, order) = request.client;
+            let wait = request.wait;
             let reply = request.into_reply(engine, self);
-            engine.reply_to_blocked_client(client, order, &reply);
+            engine.reply_to_blocked_client(wait, &reply);
         } else {
             self.list_requests.insert(0, request);
         }
@@ -92,10 +90,12 @@ mod tests {
     #[test]
     fn request_ends_when_its_client_leaves() {
         let mut monitor = LockMonitor::default();
-        for client in [(1, 1), (2, 2)] {
-            monitor.add_list_request(ListRequest { client, ..ListRequest::new(ListOrder::Age, None, 1) }, Millis(0));
+        for client in [1, 2] {
+            let mut request = ListRequest::new(ListOrder::Age, None, 1);
+            request.wait.client = client;
+            monitor.add_list_request(request, Millis(0));
         }
         monitor.client_left(&Session::new(1, 0, Millis(0), ClientInfo::default()));
-        assert!(monitor.list_requests.iter().map(|request| request.client).eq([(2, 2)]));
+        assert!(monitor.list_requests.iter().map(|request| request.wait.client).eq([2]));
     }
 }

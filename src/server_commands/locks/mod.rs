@@ -17,7 +17,7 @@ pub(super) use monitor::LockMonitor;
 
 use crate::command::args::is;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
-use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult, Wait};
+use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::limits::LOCKS_COUNT_MAX;
 use crate::number;
 use crate::reply::{Reply, Sink};
@@ -124,14 +124,11 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         with_monitor(cx.engine, |engine, monitor| request.into_reply(engine, monitor)).replay(out);
         return Ok(Flow::Next);
     }
-    let on_timeout = Reply::Array(Vec::new());
-    let flow =
-        cx.serve_or_wait(Wait { keys: Vec::new(), attempt: None, wanted_type: "", ttl_ms: None, on_timeout }, out)?;
-    let (now, wait_order) = (cx.engine.replica.now, cx.engine.local.blocked_clients.last_order);
-    request.client = (cx.client.session.id, wait_order);
+    request.wait = cx.wait_for_reply(Reply::Array(Vec::new()));
+    let now = cx.engine.replica.now;
     cx.engine.local.observer::<LockMonitor>().add_list_request(request, now);
-    cx.engine.local.request_timer(now);
-    Ok(flow)
+    cx.engine.local.timer.request(now);
+    Ok(Flow::Blocked)
 }
 
 fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {

@@ -78,7 +78,7 @@ impl LockMonitor {
         let scripted = owner.is_empty();
         let owner = if scripted { script_owner(call.argv).unwrap_or_default() } else { owner };
         let retries = match engine.replica.state.lock(db, key) {
-            _ if engine.local.blocked_clients.locks.has_place(db, key, owner) => Retries::Queued,
+            _ if engine.local.waiters.locks().has_place(db, key, owner) => Retries::Queued,
             None => return,
             Some(lock) if matches!(lock.value, Value::Hash(owners) if owners.contains(owner)) => {
                 // The script has read the deadline of a lock that it has just taken: Redisson's read lock.
@@ -142,8 +142,8 @@ impl LockMonitor {
     /// Updates the log of slow locks with the slow holds that a scan has found, and with the slow waits.
     fn end_slow_scan(&mut self, engine: &mut Engine, found: TopLocks) {
         let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.locks.slow_ms);
-        let blocked_clients = &engine.local.blocked_clients;
-        self.attempts.remove_old(now, |db, key, owner| blocked_clients.locks.has_place(db, key, owner));
+        let queues = engine.local.waiters.locks();
+        self.attempts.remove_old(now, |db, key, owner| queues.has_place(db, key, owner));
         engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
         let mut waits: Vec<_> =
             self.attempts.iter().filter(|(.., attempts)| now.since(attempts.first) >= slow_ms).collect();
@@ -280,6 +280,6 @@ impl Observer for LockMonitor {
 
     fn client_left(&mut self, session: &Session) {
         self.clients.add_disconnected(session);
-        self.list_requests.retain(|request| request.client.0 != session.id);
+        self.list_requests.retain(|request| request.wait.client != session.id);
     }
 }

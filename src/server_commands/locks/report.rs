@@ -104,7 +104,7 @@ impl<'a> LockView<'a> {
 
     /// Whether a client subscribes to a channel on which Redisson reports that the lock is free.
     fn has_subscribers(self, key: &[u8]) -> bool {
-        let pubsub = &self.engine.local.pubsub;
+        let pubsub = self.engine.local.clients.pubsub();
         [Awaited::Lock, Awaited::ReadWriteLock]
             .iter()
             .any(|awaited| pubsub.has_receivers(&awaited.redisson_channel(key)))
@@ -113,7 +113,7 @@ impl<'a> LockView<'a> {
     /// The number of owners that wait for a lock. Does not read the queue of a fair lock, and assumes that the owners
     /// which try again and again are in it. O(number of these owners).
     pub(super) fn count_waiters(self, lock: HeldLock<'_>) -> usize {
-        let queues = &self.engine.local.blocked_clients.locks;
+        let queues = self.engine.local.waiters.locks();
         let trying = self.trying_owners(lock).filter(|(owner, _)| !queues.has_place(lock.db, lock.key, owner));
         queues.owner_count(lock.db, lock.key) + trying.count().max(self.fair_queue(lock).map_or(0, List::len))
     }
@@ -144,7 +144,7 @@ impl<'a> LockView<'a> {
     fn waits_by_owner(self, lock: HeldLock<'_>) -> WaitsByOwner {
         let Self { engine, monitor } = self;
         let seen = |attempts: &Attempts| (attempts.first, attempts.client);
-        let queue = engine.local.blocked_clients.locks.owners(lock.db, lock.key);
+        let queue = engine.local.waiters.locks().owners(lock.db, lock.key);
         let mut owners: WaitsByOwner =
             queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((since, client)))).collect();
         for owner in self.fair_queue(lock).into_iter().flat_map(List::iter).take(LOCK_OWNERS_MAX) {

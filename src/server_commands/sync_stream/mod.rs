@@ -7,7 +7,7 @@
 //! command, script or transaction, but not around deletions of expired keys. Deadlines are Unix times.
 
 use crate::command::{CommandError, Flags, Group, Spec, own_effect_level};
-use crate::engine::saving::SnapshotStream;
+use crate::engine::persistence::SnapshotStream;
 use crate::engine::{
     Context, Engine, Flow, Observer, Purpose, ServerCommand, ServerContext, ServerResult, request_bytes,
 };
@@ -114,7 +114,7 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
     let streams = cx.engine.local.observer::<SyncStreams>();
     streams.waiting.push((Arc::clone(session), Content { options: cx.client.sync_options, has_settings }));
     streams.next_poll = Some(now);
-    cx.engine.local.request_timer(now);
+    cx.engine.local.timer.request(now);
     Ok(Flow::Next)
 }
 
@@ -142,7 +142,7 @@ impl SyncStreams {
     fn start_image(&mut self, engine: &mut Engine) {
         let Some(&(_, content)) = self.waiting.first() else { return };
         // Only one snapshot runs at a time. The first one of a log is more urgent.
-        if engine.local.log_start.is_some() {
+        if engine.local.persistence.is_starting_log() {
             return;
         }
         let (sender, image) = channel();
@@ -152,7 +152,7 @@ impl SyncStreams {
             Ok(())
         };
         // If another snapshot is running, or no thread can be started, the next poll tries again.
-        if matches!(engine.begin_snapshot(Purpose::SyncStream, Box::new(write)), Ok(true)) {
+        if matches!(engine.storage().begin_snapshot(Purpose::SyncStream, Box::new(write)), Ok(true)) {
             let sessions = self.waiting.extract_if(.., |(_, other)| *other == content).map(|(session, _)| session);
             self.started = Some(StartedImage { sessions: sessions.collect(), content, image, changes: Vec::new() });
             self.db = None;
@@ -213,7 +213,7 @@ impl SyncStreams {
 
 fn close_stream(engine: &mut Engine, session: &Arc<Session>) {
     tracing::warn!(limited = true, "Closing SYNC client {}: its output would take too much memory", session.id);
-    engine.local.stats.output_buffer_kills += 1;
+    engine.local.clients.count_output_kill();
     session.interrupt();
     engine.wake(session);
 }
@@ -279,7 +279,7 @@ impl Observer for SyncStreams {
         let mut effects = std::iter::from_fn(next_effect).flatten().peekable();
         let Some(first) = effects.next() else { return };
         let transaction = transaction && effects.peek().is_some();
-        let pending = &mut engine.local.pending_messages;
+        let pending = engine.local.clients.messages_mut();
         let text = pending.write(false, |out| {
             for (nth, effect) in std::iter::once(first).chain(effects).enumerate() {
                 if self.db != Some(effect.db) {
@@ -299,7 +299,7 @@ impl Observer for SyncStreams {
             pending.address(session, text.clone());
         }
         if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
-            started.changes.extend_from_slice(&pending.bytes[text]);
+            started.changes.extend_from_slice(pending.text(text));
             if started.changes.len() > SYNC_UNREAD_BYTES_MAX {
                 started.changes = Vec::new();
                 started.sessions.drain(..).for_each(|session| close_stream(engine, &session));

@@ -74,7 +74,7 @@ fn commands_run_while_the_image_is_written() {
     let mut stage = Stage::with_options(&["--enable-debug-command", "yes"]);
     stage.play("A: DEBUG POPULATE 20000\nA= +OK\nF: SYNC\nG: SYNC");
     stage.engine.run_timers(0);
-    assert_eq!(stage.engine.running_snapshot(), Some(Purpose::SyncStream));
+    assert_eq!(stage.engine.local.persistence.running_snapshot(), Some(Purpose::SyncStream));
     assert!(stage.take_bytes("F").is_empty());
     stage.play("A: SET key:5 new\nA= +OK\nA: SELECT 1\nA= +OK\nA: SET other new\nA= +OK");
     let sent = next_bytes(&mut stage);
@@ -261,7 +261,7 @@ fn script_that_publishes_too_much_closes_the_stream() {
     for (count, closed) in [(9, 0), (9, 0), (20, 1)] {
         let script = format!("for i = 1, {count} do redis.call('PUBLISH', 'c', ('x'):rep(100000)) end");
         stage.play(&format!("A: EVAL \"{script}\" 0\nA= nil"));
-        assert_eq!(stage.engine.local.stats.output_buffer_kills, closed);
+        assert_eq!(stage.engine.local.clients.closed().for_output, closed);
         assert_eq!(stage.take_bytes("F").is_empty(), closed == 1);
     }
 }
@@ -271,7 +271,7 @@ fn script_that_writes_too_much_closes_the_stream() {
     let mut stage = Stage::new();
     start_sync(&mut stage);
     stage.play("A: EVAL \"for i = 1, 20 do redis.call('SET', 'k', ('x'):rep(100000)) end\" 0\nA= nil");
-    assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+    assert_eq!(stage.engine.local.clients.closed().for_output, 1);
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn copies_of_an_image_are_limited() {
     stage.play("A: EVAL \"for i = 1, 15000 do redis.call('RPUSH', 'l', redis.sha1hex(i)) end\" 0\nA= nil");
     ["F", "G", "H"].into_iter().for_each(|client| stage.send(client, split("SYNC")));
     next_bytes(&mut stage);
-    assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+    assert_eq!(stage.engine.local.clients.closed().for_output, 1);
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn copies_of_changes_are_limited() {
     let unread = vec![0; 600_000];
     stage.engine.open_sessions().iter().for_each(|session| session.outbox.lock().push(&unread, None));
     stage.play("A: SET k v\nA= +OK");
-    assert_eq!(stage.engine.local.stats.output_buffer_kills, 2);
+    assert_eq!(stage.engine.local.clients.closed().for_output, 2);
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn changes_that_wait_for_an_image_are_limited() {
     stage.engine.local.observer::<super::SyncStreams>().started = Some(started);
     stage.engine.replica.recorder.set_recording(true);
     (0..2).for_each(|_| stage.play(&format!("A: SET k {}\nA= +OK", "x".repeat(600_000))));
-    assert_eq!(stage.engine.local.stats.output_buffer_kills, 1);
+    assert_eq!(stage.engine.local.clients.closed().for_output, 1);
 }
 
 /// `redis-cli --rdb` makes backups. Tokens must grow after one was restored, even if the clock is late.

@@ -97,7 +97,7 @@ impl World {
     /// Makes a node compact its log with its next tick.
     pub(in crate::simulation) fn compact(&mut self, id: NodeId) {
         let server = self.node(id).server.as_mut().expect("it runs");
-        server.stage.engine.local.compactions.scheduled = true;
+        server.stage.engine.local.persistence.schedule_compaction();
     }
 
     /// The engine of a node appends the entry of a command that it began long ago.

@@ -7,7 +7,7 @@ use crate::replication::{FeatureLevel, LevelSupport};
 impl World {
     /// The level that a node has applied.
     pub(in crate::simulation) fn level_of(&self, id: NodeId) -> FeatureLevel {
-        self.nodes[&id].server.as_ref().expect("it runs").stage.engine.feature_level()
+        self.nodes[&id].server.as_ref().expect("it runs").stage.engine.replica.state.feature_level
     }
 
     fn is_old(&self, id: NodeId) -> bool {
@@ -26,7 +26,7 @@ impl World {
         let server = self.node(id).server.as_mut().expect("it runs");
         let engine = &mut server.stage.engine;
         engine.raise_feature_level(supports.into_iter(), |node| node.to_string());
-        let (level, leads, term) = (engine.feature_level(), engine.replica.leads(), engine.replica.term());
+        let (level, leads, term) = (engine.replica.state.feature_level, engine.replica.leads(), engine.replica.term());
         let known_term = server.stepper.status().term;
         assert!(level == FeatureLevel::ZERO || !self.is_old(id) || !members.contains(id), "node {id} is too old");
         let (committed, since_term) = self.committed_level;

@@ -458,7 +458,7 @@ fn a_queue_that_all_owners_have_left_ends_with_the_lock() {
     let mut stage = Stage::new();
     stage.play("A: LOCK lock a PX 60000\nA~ :\nB: LOCK lock b PX 1000 BLOCK 10\nadvance 2000\nB= nil");
     stage.play("A: UNLOCK lock a\nA= :1");
-    assert!(stage.engine.local.blocked_clients.by_key.iter().all(|queues| queues.is_empty()));
+    assert!(stage.engine.local.waiters.locks().is_empty());
     assert!(!stage.engine.local.has_listeners());
 }
 
@@ -478,7 +478,7 @@ fn killed_waiter_does_not_end_a_later_call_of_its_owner() {
     stage.engine.sessions().get(&2).expect("it is open").set_flags(crate::session::SessionFlags::KILLED);
     stage.play("H: UNLOCK k h\nH= :1\nB~ :\nH: DEL k\nH= :1\nH: SET k h PX 9000\nH= +OK");
     stage.play("B: LOCK k o PX 9000 BLOCK 300\nA.close\nadvance 2000\nB= nil\nadvance 2000");
-    assert_eq!(stage.engine.local.blocked_clients.locks.owner_count(0, b"k"), 0);
+    assert_eq!(stage.engine.local.waiters.locks().owner_count(0, b"k"), 0);
 }
 
 #[test]
@@ -487,10 +487,10 @@ fn postponed_grant_takes_memory_only_once_and_only_while_an_owner_waits() {
     stage.play("A: LOCK lock a PX 60000\nB: LOCK lock b PX 1000 BLOCK 0");
     journal.refuse(&[WriteClass::Growth]);
     stage.play("A: MOVE lock 1\nC: SELECT 1\nC: MOVE lock 0\nA: MOVE lock 1");
-    assert!(stage.engine.local.blocked_clients.locks.has_postponed());
+    assert!(stage.engine.local.waiters.locks().has_postponed());
     stage.play("B.close");
     stage.advance(2000);
-    assert!(!stage.engine.local.blocked_clients.locks.has_postponed());
+    assert!(!stage.engine.local.waiters.locks().has_postponed());
 }
 
 #[test]

@@ -145,6 +145,7 @@ fn the_ttl_of_a_session_lock_does_not_depend_on_their_number() {
     for ms in [0, 9000, 60_000] {
         stage.play(&format!("advance {ms}\nA: PTTL 1\nA= :10000\nA: PTTL 30000\nA= :10000\nA: DBSIZE\nA= :30000"));
     }
+    stage.play("A: INFO keyspace\nA~ .*avg_ttl=10000");
     assert_eq!(stage.engine.replica.state.next_deadline(), None, "idle locks need no timer");
 }
 

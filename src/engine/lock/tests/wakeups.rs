@@ -78,8 +78,8 @@ fn messages_about_a_semaphore_share_their_text() {
     let (session, channel) = (stage.engine.open_sessions().remove(0), format!("redisson_sc:{{{name}}}"));
     let keys = stage.engine.replica.db_handle(0);
     stage.engine.local.send_missed_messages(&keys, crate::pubsub::Kind::Channel, channel.as_bytes(), &session);
-    let pending = &stage.engine.local.pending_messages;
-    assert!(pending.to.len() == 100 && pending.bytes.len() < 2 * name.len());
+    let (receivers, bytes) = stage.engine.local.clients.messages_mut().size();
+    assert!(receivers == 100 && bytes < 2 * name.len());
 }
 
 #[test]
