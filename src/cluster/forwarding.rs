@@ -8,7 +8,7 @@
 //! whose request may have run gets no reply: its connection closes.
 //!
 //! After a planned change, each connection leaves the old leader (`departure.rs`), and the node that has the client
-//! routes it again. It names its session to the new leader, which has that already (`engine/handover/`).
+//! routes it again. It names its session to the new leader, which has that already (`engine/leader_transfer.rs`).
 //!
 //! The leader releases the session locks of a client that has left. So the follower closes the connection normally only
 //! if the client has left. If the follower fails, its kernel resets the connection. A follower that stops also closes

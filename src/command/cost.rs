@@ -7,15 +7,11 @@
 //!
 //! The declaration is no field of [`Spec`], because a new field would break code that builds this public struct.
 
-use super::{Command, Group, Spec, expire, generic, hash, list, set, sorted_set, string};
+use super::{Command, Group, Spec};
 use crate::keyspace::DbHandle;
 use crate::request::Argv;
 
 pub(crate) use crate::quota::{Added, Cost, Purpose};
-
-/// The costs of data commands.
-const DATA_COSTS: &[&[&[DeclaredCost]]] =
-    &[string::COSTS, generic::COSTS, &[expire::COSTS], hash::COSTS, list::COSTS, set::COSTS, sorted_set::COSTS];
 
 /// The input of a cost function.
 pub(crate) struct CostContext<'a> {
@@ -62,7 +58,7 @@ impl<F> Command<F> {
 
 /// The cost of a request for the command `spec`. `server_costs` are the declarations outside of this module.
 pub(crate) fn cost_of(spec: &Spec, server_costs: &[DeclaredCost], cx: &mut CostContext<'_>) -> Cost {
-    let mut declared = DATA_COSTS.iter().copied().flatten().copied().flatten().chain(server_costs);
+    let mut declared = super::COSTS.iter().copied().flatten().copied().flatten().chain(server_costs);
     if let Some(found) = declared.find(|found| found.group == spec.group && found.name == spec.name) {
         return (found.function)(cx);
     }

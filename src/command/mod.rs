@@ -79,6 +79,10 @@ pub const FAMILIES: &[&[DataCommand]] = &[
     sorted_set::COMMANDS,
 ];
 
+/// The declared costs of all groups.
+pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] =
+    &[string::COSTS, generic::COSTS, &[expire::COSTS], hash::COSTS, list::COSTS, set::COSTS, sorted_set::COSTS];
+
 /// Writes the reply of HELP for a container command, from the declarations of its subcommands, in the layout of Redis
 /// 7.0.
 pub fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, out: &mut dyn Sink) {

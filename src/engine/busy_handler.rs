@@ -111,7 +111,7 @@ impl BusyHandler {
         self.busy.store(true, Ordering::Release);
     }
 
-    /// Must be called before the script changes data. False if the script was killed: then it must not change data.
+    /// Makes the script unkillable, because it is about to change data. False if it was killed before.
     pub(crate) fn begin_write(&self) -> bool {
         self.script_state.compare_exchange(CLEAN, WROTE, Ordering::AcqRel, Ordering::Acquire) != Err(KILLED)
     }

@@ -69,6 +69,7 @@ mod shared_atomics;
 mod shutdown;
 mod stats;
 pub(crate) mod subscriptions;
+mod timer_state;
 mod timers;
 pub(crate) mod transaction;
 mod turn;

@@ -25,7 +25,7 @@ pub(super) use snapshot::SLICE_US;
 pub(crate) use stream::SnapshotStream;
 
 use super::Environment;
-use super::local::Timer;
+use super::timer_state::Timer;
 use crate::command::CommandError;
 use crate::config::Config;
 use crate::journal::{Callback, Entry, Journal, Position};

@@ -5,7 +5,7 @@
 pub(super) mod acknowledgements;
 mod serve;
 
-use super::local::Timer;
+use super::timer_state::Timer;
 use crate::command::{CommandError, DataContext};
 use crate::journal::Position;
 use crate::lock::queue::{Conditions, Next, Queues};
