@@ -57,3 +57,13 @@ fn a_key_with_both_kinds_of_tokens_causes_one_warning() {
     let log = log_with(&dir, "{java-first}", 1);
     assert!(log.contains("{lock-first}") && log.matches("unrelated fencing tokens").count() == 2, "{log}");
 }
+
+#[test]
+fn the_log_says_when_the_quota_refuses_locks_and_when_that_ends() {
+    let dir = Scratch::new("quota-log");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--maxmemory", "1"]);
+    log_with(&dir, "memory is tight, and that of the disk normal. New locks are refused", 1);
+    assert_eq!(server.connect().ask("CONFIG SET maxmemory 0"), "+OK");
+    let log = log_with(&dir, "memory is normal, and that of the disk normal. All writes run", 1);
+    assert_eq!(log.matches("The level of memory").count(), 2, "{log}");
+}

@@ -157,6 +157,7 @@ impl Engine {
             self.local.stats.sample_rates(&self.local.atomics, self.replica.clock.now_us());
             self.used_memory();
             self.free_unused_memory();
+            self.log_quota_levels();
             self.storage().save_if_due();
             self.replace_deleted_log();
             self.compact_if_due();

@@ -257,7 +257,8 @@ impl Engine {
             Libraries::of(self).reload();
             self.journal_state().map_err(|error| format!("Cannot write the imported data into the log: {error}"))?;
             let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
-            tracing::info!("Imported the append-only file of a redis-server: {files} files, {commands} commands{torn}");
+            let keys = self.replica.state.key_count();
+            tracing::info!("Imported {keys} keys from an append-only file: {files} files, {commands} commands{torn}");
         } else {
             self.replica.state.set_wall_offset(logged_offset_ms);
         }

@@ -40,12 +40,19 @@ pub(crate) struct Quota {
     allowance: Allowance,
     /// The used memory when the running script or transaction first wrote at the level `critical` or above.
     request_start_bytes: Option<u64>,
+    /// The levels that the log has shown last.
+    logged: Levels,
 }
 
 impl Quota {
     /// Measures a server without data.
     pub(crate) fn at_start() -> Self {
-        Self { memory: MemoryMeter::at_start(), allowance: Allowance::default(), request_start_bytes: None }
+        Self {
+            memory: MemoryMeter::at_start(),
+            allowance: Allowance::default(),
+            request_start_bytes: None,
+            logged: Levels::default(),
+        }
     }
 
     /// The greatest used memory that was measured.
@@ -342,6 +349,16 @@ impl Engine {
     /// The present levels, for INFO and metrics.
     pub(crate) fn quota_levels(&mut self) -> Levels {
         Levels { memory: self.memory_level(0), disk: self.disk_level() }
+    }
+
+    /// Writes a line to the log if a level has changed since the last call.
+    pub(super) fn log_quota_levels(&mut self) {
+        let levels = self.quota_levels();
+        if std::mem::replace(&mut self.local.quota.logged, levels) != levels {
+            let effect = if levels.highest() == Level::Normal { "All writes run" } else { "New locks are refused" };
+            let (memory, disk) = (levels.memory.name(), levels.disk.name());
+            tracing::warn!(limited = true, "The level of memory is {memory}, and that of the disk {disk}. {effect}");
+        }
     }
 
     fn disk_level(&self) -> Level {
