@@ -108,7 +108,7 @@ impl Engine {
     /// # Errors
     /// This server does not lead now, its disk is full, or `text` is invalid.
     pub fn restore_users(&mut self, text: &[u8]) -> Result<Position, CommandError> {
-        if !self.leads() || self.local.pause.is_transferring() {
+        if !self.runs_requests() {
             return Err(CommandError::Text("ERR No node leads the cluster"));
         }
         let users = self.local.rights.users.loaded("users", text, false);

@@ -247,7 +247,7 @@ impl Sessions {
         if !self.has_holds() || stored.at >= self.lease_end {
             return stored;
         }
-        self.lease(hold).filter(|at| *at > stored.at).map_or(stored, |at| Deadline { at, wall: false })
+        self.lease(hold).map_or(stored, |lease| longer_of(stored, lease))
     }
 
     /// The end of the lease that the sessions of a hold give it; `None` if it has none.
@@ -385,6 +385,11 @@ impl Sessions {
             self.session_mut(id).holds.remove(&hold);
         }
     }
+}
+
+/// The later of a key's own deadline and the end of a session's lease.
+pub(crate) fn longer_of(stored: Deadline, lease: Millis) -> Deadline {
+    if lease > stored.at { Deadline { at: lease, wall: false } } else { stored }
 }
 
 fn distinct_holds<'a>(pairs: impl Iterator<Item = &'a (HoldId, SessionId)>) -> impl Iterator<Item = HoldId> {

@@ -7,7 +7,7 @@
 //! sessions first gets their lease as its own deadline.
 
 use crate::keyspace::{DbHandle, Recorder, State, Token};
-use crate::lock::sessions::{HandedLock, Sessions};
+use crate::lock::sessions::{HandedLock, Sessions, longer_of};
 use crate::lock::{HoldId, LockName};
 use crate::request::ClientId;
 use crate::time::{Deadline, Millis};
@@ -166,10 +166,7 @@ impl DbHandle<'_> {
     /// Links the timer of an item, with a deadline that is not before `lease`.
     fn keep_lease(&mut self, handle: u32, lease: Millis) {
         if let Some(stored) = self.state.dbs[self.db].deadline(handle) {
-            self.set_item_deadline(
-                handle,
-                if lease > stored.at { Deadline { at: lease, wall: false } } else { stored },
-            );
+            self.set_item_deadline(handle, longer_of(stored, lease));
         }
     }
 }
