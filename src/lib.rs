@@ -23,7 +23,7 @@
 //!    notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
 //! 7. `engine/finish.rs` finishes the command, script or transaction: it appends one entry to the [`journal`] and puts
 //!    messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest first
-//!    (`engine/waiters/`). For LOCK, the [`lock`] module decides who is next.
+//!    (`engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
 //! 8. The replies go into the outbox of the connection ([`session`]), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
 //! 9. When the thread has served all connections that had input (`net/event_loop.rs`), it starts writing the journal

@@ -96,7 +96,7 @@ pub(crate) enum Added {
     Unknown,
 }
 
-/// Who sends a write.
+/// The sender of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Caller {
     /// A client, also with a transaction.

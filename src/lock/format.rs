@@ -89,7 +89,7 @@ pub fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> 
     }
 }
 
-/// Who holds a lock, seen from one owner.
+/// The holder of a lock, seen from one owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     /// The lock is free: the key is missing.

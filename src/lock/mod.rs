@@ -1,4 +1,4 @@
-//! Locks: their formats, who gets them and in which order, the sessions that hold them, their fencing tokens, and the
+//! Locks: their formats, the order of their grants, the sessions that hold them, their fencing tokens, and the
 //! conventions of the client libraries.
 //!
 //! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a

@@ -96,7 +96,7 @@ pub(crate) struct Conditions {
     pub(crate) may_grant: bool,
 }
 
-/// Who gets a free lock.
+/// The next holder of a free lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// This owner, which has left the queue. The caller takes the lock for each call, and replies.
@@ -227,8 +227,8 @@ impl Queues {
         Some((db, key))
     }
 
-    /// Decides who gets a free lock: Redisson's clients if it is their turn, or else the first owner with a call whose
-    /// connection `is_open`. `None` if the lock stays free.
+    /// Chooses the next holder of a free lock: Redisson's clients if it is their turn, or else the first owner with a
+    /// call whose connection `is_open`. `None` if the lock stays free.
     pub(crate) fn serve(
         &mut self,
         (db, key): (usize, &[u8]),

@@ -1,5 +1,4 @@
-//! Connects the items of the databases to [`lock`](crate::lock), which has the rules. Nothing here decides who gets a
-//! lock.
+//! Connects the items of the databases to [`lock`](crate::lock), which has the rules. This module grants no lock.
 
 mod fencing;
 mod lifecycle;
