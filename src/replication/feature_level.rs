@@ -11,8 +11,10 @@ impl FeatureLevel {
     pub(crate) const ZERO: Self = Self(0);
     /// The first version that knows levels.
     pub(crate) const ONE: Self = Self(1);
+    /// Adds the kinds of locks and of data that `docs/upgrade.md` lists.
+    pub(crate) const TWO: Self = Self(2);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::ONE;
+    pub(crate) const SUPPORTED: Self = Self::TWO;
 }
 
 impl Display for FeatureLevel {
