@@ -330,6 +330,10 @@ const JOURNAL: &[Row] = &[
         "After a restart, a lock lasts up to this many milliseconds longer than its lease, so that its holder can \
          renew it. Choose more than a restart takes. Only in holdfast.",
     ),
+    yes_no("import-skip-unsupported", "no").about(
+        "An import from Redis or Valkey skips keys of a type that holdfast lacks, and logs their names. With `no`, \
+         such a key stops the import. Only in holdfast.",
+    ),
 ];
 
 const CLUSTER: &[Row] = &[

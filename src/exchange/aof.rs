@@ -1,13 +1,13 @@
 //! The append-only directory of Redis: a manifest that lists the other files, a base and increments.
 
 use super::commands::{Next, next_command};
-use super::libraries::push_function;
-use super::translate::as_effect;
-use super::{Import, ImportError, open};
+use super::translate::push_command;
+use super::{Import, ImportError, Unsupported, open};
 use crate::command::apply;
 use crate::journal::{Effects, Entry};
 use crate::keyspace::State;
 use crate::number::parse_int;
+use crate::rdb::is_image;
 use crate::resp::split_quoted;
 use crate::time::Millis;
 use crate::value::EncodingLimits;
@@ -48,29 +48,7 @@ pub fn load_aof(
     now: Millis,
     limits: &EncodingLimits,
 ) -> Result<Option<Loaded>, ImportError> {
-    let manifest = dir.join(format!("{name}.manifest"));
-    let single_file = dir.with_file_name(name);
-    let parts = match fs::read(&manifest) {
-        Ok(text) => parse_manifest(dir, &text).map_err(|text| ImportError::Content { file: manifest, text })?,
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(ImportError::Io { file: manifest, error }),
-        Err(_) if single_file.is_file() => vec![Part { file: single_file, number: 1, base: true }],
-        Err(_) => return Ok(None),
-    };
-    // Redis 7.0 expires no keys while it loads the log, because a later command may need them.
-    let mut import = Import::new(state, now, limits);
-    let mut loaded = Loaded { files: parts.len(), commands: 0, torn: false };
-    for (at, part) in parts.iter().enumerate() {
-        loaded.torn = import.commands(&part.file, &mut loaded.commands)?;
-        if loaded.torn && !(may_be_torn && at + 1 == parts.len()) {
-            let text = if may_be_torn {
-                "ends within a command, and is not the last file"
-            } else {
-                "ends within a command; `aof-load-truncated yes` lets it be loaded"
-            };
-            return Err(ImportError::Content { file: part.file.clone(), text: text.to_owned() });
-        }
-    }
-    Ok(Some(loaded))
+    Import::new(state, now, limits, Unsupported::default()).aof(dir, name, may_be_torn)
 }
 
 /// The files to read, in order, without old files that redis-server has not deleted yet.
@@ -120,16 +98,44 @@ fn parse_line(line: &[u8]) -> Option<(String, u64, u8)> {
 }
 
 impl Import<'_> {
+    /// See [`load_aof`].
+    pub(crate) fn aof(mut self, dir: &Path, name: &str, may_be_torn: bool) -> Result<Option<Loaded>, ImportError> {
+        let manifest = dir.join(format!("{name}.manifest"));
+        let single_file = dir.with_file_name(name);
+        let parts = match fs::read(&manifest) {
+            Ok(text) => parse_manifest(dir, &text).map_err(|text| ImportError::Content { file: manifest, text })?,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(ImportError::Io { file: manifest, error });
+            }
+            Err(_) if single_file.is_file() => vec![Part { file: single_file, number: 1, base: true }],
+            Err(_) => return Ok(None),
+        };
+        // Redis 7.0 expires no keys while it loads the log, because a later command may need them.
+        let mut loaded = Loaded { files: parts.len(), commands: 0, torn: false };
+        for (at, part) in parts.iter().enumerate() {
+            loaded.torn = self.commands(&part.file, &mut loaded.commands)?;
+            if loaded.torn && !(may_be_torn && at + 1 == parts.len()) {
+                let text = if may_be_torn {
+                    "ends within a command, and is not the last file"
+                } else {
+                    "ends within a command; `aof-load-truncated yes` lets it be loaded"
+                };
+                return Err(ImportError::Content { file: part.file.clone(), text: text.to_owned() });
+            }
+        }
+        Ok(Some(loaded))
+    }
+
     /// Reads a file of commands, which may begin with an image. Returns true if it ends within a command or
     /// transaction.
     fn commands(&mut self, file: &Path, count: &mut u64) -> Result<bool, ImportError> {
         let content = |text: String| ImportError::Content { file: file.to_owned(), text };
         let io = |error| ImportError::Io { file: file.to_owned(), error };
         let mut source = open(file)?;
-        if source.fill_buf().map_err(io)?.starts_with(b"REDIS") {
+        if is_image(source.fill_buf().map_err(io)?) {
             self.image(file, &mut source)?;
         }
-        let (mut db, mut effects, mut queued) = (0, Effects::default(), false);
+        let (mut db, mut pending, mut queued) = (0, Vec::new(), false);
         loop {
             let argv = match next_command(&mut source).map_err(io)? {
                 Next::Command(argv) => argv,
@@ -146,20 +152,29 @@ impl Import<'_> {
                 }
                 b"MULTI" => queued = true,
                 b"EXEC" => queued = false,
-                // Redis 6 logs them, but they change no data.
-                b"SCRIPT" | b"PUBLISH" => {}
-                b"FUNCTION" => push_function(&mut effects, &argv).map_err(content)?,
-                _ => {
-                    let argv = as_effect(argv, self.state.wall_offset_ms());
-                    effects.push(db, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
+                _ => pending.push((*count, db, argv)),
+            }
+            if !queued {
+                for (number, db, argv) in pending.drain(..) {
+                    self.command(db, argv).map_err(|error| content(format!("command {number}: {error}")))?;
                 }
             }
-            if queued || effects.is_empty() {
-                continue;
-            }
-            let entry = Entry { at: self.now, effects: std::mem::take(&mut effects) };
-            apply(self.state, &entry, self.limits).map_err(|error| content(format!("command {count}: {error}")))?;
         }
+    }
+
+    fn command(&mut self, db: usize, mut argv: Vec<Vec<u8>>) -> Result<(), String> {
+        self.unsupported.adapt(self.state, db, &mut argv);
+        let mut entry = Entry { at: self.now, effects: Effects::default() };
+        push_command(&mut entry.effects, db, argv, self.state.wall_offset_ms(), &mut self.unsupported)?;
+        apply(self.state, &entry, self.limits).map_err(|error| {
+            // Later words may be values, which do not belong in a log.
+            let words = entry.effects.iter().take(1).flat_map(|effect| effect.argv).take(2).collect::<Vec<_>>();
+            format!(
+                "holdfast cannot apply `{} ..`: {error}. After BGREWRITEAOF on the server that wrote this file, it \
+                 contains only the results of commands",
+                words.join(&b' ').escape_ascii()
+            )
+        })
     }
 }
 

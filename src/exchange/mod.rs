@@ -1,26 +1,29 @@
-//! Imports the files of redis-server into a [`State`] and exports them, for migrations in both directions.
+//! Imports the files of Redis and Valkey into a [`State`] and exports them, for migrations in both directions.
 //!
-//! It reads `dump.rdb` and the append-only directory of Redis 7.0: manifest, base (RDB or commands) and increments. It
+//! It reads `dump.rdb` and the append-only directory: manifest, base (RDB or commands) and increments. It
 //! never changes these files. Keys with a deadline keep it.
 
 mod aof;
 mod commands;
 mod export;
 mod libraries;
+mod progress;
 mod settings;
 mod translate;
+mod unsupported;
 
 pub use aof::{Loaded, load_aof};
 pub(crate) use export::keep_foreign_image;
 pub use export::{ImageFile, export_aof};
 pub(crate) use settings::SettingNotes;
+pub(crate) use unsupported::Unsupported;
 
 use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State, Token};
 use crate::limits::RESTORED_TOKEN_MAX;
-use crate::rdb::{ImageError, Item, read_image};
+use crate::rdb::{ImageError, Item, read_any_image};
 use crate::time::{ClockAnchor, Deadline, Millis};
 use crate::value::EncodingLimits;
-use std::fs::File;
+use progress::Progress;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -75,7 +78,7 @@ fn parse_clock_note(note: &[u8]) -> Option<ClockAnchor> {
 }
 
 /// An import in progress.
-struct Import<'a> {
+pub(crate) struct Import<'a> {
     state: &'a mut State,
     now: Millis,
     limits: &'a EncodingLimits,
@@ -83,6 +86,7 @@ struct Import<'a> {
     expires: bool,
     /// Whether existing keys are replaced.
     replaces: bool,
+    unsupported: Unsupported,
     count: KeyCount,
     /// How the time of this server runs.
     clock: Option<ClockAnchor>,
@@ -116,21 +120,18 @@ pub fn load_rdb(
     clock: ClockAnchor,
     limits: &EncodingLimits,
 ) -> Result<KeyCount, ImportError> {
-    let mut source = open(file)?;
-    let mut import = Import { expires: true, replaces, clock: Some(clock), ..Import::new(state, now, limits) };
-    import.image(file, &mut source)?;
-    Ok(import.count)
+    Import::new(state, now, limits, Unsupported::default()).rdb(file, replaces, clock)
 }
 
-fn open(file: &Path) -> Result<BufReader<File>, ImportError> {
+fn open(file: &Path) -> Result<BufReader<Progress>, ImportError> {
     /// Large enough to read at the speed of the disk.
     const BUFFER: usize = 1 << 20;
-    let opened = File::open(file).map_err(|error| ImportError::Io { file: file.to_owned(), error })?;
+    let opened = Progress::open(file).map_err(|error| ImportError::Io { file: file.to_owned(), error })?;
     Ok(BufReader::with_capacity(BUFFER, opened))
 }
 
 impl<'a> Import<'a> {
-    fn new(state: &'a mut State, now: Millis, limits: &'a EncodingLimits) -> Self {
+    pub(crate) fn new(state: &'a mut State, now: Millis, limits: &'a EncodingLimits, unsupported: Unsupported) -> Self {
         let (expires, replaces, count) = (false, false, KeyCount::default());
         Self {
             state,
@@ -138,6 +139,7 @@ impl<'a> Import<'a> {
             limits,
             expires,
             replaces,
+            unsupported,
             count,
             clock: None,
             lead_ms: None,
@@ -146,13 +148,25 @@ impl<'a> Import<'a> {
         }
     }
 
+    /// See [`load_rdb`].
+    pub(crate) fn rdb(mut self, file: &Path, replaces: bool, clock: ClockAnchor) -> Result<KeyCount, ImportError> {
+        (self.expires, self.replaces, self.clock) = (true, replaces, Some(clock));
+        self.image(file, &mut open(file)?)?;
+        Ok(self.count)
+    }
+
     /// Reads an image and stops after its last byte.
     fn image(&mut self, file: &Path, source: &mut impl Read) -> Result<(), ImportError> {
+        // Damage may look like any other error, and only the checksum at the end tells them apart.
         let mut import_error = None;
-        read_image(source, self.limits, |item| {
+        read_any_image(source, self.limits, |item| {
             if import_error.is_none() {
-                import_error = self.take(item).err();
+                import_error = match item {
+                    Ok(item) => self.take(item).err(),
+                    Err(data) => self.unsupported.skip(data).err(),
+                };
             }
+            Ok(())
         })
         .map_err(|error| ImportError::Image { file: file.to_owned(), error })?;
         match import_error {

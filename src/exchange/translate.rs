@@ -1,10 +1,113 @@
-//! Converts commands of an append-only file to journal effects: Unix times become server time.
+//! Converts the commands that Redis and Valkey log and replicate to journal effects. Unix times become server time, and
+//! commands of later versions become those that holdfast has.
+//!
+//! These servers pass on only commands that have changed something. So the conditions of SET and MSETEX were true.
 
+use super::Unsupported;
+use super::libraries::push_function;
+use crate::journal::Effects;
 use crate::number::parse_int;
+use crate::rdb::{self, Foreign};
+
+type Words = Vec<Vec<u8>>;
+
+/// Adds the effects of a command in database `db`; `offset_ms` is wall time minus server time. The caller handles
+/// SELECT, MULTI and EXEC. A command that this function does not know is added as it is.
+///
+/// # Errors
+/// Names the command or the key that holdfast does not support.
+pub(crate) fn push_command(
+    effects: &mut Effects,
+    db: usize,
+    mut argv: Words,
+    offset_ms: i64,
+    unsupported: &mut Unsupported,
+) -> Result<(), String> {
+    let name = argv[0].to_ascii_uppercase();
+    if let Some(data) = foreign_key(&name, &argv) {
+        unsupported.skip(data)?;
+        // The key may have had another type before.
+        if name.starts_with(b"RESTORE") {
+            effects.push(db, &[b"DEL", &argv[1]]);
+        }
+        return Ok(());
+    }
+    let mut push = |argv: Words| {
+        effects.push(db, &as_effect(argv, offset_ms).iter().map(Vec::as_slice).collect::<Vec<_>>());
+    };
+    match name.as_slice() {
+        // They change no data, or only the record by which Redis 8.6 finds duplicates for XADD .. IDMP.
+        b"PING" | b"SCRIPT" | b"PUBLISH" | b"SPUBLISH" | b"XCFGSET" | b"XIDMPRECORD" => {}
+        b"FUNCTION" => push_function(effects, &argv)?,
+        b"MSETEX" => as_sets(&argv).ok_or("MSETEX with a wrong number of keys")?.for_each(push),
+        _ => {
+            match name.as_slice() {
+                b"RESTORE-ASKING" => argv[0] = b"RESTORE".to_vec(),
+                b"DELEX" | b"DELIFEQ" if argv.len() > 1 => argv = vec![b"DEL".to_vec(), argv.swap_remove(1)],
+                b"SET" => remove_comparison(&mut argv),
+                b"XADD" | b"XTRIM" => remove_stream_options(&mut argv),
+                _ => {}
+            }
+            push(argv);
+        }
+    }
+    Ok(())
+}
+
+fn is(word: &[u8], name: &str) -> bool {
+    word.eq_ignore_ascii_case(name.as_bytes())
+}
+
+/// The key that a command writes, if holdfast lacks its type. `name` is in upper case.
+fn foreign_key(name: &[u8], argv: &[Vec<u8>]) -> Option<Foreign> {
+    let type_name = match name {
+        b"ARSET" | b"ARMSET" | b"ARINSERT" | b"ARRING" | b"ARSEEK" | b"ARDEL" | b"ARDELRANGE" => "array".to_owned(),
+        b"VADD" | b"VREM" | b"VSETATTR" => "vectorset".to_owned(),
+        b"RESTORE" | b"RESTORE-ASKING" => rdb::foreign_type(argv.get(3)?)?,
+        // By convention, only the commands of modules have a dot.
+        _ => format!("of the module {}", name[..name.iter().position(|byte| *byte == b'.')?].escape_ascii()),
+    };
+    Some(Foreign::Key { name: argv.get(1)?.clone(), type_name })
+}
+
+/// One SET for each key of `MSETEX count key value .. [NX|XX] [time]`.
+fn as_sets(argv: &[Vec<u8>]) -> Option<impl Iterator<Item = Words>> {
+    let count = usize::try_from(parse_int(argv.get(1)?)?).ok()?;
+    let (pairs, options) = argv[2..].split_at_checked(count.checked_mul(2)?)?;
+    let time = options.iter().filter(|word| !is(word, "NX") && !is(word, "XX")).take(2).cloned();
+    let time: Words = time.collect();
+    Some(pairs.chunks(2).map(move |pair| [&[b"SET".to_vec()], pair, &time].concat()))
+}
+
+/// Removes IFEQ and its relatives from SET.
+fn remove_comparison(argv: &mut Words) {
+    let compares = |word: &Vec<u8>| ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].iter().any(|name| is(word, name));
+    while let Some(at) = argv.iter().skip(3).position(compares).map(|at| at + 3).filter(|at| at + 1 < argv.len()) {
+        argv.drain(at..at + 2);
+    }
+}
+
+/// Removes KEEPREF, which is the default, and the ids of idempotent producers from XADD and XTRIM.
+fn remove_stream_options(argv: &mut Words) {
+    let mut at = 2;
+    while let Some(word) = argv.get(at) {
+        let (kept, removed) = match word.to_ascii_uppercase().as_slice() {
+            b"KEEPREF" => (0, 1),
+            b"IDMPAUTO" => (0, 2),
+            b"IDMP" => (0, 3),
+            b"NOMKSTREAM" => (1, 0),
+            b"MAXLEN" | b"MINID" if argv.get(at + 1).is_some_and(|word| word == b"=" || word == b"~") => (3, 0),
+            b"MAXLEN" | b"MINID" | b"LIMIT" => (2, 0),
+            _ => return,
+        };
+        argv.drain(at..argv.len().min(at + removed));
+        at += kept;
+    }
+}
 
 /// Converts the Unix times of a command to server time; `offset_ms` is wall time minus server time. Relative times stay
 /// relative and count from the import, as in Redis.
-pub(super) fn as_effect(mut argv: Vec<Vec<u8>>, offset_ms: i64) -> Vec<Vec<u8>> {
+fn as_effect(mut argv: Words, offset_ms: i64) -> Words {
     const MS: i64 = 1;
     const S: i64 = 1000;
     let name = argv[0].to_ascii_uppercase();
@@ -41,6 +144,42 @@ pub(super) fn as_effect(mut argv: Vec<Vec<u8>>, offset_ms: i64) -> Vec<Vec<u8>> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn translated(line: &str) -> Result<String, String> {
+        let (mut effects, words) = (Effects::default(), line.split(' ').map(|word| word.as_bytes().to_vec()).collect());
+        push_command(&mut effects, 0, words, 100, &mut Unsupported::default())?;
+        let lines: Vec<_> = effects.iter().map(|effect| effect.argv.join(&b' ').escape_ascii().to_string()).collect();
+        Ok(lines.join(", "))
+    }
+
+    #[test]
+    fn commands_of_later_versions_become_earlier_ones() {
+        let cases = [
+            ("SET k v IFEQ PXAT PXAT 1000", "SET k v PXAT 900 WALL"),
+            ("SET k IFEQ ifdne 0123 KEEPTTL", "SET k IFEQ KEEPTTL"),
+            ("DELEX k", "DEL k"),
+            ("MSETEX 2 a 1 NX 2 NX EXAT 5", "SET a 1 PXAT 4900 WALL, SET NX 2 PXAT 4900 WALL"),
+            ("MSETEX 1 a 1 KEEPTTL XX", "SET a 1 KEEPTTL"),
+            ("RESTORE-ASKING k 1000 x ABSTTL", "RESTORE k 900 x ABSTTL WALL"),
+            ("XADD s KEEPREF MAXLEN = 5 IDMP p i 1-0 IDMP KEEPREF", "XADD s MAXLEN = 5 1-0 IDMP KEEPREF"),
+            ("XADD s NOMKSTREAM IDMPAUTO p 1-0 f v", "XADD s NOMKSTREAM 1-0 f v"),
+            ("XTRIM s MINID 5 KEEPREF", "XTRIM s MINID 5"),
+            ("XCFGSET s IDMP-DURATION 10", ""),
+        ];
+        for (from, to) in cases {
+            assert_eq!(translated(from).as_deref(), Ok(to));
+        }
+        translated("MSETEX 2 a 1").expect_err("too few words");
+    }
+
+    #[test]
+    fn commands_for_other_types_name_key_and_type() {
+        for (line, name) in [("ARSET k 0 v", "array"), ("vadd k x", "vectorset"), ("json.set k", "of the module JSON")]
+        {
+            let error = translated(line).expect_err("unsupported");
+            assert!(error.starts_with(&format!("key 'k' has the type {name}, which")), "{error}");
+        }
+    }
 
     #[test]
     fn unix_times_become_server_time() {

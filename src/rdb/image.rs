@@ -1,17 +1,18 @@
 //! Images of a whole data set: the content of `dump.rdb`, which replicas also receive.
 
+use super::foreign::{Foreign, skip_key_metadata, skip_module_data, skip_value};
 use super::object::{push_value, read_value, value_type};
 use super::read::{Error, Reader};
 use super::write::{Strings, push_length, push_string};
-use super::{CHECKSUM, FUNCTION, NEWEST_VERSION, VERSION};
+use super::{CHECKSUM, FUNCTION, Format};
 use crate::value::{EncodingLimits, Value};
 use std::io::{self, Read, Write};
 
-const MAGIC: &[u8; 5] = b"REDIS";
-/// The first version with a checksum at the end.
-const CHECKSUM_SINCE: u16 = 5;
-
 /// The first bytes of all parts of an image except keys.
+pub(super) const KEY_METADATA: u8 = 243;
+/// Only in Valkey.
+const SLOT_IMPORT: u8 = 243;
+const SLOT_SIZES: u8 = 244;
 const OLD_FUNCTION: u8 = 246;
 const MODULE_AUX: u8 = 247;
 const IDLE: u8 = 248;
@@ -94,8 +95,7 @@ impl<W: Write> ImageWriter<W> {
     /// Those of `out`.
     pub fn new(out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
         let mut image = Self { out, checksum: CHECKSUM.digest(), db: None, scratch: Vec::new(), form };
-        image.scratch.extend_from_slice(MAGIC);
-        image.scratch.extend_from_slice(format!("{VERSION:04}").as_bytes());
+        image.scratch.extend_from_slice(Format::REDIS_7_0.header().as_bytes());
         image.scratch.push(AUX);
         push_string(&mut image.scratch, b"redis-ver", form.strings);
         push_string(&mut image.scratch, version.as_bytes(), form.strings);
@@ -184,11 +184,29 @@ impl<R: Read> Read for ChecksumReader<R> {
 }
 
 /// Reads an image from `source`, which should be buffered, and calls `take` with each part. Stops after the last byte
-/// of the image. Skips empty collections, as Redis does.
+/// of the image. Skips empty collections, as Redis does, and what modules store outside of values.
 ///
 /// # Errors
 /// [`ImageError`]. The parts passed to `take` before must be discarded, because the checksum comes last.
-pub fn read_image(source: impl Read, limits: &EncodingLimits, take: impl FnMut(Item)) -> Result<(), ImageError> {
+pub fn read_image(source: impl Read, limits: &EncodingLimits, mut take: impl FnMut(Item)) -> Result<(), ImageError> {
+    read_any_image(source, limits, |item| match item {
+        Ok(item) => {
+            take(item);
+            Ok(())
+        }
+        Err(Foreign::Key { name, type_name }) => {
+            Err(with_key_name(Error::Foreign(format!("the type {type_name}")), &name))
+        }
+        Err(Foreign::ModuleData { .. }) => Ok(()),
+    })
+}
+
+/// Like [`read_image`], but `take` also gets the data that holdfast cannot store, and can end the reading.
+pub(crate) fn read_any_image(
+    source: impl Read,
+    limits: &EncodingLimits,
+    take: impl FnMut(Result<Item, Foreign>) -> Result<(), Error>,
+) -> Result<(), ImageError> {
     let mut reader = Reader::new(ChecksumReader { source, checksum: CHECKSUM.digest(), at: 0 });
     let read = read_items(&mut reader, limits, take);
     let at = reader.into_inner().at;
@@ -205,13 +223,14 @@ struct KeyAttributes {
 fn read_items<R: Read>(
     reader: &mut Reader<ChecksumReader<R>>,
     limits: &EncodingLimits,
-    mut take: impl FnMut(Item),
+    mut take: impl FnMut(Result<Item, Foreign>) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let version = read_version(reader)?;
+    let format = read_format(reader)?;
+    reader.format = format;
     let (mut db, mut attributes) = (0, KeyAttributes::default());
     loop {
         match reader.byte()? {
-            END => return if version < CHECKSUM_SINCE { Ok(()) } else { check_checksum(reader) },
+            END => return if format < Format::WITH_CHECKSUM { Ok(()) } else { check_checksum(reader) },
             SELECT => db = usize::try_from(reader.length()?).map_err(|_| Error::Corrupt("unknown database"))?,
             EXPIRE_MS => attributes.expires_ms = Some(i64::from_le_bytes(reader.array()?)),
             EXPIRE_S => attributes.expires_ms = Some(i64::from(i32::from_le_bytes(reader.array()?)) * 1000),
@@ -223,35 +242,41 @@ fn read_items<R: Read>(
             AUX => {
                 let (name, value) = (reader.string()?, reader.string()?);
                 if name.starts_with(NOTE_PREFIX) {
-                    take(Item::Note { name, value });
+                    take(Ok(Item::Note { name, value }))?;
                 }
             }
-            FUNCTION => take(Item::Function(reader.string()?)),
+            FUNCTION => take(Ok(Item::Function(reader.string()?)))?,
             OLD_FUNCTION => return Err(Error::Foreign("a function of a release candidate of Redis 7.0".to_owned())),
-            MODULE_AUX => return Err(Error::Foreign("data of a module".to_owned())),
+            // A slot of a cluster, and the same two numbers for it.
+            SLOT_SIZES => drop((reader.length()?, reader.length()?, reader.length()?)),
+            // The image has only some keys of the slots that another node was handing over.
+            SLOT_IMPORT if format.is_valkey() => {
+                return Err(Error::Foreign("an unfinished migration of slots".to_owned()));
+            }
+            KEY_METADATA => {
+                skip_key_metadata(reader)?;
+                take(Err(Foreign::ModuleData { module: "metadata of keys".to_owned() }))?;
+            }
+            MODULE_AUX => take(Err(Foreign::ModuleData { module: skip_module_data(reader)? }))?,
             kind => {
                 let name = reader.string()?;
-                let value = read_value(kind, reader, limits).map_err(|error| with_key_name(error, &name))?;
                 let KeyAttributes { expires_ms, idle_s } = std::mem::take(&mut attributes);
+                if let Some(type_name) = skip_value(kind, reader).map_err(|error| with_key_name(error, &name))? {
+                    take(Err(Foreign::Key { name, type_name }))?;
+                    continue;
+                }
+                let value = read_value(kind, reader, limits).map_err(|error| with_key_name(error, &name))?;
                 if matches!(value, Value::String(_)) || !value.is_empty() {
-                    take(Item::Key { db, name, value, expires_ms, idle_s });
+                    take(Ok(Item::Key { db, name, value, expires_ms, idle_s }))?;
                 }
             }
         }
     }
 }
 
-fn read_version<R: Read>(reader: &mut Reader<R>) -> Result<u16, Error> {
-    let magic: [u8; 5] = reader.array()?;
-    let digits: [u8; 4] = reader.array()?;
-    if magic != *MAGIC || !digits.iter().all(u8::is_ascii_digit) {
-        return Err(Error::Corrupt("not an RDB image"));
-    }
-    let version = digits.iter().fold(0, |version, digit| version * 10 + u16::from(digit - b'0'));
-    match version {
-        1..=NEWEST_VERSION => Ok(version),
-        _ => Err(Error::Foreign(format!("version {version} of RDB"))),
-    }
+fn read_format<R: Read>(reader: &mut Reader<R>) -> Result<Format, Error> {
+    let format = Format::of_header(&reader.array()?).ok_or(Error::Corrupt("not an RDB image"))?;
+    if format.is_readable() { Ok(format) } else { Err(Error::Foreign(format!("version {} of RDB", format.0))) }
 }
 
 fn check_checksum<R: Read>(reader: &mut Reader<ChecksumReader<R>>) -> Result<(), Error> {
@@ -339,11 +364,23 @@ mod tests {
     }
 
     #[test]
+    fn slots_and_data_of_modules_are_skipped() {
+        let aux = b"\xf7\x81\xbd\xe7\x2d\xa2\xbb\x1e\xb4\x00\x02\x02\x03abcd\x04abcdefgh\x00";
+        let (slot, metadata) = (b"\xf4\x41\x00\x01\x00", b"\xf3\x01abcd\x05\x01x\x00");
+        let end = b"\x00\x01k\x01v\xff\0\0\0\0\0\0\0\0";
+        for parts in [&[&b"REDIS0014"[..], aux, slot, metadata, end][..], &[b"VALKEY080", aux, slot, end]] {
+            assert_eq!(read(&parts.concat()).expect("an image"), [key(0, "k", "v", None)]);
+        }
+    }
+
+    #[test]
     fn invalid_images_are_refused_with_a_reason() {
-        let cases: [(&[u8], &str); 6] = [
-            (b"REDIS0012\xff", "version 12 of RDB is not supported (near byte 9)"),
+        let cases: [(&[u8], &str); 8] = [
+            (b"REDIS0015\xff", "version 15 of RDB is not supported (near byte 9)"),
+            (b"VALKEY081\xff", "version 81 of RDB is not supported (near byte 9)"),
+            (b"VALKEY080\xf3", "an unfinished migration of slots is not supported (near byte 10)"),
             (b"*1\r\n$4\r\nPING\r\n", "not an RDB image (near byte 9)"),
-            (b"REDIS0010\xf7\x01", "data of a module is not supported (near byte 10)"),
+            (b"REDIS0014\x1c\x01k\0\0", "the type array (key 'k') is not supported (near byte 14)"),
             (b"REDIS0010\x13\x01k\x01", "a stream (key 'k') is not supported (near byte 12)"),
             (b"REDIS0010\xffabcdefgh", "wrong checksum (near byte 18)"),
             (b"REDIS0010\xff", "cut short (near byte 10)"),

@@ -1,10 +1,12 @@
-//! The RDB format of redis-server. holdfast reads versions up to 11 (Redis 7.2) and writes version 10, which Redis 7.0
-//! reads.
+//! The RDB format of redis-server. holdfast reads the versions up to Redis 8.8 and Valkey 9.1, and writes version 10,
+//! which Redis 7.0 reads.
 //!
 //! This module only converts bytes to values and back: it has no keyspace, opens no files and reads no clock. The input
 //! may come from any client (RESTORE). A [`Reader`] never panics, and never allocates more memory than the input that
 //! it has read justifies.
 
+mod foreign;
+mod format;
 mod image;
 mod listpack;
 mod lzf;
@@ -14,16 +16,15 @@ mod read;
 mod write;
 mod ziplist;
 
+pub(crate) use foreign::Foreign;
+pub(crate) use format::{Format, is_image};
+pub(crate) use image::read_any_image;
 pub use image::{ImageError, ImageOptions, ImageWriter, Item, read_image};
 pub use object::{push_value, read_value, value_type};
+pub(crate) use payload::{Payload, foreign_type};
 pub use payload::{dump, read_libraries, seal, unseal};
 pub use read::{Error, Reader};
 pub use write::{Strings, push_length, push_string};
-
-/// The version that holdfast writes.
-const VERSION: u16 = 10;
-/// The newest version that holdfast reads.
-const NEWEST_VERSION: u16 = 11;
 
 /// The first byte of a function library, in an image and in the reply of FUNCTION DUMP; its code follows as a string.
 pub const FUNCTION: u8 = 245;

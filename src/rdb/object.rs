@@ -1,6 +1,7 @@
 //! Values: a byte for type and encoding, followed by the data. Written as Redis 7.0 does for the result of
-//! [`Value::encoding`]; read in all encodings of Redis up to 7.2.
+//! [`Value::encoding`]; read in all encodings of Redis and Valkey.
 
+use super::foreign::skip_value;
 use super::listpack::{self, Listpack};
 use super::read::{Error, Reader};
 use super::write::{Strings, push_length, push_string};
@@ -15,8 +16,6 @@ const SET: u8 = 2;
 const SORTED_SET_TEXT: u8 = 3;
 const HASH: u8 = 4;
 const SORTED_SET: u8 = 5;
-const MODULE: u8 = 6;
-const MODULE2: u8 = 7;
 const HASH_ZIPMAP: u8 = 9;
 const LIST_ZIPLIST: u8 = 10;
 const SET_INTSET: u8 = 11;
@@ -193,9 +192,11 @@ pub fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimi
         HASH_LISTPACK => read_hash(listpack::Elements::new(&from.string()?)?, limits),
         SORTED_SET_ZIPLIST => read_sorted_set(ziplist::Elements::new(&from.string()?)?, limits),
         SORTED_SET_LISTPACK => read_sorted_set(listpack::Elements::new(&from.string()?)?, limits),
-        MODULE | MODULE2 => Err(Error::Foreign("a type of a module".to_owned())),
         STREAM | STREAM2 | STREAM3 => Err(Error::Foreign("a stream".to_owned())),
-        _ => Err(Error::Corrupt("unknown value type")),
+        _ => match skip_value(kind, from)? {
+            Some(type_name) => Err(Error::Foreign(format!("the type {type_name}"))),
+            None => Err(Error::Corrupt("unknown value type")),
+        },
     }
 }
 

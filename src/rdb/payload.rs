@@ -1,7 +1,9 @@
 //! The payloads of DUMP and FUNCTION DUMP: data, the version of the format, and a checksum over both.
 
-use super::{CHECKSUM, Error, FUNCTION, NEWEST_VERSION, Reader, Strings, VERSION, push_value, value_type};
-use crate::value::Value;
+use super::foreign::{skip_key_metadata, skip_value};
+use super::image::KEY_METADATA;
+use super::{CHECKSUM, Error, FUNCTION, Format, Reader, Strings, push_value, read_value, value_type};
+use crate::value::{EncodingLimits, Value};
 
 const FOOTER: usize = size_of::<u16>() + size_of::<u64>();
 
@@ -14,7 +16,7 @@ pub fn dump(value: &Value) -> Vec<u8> {
 
 /// Appends version and checksum to `payload`.
 pub fn seal(mut payload: Vec<u8>) -> Vec<u8> {
-    payload.extend_from_slice(&VERSION.to_le_bytes());
+    payload.extend_from_slice(&Format::REDIS_7_0.0.to_le_bytes());
     let checksum = CHECKSUM.checksum(&payload);
     payload.extend_from_slice(&checksum.to_le_bytes());
     payload
@@ -22,11 +24,48 @@ pub fn seal(mut payload: Vec<u8>) -> Vec<u8> {
 
 /// The data without version and checksum; `None` if the version is too new or the checksum is wrong.
 pub fn unseal(sealed: &[u8]) -> Option<&[u8]> {
-    let (payload, footer) = sealed.split_at_checked(sealed.len().checked_sub(FOOTER)?)?;
-    let (version, checksum) = footer.split_first_chunk::<2>()?;
-    let checked = &sealed[..sealed.len() - size_of::<u64>()];
-    let is_valid = CHECKSUM.checksum(checked).to_le_bytes() == checksum;
-    (is_valid && u16::from_le_bytes(*version) <= NEWEST_VERSION).then_some(payload)
+    Payload::open(sealed).map(|payload| payload.data)
+}
+
+/// A payload with a correct checksum, in a format that holdfast reads.
+#[derive(Clone, Copy)]
+pub(crate) struct Payload<'a> {
+    data: &'a [u8],
+    pub(crate) format: Format,
+}
+
+impl<'a> Payload<'a> {
+    /// `None` if the version is too new or the checksum is wrong.
+    pub(crate) fn open(sealed: &'a [u8]) -> Option<Self> {
+        let (data, footer) = sealed.split_at_checked(sealed.len().checked_sub(FOOTER)?)?;
+        let (version, checksum) = footer.split_first_chunk::<2>()?;
+        let (checked, format) = (&sealed[..sealed.len() - size_of::<u64>()], Format(u16::from_le_bytes(*version)));
+        (format.is_readable() && CHECKSUM.checksum(checked).to_le_bytes() == checksum).then_some(Self { data, format })
+    }
+
+    /// The value, which may be an empty collection. `is_from_client` limits its memory as [`Reader::for_client`] does.
+    pub(crate) fn value(self, is_from_client: bool, limits: &EncodingLimits) -> Result<Value, Error> {
+        let (kind, mut reader) = self.begin_value(is_from_client)?;
+        read_value(kind, &mut reader, limits)
+    }
+
+    /// The type byte, and a reader for the data after it.
+    fn begin_value(self, is_from_client: bool) -> Result<(u8, Reader<&'a [u8]>), Error> {
+        let mut reader = if is_from_client { Reader::for_client(self.data) } else { Reader::new(self.data) };
+        reader.format = self.format;
+        let mut kind = reader.byte()?;
+        if kind == KEY_METADATA {
+            skip_key_metadata(&mut reader)?;
+            kind = reader.byte()?;
+        }
+        Ok((kind, reader))
+    }
+}
+
+/// The name of the type in a payload of DUMP, if holdfast lacks that type.
+pub(crate) fn foreign_type(sealed: &[u8]) -> Option<String> {
+    let (kind, mut reader) = Payload::open(sealed)?.begin_value(true).ok()?;
+    skip_value(kind, &mut reader).ok()?
 }
 
 /// The code of each library in the payload of FUNCTION DUMP, without version and checksum.
@@ -67,7 +106,7 @@ mod tests {
 
     #[test]
     fn newer_version_is_refused() {
-        for (version, opens) in [(9u16, true), (11, true), (12, false)] {
+        for (version, opens) in [(9u16, true), (11, true), (14, true), (15, false), (80, true), (81, false)] {
             let mut sealed = b"\x00\x03abc".to_vec();
             sealed.extend_from_slice(&version.to_le_bytes());
             let checksum = CHECKSUM.checksum(&sealed);

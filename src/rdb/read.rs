@@ -1,6 +1,6 @@
 //! Reading lengths and strings, from a slice or from a file.
 
-use super::{COMPRESSED, ENCODED, INT8, INT16, INT32, LENGTH32, LENGTH64, lzf};
+use super::{COMPRESSED, ENCODED, Format, INT8, INT16, INT32, LENGTH32, LENGTH64, lzf};
 use crate::limits::RESTORE_BYTES_MAX;
 use std::io::{self, Read};
 
@@ -36,6 +36,8 @@ pub struct Reader<R> {
     source: R,
     /// Bytes of memory that decompressed strings and the elements of lists may still take.
     memory_left_bytes: u64,
+    /// Determines the meaning of the bytes in which Redis and Valkey differ.
+    pub(super) format: Format,
 }
 
 /// The first byte starts either a length or a string in a special encoding.
@@ -47,7 +49,7 @@ enum Prefix {
 impl<R: Read> Reader<R> {
     /// Reads from `source`, which should be a slice or buffered.
     pub fn new(source: R) -> Self {
-        Self { source, memory_left_bytes: u64::MAX }
+        Self { source, memory_left_bytes: u64::MAX, format: Format::REDIS_8_8 }
     }
 
     /// Must be called before data take more memory than their bytes in the source.
@@ -86,7 +88,13 @@ impl<R: Read> Reader<R> {
 
     /// The next `length` bytes, where the input determines `length`.
     pub(super) fn bytes(&mut self, length: u64) -> Result<Vec<u8>, Error> {
-        // The buffer grows with the bytes that exist, not with the announced length.
+        /// Above this length, the buffer grows with the bytes that exist.
+        const TRUSTED_BYTES: u64 = 4 << 10;
+        if length <= TRUSTED_BYTES {
+            let mut bytes = vec![0; length as usize];
+            self.source.read_exact(&mut bytes)?;
+            return Ok(bytes);
+        }
         let mut bytes = Vec::new();
         self.source.by_ref().take(length).read_to_end(&mut bytes)?;
         if bytes.len() as u64 == length { Ok(bytes) } else { Err(Error::CutShort) }
@@ -145,7 +153,7 @@ impl<R: Read> Reader<R> {
 impl<'a> Reader<&'a [u8]> {
     /// Reads the payload of a client, with a limit on memory: a compressed list can take 400 times its length.
     pub fn for_client(payload: &'a [u8]) -> Self {
-        Self { source: payload, memory_left_bytes: RESTORE_BYTES_MAX + 16 * payload.len() as u64 }
+        Self { memory_left_bytes: RESTORE_BYTES_MAX + 16 * payload.len() as u64, ..Self::new(payload) }
     }
 
     /// The number of remaining bytes.

@@ -8,10 +8,10 @@ use crate::command::{
 };
 use crate::event::EventClasses;
 use crate::keyspace::{Event, RecorderMode};
-use crate::rdb::{self, Reader};
+use crate::rdb::{self, Format, Payload};
 use crate::reply::Sink;
 use crate::time::Deadline;
-use crate::value::{EncodingLimits, Value};
+use crate::value::Value;
 
 pub(super) const DUMP: DataCommand = Command::new(
     Spec {
@@ -58,6 +58,7 @@ struct Options {
 fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     const BUSY: CommandError = CommandError::Text("BUSYKEY Target key name already exists.");
     const NEGATIVE: CommandError = CommandError::Text("ERR Invalid TTL value, must be >= 0");
+    const UNSOUND: CommandError = CommandError::Text("ERR DUMP payload version or checksum are wrong");
     let options = options(cx)?;
     let key = cx.args[1];
     if !options.over && cx.keys.exists(key) {
@@ -67,7 +68,8 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if ttl < 0 {
         return Err(NEGATIVE);
     }
-    let value = parse_payload(cx.args[3], cx.limits, cx.keys.recorder.mode)?;
+    let payload = Payload::open(cx.args[3]).ok_or(UNSOUND)?;
+    let value = read_value(cx, payload)?;
     let unit = if options.absolute { TimeUnit::UnixMillis } else { TimeUnit::Millis };
     let mut deadline = match ttl {
         0 => None,
@@ -87,12 +89,14 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Ok(());
     }
     growth::admit_value(cx.keys.recorder, &value)?;
+    // Nodes with an earlier version of holdfast read no later format.
+    let converted = (payload.format > Format::REDIS_7_2 && cx.keys.recorder.is_recording()).then(|| rdb::dump(&value));
     store_as_new(cx, key, value, deadline);
     if let Some(idle_s) = options.idle_s {
         cx.keys.set_idle(key, idle_s);
     }
     cx.keys.changed(key, Event::new(EventClasses::GENERIC, "restore"));
-    log(cx, &options, deadline);
+    log(cx, converted.as_deref().unwrap_or(cx.args[3]), &options, deadline);
     out.status("OK");
     Ok(())
 }
@@ -123,24 +127,25 @@ fn options(cx: &DataContext<'_>) -> Result<Options, CommandError> {
     Ok(options)
 }
 
-fn parse_payload(sealed: &[u8], limits: &EncodingLimits, mode: RecorderMode) -> Result<Value, CommandError> {
-    const UNSOUND: CommandError = CommandError::Text("ERR DUMP payload version or checksum are wrong");
+fn read_value(cx: &DataContext<'_>, payload: Payload<'_>) -> Result<Value, CommandError> {
     const BAD: CommandError = CommandError::Text("ERR Bad data format");
-    let (kind, payload) = rdb::unseal(sealed).ok_or(UNSOUND)?.split_first().ok_or(BAD)?;
     // Earlier versions have logged payloads of any size.
-    let mut reader = if mode == RecorderMode::Executing { Reader::for_client(payload) } else { Reader::new(payload) };
-    let value = rdb::read_value(*kind, &mut reader, limits).map_err(|error| match error {
+    let is_from_client = cx.keys.recorder.mode == RecorderMode::Executing;
+    let value = payload.value(is_from_client, cx.limits).map_err(|error| match error {
         rdb::Error::TooLarge => CommandError::Owned(format!("ERR {error}")),
+        rdb::Error::Foreign(_) => {
+            CommandError::Owned(format!("ERR Bad data format of key '{}': {error}", cx.args[1].escape_ascii()))
+        }
         _ => BAD,
     })?;
     if matches!(value, Value::String(_)) || !value.is_empty() { Ok(value) } else { Err(BAD) }
 }
 
 /// Logs the command with an absolute deadline.
-fn log(cx: &mut DataContext<'_>, options: &Options, deadline: Option<Deadline>) {
+fn log(cx: &mut DataContext<'_>, payload: &[u8], options: &Options, deadline: Option<Deadline>) {
     let ttl = deadline.map_or(0, |deadline| deadline.at.0).to_string();
     let idle_s = options.idle_s.map(|idle_s| idle_s.to_string());
-    let mut words: Vec<&[u8]> = vec![b"RESTORE", cx.args[1], ttl.as_bytes(), cx.args[3]];
+    let mut words: Vec<&[u8]> = vec![b"RESTORE", cx.args[1], ttl.as_bytes(), payload];
     if options.over {
         words.push(b"REPLACE");
     }

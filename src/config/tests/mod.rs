@@ -99,6 +99,7 @@ mod table_rows {
             "http-bind",
             "auto-aof-rewrite-min-interval",
             "restart-lease-grace",
+            "import-skip-unsupported",
             "cluster-nodes",
             "sentinel-port",
             "sentinel-master-name",

@@ -6,7 +6,7 @@ use super::opening::{aof_files, has_log_files, setting};
 use crate::command::{CommandError, args, snapshot};
 use crate::engine::Engine;
 use crate::engine::scripts::functions::Libraries;
-use crate::exchange::{ImportError, KeyCount, Loaded, export_aof, load_aof, load_rdb};
+use crate::exchange::{Import, ImportError, KeyCount, Loaded, Unsupported, export_aof};
 use crate::journal::WriteClass;
 use crate::keyspace::{ClusterSettings, LibraryChange};
 use crate::replica::Replica;
@@ -249,9 +249,7 @@ impl Engine {
         let dir = self.local.config.log_dir();
         let may_be_torn = setting(&self.local.config, b"aof-load-truncated") == "yes";
         let name = setting(&self.local.config, b"appendfilename");
-        let loaded =
-            load_aof(&mut self.replica.state, &dir, &name, may_be_torn, self.replica.now, &self.replica.limits)
-                .map_err(|error| error.to_string())?;
+        let loaded = self.begin_import().aof(&dir, &name, may_be_torn).map_err(|error| error.to_string())?;
         if let Some(Loaded { files, commands, torn }) = loaded {
             self.drop_settings_if_single();
             Libraries::of(self).reload();
@@ -297,6 +295,7 @@ impl Engine {
             self.finish_command();
             return Ok(());
         };
+        tracing::info!("Writing {} imported keys into the journal", self.replica.state.key_count());
         let mut outcome = Ok(());
         snapshot(&self.replica.state, self.replica.now, |entry| {
             if outcome.is_ok() {
@@ -317,11 +316,17 @@ impl Engine {
         Ok(self.replica.state.key_count())
     }
 
+    fn begin_import(&mut self) -> Import<'_> {
+        let unsupported = Unsupported::new(setting(&self.local.config, b"import-skip-unsupported") == "yes");
+        let Replica { state, limits, now, .. } = &mut self.replica;
+        Import::new(state, *now, limits, unsupported)
+    }
+
     /// Adds the keys of `dump.rdb` to State. `replaces` allows that a key already exists.
     fn load_into_state(&mut self, replaces: bool) -> Result<(), ImportError> {
         let file = image_path(&self.local.config);
-        let Replica { state, clock, limits, now, .. } = &mut self.replica;
-        let KeyCount { loaded, expired } = load_rdb(state, &file, replaces, *now, clock.anchor(), limits)?;
+        let clock = self.replica.clock.anchor();
+        let KeyCount { loaded, expired } = self.begin_import().rdb(&file, replaces, clock)?;
         self.local.persistence.saves.loaded = loaded;
         self.local.persistence.saves.expired = expired;
         self.drop_settings_if_single();

@@ -113,7 +113,12 @@ fn errors_name_unsupported_data() {
         dir.write("one", bytes);
         dir.load(&mut State::new(4, NOW), true).expect_err("refused")
     };
-    assert_eq!(refused(&request("XADD s * f v")), "one: command 1: unknown effect 'XADD'");
+    let unknown = refused(&requests(&["MULTI", "TRIMSLOTS RANGES 1 0 9", "SET k v", "EXEC"]));
+    assert!(unknown.starts_with("one: command 2: holdfast cannot apply `TRIMSLOTS RANGES ..`: unknown"), "{unknown}");
+    let array = "key 'k' has the type array, which holdfast does not support. `import-skip-unsupported yes` skips such \
+                 keys";
+    assert_eq!(refused(&request("ARSET k 0 v")), format!("one: command 1: {array}"));
+    assert_eq!(refused(b"REDIS0014\x1c\x01k\0\0\xff\0\0\0\0\0\0\0\0"), format!("one: {array}"));
     assert_eq!(refused(b"+OK\r\n"), "one: invalid data after 0 commands");
     let databases = "one: there are keys in database 4, and only 4 databases here: raise `databases`";
     assert_eq!(refused(&request("SELECT 4")), databases);
@@ -128,6 +133,18 @@ fn errors_name_unsupported_data() {
         dir.write("a.aof.manifest", manifest);
         assert_eq!(dir.load(&mut State::new(4, NOW), true), Err(text.to_owned()));
     }
+}
+
+#[test]
+fn keys_of_other_types_can_be_skipped() {
+    let dir = AofDir::new();
+    dir.write("a.aof.manifest", "file one seq 1 type i\n");
+    let image = b"REDIS0014\xfc\x01\0\0\0\0\0\0\0\x1c\x01a\0\0\0\x01k\x01v\xff\0\0\0\0\0\0\0\0";
+    let commands = ["SET b 1", "SET c 1", "ARSET a 0 v", "PEXPIREAT a 5", "COPY a b REPLACE", "RENAME a c", "SET a 1"];
+    dir.write("one", [&image[..], &requests(&commands)].concat());
+    let (mut state, limits) = (State::new(4, NOW), EncodingLimits::default());
+    Import::new(&mut state, NOW, &limits, Unsupported::new(true)).aof(dir.0.path(), "a.aof", false).expect("loaded");
+    assert_eq!(state, state_of(&[(0, "SET k v"), (0, "SET a 1")]));
 }
 
 #[test]
@@ -162,5 +179,5 @@ fn command_with_too_few_arguments_is_an_error() {
     dir.write("a.aof.manifest", "file a.aof.1.incr.aof seq 1 type i\n");
     dir.write("a.aof.1.incr.aof", request("HMSET"));
     let error = dir.load(&mut State::new(1, NOW), true).expect_err("it is refused");
-    assert!(error.ends_with("command 1: effect 'hmset' has a wrong number of arguments"), "{error}");
+    assert!(error.contains("effect 'hmset' has a wrong number of arguments"), "{error}");
 }

@@ -1,0 +1,107 @@
+//! The data that holdfast has no type for: arrays of Redis 8.8, and all that modules store. This file names them and
+//! finds their end, so that the rest of an image stays readable.
+
+use super::read::{Error, Reader};
+use std::io::Read;
+
+/// The format of release candidates of Redis 4.0. Only the module can find its end.
+const OPAQUE_MODULE: u8 = 6;
+const MODULE: u8 = 7;
+const ARRAY: u8 = 28;
+
+/// Data in an image that holdfast cannot store.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Foreign {
+    /// A key, and the name of its type as TYPE returns it.
+    Key { name: Vec<u8>, type_name: String },
+    /// Data that a module stores outside of values, such as the definition of a search index.
+    ModuleData { module: String },
+}
+
+/// If holdfast lacks the type `kind`: reads the value to its end, and returns the name of the type.
+pub(super) fn skip_value<R: Read>(kind: u8, from: &mut Reader<R>) -> Result<Option<String>, Error> {
+    match kind {
+        OPAQUE_MODULE => Err(Error::Foreign(format!("the type {}", type_name(from.length()?)))),
+        MODULE => skip_module_data(from).map(Some),
+        ARRAY => skip_array(from).map(|()| Some("array".to_owned())),
+        _ => Ok(None),
+    }
+}
+
+/// Reads the id of a module's type and the items after it. Returns the name of the type.
+pub(super) fn skip_module_data<R: Read>(from: &mut Reader<R>) -> Result<String, Error> {
+    let id = from.length()?;
+    skip_module_items(from)?;
+    Ok(type_name(id))
+}
+
+/// Reads what modules have attached to the next key (Redis 8.6): for each class an id of 32 bits, and items.
+pub(super) fn skip_key_metadata<R: Read>(from: &mut Reader<R>) -> Result<(), Error> {
+    for _ in 0..from.length()? {
+        from.array::<4>()?;
+        skip_module_items(from)?;
+    }
+    Ok(())
+}
+
+/// Each item begins with its format, and 0 follows the last one.
+fn skip_module_items<R: Read>(from: &mut Reader<R>) -> Result<(), Error> {
+    loop {
+        match from.length()? {
+            0 => return Ok(()),
+            1 | 2 => drop(from.length()?),
+            3 => drop(from.array::<{ size_of::<f32>() }>()?),
+            4 => drop(from.array::<{ size_of::<f64>() }>()?),
+            5 => drop(from.string()?),
+            _ => return Err(Error::Corrupt("unknown item in the data of a module")),
+        }
+    }
+}
+
+/// An id has nine characters of six bits, and then ten bits for a version.
+fn type_name(id: u64) -> String {
+    const CHARACTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    (0..9).map(|nth| char::from(CHARACTERS[(id >> (58 - 6 * nth)) as usize % 64])).collect()
+}
+
+/// The number of elements, an optional index for the next insertion, and each element with its index and format.
+fn skip_array<R: Read>(from: &mut Reader<R>) -> Result<(), Error> {
+    let count = from.length()?;
+    if from.length()? != 0 {
+        from.length()?;
+    }
+    for _ in 0..count {
+        from.length()?;
+        match from.length()? {
+            0 | 3 => drop(from.string()?),
+            1 | 2 => drop(from.array::<8>()?),
+            _ => return Err(Error::Corrupt("unknown element in an array")),
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// From DUMP of Redis 8.8 after `ARINSERT k a 123456789012345678` and `ARSET k 100000 -7`.
+    pub(in crate::rdb) const AN_ARRAY: &[u8] = b"\x1c\x03\x01\x01\x00\x03\x01a\x01\x01\x4e\xf3\x30\xa6\x4b\x9b\xb6\x01\
+        \x80\x00\x01\x86\xa0\x01\xf9\xff\xff\xff\xff\xff\xff\xff";
+    /// From DUMP of Redis 8.8 after `VADD k VALUES 2 1 2 a`.
+    pub(in crate::rdb) const A_VECTOR_SET: &[u8] = b"\x07\x81\xbd\xe7\x2d\xa2\xbb\x1e\xb4\x00\x02\x02\x02\x01\x02\x50\
+        \x01\x02\x00\x05\x01a\x05\x02\x3f\x7f\x02\x06\x02\x01\x02\x80\x01\x00\x00\x00\x02\x00\x02\x20\x02\x00\x02\x81\
+        \x3f\x64\xf9\x2e\x40\x0f\x1b\xbd\x00";
+
+    #[test]
+    fn foreign_values_are_named_and_read_to_their_end() {
+        for (value, name) in [(AN_ARRAY, "array"), (A_VECTOR_SET, "vectorset")] {
+            let mut reader = Reader::new(&value[1..]);
+            assert_eq!(skip_value(value[0], &mut reader).expect("sound").as_deref(), Some(name));
+            assert_eq!(reader.remaining(), 0);
+            for end in 1..value.len() {
+                assert!(matches!(skip_value(value[0], &mut Reader::new(&value[1..end])), Err(Error::CutShort)));
+            }
+        }
+    }
+}
