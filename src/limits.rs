@@ -364,6 +364,8 @@ limits! {
         const BIND_ADDRESSES_MAX: usize = 16;
         /// The nesting of `include` in config files. With more, the server does not start: a file may include itself.
         const INCLUDE_DEPTH_MAX: usize = 16;
+        /// The invalid lines of config files that holdfast lists. A file with more is probably no config file.
+        const CONFIG_ERRORS_MAX: usize = 100;
         /// A lower `maxmemory-clients` counts as this, as in Redis, because no client could change it again.
         const MAXMEMORY_CLIENTS_BYTES_MIN: u64 = 128 * KB as u64;
         /// The arguments of an entry of `SLOWLOG`, as in Redis. The entry says how many it omits.

@@ -11,13 +11,14 @@ use std::process::ExitCode;
 const HELP: &str = "\
 holdfast: a lock server that speaks the Redis protocol
 
-Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--repair] [--restore-users] [-]
+Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--restore-users] [-]
        holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...]
 
   CONFIG_FILE       settings in the format of redis.conf
   --NAME VALUE      any setting of redis.conf, such as --port 6380, --bind 127.0.0.1, --unixsocket /tmp/holdfast.sock,
-                    --requirepass secret, --notify-keyspace-events Egx
+                    --requirepass secret, --notify-keyspace-events Egx. --NAME=VALUE is the same
   -                 read settings from standard input
+  --check-config    check the settings and the ACL file, print all errors, and exit. Nothing is changed
   --repair          start although the journal is damaged. Everything after the damage is lost: the rest of the damaged
                     file is removed, and later files are renamed to end with .lost. Copy the directory first
   --restore-users   for a node of a cluster in which no user may run ACL any more: all nodes get the users in the config
@@ -38,7 +39,11 @@ Examples:
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
-    match Invocation::parse(&args, &mut std::io::stdin()) {
+    if let Some(checked) = server::check_config(&args, &mut std::io::stdin()) {
+        let printed = checked.map(|report| println!("{report}")).map_err(|error| eprintln!("{error}"));
+        return printed.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
+    match server::read_command_line(&args, &mut std::io::stdin()) {
         Ok(Invocation::Help) => {
             print!("{HELP}");
             ExitCode::SUCCESS
@@ -106,8 +111,7 @@ fn log_start(config: &Config) {
         tracing::warn!("No config file specified, using the default config.");
     }
     tracing::info!("Running mode=standalone, port={}. PID: {pid}", config.main_port());
-    let ineffective = config.ineffective();
-    if !ineffective.is_empty() {
-        tracing::warn!("These settings are accepted but have no effect: {}", ineffective.join(", "));
+    for warning in server::config_warnings(config) {
+        tracing::warn!("{warning}");
     }
 }

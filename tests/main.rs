@@ -6,6 +6,7 @@ mod caching;
 mod cases;
 mod certificates;
 mod cluster;
+mod config_files;
 mod data_limit;
 mod directory;
 mod discovery;

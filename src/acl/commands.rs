@@ -3,6 +3,7 @@
 
 use super::catalog::Catalog;
 use super::error::RuleError;
+use super::foreign::is_of_other_versions;
 use crate::command::Categories;
 use std::collections::BTreeMap;
 
@@ -67,6 +68,13 @@ impl CommandSet {
 
     /// Applies `+name`, `-name`, `+@category`, `-@category` or `+name|first-arg`; `rule` lacks the sign.
     pub(super) fn apply(&mut self, catalog: &Catalog, on: bool, rule: &[u8]) -> Result<(), RuleError> {
+        match self.apply_known(catalog, on, rule) {
+            Err(RuleError::Unknown) if is_of_other_versions(rule) => Ok(()),
+            result => result,
+        }
+    }
+
+    fn apply_known(&mut self, catalog: &Catalog, on: bool, rule: &[u8]) -> Result<(), RuleError> {
         if let Some(category) = rule.strip_prefix(b"@") {
             if category.eq_ignore_ascii_case(b"all") {
                 self.fill(on);

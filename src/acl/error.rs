@@ -32,6 +32,12 @@ pub(super) enum RuleError {
     /// `+config|get|x`.
     #[error("Allowing first-arg of a subcommand is not supported")]
     FirstArgOfSubcommand,
+    /// Valkey's `db=` or `resetdbs`.
+    #[error(
+        "holdfast cannot restrict a user to some databases. Replace 'db=' and 'resetdbs' with key patterns, or with \
+         '-select' and other rules on commands"
+    )]
+    Databases,
     /// A second definition in a config file.
     #[error("Duplicate user found. A user can only be defined once in config files")]
     Duplicate,

@@ -1,4 +1,4 @@
-//! Commands of Redis 7.0.15 that holdfast lacks, with their ACL categories.
+//! Commands of Redis and Valkey that holdfast lacks; those of Redis 7.0.15 with their ACL categories.
 //!
 //! Rules written for Redis may name them: `-bitcount` must not prevent the server from starting, and ACL LIST must mean
 //! the same in both servers. For commands that holdfast has, their own declaration applies.
@@ -32,3 +32,31 @@ pub(super) const FOREIGN: &[(&[&str], &[&str])] = &[
     (&["read", "stream", "slow", "blocking"], &["xread"]),
     (&["write", "stream", "slow", "blocking"], &["xreadgroup"]),
 ];
+
+/// Commands and categories of Redis 6.2 to 8.8 and of Valkey up to 9.1 that Redis 7.0 lacks, separated by spaces. A rule
+/// that names one changes nothing, because no client can run such a command. They are not in the catalog: ACL LIST would
+/// then name them, and neither Redis 7.0 nor an older node could read that.
+const OF_OTHER_VERSIONS: &str = "\
+    @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
+    arring arscan arseek arset \
+    client|capa client|import-source script|show \
+    cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration \
+    cluster|slot-stats cluster|syncslots clusterscan trimslots \
+    commandlog commandlog|get commandlog|help commandlog|len commandlog|reset \
+    hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop \
+    host: increx post stralgo \
+    vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
+    xackdel xcfgset xdelex xidmprecord xnack";
+
+/// Whether only versions other than Redis 7.0 have this command, subcommand or `@category`.
+pub(super) fn is_of_other_versions(name: &[u8]) -> bool {
+    OF_OTHER_VERSIONS.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// Whether Redis or Valkey has a command with this name that holdfast may lack.
+pub(crate) fn is_foreign_command(name: &[u8]) -> bool {
+    let mut names = FOREIGN.iter().flat_map(|(_, names)| *names);
+    let is_known = is_of_other_versions(name) || names.any(|known| known.as_bytes().eq_ignore_ascii_case(name));
+    is_known && !name.starts_with(b"@") && !name.contains(&b'|')
+}

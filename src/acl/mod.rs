@@ -21,6 +21,7 @@ mod user;
 mod users;
 
 pub use catalog::Catalog;
+pub(crate) use foreign::is_foreign_command;
 pub use log::{Log, Origin, Reason, Record};
 pub use request::AclRequest;
 pub use selector::Denied;

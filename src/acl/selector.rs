@@ -83,6 +83,9 @@ impl Selector {
             b"resetchannels" => self.channels = Some(Vec::new()),
             b"allcommands" => self.commands.apply(catalog, true, b"@all")?,
             b"nocommands" => self.commands.apply(catalog, false, b"@all")?,
+            // Valkey's rules on databases. Each user may use all of them.
+            b"alldbs" => {}
+            b"resetdbs" | [b'd', b'b', b'=', ..] => return Err(RuleError::Databases),
             _ => match rule {
                 [b'~' | b'%', ..] => self.add_keys(rule)?,
                 [b'&', pattern @ ..] => self.add_channel(pattern)?,

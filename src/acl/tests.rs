@@ -117,6 +117,8 @@ fn invalid_file_changes_nothing_and_reports_all_errors() {
     let error = fresh().loaded("f", b"user \xff +\xfe\n", false).err().unwrap_or_default();
     assert!(error.starts_with(b"f:1: Error in applying operation '+\xfe': Unknown command"), "byte for byte");
     assert!(fresh().loaded("u.acl", b"  user a  on \r\n#x\n", false).is_ok(), "spaces are forgiven");
+    let error = fresh().loaded("f", "user a on\u{a0}>p".as_bytes(), false).err().unwrap_or_default();
+    assert!(error.starts_with(b"f:1: Syntax error. f:1 contains the invisible character U+00A0. "));
 }
 
 #[test]
@@ -131,4 +133,69 @@ fn duplicate_declaration_is_refused() {
     assert_eq!(error(users.declare(b"b", &[b"x"], &[].into(), false)), "Error in user declaration 'x': Syntax error");
     assert!(users.declare(b"default", &[b"on", b"+@all"], &[].into(), false).is_ok());
     assert!(users.asks_for_password() && !users.default_is_unrestricted());
+}
+
+#[test]
+fn rules_of_other_versions_load_unless_they_restrict_databases() {
+    let load = |rules: &str| fresh().loaded("f", format!("user a on {rules}").as_bytes(), false);
+    let plain = text(&load("+@all (+get)").expect("valid"));
+    let later = "alldbs +@all -@array -COMMANDLOG -script|show (ALLDBS +get +client|capa +@json)";
+    assert_eq!(text(&load(later).expect("valid")), plain);
+    for rules in ["db=0,1", "DB=1", "resetdbs", "alldbs (+get db=2)"] {
+        let error = String::from_utf8(load(rules).err().expect(rules)).expect("text");
+        assert!(error.starts_with("f:1: holdfast cannot restrict a user to some databases"), "{error}");
+    }
+    assert!(load("-commandlog|nosuch").is_err() && load("-@arrays").is_err());
+}
+
+mod properties {
+    use super::*;
+    use proptest::prelude::*;
+
+    const WORDS: &[&str] = &[
+        "on",
+        "off",
+        "nopass",
+        ">p",
+        "<p",
+        "#",
+        "~k*",
+        "%R~r",
+        "&c",
+        "+@read",
+        "-get",
+        "+config|get",
+        "(+set",
+        "~w)",
+        "alldbs",
+        "db=1",
+        "-hotkeys",
+        "reset",
+        "user",
+        "\"",
+        "\n",
+        "\nuser b",
+    ];
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn any_bytes_give_users_or_an_error(start in "(user a )?", bytes: Vec<u8>) {
+            let loaded = fresh().loaded("f", &[start.as_bytes(), &bytes].concat(), false);
+            prop_assert!(loaded.err().is_none_or(|error| error.ends_with(b"was performed")));
+        }
+
+        #[test]
+        fn spaces_and_tabs_make_no_difference(
+            keyword in "(?i-u)user",
+            rules in prop::collection::vec((prop::sample::select(WORDS), "[ \t]{1,3}"), 0..5),
+        ) {
+            let clean: String = rules.iter().map(|(word, _)| format!(" {word}")).collect();
+            let typed: String = rules.iter().map(|(word, space)| format!("{space}{word}")).collect();
+            let users = fresh();
+            let load = |file: String| users.loaded("f", file.as_bytes(), false).map(|users| text(&users));
+            prop_assert_eq!(load(format!("\t{keyword} \ta{typed}")), load(format!("user a{clean}")));
+        }
+    }
 }

@@ -208,7 +208,7 @@ impl Users {
         Ok(())
     }
 
-    /// Creates the users of an ACL file, which replace all of these.
+    /// Creates the users of an ACL file, which replace all of these. Spaces and tabs separate its words.
     ///
     /// # Errors
     /// All errors of the file, with the texts of redis-server 7.0.15.
@@ -221,7 +221,11 @@ impl Users {
             if !line.is_empty() && !line.starts_with(b"#") {
                 let number = (at + 1).to_string();
                 let place = format!("{path}:{number}");
+                let errors_before = errors.len();
                 users.load_line(place.as_bytes(), number.as_bytes(), line, all_channels, &mut seen, &mut errors);
+                if let Some(code) = find_invisible(line).filter(|_| errors.len() > errors_before) {
+                    errors.extend(format!("{place} contains the invisible character U+{code:04X}. ").bytes());
+                }
             }
         }
         if errors.is_empty() {
@@ -240,9 +244,12 @@ impl Users {
         seen: &mut BTreeSet<&'a [u8]>,
         errors: &mut Vec<u8>,
     ) {
-        let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-        let [b"user", name, rules @ ..] = &words[..] else {
-            return errors.extend(quoting(&[place, b" should start with user keyword followed by the username. "]));
+        let words: Vec<&[u8]> = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect();
+        let (name, rules) = match &words[..] {
+            [keyword, name, rules @ ..] if keyword.eq_ignore_ascii_case(b"user") => (name, rules),
+            _ => {
+                return errors.extend(quoting(&[place, b" should start with user keyword followed by the username. "]));
+            }
         };
         if has_spaces(name) {
             return errors.extend(quoting(&[b"'", place, b"': username '", name, b"' contains invalid characters. "]));
@@ -256,7 +263,7 @@ impl Users {
         let mut user = User::new(&self.catalog, all_channels);
         let mut has_reported_error = false;
         for rule in rules {
-            match user.apply(&self.catalog, all_channels, rule.trim_ascii()) {
+            match user.apply(&self.catalog, all_channels, &rule) {
                 Ok(()) => {}
                 Err(RuleError::Unknown) => {
                     let error = format!("': {}. ", RuleError::Unknown);
@@ -270,6 +277,12 @@ impl Users {
         }
         self.put(name, user);
     }
+}
+
+/// The code of the first character that looks like a space or like nothing, and does not separate words.
+fn find_invisible(line: &[u8]) -> Option<u32> {
+    let is_invisible = |c: &char| c.is_whitespace() || c.is_control() || matches!(c, '\u{200b}' | '\u{feff}');
+    to_text(line).chars().filter(|c| !c.is_ascii_whitespace()).find(is_invisible).map(u32::from)
 }
 
 fn to_text(word: &[u8]) -> String {

@@ -1,5 +1,5 @@
 //! Reads the command line: a config file, options in the names of redis.conf, and `-` for standard input, as
-//! redis-server 7.0.15 does. Options become lines after those of the file and of standard input.
+//! redis-server 7.0.15 does; also `--name=value`. Options become lines after those of the file and of standard input.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -9,6 +9,9 @@ use std::path::PathBuf;
 use super::error::reason;
 use super::source::{Loader, Source, in_quotes, split_words};
 use super::{Config, ConfigError};
+
+/// Finds the errors that this module cannot, because it does not know the commands.
+pub(crate) type Check = fn(&Config) -> Vec<String>;
 
 /// The action that a command line requests.
 #[derive(Debug)]
@@ -28,6 +31,15 @@ impl Invocation {
     /// Parses the arguments after the program's name, and reads the config files. Reads standard input only if `-` is
     /// the first or the last argument.
     pub fn parse(args: &[OsString], stdin: &mut dyn Read) -> Result<Self, ConfigError> {
+        Self::parse_with(args, stdin, |_| Vec::new())
+    }
+
+    /// Like [`Invocation::parse`]; the error also lists those that `check` finds.
+    pub(crate) fn parse_with(args: &[OsString], stdin: &mut dyn Read, check: Check) -> Result<Self, ConfigError> {
+        let mut settings = |args| {
+            let config = Config::read(args, stdin, check)?;
+            config.check_logfile(true).map(|()| Box::new(config))
+        };
         match args.first().map(|arg| arg.as_bytes()) {
             Some(b"-h" | b"--help") => return Ok(Self::Help),
             Some(b"-v" | b"--version") => return Ok(Self::Version),
@@ -40,18 +52,24 @@ impl Invocation {
                 let Some((dir, rest)) = named else {
                     return Err(ConfigError::Other("export-aof needs a directory to write to".to_owned()));
                 };
-                let config = Self::settings(rest, stdin)?;
+                let config = settings(rest)?;
                 let dir = std::path::absolute(dir);
                 let dir = dir.map_err(|error| ConfigError::Other(format!("export-aof: {}", reason(&error))))?;
-                return Ok(Self::ExportAof(Box::new(config), dir));
+                return Ok(Self::ExportAof(config, dir));
             }
             _ => {}
         }
-        Self::settings(args, stdin).map(|config| Self::Serve(Box::new(config)))
+        settings(args).map(Self::Serve)
     }
+}
 
-    fn settings(args: &[OsString], stdin: &mut dyn Read) -> Result<Config, ConfigError> {
-        let mut config = Config::default();
+impl Config {
+    /// The settings of a command line without a subcommand. It changes no file.
+    ///
+    /// # Errors
+    /// All errors in the settings, and those that `check` finds in the valid lines.
+    pub(crate) fn read(args: &[OsString], stdin: &mut dyn Read, check: Check) -> Result<Self, ConfigError> {
+        let mut config = Self::default();
         let mut args = args.to_vec();
         for (name, value) in
             [(&b"--repair"[..], &mut config.settings.repair), (b"--restore-users", &mut config.settings.restore_users)]
@@ -68,18 +86,20 @@ impl Invocation {
         let options = Options::parse(options, config.file.is_some());
         let mut loader = Loader::new(&mut config);
         if let Some(file) = file {
-            loader.load_files(&file)?;
+            loader.load_files(&file);
         }
         if options.read_stdin {
             let mut text = Vec::new();
             let read = stdin.read_to_end(&mut text);
             read.map_err(|error| ConfigError::Other(format!("Can't read standard input: {}", reason(&error))))?;
-            loader.load(&Source::StandardInput, &text)?;
+            loader.load(&Source::StandardInput, &text);
         }
-        loader.load(&Source::CommandLine, &options.lines)?;
-        loader.check_logfile()?;
-        config.complete_cluster()?;
-        Ok(config)
+        loader.load(&Source::CommandLine, &options.lines);
+        let mut errors = loader.into_errors();
+        errors.extend(config.check_logfile(false).err());
+        errors.extend(config.complete_cluster().err());
+        errors.extend(check(&config).into_iter().map(ConfigError::Other));
+        ConfigError::all(errors).map_or(Ok(config), Err)
     }
 }
 
@@ -115,6 +135,16 @@ impl Options {
     fn push_name(&mut self, name: &[u8], next: Option<&[u8]>) -> bool {
         if !self.lines.is_empty() {
             self.lines.push(b'\n');
+        }
+        // `--name=value`. After a space, `=` belongs to a value.
+        if let Some(at) = name.iter().position(|b| *b == b'=' || b.is_ascii_whitespace())
+            && at > 0
+            && name[at] == b'='
+        {
+            self.lines.extend(&name[..at]);
+            self.lines.push(b' ');
+            self.push_value(&name[at + 1..]);
+            return true;
         }
         self.lines.extend(name);
         self.lines.push(b' ');

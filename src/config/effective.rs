@@ -338,8 +338,9 @@ const JOURNAL: &[Row] = &[
 
 const CLUSTER: &[Row] = &[
     row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)).about(
-        "The addresses of all nodes; the cluster is founded when all of them run. Later changes add and remove no \
-         nodes: `CLUSTER MEET` and `CLUSTER FORGET` do that. Only in holdfast.",
+        "The addresses of all nodes; the cluster is founded when all of them run. If one file or the command line \
+         repeats the option, the addresses add up. Later changes add and remove no nodes: `CLUSTER MEET` and `CLUSTER \
+         FORGET` do that. Only in holdfast.",
     ),
     int("cluster-port", "0", 0, 65535)
         .immutable()

@@ -22,7 +22,7 @@ pub enum ConfigError {
         /// The error of the system.
         why: String,
     },
-    /// Any other error at the start.
+    /// Any other error at the start, or several errors, one in each line.
     #[error("{0}")]
     Other(String),
     /// CONFIG SET of an unknown name. Contains the complete reply, because the name may be no valid UTF-8.
@@ -64,6 +64,14 @@ impl ConfigError {
     /// The text of a system error, without the error number that Rust appends.
     pub fn reason(error: &std::io::Error) -> String {
         reason(error)
+    }
+
+    /// One error with a line for each of `errors`; `None` if there is none.
+    pub(super) fn all(mut errors: Vec<Self>) -> Option<Self> {
+        if errors.len() <= 1 {
+            return errors.pop();
+        }
+        Some(Self::Other(errors.iter().map(Self::to_string).collect::<Vec<_>>().join("\n")))
     }
 
     pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> Self {

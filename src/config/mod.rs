@@ -1,9 +1,10 @@
 //! Settings with the names and values of redis.conf. They come from files, the command line and CONFIG SET.
 //!
-//! In reading order: `table` declares what a setting is, `effective` and `inert` list all settings, `value` parses and
-//! formats values, `settings` has the typed fields, `cluster` those of a node of a cluster, `replicated` selects and
-//! adopts the settings that all nodes share, `source` reads files, `command_line` reads arguments, `rewrite` writes
-//! files, `title` makes the title of the process. In tests, `reference` generates the reference of the manual.
+//! In reading order: `table` declares what a setting is, `effective` and `inert` list all settings, `other_versions`
+//! those that Redis 7.0 lacks, `value` parses and formats values, `settings` has the typed fields, `cluster` those of a
+//! node of a cluster, `replicated` selects and adopts the settings that all nodes share, `text` finds the lines of a
+//! file, `source` reads files, `command_line` reads arguments, `rewrite` writes files, `title` makes the title of the
+//! process. In tests, `reference` generates the reference of the manual.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
 //! the ACL file, to check the directory `dir`, and to check at the end of a load that the log file can be opened.
@@ -15,6 +16,7 @@ mod effective;
 mod error;
 mod implicit_save;
 mod inert;
+mod other_versions;
 #[cfg(test)]
 mod reference;
 mod replicated;
@@ -24,6 +26,7 @@ mod source;
 mod table;
 #[cfg(test)]
 mod tests;
+mod text;
 mod title;
 mod transition;
 mod value;
@@ -56,6 +59,8 @@ pub struct Config {
     /// The indexes of the settings that CONFIG SET has set.
     set_at_run_time: BTreeSet<usize>,
     save_origin: SaveOrigin,
+    /// The settings of other versions that were given, and have no effect.
+    ignored: BTreeSet<&'static str>,
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
@@ -88,6 +93,7 @@ impl Default for Config {
             values,
             set_at_run_time: BTreeSet::new(),
             save_origin: SaveOrigin::Default,
+            ignored: BTreeSet::new(),
             renames: Vec::new(),
             users: Vec::new(),
             file: None,
@@ -209,13 +215,15 @@ impl Config {
         Ok(rows)
     }
 
-    /// Names of the settings that have no effect although they differ from their default. The server logs them.
+    /// Names of the settings that have no effect although they differ from their default, and of those that only other
+    /// versions of Redis have. The server logs them.
     pub fn ineffective(&self) -> Vec<&'static str> {
         table::rows()
             .filter(|(index, row)| {
                 row.effect.is_none() && row.kind.format(&self.values[*index]) != row.default.as_bytes()
             })
             .map(|(_, row)| row.name)
+            .chain(self.ignored.iter().copied())
             .collect()
     }
 

@@ -1,25 +1,30 @@
 //! Reads settings in the syntax of redis.conf, from files, standard input and converted command lines.
 
 use std::ffi::OsStr;
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
+
+use nix::unistd::{AccessFlags, access};
 
 use super::error::{SourceLine, reason};
 use super::settings::{Rename, UserLine};
 use super::value::{Kind, Reason, Value};
-use super::{Config, ConfigError, table};
-use crate::limits::INCLUDE_DEPTH_MAX;
+use super::{Config, ConfigError, other_versions, table, text};
+use crate::limits::{CONFIG_ERRORS_MAX, INCLUDE_DEPTH_MAX};
 use crate::resp::{quote, split_quoted};
 
-/// Redis 7.0 accepts these directives, each with one value, and ignores them.
-const IGNORED: [&[u8]; 3] = [b"list-max-ziplist-entries", b"list-max-ziplist-value", b"lua-replicate-commands"];
-
-/// Loads text into a config.
+/// Loads text into a config. It skips invalid lines, and collects their errors.
 pub(super) struct Loader<'a> {
     config: &'a mut Config,
     /// The first `save` replaces the default, later ones add to it, as in Redis 7.0.
     save_seen: bool,
+    /// The last line `cluster-nodes`. Another one in the same source adds to it.
+    nodes_line: Option<SourceLine>,
     depth: usize,
+    errors: Vec<ConfigError>,
+    /// After too many errors, or includes without an end, the loader reads no further line.
+    has_stopped: bool,
 }
 
 /// Where settings come from.
@@ -30,11 +35,18 @@ pub(super) enum Source<'a> {
 }
 
 impl Source<'_> {
+    fn name(&self) -> String {
+        match self {
+            Self::File(path) => path.display().to_string(),
+            Self::StandardInput => "Standard input".to_owned(),
+            Self::CommandLine => "Command line".to_owned(),
+        }
+    }
+
     fn line(&self, number: usize, text: &[u8]) -> SourceLine {
         let place = match self {
-            Self::File(path) => format!("{}, line {number}", path.display()),
-            Self::StandardInput => format!("Standard input, line {number}"),
-            Self::CommandLine => "Command line".to_owned(),
+            Self::CommandLine => self.name(),
+            _ => format!("{}, line {number}", self.name()),
         };
         SourceLine { place, text: String::from_utf8_lossy(text).into_owned() }
     }
@@ -49,8 +61,6 @@ fn source_name(line: &SourceLine) -> &str {
 enum LineError {
     UnknownName,
     Invalid(Reason),
-    /// An error in an included file. It already names its own line.
-    Included(ConfigError),
 }
 
 impl From<&'static str> for LineError {
@@ -61,101 +71,151 @@ impl From<&'static str> for LineError {
 
 impl<'a> Loader<'a> {
     pub(super) fn new(config: &'a mut Config) -> Self {
-        Self { config, save_seen: false, depth: 0 }
+        Self { config, save_seen: false, nodes_line: None, depth: 0, errors: Vec::new(), has_stopped: false }
     }
 
-    /// Loads each line of `text`, the content of `source`, up to the first invalid one.
-    pub(super) fn load(&mut self, source: &Source<'_>, text: &[u8]) -> Result<(), ConfigError> {
+    /// The errors so far, in the order of their lines.
+    pub(super) fn into_errors(self) -> Vec<ConfigError> {
+        self.errors
+    }
+
+    /// Loads each line of `text`, the content of `source`.
+    pub(super) fn load(&mut self, source: &Source<'_>, text: &[u8]) {
+        let text = match text::normalize(text) {
+            Ok(text) => text,
+            Err(why) => return self.refuse(ConfigError::Other(format!("{}: {why}", source.name()))),
+        };
         for (at, line) in text.split(|&b| b == b'\n').enumerate() {
             let text = trim(line);
-            if text.is_empty() || text.starts_with(b"#") {
+            if self.has_stopped || text.is_empty() || text.starts_with(b"#") {
                 continue;
             }
-            let line = || source.line(at + 1, text);
-            let loaded = match split_words(text) {
-                Some(words) => self.load_line(&words, &line),
-                None => Err("Unbalanced quotes in configuration line".into()),
+            let line = source.line(at + 1, text);
+            let Some(words) = split_words(text) else {
+                self.refuse(line.refused("Unbalanced quotes in configuration line"));
+                continue;
             };
-            loaded.map_err(|error| match (error, source) {
-                (LineError::Included(error), _) => error,
-                (LineError::Invalid(reason), _) => line().refused(&reason),
-                (LineError::UnknownName, Source::CommandLine) => unknown_option(text),
-                (LineError::UnknownName, _) => line().refused("there is no such setting"),
-            })?;
+            let why = match (self.load_line(&words, &line), source) {
+                (Ok(()), _) => continue,
+                (Err(LineError::Invalid(reason)), _) => reason,
+                (Err(LineError::UnknownName), Source::CommandLine) => {
+                    self.refuse(unknown_option(text));
+                    continue;
+                }
+                (Err(LineError::UnknownName), _) => "there is no such setting".into(),
+            };
+            self.refuse(match text::likely_cause(&words) {
+                Some(cause) => line.refused(&format!("{}. {cause}", why.trim_end_matches('.'))),
+                None => line.refused(&why),
+            });
         }
-        Ok(())
     }
 
-    fn load_line(&mut self, words: &[Vec<u8>], line: &dyn Fn() -> SourceLine) -> Result<(), LineError> {
+    fn refuse(&mut self, error: ConfigError) {
+        if self.has_stopped {
+            return;
+        }
+        self.has_stopped = self.errors.len() == CONFIG_ERRORS_MAX;
+        self.errors.push(if self.has_stopped { ConfigError::Other("More errors follow".to_owned()) } else { error });
+    }
+
+    fn load_line(&mut self, words: &[Vec<u8>], line: &SourceLine) -> Result<(), LineError> {
         let Some((name, args)) = words.split_first() else {
             return Ok(());
         };
         if let Some((index, row, _)) = table::find(name) {
-            return self.load_setting(index, row, args);
+            return self.load_setting(index, row, args, line);
         }
         let lower = name.to_ascii_lowercase();
+        if let Some(checked) = other_versions::check(&lower, args) {
+            self.config.ignored.extend(checked.map_err(LineError::Invalid)?);
+            return Ok(());
+        }
         match (lower.as_slice(), args) {
-            (b"include", [path]) => self.load_files(Path::new(OsStr::from_bytes(path))).map_err(LineError::Included),
+            (b"include", [path]) => self.load_files(Path::new(OsStr::from_bytes(path))),
             (b"rename-command", [from, to]) => {
-                self.config.renames.push(Rename { from: from.clone(), to: to.clone(), line: line() });
-                Ok(())
+                self.config.renames.push(Rename { from: from.clone(), to: to.clone(), line: line.clone() });
             }
             (b"user", [user, rules @ ..]) => {
                 // CONFIG REWRITE also writes the users of included files and of the command line into the main file.
-                let line = line();
-                self.config.users.retain(|other| other.name != *user || source_name(&other.line) == source_name(&line));
-                self.config.users.push(UserLine { name: user.clone(), rules: rules.to_vec(), line });
-                Ok(())
+                self.config.users.retain(|other| other.name != *user || source_name(&other.line) == source_name(line));
+                self.config.users.push(UserLine { name: user.clone(), rules: rules.to_vec(), line: line.clone() });
             }
-            (b"loadmodule", [_, ..]) => Err("modules are not supported".into()),
-            (b"sentinel", _) => Err("sentinel mode is not supported".into()),
-            (name, [_]) if IGNORED.contains(&name) => Ok(()),
-            (_, [_]) if lower.contains(&b'.') => Err("modules are not supported, nor are their settings".into()),
-            _ if lower.contains(&b'.') => Err("Module config specified without value".into()),
-            (b"include" | b"rename-command" | b"user" | b"loadmodule", _) => Err("wrong number of arguments".into()),
-            (name, _) if IGNORED.contains(&name) => Err("wrong number of arguments".into()),
-            _ => Err(LineError::UnknownName),
+            (b"loadmodule", [_, ..]) => return Err("modules are not supported".into()),
+            (b"sentinel", _) => return Err("sentinel mode is not supported".into()),
+            _ if lower.contains(&b'=') => return Err(LineError::UnknownName),
+            (_, [_]) if lower.contains(&b'.') => return Err("modules are not supported, nor are their settings".into()),
+            _ if lower.contains(&b'.') => return Err("Module config specified without value".into()),
+            (b"include" | b"rename-command" | b"user" | b"loadmodule", _) => {
+                return Err("wrong number of arguments".into());
+            }
+            _ => return Err(LineError::UnknownName),
         }
+        Ok(())
     }
 
-    fn load_setting(&mut self, index: usize, row: &'static table::Row, args: &[Vec<u8>]) -> Result<(), LineError> {
-        let words: Vec<&[u8]> = match args {
+    fn load_setting(
+        &mut self,
+        index: usize,
+        row: &'static table::Row,
+        args: &[Vec<u8>],
+        line: &SourceLine,
+    ) -> Result<(), LineError> {
+        let mut words: Vec<&[u8]> = match args {
             [alone] if row.kind.is_multi() => row.kind.words(alone),
             _ => args.iter().map(Vec::as_slice).collect(),
         };
         if matches!(row.kind, Kind::Save) && !std::mem::replace(&mut self.save_seen, true) {
             self.config.values[index] = Value::Ints(Vec::new());
         }
+        let listed;
+        if matches!(row.kind, Kind::Nodes)
+            && self.nodes_line.replace(line.clone()).is_some_and(|last| source_name(&last) == source_name(line))
+            && !words.is_empty()
+        {
+            listed = self.config.cluster.nodes.join(",");
+            words.insert(0, listed.as_bytes());
+        }
         self.config.assign(index, row, &words).map_err(LineError::Invalid)
     }
 
     /// Loads a config file. A path with wildcards loads all matching files, possibly none. Relative paths start at
     /// `dir`.
-    pub(super) fn load_files(&mut self, path: &Path) -> Result<(), ConfigError> {
+    pub(super) fn load_files(&mut self, path: &Path) {
         if self.depth == INCLUDE_DEPTH_MAX {
-            return Err(ConfigError::Unreadable { path: path.to_owned(), why: "included too deeply".to_owned() });
+            self.refuse(ConfigError::Unreadable { path: path.to_owned(), why: "included too deeply".to_owned() });
+            self.has_stopped = true;
+            return;
         }
         self.depth += 1;
         let base = self.config.dir.clone();
         let paths = if has_wildcard(path.as_os_str()) { expand(path, &base) } else { vec![path.to_owned()] };
         for path in paths {
-            let text = std::fs::read(base.join(&path)).map_err(|error| ConfigError::unreadable(&path, &error))?;
-            self.load(&Source::File(&path), &text)?;
+            match std::fs::read(base.join(&path)) {
+                Ok(text) => self.load(&Source::File(&path), &text),
+                Err(error) => self.refuse(ConfigError::unreadable(&path, &error)),
+            }
         }
         self.depth -= 1;
-        Ok(())
     }
+}
 
-    /// Fails if the log file cannot be opened.
-    pub(super) fn check_logfile(&self) -> Result<(), ConfigError> {
-        let Some(path) = &self.config.logfile else {
+impl Config {
+    /// Fails if the log file cannot be opened. Creates a missing one only with `creates`.
+    pub(super) fn check_logfile(&self, creates: bool) -> Result<(), ConfigError> {
+        let Some(path) = &self.logfile else {
             return Ok(());
         };
-        let path = self.config.dir.join(path);
-        let opened = std::fs::OpenOptions::new().append(true).create(true).open(&path);
-        let failed =
-            |error| ConfigError::Other(format!("Can't open the log file {}: {}", path.display(), reason(&error)));
-        opened.map(drop).map_err(failed)
+        let path = self.dir.join(path);
+        let checked = match (std::fs::OpenOptions::new().append(true).create(creates).open(&path), path.parent()) {
+            (Err(error), Some(dir)) if error.kind() == io::ErrorKind::NotFound && !creates => {
+                access(dir, AccessFlags::W_OK).map_err(io::Error::from)
+            }
+            (opened, _) => opened.map(drop),
+        };
+        checked.map_err(|error| {
+            ConfigError::Other(format!("Can't open the log file {}: {}", path.display(), reason(&error)))
+        })
     }
 }
 

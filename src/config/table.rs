@@ -2,6 +2,7 @@
 
 use super::effective::EFFECTIVE;
 use super::inert::INERT;
+use super::other_versions::RENAMED;
 use super::settings::Settings;
 use super::value::{Kind, Value};
 
@@ -154,8 +155,11 @@ pub(super) fn rows() -> impl Iterator<Item = (usize, &'static Row)> {
     EFFECTIVE.iter().flat_map(|(_, rows)| *rows).chain(INERT).enumerate()
 }
 
-/// Finds a setting by its name or alias in any case. Also returns the index of its value and the spelling in the table.
+/// Finds a setting by its name, its alias or its name in Valkey, in any case. Also returns the index of its value and
+/// the spelling in the table.
 pub(super) fn find(name: &[u8]) -> Option<(usize, &'static Row, &'static str)> {
+    let renamed = RENAMED.iter().find(|(new, _)| new.as_bytes().eq_ignore_ascii_case(name));
+    let name = renamed.map_or(name, |(_, old)| old.as_bytes());
     rows().find_map(|(index, row)| {
         let known = row.names().find(|known| known.as_bytes().eq_ignore_ascii_case(name))?;
         Some((index, row, known))

@@ -55,7 +55,7 @@ pub(super) enum Kind {
     Text(fn(&[u8]) -> Result<(), &'static str>),
     Dir,
     Bind,
-    /// Addresses of nodes, separated by commas or spaces.
+    /// Addresses of nodes, separated by commas or spaces. A repeated address counts once.
     Nodes,
     ReplicaOf,
     /// Pairs of seconds and changes. `parse` appends them to the current value; a caller that replaces it passes an
@@ -348,8 +348,12 @@ fn parse_bind(words: &[&[u8]]) -> Result<Value, Reason> {
 }
 
 fn parse_nodes(words: &[&[u8]]) -> Result<Value, Reason> {
-    let nodes: Vec<&[u8]> =
-        words.iter().flat_map(|word| word.split(|b| *b == b',')).filter(|node| !node.is_empty()).collect();
+    let mut nodes: Vec<&[u8]> = Vec::new();
+    for node in words.iter().flat_map(|word| word.split(|b| *b == b',')) {
+        if !node.is_empty() && !nodes.contains(&node) {
+            nodes.push(node);
+        }
+    }
     let is_valid =
         |node: &&[u8]| std::str::from_utf8(node).is_ok_and(|node| NodeAddress::parse(node, 1, Some(1)).is_some());
     match nodes.iter().find(|node| !is_valid(node)) {

@@ -2,7 +2,7 @@
 
 use super::Engine;
 use super::connection_command::ConnectionFunction;
-use crate::acl::Origin;
+use crate::acl::{Origin, is_foreign_command};
 use crate::command::{self, Categories, Command, CommandError, Flags, Run, Spec, clip_word};
 use crate::config::Rename;
 use crate::reply::Sink;
@@ -177,7 +177,7 @@ impl Commands {
     /// The table with `rename-command` applied.
     ///
     /// # Errors
-    /// The first `rename-command` line with an unknown command, or with a new name that another command has.
+    /// Each `rename-command` line with an unknown command, or with a new name that another command has.
     pub(crate) fn renamed(
         server: impl Iterator<Item = &'static ServerCommand>,
         renames: &[Rename],
@@ -186,8 +186,10 @@ impl Commands {
             return Ok(Self::standard(server));
         }
         let mut commands = Self::new(server);
-        for rename in renames {
-            commands.rename(&rename.from, &rename.to).map_err(|why| rename.line.refused(why).to_string())?;
+        let refusal = |rename: &Rename| Some(rename.line.refused(commands.rename(&rename.from, &rename.to).err()?));
+        let errors: Vec<_> = renames.iter().filter_map(refusal).map(|error| error.to_string()).collect();
+        if !errors.is_empty() {
+            return Err(errors.join("\n"));
         }
         commands.build_buckets();
         Ok(Box::leak(Box::new(commands)))
@@ -288,14 +290,17 @@ impl Commands {
         self.names[id]
     }
 
-    /// Applies `rename-command`. An empty new name removes the command.
+    /// Applies `rename-command`. An empty new name removes the command. A command that only Redis has stays unknown.
     fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), &'static str> {
         let from = from.to_ascii_lowercase();
         let to = to.to_ascii_lowercase();
         if !to.is_empty() && self.index.contains_key(&*to) {
             return Err(Rename::NAME_TAKEN);
         }
-        let at = self.index.remove(&*from).ok_or(Rename::NO_SUCH_COMMAND)?;
+        let Some(at) = self.index.remove(&*from) else {
+            let is_declared = self.rows.iter().any(|row| row.spec.name.as_bytes() == from);
+            return if is_foreign_command(&from) && !is_declared { Ok(()) } else { Err(Rename::NO_SUCH_COMMAND) };
+        };
         if !to.is_empty() {
             self.index.insert(to.into(), at);
             self.rows[at].is_renamed = true;

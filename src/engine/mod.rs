@@ -45,6 +45,7 @@ mod call;
 mod clients;
 mod cluster_settings;
 mod commands;
+mod config_check;
 mod connection_command;
 mod connections;
 mod deferred;
@@ -91,6 +92,7 @@ pub(crate) use clients::redirection;
 #[cfg(test)]
 pub(crate) use commands::Commands;
 pub(crate) use commands::Row;
+pub(crate) use config_check::{config_errors, password_warning};
 pub(crate) use draining::delay_drained_batch;
 pub(crate) use handshake::{Handshake, check_name};
 pub(crate) use leader_transfer::Handover;

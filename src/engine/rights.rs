@@ -22,7 +22,7 @@ impl Rights {
     /// The users of the settings, and an empty log.
     ///
     /// # Errors
-    /// The first error in the `user` lines or the ACL file.
+    /// All errors in the `user` lines or the ACL file.
     pub(crate) fn from_config(commands: &Commands, config: &Config) -> Result<Self, String> {
         Ok(Self { users: Arc::new(initial_users(commands, config)?), log: Log::default() })
     }
@@ -180,7 +180,7 @@ pub(crate) fn read_acl_file(config: &Config, users: &Users) -> Result<Users, Vec
 ///
 /// # Errors
 /// The complete text for the administrator.
-fn initial_users(commands: &Commands, config: &Config) -> Result<Users, String> {
+pub(super) fn initial_users(commands: &Commands, config: &Config) -> Result<Users, String> {
     let mut users = Users::new(catalog(commands));
     if config.aclfile.is_some() {
         if !config.user_lines().is_empty() {
@@ -190,15 +190,15 @@ fn initial_users(commands: &Commands, config: &Config) -> Result<Users, String> 
             .map_err(|why| format!("Aborting Redis startup because of ACL errors: {}", String::from_utf8_lossy(&why)));
     }
     users.set_default_password(&config.requirepass);
-    let mut declared = BTreeSet::new();
+    let (mut declared, mut errors) = (BTreeSet::new(), Vec::new());
     for user in config.user_lines() {
         let rules: Vec<&[u8]> = user.rules.iter().map(Vec::as_slice).collect();
-        users
-            .declare(&user.name, &rules, &declared, config.acl_pubsub_default_all_channels)
-            .map_err(|why| user.line.refused(&why).to_string())?;
+        if let Err(why) = users.declare(&user.name, &rules, &declared, config.acl_pubsub_default_all_channels) {
+            errors.push(user.line.refused(&why).to_string());
+        }
         declared.insert(&user.name[..]);
     }
-    Ok(users)
+    if errors.is_empty() { Ok(users) } else { Err(errors.join("\n")) }
 }
 
 /// Names and categories of all commands, in the order of their ids.

@@ -6,6 +6,7 @@
 mod abort;
 mod acceptor;
 mod certificate_renewal;
+mod config_check;
 mod early_clients;
 mod environment;
 mod export;
@@ -20,6 +21,7 @@ mod signals;
 mod supervisor;
 mod title;
 
+pub use config_check::{check_config, config_warnings, read_command_line};
 pub use export::export_aof;
 pub use logging::{flush_log, start_log};
 pub use process::{StartError, crash_on_panic, has_one_output, prepare};

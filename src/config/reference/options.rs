@@ -4,14 +4,15 @@ use super::page::{Page, code_list};
 use crate::config::cluster::FIXED;
 use crate::config::effective::EFFECTIVE;
 use crate::config::inert::INERT;
+use crate::config::other_versions::{IGNORED, ONLY_OFF, RENAMED};
 use crate::config::table::{I32, Row};
 use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
 
 const INTRODUCTION: &str = "\
 holdfast uses the names and the file format of `redis.conf`, also `include`, `rename-command` and `user`.
 [`holdfast.conf`](../../src/config/holdfast.conf) is a sample. Options on the [command line](#command-line) override the
-file. If an option is unknown, or has a value that holdfast does not support, holdfast does not start and prints the
-reason. A size is a number of bytes, or has a unit such as `kb`, `mb` or `gb`.
+file. If an option is unknown, or has a value that holdfast does not support, holdfast does not start and
+[lists all errors](../operating/config.md). A size is a number of bytes, or has a unit such as `kb`, `mb` or `gb`.
 
 `CONFIG SET` changes a setting while the server runs, and `CONFIG REWRITE` writes the settings back to the file. The
 column `CONFIG SET` says where a change applies:";
@@ -25,9 +26,13 @@ const CHANGES: [[&str; 2]; 5] = [
 ];
 
 const WITHOUT_EFFECT: &str = "\
-holdfast accepts these settings, so that a `redis.conf` works unchanged, and `CONFIG GET` returns them. If you set one,
-the log names it at the start. `tls-ciphers` and `tls-ciphersuites` are among them: holdfast offers only strong
-ciphers.";
+holdfast accepts these settings, so that a `redis.conf` works unchanged, and `CONFIG GET` returns them. If one differs
+from its default, the log names it at the start. `tls-ciphers` and `tls-ciphersuites` are among them: holdfast offers
+only strong ciphers.";
+
+const OF_OTHER_VERSIONS: &str = "\
+Files and the command line may also contain these settings of other versions of Redis, and of Valkey. The log names each
+one that is given. `CONFIG GET` and `CONFIG SET` do not know them.";
 
 #[test]
 fn page_is_current() {
@@ -41,12 +46,20 @@ fn page_is_current() {
     page.block("## Options with only one value");
     let only = INERT.iter().filter_map(|row| Some((row, row.only?.1)));
     let only = only.map(|(row, error)| [code_list(row.names()), default(row), error.to_owned()]);
-    page.table(["option", "value", "error for other values"], only);
+    let off = |value: &str| if value.is_empty() { "none".to_owned() } else { code_list([value]) };
+    let only_off = ONLY_OFF.iter().map(|(name, value, error)| [code_list([name]), off(value), (*error).to_owned()]);
+    page.table(["option", "value", "error for other values"], only.chain(only_off));
+    page.block("## Names in Valkey");
+    page.table(["name", "option"], RENAMED.iter().map(|(new, old)| [code_list([new]), code_list([old])]));
     page.block("## Options without effect");
     page.block(WITHOUT_EFFECT);
     let mut inert: Vec<_> = INERT.iter().filter(|row| row.only.is_none()).flat_map(Row::names).collect();
     inert.sort_unstable();
     page.block(&code_list(inert));
+    page.block(OF_OTHER_VERSIONS);
+    let mut ignored = IGNORED.to_vec();
+    ignored.sort_unstable();
+    page.block(&code_list(ignored));
     page.block("## Command line");
     page.block(&format!("```text\n{}```", help()));
     page.assert_current("options.md");

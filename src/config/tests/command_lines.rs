@@ -18,6 +18,15 @@ fn values_reach_their_options() {
 }
 
 #[test]
+fn value_may_follow_an_equals_sign() {
+    let config = serve(&["--port=7000", "--REQUIREPASS=a=\"b c", "--bind=127.0.0.1 -::1", "--save=", "--timeout", "5"]);
+    assert_eq!((config.port, config.timeout_s, &config.requirepass[..]), (7000, 5, &b"a=\"b c"[..]));
+    assert_eq!((config.bind.len(), config.save.len()), (2, 0));
+    assert_eq!(serve(&["--requirepass a=b"]).requirepass, b"a=b");
+    assert_eq!(serve(&["--requirepass", "--a=b"]).requirepass, b"--a=b");
+}
+
+#[test]
 fn save_without_value_turns_saving_off() {
     for args in [&["--save"][..], &["--save", "--port", "1"], &["--save", ""], &["--save", "--save"]] {
         assert_eq!(value_of(&serve(args), "save"), "", "{args:?}");
@@ -28,7 +37,7 @@ fn save_without_value_turns_saving_off() {
 fn error_names_the_same_line_as_redis() {
     for (args, line, why) in [
         (&["--port"][..], "port", "wrong number of arguments"),
-        (&["--port", "7393", "foo", "--bar", "x"], r#"port "7393" "foo""#, "wrong number of arguments"),
+        (&["--port", "7393", "foo", "--hz", "5"], r#"port "7393" "foo""#, "wrong number of arguments"),
         (&["--port", "--timeout", "3"], r#"port "--timeout" "3""#, "wrong number of arguments"),
         (&["--port", "7393", "-", "--timeout", "zz"], r#"port "7393" "-""#, "wrong number of arguments"),
         (&["--include", "a\"b\\nc", "d"], r#"include "a\"b\\nc" "d""#, "wrong number of arguments"),
@@ -45,7 +54,8 @@ fn error_names_an_unknown_option() {
     for (args, option) in [
         (&["--prot", "17778"][..], "--prot"),
         (&["--port", "1", "--nosuch"], "--nosuch"),
-        (&["--port=1"], "--port=1"),
+        (&["--prot=1"], "--prot"),
+        (&["--=1"], "--=1"),
         (&["-p", "1"], "-p"),
     ] {
         let error = invoke(args, "").expect_err("unknown").to_string();

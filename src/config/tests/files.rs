@@ -105,6 +105,37 @@ fn include_supports_wildcards_and_errors_name_the_included_line() {
     assert_eq!(error, format!("{bad}, line 1: 'port zz': argument couldn't be parsed into an integer"));
     let own = scratch.write("loop.conf", &format!("include {}/loop.conf", scratch.0.display()));
     assert!(error_text(&[&own]).ends_with("included too deeply"));
+    let twice = scratch.write("twice.conf", &format!("include {}/twice.conf\n", scratch.0.display()).repeat(9));
+    assert_eq!(error_text(&[&twice]).lines().count(), 1);
+}
+
+#[test]
+fn all_errors_are_listed_at_once() {
+    let scratch = Scratch::new("errors");
+    let part = scratch.write("part.conf", "hz x\n");
+    let file = scratch.write("a.conf", &format!("prot 1\ninclude {part}\nport 1\ninclude /nonexistent\ndir \"\n"));
+    let expected = [
+        format!("{file}, line 1: 'prot 1': there is no such setting"),
+        format!("{part}, line 1: 'hz x': argument couldn't be parsed into an integer"),
+        "Fatal error, can't open config file '/nonexistent': No such file or directory".to_owned(),
+        format!("{file}, line 5: 'dir \"': Unbalanced quotes in configuration line"),
+        "Command line: 'timeout': wrong number of arguments".to_owned(),
+    ];
+    assert_eq!(error_text(&[&file, "--timeout"]), expected.join("\n"));
+    let many = from_text(&"x\n".repeat(1000)).expect_err("no settings").to_string();
+    assert_eq!((many.lines().count(), many.lines().last()), (101, Some("More errors follow")));
+}
+
+#[test]
+fn nodes_of_one_source_add_up() {
+    let scratch = Scratch::new("nodes");
+    let file = scratch.write("a.conf", "cluster-nodes a\ncluster-nodes b, c\ncluster-nodes a\n");
+    let nodes = |options: &[&str]| value_of(&serve(&[&[&*file], options].concat()), "cluster-nodes");
+    assert_eq!(nodes(&[]), "a b c");
+    assert_eq!(nodes(&["--cluster-nodes", "d", "--cluster-nodes=e", "--cluster-nodes", "f"]), "d e f");
+    assert_eq!(nodes(&["--cluster-nodes", "d", "--cluster-nodes", ""]), "");
+    serve(&[&file]).rewrite_file(false, &[]).expect("written");
+    assert_eq!(nodes(&[]), "a b c");
 }
 
 fn error_text(args: &[&str]) -> String {
@@ -174,7 +205,11 @@ fn rename_command_keeps_its_line() {
 fn error_names_an_invalid_line_and_the_reason() {
     for (line, why) in [
         ("port", "wrong number of arguments"),
-        ("port 63 # comment", "wrong number of arguments"),
+        ("port 63 # comment", "wrong number of arguments. A comment needs a line of its own"),
+        ("bind=127.0.0.1", "there is no such setting. Only a space separates a name from its value"),
+        ("port = 63", "wrong number of arguments. Only a space separates a name from its value"),
+        ("--port 63", "there is no such setting. Only the command line has dashes before a name"),
+        ("port\u{a0}63", "there is no such setting. The line contains the invisible character U+00A0"),
         ("port\"63\"", "there is no such setting"),
         ("\"\" 3", "there is no such setting"),
         ("include", "wrong number of arguments"),

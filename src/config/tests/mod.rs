@@ -4,7 +4,9 @@ mod cluster;
 mod command_lines;
 mod config_set;
 mod files;
+mod other_versions;
 mod rewrite;
+mod spelling;
 
 use std::ffi::OsString;
 

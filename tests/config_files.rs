@@ -1,0 +1,80 @@
+//! Config and ACL files as people have them, and `--check-config`.
+
+use crate::directory::refusal;
+use crate::harness::{Scratch, Server, command, free_port};
+use std::net::TcpListener;
+use std::process::Stdio;
+
+fn write(dir: &Scratch, name: &str, text: &str) -> String {
+    let path = format!("{}/{name}", dir.text());
+    std::fs::write(&path, text).expect("a file");
+    path
+}
+
+/// The exit status, standard output and standard error of `--check-config`.
+fn check(args: &[&str]) -> (Option<i32>, String, String) {
+    let output = command().stdout(Stdio::piped()).stderr(Stdio::piped()).args(args).arg("--check-config").output();
+    let output = output.expect("the binary runs");
+    let text = |bytes| String::from_utf8(bytes).expect("text");
+    (output.status.code(), text(output.stdout), text(output.stderr))
+}
+
+#[test]
+fn check_changes_no_file_and_opens_no_port() {
+    let dir = Scratch::new("check-config");
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = taken.local_addr().expect("bound").port();
+    let settings = "logfile log\npidfile pid\nunixsocket socket\nappendonly yes\ndaemonize yes\narray-slice-size 4096";
+    let file = write(&dir, "a.conf", &format!("dir {}\nport {port}\n{settings}", dir.text()));
+    let report = "These settings are accepted but have no effect: array-slice-size\nThe settings are valid\n";
+    assert_eq!(check(&[&file]), (Some(0), report.to_owned(), String::new()));
+    assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 1);
+}
+
+#[test]
+fn start_and_check_list_the_same_errors() {
+    let dir = Scratch::new("all-errors");
+    let lines = "prot 1\nrename-command NOSUCH a\nrename-command GET SET\nuser a db=1\nuser b +nosuch\nlogfile no/log";
+    let file = write(&dir, "a.conf", lines);
+    let (status, report, errors) = check(&["--include", &file]);
+    assert_eq!((status, report.as_str(), errors.lines().count()), (Some(1), "", 6), "{errors}");
+    assert!((1..=5).all(|line| errors.contains(&format!("a.conf, line {line}: "))), "{errors}");
+    assert_eq!(refusal(&["--include", &file]), errors);
+
+    let users = write(&dir, "users.acl", "user a on\ruser b db=1\ruser c what\r");
+    let (status, _, errors) = check(&["--aclfile", &users, "--prot"]);
+    assert_eq!(status, Some(1));
+    for part in ["option --prot", "users.acl:2: holdfast cannot restrict", "users.acl:3: Syntax error"] {
+        assert!(errors.contains(part), "{errors}");
+    }
+}
+
+#[test]
+fn replaced_password_gets_a_warning() {
+    let dir = Scratch::new("replaced-password");
+    let report = |users| check(&["--requirepass", "secret", "--aclfile", &write(&dir, "users.acl", users)]).1;
+    assert!(report("user app on >a").contains("the ACL file determines the user `default`. Clients need no password"));
+    assert!(report("user default on >other").contains("That user cannot log in with this password"));
+    assert_eq!(report("user default on >secret"), "The settings are valid\n");
+}
+
+#[test]
+fn files_of_other_editors_keep_their_passwords_after_a_rewrite() {
+    let dir = Scratch::new("other-editors");
+    let users = "\u{feff}# users\rUSER\tdefault  on\t>secret\t~*\talldbs\t+@all\t-commandlog\r";
+    let users = write(&dir, "users.acl", users);
+    let lines = format!("\u{feff}# mine\rACLFILE\t{users}\rrename-command MODULE \"\"\rrename-command KEYS \"\"\r");
+    let file = write(&dir, "a.conf", &lines);
+    for timeout in ["0", "77"] {
+        let port = free_port();
+        let server = Server::spawn(port, command().args([&file, &format!("--port={port}"), "--dir", dir.text()]));
+        let mut client = server.connect();
+        assert_eq!(client.ask("GET k"), "-NOAUTH Authentication required.");
+        assert_eq!(client.ask("AUTH secret"), "+OK");
+        assert!(client.ask("KEYS *").starts_with("-ERR unknown command"));
+        assert_eq!(client.ask("CONFIG GET timeout"), format!("[\"timeout\", \"{timeout}\"]"));
+        for request in ["CONFIG SET timeout 77", "CONFIG REWRITE", "ACL LOAD", "ACL SAVE"] {
+            assert_eq!(client.ask(request), "+OK", "{request}");
+        }
+    }
+}
