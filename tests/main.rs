@@ -11,6 +11,7 @@ mod data_limit;
 mod directory;
 mod discovery;
 mod durability;
+mod example_lock;
 mod exchange;
 mod export;
 mod forwarding;
