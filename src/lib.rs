@@ -72,7 +72,9 @@
 //! - `cluster`: one node: connections to other nodes, founding, forwarding, Sentinel, operations. **Invariant:** no
 //!   Raft decision; `net` knows it only through one trait.
 //! - [`server`]: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
-//! - `main.rs`: from the command line to a running server. **Invariant:** only `main` prints and exits.
+//! - [`cli`]: the subcommands `holdfast lock` and `holdfast locks`. **Invariant:** they are clients, and know a server
+//!   only by its replies.
+//! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints and exits.
 //!
 //! # How to add a command
 //!
@@ -175,6 +177,7 @@
 //!   when the table grows or shrinks, and growth never moves more than one segment.
 
 pub mod acl;
+pub mod cli;
 mod cluster;
 pub mod command;
 pub mod config;

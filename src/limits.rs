@@ -359,6 +359,15 @@ limits! {
         const HTTP_CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
     }
 
+    "holdfast lock and holdfast locks" {
+        /// The time in which a server must answer `holdfast lock`, which otherwise exits with 69. It is longer than an
+        /// election. An owner that is already in the queue waits longer by `--ttl`.
+        const CLI_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+        /// The same for `holdfast locks`, whose request makes the server read all keys.
+        const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);
+        /// A shorter `--ttl` gets an error, because the lease could end before the command has started.
+        const CLI_TTL_MIN: Duration = Duration::from_millis(100);
+    }
     "Settings, statistics and log" {
         /// The addresses in `bind`, as in Redis. More get an error.
         const BIND_ADDRESSES_MAX: usize = 16;

@@ -1,17 +1,20 @@
-//! The `holdfast` binary: reads the command line and starts the server. Only this file prints and exits.
+//! The `holdfast` binary: starts the server or a subcommand. Only this file prints and exits.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "only this file prints")]
 
 use holdfast::REDIS_VERSION;
 use holdfast::config::{Config, Invocation};
-use holdfast::server;
+use holdfast::{cli, server};
 use std::ffi::OsString;
+use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 
 const HELP: &str = "\
 holdfast: a lock server that speaks the Redis protocol
 
 Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--restore-users] [-]
+       holdfast lock [OPTIONS] KEY [KEY ...] -- COMMAND [ARG ...]
+       holdfast locks [OPTIONS]
        holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...]
 
   CONFIG_FILE       settings in the format of redis.conf
@@ -24,6 +27,9 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   --restore-users   for a node of a cluster in which no user may run ACL any more: all nodes get the users in the config
                     file or ACL file of this one. Use it for one start only
 
+  lock              run COMMAND while holding a lock of a server, as flock(1) does on one machine. For its options, run
+                    holdfast lock --help
+  locks             list the locks of a server, one line for each. For its options, run holdfast locks --help
   export-aof DIR    write the data of a server with these settings into the directory DIR, as an append-only file for
                     redis-server 7. DIR must not contain one yet. Nothing else is changed
 
@@ -33,12 +39,16 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
 Examples:
   holdfast
   holdfast /etc/holdfast.conf --port 7777
+  holdfast lock -n nightly-backup -- ./backup.sh
   holdfast export-aof /var/lib/redis/appendonlydir /etc/holdfast.conf
   echo 'maxclients 100' | holdfast -
 ";
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    if let Some(outcome) = cli::run(&args) {
+        return report(&outcome);
+    }
     if let Some(checked) = server::check_config(&args, &mut std::io::stdin()) {
         let printed = checked.map(|report| println!("{report}")).map_err(|error| eprintln!("{error}"));
         return printed.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
@@ -71,6 +81,20 @@ fn main() -> ExitCode {
             eprintln!("{error}");
             ExitCode::FAILURE
         }
+    }
+}
+
+fn report(outcome: &cli::Outcome) -> ExitCode {
+    let written = std::io::stdout().write_all(outcome.output.as_bytes());
+    // Unlike `eprint!`, this keeps the exit code if the terminal has hung up.
+    let _ = std::io::stderr().write_all(outcome.errors.as_bytes());
+    match written {
+        // A reader such as head(1) may close the pipe.
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            eprintln!("holdfast: cannot write the output: {error}");
+            ExitCode::FAILURE
+        }
+        _ => ExitCode::from(outcome.code),
     }
 }
 

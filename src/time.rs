@@ -235,7 +235,7 @@ pub fn log_stamp() -> String {
 }
 
 /// Not by `Instant` or `SystemTime`: they read the same clocks, but computing a difference takes longer than that.
-fn read_us(clock: ClockId) -> i64 {
+pub(crate) fn read_us(clock: ClockId) -> i64 {
     let now = clock_gettime(clock).expect("every system has this clock");
     now.tv_sec() * 1_000_000 + now.tv_nsec() / 1000
 }

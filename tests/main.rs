@@ -30,6 +30,7 @@ mod process;
 mod recipes;
 mod reference;
 mod saving;
+mod shell;
 #[path = "../src/transcript/text.rs"]
 mod text;
 mod tls;

@@ -4,6 +4,9 @@
 # The three machines of the manual, after `run` has replaced their addresses.
 MACHINES=127.0.0.1,127.0.0.2,127.0.0.3
 
+# For a `holdfast` that another program starts.
+PATH=$(dirname "$HOLDFAST_BIN"):$PATH
+
 # launch NAME PROGRAM ARGUMENT...: starts a server in the background, with the files NAME.log and NAME.pid.
 launch() {
     : >"$1.log" # Here, so that `await` does not find the line of the last server.
@@ -73,7 +76,7 @@ start_ports() {
 
 holdfast() {
     case $* in
-    export-aof* | --help) "$HOLDFAST_BIN" "$@" ;;
+    export-aof* | lock* | --help) "$HOLDFAST_BIN" "$@" ;;
     --dir*"--cluster-nodes $MACHINES"*) start_machines "$@" ;;
     *) start "$HOLDFAST_BIN" "$@" ;;
     esac

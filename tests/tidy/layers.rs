@@ -125,7 +125,9 @@ const MODULES: &[(&str, &[&str])] = &[
             "cluster",
         ],
     ),
-    ("main", &["config", "server"]),
+    // `net` reads certificates, and `config` has the texts of system errors.
+    ("cli", &["time", "config", "net"]),
+    ("main", &["config", "server", "cli"]),
 ];
 
 /// Constants that all modules may use.
@@ -145,7 +147,7 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
     RestrictedWord { word: "mlua", allowed_in: &["src/script/"], why: "the Lua module hides its VM" },
     RestrictedWord {
         word: "tokio",
-        allowed_in: &["src/net/", "src/cluster/", "src/server/"],
+        allowed_in: &["src/net/", "src/cluster/", "src/server/", "src/cli/"],
         why: "all other modules run without an async runtime",
     },
     RestrictedWord { word: "raft", allowed_in: &["src/replication/"], why: "no other module makes a Raft decision" },

@@ -157,7 +157,7 @@ impl ClientCertVerifier for ShortChains {
     deprecated,
     reason = "it has no post-quantum key exchange; a provider that has one needs more than a C compiler to build"
 )]
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
@@ -173,8 +173,13 @@ fn versions(protocols: &str) -> Result<Vec<&'static SupportedProtocolVersion>, S
     Ok(if found.is_empty() { vec![&TLS12, &TLS13] } else { found })
 }
 
-/// The certificate of the server and its private key.
-fn identity(cert_file: &Path, key_file: &Path, pass: &[u8], provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+/// A certificate and its private key.
+pub(super) fn identity(
+    cert_file: &Path,
+    key_file: &Path,
+    pass: &[u8],
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, String> {
     let chain = certificates(cert_file)
         .map_err(|error| format!("Failed to load certificate: {}: {error}", cert_file.display()))?;
     let refused = |error: &dyn Display| format!("Failed to load private key: {}: {error}", key_file.display());
@@ -211,7 +216,7 @@ fn client_verifier(tls: &Tls, provider: &Arc<CryptoProvider>) -> Result<Option<A
     builder.build().map(Some).map_err(|error| refused(&error))
 }
 
-fn roots(tls: &Tls) -> Result<RootCertStore, String> {
+pub(super) fn roots(tls: &Tls) -> Result<RootCertStore, String> {
     let with_path = |path: &Path, error: &dyn Display| format!("{}: {error}", path.display());
     let mut roots = RootCertStore::empty();
     if let Some(file) = &tls.ca_cert_file {

@@ -1,12 +1,14 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
-//! between two nodes of a cluster. `pacing` lets other tasks run between handshakes.
+//! between two nodes of a cluster, `connector` one of a subcommand. `pacing` lets other tasks run between handshakes.
 
 mod certificates;
+mod connector;
 mod pacing;
 mod peers;
 mod socket;
 
 pub(crate) use certificates::server_config;
+pub(crate) use connector::Connector;
 use pacing::YieldingReader;
 pub(crate) use pacing::pace;
 pub(crate) use peers::{PeerTls, session_key};

@@ -1,0 +1,120 @@
+//! The URL of a server. No message contains a URL as the user wrote it, because it can have a password.
+
+use percent_encoding::percent_decode_str;
+use std::fmt;
+use std::path::PathBuf;
+
+const DEFAULT_PORT: u16 = 6379;
+
+/// A server, and how to log in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Address {
+    pub(super) socket: Socket,
+    pub(super) user: Option<Vec<u8>>,
+    pub(super) password: Option<Vec<u8>>,
+    pub(super) db: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Socket {
+    Tcp { host: String, port: u16, uses_tls: bool },
+    Unix(PathBuf),
+}
+
+impl Address {
+    /// Parses `[redis[s]://][USER[:PASSWORD]@]HOST[:PORT][/DB]` or `unix://[USER[:PASSWORD]@]PATH`.
+    pub(super) fn parse(url: &str) -> Result<Self, &'static str> {
+        let (scheme, rest) = url.trim().split_once("://").unwrap_or(("redis", url.trim()));
+        let is_path = scheme == "unix" && rest.starts_with('/');
+        let (login, rest) = rest.rsplit_once('@').filter(|_| !is_path).unwrap_or(("", rest));
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
+        let (socket, db) = match scheme {
+            "unix" if rest.is_empty() => return Err("the path is missing"),
+            "unix" => (Socket::Unix(rest.into()), ""),
+            "redis" | "rediss" => {
+                let (host_and_port, db) = rest.split_once('/').unwrap_or((rest, ""));
+                let (host, port) = split_port(host_and_port)?;
+                (Socket::Tcp { host: host.to_owned(), port, uses_tls: scheme == "rediss" }, db)
+            }
+            _ => return Err("it must begin with redis://, rediss:// or unix://"),
+        };
+        let db = if db.is_empty() { 0 } else { db.parse().map_err(|_| "the database must be a number")? };
+        Ok(Self { socket, user: decode(user), password: decode(password), db })
+    }
+
+    pub(super) fn uses_tls(&self) -> bool {
+        matches!(self.socket, Socket::Tcp { uses_tls: true, .. })
+    }
+
+    /// The server that an error `MOVED slot host:port` of this server names; `None` for other errors. An empty host is
+    /// the same host. The login and TLS stay the same.
+    pub(super) fn redirected(&self, error: &str) -> Option<Self> {
+        let (_slot, target) = error.strip_prefix("MOVED ")?.split_once(' ')?;
+        let (host, port) = target.rsplit_once(':')?;
+        let host = match (host, &self.socket) {
+            ("", Socket::Tcp { host, .. }) => host,
+            _ => host.trim_matches(['[', ']']),
+        };
+        let socket = Socket::Tcp { host: host.to_owned(), port: port.parse().ok()?, uses_tls: self.uses_tls() };
+        Some(Self { socket, ..self.clone() })
+    }
+}
+
+fn split_port(text: &str) -> Result<(&str, u16), &'static str> {
+    let (host, port) = match text.strip_prefix('[') {
+        Some(bracketed) => bracketed.split_once(']').ok_or("the IPv6 address lacks its `]`")?,
+        None => text.split_at(text.find(':').unwrap_or(text.len())),
+    };
+    if host.is_empty() {
+        return Err("the host is missing");
+    }
+    let number = port.strip_prefix(':').and_then(|port| port.parse().ok()).filter(|port| *port != 0);
+    let number = if port.is_empty() { Some(DEFAULT_PORT) } else { number };
+    Ok((host, number.ok_or("the port must be a number from 1 to 65535")?))
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.socket {
+            Socket::Tcp { host, port, .. } if host.contains(':') => write!(out, "[{host}]:{port}"),
+            Socket::Tcp { host, port, .. } => write!(out, "{host}:{port}"),
+            Socket::Unix(path) => path.display().fmt(out),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_name_socket_login_and_database() {
+        for (url, shown) in [
+            ("a", "a:6379"),
+            (" a:1", "a:1"),
+            ("redis://a/", "a:6379"),
+            ("redis://[::1]:7", "[::1]:7"),
+            ("unix:///run/a@b.sock", "/run/a@b.sock"),
+            ("unix://cron@/run/a.sock", "/run/a.sock"),
+        ] {
+            assert_eq!(Address::parse(url).expect(url).to_string(), shown);
+        }
+        let socket = Socket::Tcp { host: "a".to_owned(), port: 1, uses_tls: true };
+        let full = Address { socket, user: Some(b"cron".into()), password: Some(b"p@:,/".into()), db: 3 };
+        assert_eq!(Address::parse("rediss://cron:p@:%2C/@a:1/3"), Ok(full));
+        for url in ["", "http://a", "redis://", "a:", "a:0", "a:65536", "a/x", "::1", "[::1", "[::1]7", "unix://"] {
+            assert!(Address::parse(url).is_err(), "{url}");
+        }
+    }
+
+    #[test]
+    fn redirection_keeps_login_and_tls() {
+        let parse = |host: &str| Address::parse(&format!("rediss://u:p@{host}")).ok();
+        let first = parse("a:1").expect("a URL");
+        assert_eq!(first.redirected("MOVED 5 b:2"), parse("b:2"));
+        assert_eq!(first.redirected("MOVED 5 :2"), parse("a:2"));
+        assert_eq!(first.redirected("MOVED 5 ::1:2"), parse("[::1]:2"));
+        assert_eq!(first.redirected("ERR 5 b:2"), None);
+    }
+}

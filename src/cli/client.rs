@@ -1,0 +1,200 @@
+//! Sends a request to whichever node of a cluster answers. Each request must be safe to repeat.
+//!
+//! After a failure, the client tries the next address. If a reply is only late, it does so too, but lets the earlier
+//! attempt continue, and takes the first reply. So a hung node costs little time, and a slow one is never cut off.
+
+use super::address::Address;
+use super::arguments::Servers;
+use super::connection::{Connection, Failure, Request};
+use super::outcome::{Exit, Outcome};
+use super::system::{Uptime, now, sleep_until};
+use crate::net::tls::Connector;
+use redis_protocol::resp2::types::OwnedFrame;
+use std::collections::BTreeMap;
+use std::os::unix::ffi::OsStringExt;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The pause after a failure.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// An attempt ends if its reply is late by this time, so that the connections to a hung node do not add up.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
+/// The starts of errors that another node, or a later attempt, may not have.
+const TEMPORARY_ERRORS: &[&str] = &[
+    "READONLY",
+    "LOADING",
+    "BUSY ",
+    "MOVED",
+    "TRYAGAIN",
+    "CLUSTERDOWN",
+    "MASTERDOWN",
+    "NOREPLICAS",
+    "ERR max number of clients",
+];
+
+/// The times of one request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Timing {
+    /// How long a healthy server may delay its reply.
+    pub(super) blocks_for: Duration,
+    /// The time after that until the client also tries the next address.
+    pub(super) patience: Duration,
+    pub(super) give_up_at: Uptime,
+}
+
+pub(super) struct Answer {
+    pub(super) reply: OwnedFrame,
+    /// The server has run the request after this moment.
+    pub(super) sent_at: Uptime,
+    /// The request may have run before.
+    pub(super) is_repeated: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum ClientError {
+    /// No server has answered in time. The text has the last failure of each address.
+    NoServer(String),
+    /// The error reply of a server.
+    Refused(String),
+}
+
+impl From<ClientError> for Outcome {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::NoServer(failures) => Exit::Unavailable.because(format_args!("no server: {failures}")),
+            ClientError::Refused(error) => match error.split(' ').next() {
+                Some("NOAUTH") => Exit::NoRights.because("the server needs a password: set REDISCLI_AUTH"),
+                Some("WRONGPASS" | "NOPERM" | "DENIED") => Exit::NoRights.because(error),
+                Some("WRONGTYPE" | "CROSSSLOT") => Exit::Usage.because(error),
+                _ => Exit::Unavailable.because(error),
+            },
+        }
+    }
+}
+
+pub(super) struct Client {
+    /// Those of the user, then those to which servers have redirected.
+    addresses: Vec<Address>,
+    tls: Option<Connector>,
+    /// The index of the address for the next attempt.
+    next: usize,
+    /// An idle connection to that address.
+    connection: Option<Connection>,
+    /// The last failure of each address that was tried since the last answer.
+    failures: BTreeMap<usize, Failure>,
+    has_answer: bool,
+}
+
+impl Client {
+    /// Checks the URLs and reads the certificates. Connects to nothing yet.
+    pub(super) fn new(servers: &Servers) -> Result<Self, Outcome> {
+        let addresses: Result<Vec<_>, _> = servers.urls.iter().map(|url| Address::parse(url)).collect();
+        let mut addresses = addresses.map_err(|why| Exit::Usage.because(format_args!("invalid URL: {why}")))?;
+        let password = std::env::var_os("REDISCLI_AUTH").filter(|password| !password.is_empty());
+        for address in addresses.iter_mut().filter(|address| address.password.is_none()) {
+            address.password = password.clone().map(OsStringExt::into_vec);
+        }
+        if (servers.cacert.is_some() || servers.cert.is_some()) && !addresses.iter().all(Address::uses_tls) {
+            return Err(Exit::Usage.because("with --cacert or --cert, each URL must begin with rediss://"));
+        }
+        let identity = servers.cert.as_deref().zip(servers.key.as_deref());
+        let tls = addresses.iter().any(Address::uses_tls).then(|| Connector::new(servers.cacert.as_deref(), identity));
+        let tls = tls.transpose().map_err(|error| Exit::Usage.because(error))?;
+        Ok(Self { addresses, tls, next: 0, connection: None, failures: BTreeMap::new(), has_answer: false })
+    }
+
+    pub(super) fn address_count(&self) -> usize {
+        self.addresses.len()
+    }
+
+    /// Whether a server has ever answered.
+    pub(super) fn has_answer(&self) -> bool {
+        self.has_answer
+    }
+
+    /// What has failed since the last answer; `None` if nothing has.
+    pub(super) fn failures(&self) -> Option<String> {
+        let lines = self.failures.iter().map(|(at, failure)| format!("{}: {}", self.addresses[*at], failure.text()));
+        (!self.failures.is_empty()).then(|| lines.collect::<Vec<_>>().join("; "))
+    }
+
+    /// Sends the request that `make_request` returns for each attempt, until a server answers. Gives up early if no
+    /// server has ever answered and none is reachable. The future may be dropped.
+    pub(super) async fn ask(
+        &mut self,
+        make_request: impl Fn() -> Request,
+        timing: Timing,
+    ) -> Result<Answer, ClientError> {
+        let mut attempts = JoinSet::new();
+        let (mut next_attempt_at, mut started) = (now(), 0_u64);
+        loop {
+            let (index, sent_at, result) = tokio::select! {
+                biased;
+                Some(ended) = attempts.join_next() => ended.expect("an attempt does not panic"),
+                // Before the limit, so that a process that was stopped for long still makes one attempt.
+                () = sleep_until(next_attempt_at) => {
+                    self.failures.entry(self.next).or_insert_with(no_reply);
+                    attempts.spawn(self.attempt(make_request(), timing.blocks_for + ATTEMPT_TIMEOUT));
+                    (next_attempt_at, started) = (now() + timing.blocks_for + timing.patience, started + 1);
+                    continue;
+                }
+                () = sleep_until(timing.give_up_at) => break,
+            };
+            match result {
+                Ok((connection, reply)) => {
+                    (self.next, self.connection, self.has_answer) = (index, Some(connection), true);
+                    self.failures.clear();
+                    return Ok(Answer { reply, sent_at, is_repeated: started > 1 });
+                }
+                Err(failure) => self.note_failure(index, failure)?,
+            }
+            let unreachable = self.failures.values().filter(|failure| matches!(failure, Failure::Unreachable(_)));
+            if !self.has_answer && unreachable.count() == self.addresses.len() {
+                break;
+            }
+            next_attempt_at = next_attempt_at.min(now() + RETRY_PAUSE);
+        }
+        Err(ClientError::NoServer(self.failures().unwrap_or_default()))
+    }
+
+    /// Sends the request to the next address. The future returns the index of that address and the start time.
+    fn attempt(
+        &mut self,
+        request: Request,
+        timeout: Duration,
+    ) -> impl Future<Output = (usize, Uptime, Result<(Connection, OwnedFrame), Failure>)> + use<> {
+        let (index, idle, tls) = (self.next, self.connection.take(), self.tls.clone());
+        let address = self.addresses[index].clone();
+        self.next = (index + 1) % self.addresses.len();
+        let call = async move {
+            let mut connection = match idle {
+                Some(connection) => connection,
+                None => Connection::open(&address, tls.as_ref()).await?,
+            };
+            let reply = connection.call(&request).await?;
+            Ok((connection, reply))
+        };
+        async move { (index, now(), tokio::time::timeout(timeout, call).await.unwrap_or_else(|_| Err(no_reply()))) }
+    }
+
+    /// Records the failure, and follows a redirection. Fails if another attempt would not help.
+    fn note_failure(&mut self, index: usize, failure: Failure) -> Result<(), ClientError> {
+        let mut result = Ok(());
+        if let Failure::Refused(error) = &failure {
+            if let Some(target) = self.addresses[index].redirected(error) {
+                self.next = self.addresses.iter().position(|known| *known == target).unwrap_or_else(|| {
+                    self.addresses.push(target);
+                    self.addresses.len() - 1
+                });
+            } else if !TEMPORARY_ERRORS.iter().any(|start| error.starts_with(start)) {
+                result = Err(ClientError::Refused(error.clone()));
+            }
+        }
+        self.failures.insert(index, failure);
+        result
+    }
+}
+
+fn no_reply() -> Failure {
+    Failure::Interrupted("no reply".to_owned())
+}

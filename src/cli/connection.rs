@@ -1,0 +1,119 @@
+//! One connection to a server, in RESP2. It has no timeouts, and repeats nothing.
+
+use super::address::{Address, Socket};
+use crate::config::ConfigError;
+use crate::net::tls::Connector;
+use bytes::BytesMut;
+use redis_protocol::resp2::decode::decode;
+use redis_protocol::resp2::encode::extend_encode_borrowed;
+use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
+use std::io;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+
+/// The name and the arguments of a command.
+pub(super) type Request = Vec<Vec<u8>>;
+
+/// Why a request has no result.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// Nothing accepts a connection at the address, or it does not speak the protocol.
+    Unreachable(String),
+    /// The connection has closed or hangs. The request may have run.
+    Interrupted(String),
+    /// The server has replied with this error.
+    Refused(String),
+}
+
+impl Failure {
+    fn unreachable(error: io::Error) -> Self {
+        Self::Unreachable(ConfigError::reason(&error))
+    }
+
+    fn of_transfer(error: io::Error) -> Self {
+        match error.kind() {
+            // In TLS 1.3, a client learns only after the handshake that the server refuses its certificate.
+            io::ErrorKind::InvalidData => Self::unreachable(error),
+            _ => Self::Interrupted(ConfigError::reason(&error)),
+        }
+    }
+
+    pub(super) fn text(&self) -> &str {
+        let (Self::Unreachable(text) | Self::Interrupted(text) | Self::Refused(text)) = self;
+        text
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+pub(super) struct Connection {
+    stream: Box<dyn Stream>,
+    input: Vec<u8>,
+}
+
+impl Connection {
+    /// Connects, logs in, and selects the database. `tls` is needed if the address uses TLS.
+    pub(super) async fn open(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
+        let stream = connect(&address.socket, tls).await.map_err(Failure::unreachable)?;
+        let mut connection = Self { stream, input: Vec::new() };
+        if address.user.is_some() || address.password.is_some() {
+            let mut login = vec![b"AUTH".to_vec()];
+            login.extend(address.user.clone());
+            login.push(address.password.clone().unwrap_or_default());
+            match connection.call(&login).await {
+                // The password may be set for other servers. redis-cli continues, too.
+                Err(Failure::Refused(error)) if error.contains("without any password configured") => {}
+                reply => drop(reply?),
+            }
+        }
+        if address.db != 0 {
+            connection.call(&[b"SELECT".to_vec(), address.db.to_string().into()]).await?;
+        }
+        Ok(connection)
+    }
+
+    /// Sends a request and reads its reply. If the future is dropped, the connection must be dropped, too.
+    pub(super) async fn call(&mut self, request: &[Vec<u8>]) -> Result<OwnedFrame, Failure> {
+        let words: Vec<_> = request.iter().map(|word| BorrowedFrame::BulkString(word)).collect();
+        let mut bytes = BytesMut::new();
+        extend_encode_borrowed(&mut bytes, &BorrowedFrame::Array(&words), false).expect("the buffer grows");
+        self.stream.write_all(&bytes).await.map_err(Failure::of_transfer)?;
+        self.stream.flush().await.map_err(Failure::of_transfer)?;
+        match self.read().await? {
+            OwnedFrame::Error(error) => Err(Failure::Refused(error)),
+            reply => Ok(reply),
+        }
+    }
+
+    async fn read(&mut self) -> Result<OwnedFrame, Failure> {
+        const READ_BYTES: usize = 64 * 1024;
+        loop {
+            self.input.reserve(READ_BYTES);
+            if self.stream.read_buf(&mut self.input).await.map_err(Failure::of_transfer)? == 0 {
+                return Err(Failure::Interrupted("the server has closed the connection".to_owned()));
+            }
+            let foreign = |_| Failure::Unreachable("the reply is not in the Redis protocol".to_owned());
+            if let Some((reply, length)) = decode(&self.input).map_err(foreign)? {
+                self.input.drain(..length);
+                return Ok(reply);
+            }
+        }
+    }
+}
+
+async fn connect(socket: &Socket, tls: Option<&Connector>) -> io::Result<Box<dyn Stream>> {
+    Ok(match socket {
+        Socket::Unix(path) => Box::new(UnixStream::connect(path).await?),
+        Socket::Tcp { host, port, uses_tls } => {
+            let stream = TcpStream::connect((host.as_str(), *port)).await?;
+            stream.set_nodelay(true)?;
+            if *uses_tls {
+                Box::new(tls.expect("the client has loaded the certificates").connect(host, stream).await?)
+            } else {
+                Box::new(stream)
+            }
+        }
+    })
+}

@@ -1,0 +1,235 @@
+//! Takes, renews and releases the lock of one owner. It knows no process.
+
+use crate::cli::arguments::LockArguments;
+use crate::cli::client::{Answer, Client, ClientError, Timing};
+use crate::cli::connection::Request;
+use crate::cli::outcome::{Exit, Outcome};
+use crate::cli::system::{self, Uptime, now, sleep_until};
+use crate::limits::{CLI_SERVER_TIMEOUT, CLI_TTL_MIN};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use redis_protocol::resp2::types::OwnedFrame;
+use std::collections::HashSet;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+const DEFAULT_KILL_AFTER: Duration = Duration::from_secs(5);
+/// The longest wait of one request. The owner keeps its place between two requests.
+const BLOCK: Duration = Duration::from_secs(1);
+/// The bounds of [`Timing::patience`].
+const PATIENCE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+/// The pause after a renewal that got an error.
+const RENEWAL_PAUSE: Duration = Duration::from_millis(200);
+/// How often a grant may turn out to be too old before the wrapper gives up.
+const CONFIRMATIONS: usize = 3;
+
+pub(super) const REMOVED: &str = "it has expired, or another client has released it";
+
+/// The fencing token of each key.
+type Tokens = Vec<i64>;
+
+/// A lock that the server has confirmed.
+pub(super) struct Grant {
+    pub(super) tokens: Tokens,
+}
+
+pub(super) enum Release {
+    Done,
+    /// The owner did not hold the lock any more, although its lease had not ended.
+    WasLost,
+    Failed(String),
+}
+
+/// What the owner asks for. With one key and no sharing, it needs only commands that every release has.
+pub(super) struct Claim {
+    pub(super) keys: Vec<OsString>,
+    pub(super) owner: String,
+    /// The options of LOCK for a shared lock.
+    sharing: Vec<String>,
+}
+
+impl Claim {
+    /// `command`, or its form for several keys, with the keys and the owner.
+    fn request(&self, command: &str) -> Request {
+        let mut request = match self.keys.len() {
+            1 => vec![command.into()],
+            count => vec![format!("M{command}").into(), count.to_string().into()],
+        };
+        request.extend(self.keys.iter().map(|key| key.as_bytes().to_vec()));
+        request.push(self.owner.clone().into());
+        request
+    }
+
+    fn lock(&self, lease: Duration, options: &[&str]) -> Request {
+        let mut request = self.request("LOCK");
+        request.extend(["PX".into(), milliseconds(lease).into()]);
+        request.extend(options.iter().copied().chain(self.sharing.iter().map(String::as_str)).map(Vec::from));
+        request
+    }
+
+    /// The tokens in a reply of [`Claim::lock`]; `None` if the owner does not hold the lock.
+    fn tokens(&self, reply: &OwnedFrame) -> Result<Option<Tokens>, ClientError> {
+        let replies = match reply {
+            OwnedFrame::Null => return Ok(None),
+            OwnedFrame::Array(replies) => replies,
+            reply => std::slice::from_ref(reply),
+        };
+        let token = |reply: &OwnedFrame| if let OwnedFrame::Integer(token) = reply { Some(*token) } else { None };
+        let tokens = replies.iter().map(token).collect::<Option<Tokens>>().filter(|it| it.len() == self.keys.len());
+        tokens.map(Some).ok_or_else(|| ClientError::Refused("the reply of the server has no token".to_owned()))
+    }
+}
+
+/// Rounded up, so that no lease is shorter than this process assumes.
+fn milliseconds(time: Duration) -> String {
+    time.as_nanos().div_ceil(1_000_000).max(1).to_string()
+}
+
+pub(super) struct Hold {
+    client: Client,
+    pub(super) claim: Claim,
+    ttl: Duration,
+    pub(super) kill_after: Duration,
+    /// When the last confirmed renewal was sent.
+    renewed_at: Uptime,
+    /// When the last renewal began, confirmed or not.
+    tried_at: Uptime,
+}
+
+impl Hold {
+    /// Checks the arguments, and chooses the owner. Sends nothing yet.
+    pub(super) fn new(arguments: &LockArguments) -> Result<Self, Outcome> {
+        let (keys, ttl) = (arguments.keys.clone(), arguments.ttl);
+        let kill_after = arguments.kill_after.unwrap_or(DEFAULT_KILL_AFTER.min(ttl / 3));
+        if ttl < CLI_TTL_MIN {
+            return Err(Exit::Usage.because(format_args!("--ttl must be at least {}", CLI_TTL_MIN.as_secs_f64())));
+        }
+        if kill_after > ttl / 3 {
+            return Err(Exit::Usage.because("--kill-after must be at most a third of --ttl"));
+        }
+        // An empty key is most likely a variable that is not set, and would be shared by unrelated jobs.
+        if keys.iter().any(|key| key.is_empty()) || keys.iter().collect::<HashSet<_>>().len() < keys.len() {
+            return Err(Exit::Usage.because("a key is empty, or is given twice"));
+        }
+        let sharing = match arguments.limit {
+            Some(limit) => vec!["SHARED".to_owned(), "LIMIT".to_owned(), limit.to_string()],
+            None => Vec::from_iter(arguments.shared.then(|| "SHARED".to_owned())),
+        };
+        let prefix = arguments.owner_prefix.clone().or_else(system::host_name).unwrap_or_default();
+        let owner = format!("{prefix}:{}:{:016x}", std::process::id(), SmallRng::from_os_rng().random::<u64>());
+        let client = Client::new(&arguments.servers)?;
+        Ok(Self {
+            client,
+            claim: Claim { keys, owner, sharing },
+            ttl,
+            kill_after,
+            renewed_at: Uptime::ZERO,
+            tried_at: Uptime::ZERO,
+        })
+    }
+
+    /// The moment until which the lease certainly lasts. The missing tenth allows for a server with a faster clock, and
+    /// for the time that SIGKILL takes.
+    pub(super) fn deadline(&self) -> Uptime {
+        self.renewed_at + self.ttl * 9 / 10
+    }
+
+    fn timing(&self, blocks_for: Duration, give_up_at: Uptime) -> Timing {
+        // A renewal can try each address twice before the command gets SIGTERM.
+        let window = self.ttl * 9 / 10 - self.ttl / 3 - self.kill_after;
+        let patience = (window / (2 * self.client.address_count() as u32)).clamp(PATIENCE.0, PATIENCE.1);
+        Timing { blocks_for, patience, give_up_at }
+    }
+
+    /// Takes the lock; `None` if it is still busy after `wait`. The future may be dropped.
+    pub(super) async fn take(&mut self, wait: Option<Duration>) -> Result<Option<Grant>, Outcome> {
+        let wait_end = wait.map(|wait| now() + wait);
+        for _ in 0..CONFIRMATIONS {
+            if !self.wait_for_grant(wait_end).await? {
+                return Ok(None);
+            }
+            // The lease began at an unknown moment of the wait.
+            let (tokens, sent_at) = self.renew(now() + CLI_SERVER_TIMEOUT).await?;
+            self.renewed_at = sent_at;
+            if let Some(tokens) = tokens.filter(|_| now() + self.kill_after < self.deadline()) {
+                return Ok(Some(Grant { tokens }));
+            }
+        }
+        Err(Exit::Lost.because("the lock was lost before the command could start: the server is too slow for --ttl"))
+    }
+
+    async fn wait_for_grant(&mut self, wait_end: Option<Uptime>) -> Result<bool, ClientError> {
+        let block = || wait_end.map_or(BLOCK, |end| end.saturating_sub(now()).min(BLOCK));
+        loop {
+            // An owner that is in the queue also waits for a server that restarts.
+            let in_queue = if self.client.has_answer() { self.ttl } else { Duration::ZERO };
+            let expected_at = wait_end.unwrap_or(Uptime::MAX).min(now() + block() + in_queue).max(now());
+            let timing = self.timing(block(), expected_at + CLI_SERVER_TIMEOUT);
+            let request = || match block() {
+                Duration::ZERO => self.claim.lock(self.ttl, &[]),
+                time => self.claim.lock(self.ttl, &["BLOCK", &milliseconds(time)]),
+            };
+            let is_granted = self.claim.tokens(&self.client.ask(request, timing).await?.reply)?.is_some();
+            if is_granted || block().is_zero() {
+                return Ok(is_granted);
+            }
+        }
+    }
+
+    async fn renew(&mut self, give_up_at: Uptime) -> Result<(Option<Tokens>, Uptime), ClientError> {
+        let timing = self.timing(Duration::ZERO, give_up_at);
+        let answer = self.client.ask(|| self.claim.lock(self.ttl, &["XX"]), timing).await?;
+        Ok((self.claim.tokens(&answer.reply)?, answer.sent_at))
+    }
+
+    /// Renews the lease, and passes each new deadline to `extend`. Returns only when a server says that the lock is
+    /// lost: the guard decides when it is too late. The future may be dropped.
+    pub(super) async fn keep(&mut self, grant: &Grant, extend: impl Fn(Uptime)) {
+        loop {
+            sleep_until(self.renewed_at + self.ttl / 3).await;
+            self.tried_at = now();
+            self.renewed_at = loop {
+                match self.renew(Uptime::MAX).await {
+                    Ok((Some(tokens), sent_at)) if tokens == grant.tokens => break sent_at,
+                    Ok(_) => return,
+                    Err(error) if is_replaced(&error) => return,
+                    Err(_) => tokio::time::sleep(RENEWAL_PAUSE).await,
+                }
+            };
+            extend(self.deadline());
+        }
+    }
+
+    /// Why no renewal was confirmed in time.
+    pub(super) fn why_overdue(&self) -> String {
+        let failures = self.client.failures().filter(|_| self.tried_at + self.kill_after < self.deadline());
+        let why = failures.unwrap_or_else(|| "this process was suspended or too slow".to_owned());
+        format!("it was not renewed in time: {why}")
+    }
+
+    /// Releases the lock or leaves the queue. If `keep_until` is in the future, makes the lease end then instead.
+    pub(super) async fn release(&mut self, keep_until: Option<Uptime>, timeout: Duration) -> Release {
+        let keep_until = keep_until.filter(|end| *end > now());
+        let request = || match keep_until {
+            Some(end) => self.claim.lock(end.saturating_sub(now()), &["XX"]),
+            None => self.claim.request("UNLOCK"),
+        };
+        let timing = self.timing(Duration::ZERO, now() + timeout);
+        let was_held = match self.client.ask(request, timing).await {
+            // The first request may have released it.
+            Ok(Answer { is_repeated: true, .. }) => true,
+            Ok(Answer { reply, .. }) if keep_until.is_some() => reply != OwnedFrame::Null,
+            Ok(Answer { reply, .. }) => reply == OwnedFrame::Integer(self.claim.keys.len() as i64),
+            Err(error) if is_replaced(&error) => false,
+            Err(ClientError::NoServer(why) | ClientError::Refused(why)) => return Release::Failed(why),
+        };
+        // After the deadline, the lease may have ended when the command was long over.
+        if was_held || now() >= self.deadline() { Release::Done } else { Release::WasLost }
+    }
+}
+
+/// Whether the key holds data instead of a lock.
+fn is_replaced(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused(error) if error.starts_with("WRONGTYPE"))
+}

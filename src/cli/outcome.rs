@@ -1,0 +1,50 @@
+//! How a subcommand ends: its exit code and its output.
+
+use std::fmt::Display;
+
+/// What the process must print, and its exit code.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// The exit code.
+    pub code: u8,
+    /// For standard output.
+    pub output: String,
+    /// For standard error.
+    pub errors: String,
+}
+
+impl Outcome {
+    pub(super) fn silent(code: u8) -> Self {
+        Self { code, ..Self::default() }
+    }
+
+    /// The exit code that shells report for a process that a signal has ended.
+    pub(super) fn code_of_signal(signal: nix::sys::signal::Signal) -> u8 {
+        128 + signal as u8
+    }
+
+    /// Adds a line for standard error.
+    pub(super) fn with_message(mut self, message: impl Display) -> Self {
+        self.errors += &format!("holdfast: {message}\n");
+        self
+    }
+}
+
+/// The exit codes of failures: those of sysexits.h, and the last two of shells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Exit {
+    Usage = 64,
+    Unavailable = 69,
+    Busy = 75,
+    Lost = 76,
+    NoRights = 77,
+    CannotStart = 126,
+    NotFound = 127,
+}
+
+impl Exit {
+    pub(super) fn because(self, message: impl Display) -> Outcome {
+        Outcome::silent(self as u8).with_message(message)
+    }
+}

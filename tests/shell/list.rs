@@ -1,0 +1,42 @@
+//! `holdfast locks`.
+
+use super::{Running, client, lock, run, wait_for_waiters};
+use crate::harness::Server;
+use serde_json::{Value, json};
+
+#[test]
+fn each_lock_has_one_line_or_one_json_object() {
+    let server = Server::start(&[]);
+    let mut holder = server.connect();
+    assert_eq!(holder.ask("CLIENT SETNAME billing"), "+OK");
+    let token = holder.ask("LOCK 订单:42 worker-a PX 600000")[1..].to_owned();
+    assert!(holder.ask(r#"LOCK "a\nb\x1b[2J" worker-b PX 600000"#).starts_with(':'));
+    let _waiter = Running::start(&mut lock(server.port, "订单:42", "true"));
+    wait_for_waiters(&server, "订单:42", 1);
+
+    let table = run(&mut client(server.port, "locks --order waiters")).output;
+    let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
+    let [titles, first, second] = &rows[..] else { panic!("{table}") };
+    assert_eq!(titles.join(" "), "KEY DB KIND OWNER TOKEN HELD LEFT WAITERS CLIENT");
+    assert_eq!(first[..5], ["订单:42", "0", "lock", "worker-a", &token]);
+    assert_eq!(first[7..], ["1", &holder.socket.local_addr().expect("an address").to_string(), "(billing)"]);
+    assert_eq!(second[0], r"a\nb\u{1b}[2J");
+
+    let keys = |words: &str| -> Value {
+        let locks: Vec<Value> = serde_json::from_str(&run(&mut client(server.port, words)).output).expect("JSON");
+        locks.iter().map(|lock| json!([lock["key"], lock["waiters"]])).collect()
+    };
+    assert_eq!(keys("locks --json --match a*"), json!([["a\nb\x1b[2J", 0]]));
+    assert_eq!(keys("locks --json --order waiters --count 1"), json!([["订单:42", 1]]));
+    assert_eq!(keys("locks --json --match none"), json!([]));
+}
+
+#[test]
+fn a_list_that_may_be_incomplete_says_so() {
+    let server = Server::start(&[]);
+    let script = "for i = 1, 501 do redis.call('SET', 'lock:' .. i, 'a', 'NX', 'PX', 600000) end";
+    assert_eq!(server.connect().ask(&format!("EVAL \"{script}\" 0")), "nil");
+    let ended = run(&mut client(server.port, "locks"));
+    assert_eq!((ended.code, ended.output.lines().count()), (0, 501));
+    assert!(ended.errors.contains("the first 500 locks"), "{}", ended.errors);
+}
