@@ -134,7 +134,7 @@ fn log_start(config: &Config) {
     } else {
         tracing::warn!("No config file specified, using the default config.");
     }
-    tracing::info!("Running mode=standalone, port={}. PID: {pid}", config.main_port());
+    tracing::info!("Running mode={}, port={}. PID: {pid}", config.mode(), config.main_port());
     for warning in server::config_warnings(config) {
         tracing::warn!("{warning}");
     }

@@ -6,6 +6,7 @@ mod caching;
 mod cases;
 mod certificates;
 mod cluster;
+mod cluster_mode;
 mod config_files;
 mod data_limit;
 mod directory;

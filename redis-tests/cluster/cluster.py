@@ -13,6 +13,7 @@ import uuid
 from pathlib import Path
 
 from clocks import SPEEDS, check_clocks
+from cluster_mode import cluster_mode
 from disturbances import LEASE_MS, cut_off, kill_or_stop, show
 from history import History
 from hung_disk import hung_disk, import_to_hung_disk
@@ -294,7 +295,7 @@ PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SE
          "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
          "rotation": rotation, "sentinel": sentinel, "redisson": redisson, "names": names,
-         "client-settings": client_settings, "reconnects": reconnects}
+         "client-settings": client_settings, "reconnects": reconnects, "cluster-mode": cluster_mode}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
 MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
 

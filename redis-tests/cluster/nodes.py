@@ -104,12 +104,15 @@ class Node:
 class Cluster:
     """Three nodes on this machine. Use it with `with`."""
 
-    def __init__(self, binaries=(), has_clocks=False):
-        """`binaries` are the programs of the first nodes. With `has_clocks` each node has its own clocks."""
+    def __init__(self, binaries=(), has_clocks=False, options=()):
+        """`binaries` are the programs of the first nodes. With `has_clocks` each node has its own clocks. All
+        nodes get the further arguments `options`."""
         self.folder = tempfile.mkdtemp()
         self.nodes = self.make_nodes()
         for node, binary in zip(self.nodes, binaries, strict=False):
             node.binary = binary
+        for node in self.nodes:
+            node.options += options
         self.clocks = []
         if has_clocks:
             library = clocks.build(self.folder)

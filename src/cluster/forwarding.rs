@@ -69,6 +69,8 @@ static CONNECTING_IDLE: Semaphore = Semaphore::const_new(4);
 const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 const NO_LEADER: &[u8] = b"-READONLY You can't write against a read only replica.\r\n";
+/// The same with `cluster-enabled yes`.
+const CLUSTER_DOWN: &[u8] = b"-CLUSTERDOWN The cluster is down\r\n";
 const TLS_REFUSED: &[u8] = b"-ERR This node does not lead, and it forwards TLS connections to the leader only if \
                              `tls-cluster` is on\r\n";
 
@@ -125,7 +127,10 @@ async fn pass_to_leader(
             return Ok(None);
         }
         Some(Leader::Peer(node, leader)) => (node, leader),
-        None => return Box::pin(refuse(client.socket, NO_LEADER)).await.map(|()| None),
+        None => {
+            let error = if dispatcher.shared.atomics.is_cluster_enabled() { CLUSTER_DOWN } else { NO_LEADER };
+            return Box::pin(refuse(client.socket, error)).await.map(|()| None);
+        }
     };
     let silence = session_timeout(dispatcher);
     close_after_silence(&leader, silence)?;
@@ -295,7 +300,8 @@ pub(crate) async fn accept(
             departure.note_error(&io::Error::other(error));
         }
     }
-    let client = NewClient { permit, info, flags: SessionFlags::empty(), socket: NewSocket::Peer(stream) };
+    let flags = if origin.is_tls { SessionFlags::TLS } else { SessionFlags::empty() };
+    let client = NewClient { permit, info, flags, socket: NewSocket::Peer(stream) };
     dispatcher.start(client, resumed, departure);
     Ok(())
 }

@@ -14,6 +14,7 @@
 //!   `stopping.rs` closes the forwarded connections when the node stops.
 //! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
 //!   because its disk is full. `announcement.rs` prepares the other nodes for that.
+//! - `shard.rs` describes the members to clients of Redis Cluster.
 //! - `levels.rs` tells the engine which feature level the members allow.
 //! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
 //!   helps if no user may do it any more.
@@ -42,6 +43,7 @@ mod peers;
 mod resolver;
 mod restored_users;
 pub(crate) mod sentinel;
+mod shard;
 mod stopping;
 
 pub(crate) use leader_transfer::leave_full_disks;

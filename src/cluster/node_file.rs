@@ -32,7 +32,8 @@ pub(super) struct NodeFile {
 }
 
 /// Refuses to start a single server in the directory of a member. It would grant locks that the cluster has granted to
-/// other owners. A node that has never joined a cluster may become a single server.
+/// other owners. A node that has never joined a cluster may become a single server. With `cluster-enabled yes`, this also
+/// applies to a member of a Redis Cluster.
 ///
 /// # Errors
 /// The directory belongs to a cluster, and `cluster-nodes` is empty. The text is complete.
@@ -41,6 +42,14 @@ pub(crate) fn check_directory(config: &Config) -> Result<(), String> {
         return Ok(());
     }
     let text = std::fs::read_to_string(config.dir.join(&config.cluster.config_file)).unwrap_or_default();
+    let redis_nodes = text.lines().filter(|line| line.split(' ').next().is_some_and(|id| id.len() == 40)).count();
+    if config.is_cluster_enabled() && redis_nodes > 1 {
+        return Err(format!(
+            "{} belongs to a Redis Cluster of {redis_nodes} nodes. Without `cluster-nodes`, each holdfast would have all \
+             slots, and grant the same locks as the others. Set `cluster-nodes`, and choose another `dir`",
+            config.dir.display()
+        ));
+    }
     let listed = value(&text, "listed");
     if listed.is_none() && !has_node_log(config) {
         return Ok(());

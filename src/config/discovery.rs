@@ -20,6 +20,16 @@ impl Config {
         self.current("cluster-always-master").bool()
     }
 
+    /// Whether the server presents itself to clients as a Redis Cluster with one shard.
+    pub(crate) fn is_cluster_enabled(&self) -> bool {
+        self.current("cluster-enabled").bool()
+    }
+
+    /// The mode in INFO and in the log: `cluster` with `cluster-enabled yes`, otherwise `standalone`.
+    pub fn mode(&self) -> &'static str {
+        if self.is_cluster_enabled() { "cluster" } else { "standalone" }
+    }
+
     pub(super) fn current(&self, name: &str) -> &Value {
         &self.values[table::find(name.as_bytes()).expect("a setting").0]
     }

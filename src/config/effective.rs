@@ -353,7 +353,11 @@ const CLUSTER: &[Row] = &[
             "The port for clients that use Redis Sentinel to find the leader, and for `FAILOVER` and `CLUSTER`; -1: \
              `port` + 20000; 0: none. All nodes need the same distance between it and `port`. Only in holdfast.",
         ),
-    // `discovery.rs` reads the values of these three.
+    // `discovery.rs` reads the values of these four.
+    yes_no("cluster-enabled", "no").immutable().effect(|_, _| ()).about(
+        "The server or the cluster serves [clients of Redis Cluster](../operating/cluster-clients.md), as one shard \
+         with all slots. It does not form a cluster: `cluster-nodes` does. Set it on all nodes.",
+    ),
     checked("sentinel-master-name", "mymaster", master_name)
         .immutable()
         .effect(|_, _| ())

@@ -8,7 +8,6 @@ use super::value::Kind;
 pub(super) static INERT: &[Row] = &[
     // Features that holdfast does not have: only one value is allowed
     yes_no("activedefrag", "no").only("no", NO_DEFRAG),
-    yes_no("cluster-enabled", "no").immutable().only("no", NO_CLUSTER),
     one_of(
         "maxmemory-policy",
         "noeviction",
@@ -142,7 +141,6 @@ pub(super) static INERT: &[Row] = &[
 ];
 
 const NO_REPLICA: &str = "holdfast cannot be a replica: replication is not supported";
-const NO_CLUSTER: &str = "cluster mode is not supported";
 const NO_EVICTION: &str =
     "holdfast never evicts keys, because that would free locks that are held: only noeviction is supported";
 const NO_DEFRAG: &str = "Active defragmentation cannot be enabled: the allocator of holdfast has none";

@@ -42,6 +42,7 @@ impl Config {
                 "listen-addr" if self.main_port() == 0 => format!("unixsocket:{socket}"),
                 "listen-addr" => format!("{}:{}", self.bind.first().map_or("*", String::as_str), self.main_port()),
                 "config-file" => self.file.as_ref().map_or("-".to_owned(), |path| path.display().to_string()),
+                "server-mode" if self.is_cluster_enabled() => "[cluster]".to_owned(),
                 "port" => self.port.to_string(),
                 "tls-port" => self.tls.port.to_string(),
                 "unixsocket" => socket.clone(),

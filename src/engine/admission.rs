@@ -62,6 +62,9 @@ impl Engine {
         if queue(client, row, argv, out) {
             return Flow::Next;
         }
+        if self.local.atomics.is_cluster_enabled() {
+            self.count_cross_slot(client, row, argv);
+        }
         self.call_and_finish(client, row, argv, out)
     }
 

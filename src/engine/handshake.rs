@@ -104,10 +104,9 @@ impl<'a> Handshake<'a> {
 
     /// Writes the reply of HELLO in the protocol version that HELLO has set. On the Sentinel port the server has no
     /// role.
-    pub(crate) fn write_hello_reply(client: &Client, role: Option<&str>, out: &mut dyn Sink) {
-        let is_sentinel = role.is_none();
+    pub(crate) fn write_hello_reply(client: &Client, mode: &str, role: Option<&str>, out: &mut dyn Sink) {
         out.speak_resp3(client.resp3);
-        out.map(if is_sentinel { 6 } else { 7 });
+        out.map(if role.is_none() { 6 } else { 7 });
         out.bulk(b"server");
         out.bulk(b"redis");
         out.bulk(b"version");
@@ -117,7 +116,7 @@ impl<'a> Handshake<'a> {
         out.bulk(b"id");
         out.int(client.session.id as i64);
         out.bulk(b"mode");
-        out.bulk(if is_sentinel { b"sentinel" } else { b"standalone" });
+        out.bulk(mode.as_bytes());
         if let Some(role) = role {
             out.bulk(b"role");
             out.bulk(role.as_bytes());
@@ -128,13 +127,14 @@ impl<'a> Handshake<'a> {
 }
 
 impl ConnectionContext<'_> {
-    /// The role that HELLO shows to this client.
-    pub(crate) fn shown_role(&self) -> &'static str {
+    /// The mode and the role that HELLO shows to this client.
+    pub(crate) fn shown_mode_and_role(&self) -> (&'static str, &'static str) {
         let atomics = match &self.runner {
             Runner::Engine(engine) => &engine.local.atomics,
             Runner::BusyHandler(handler, _) => &handler.atomics,
         };
-        if atomics.shown_master(&self.client.session).is_some() { "replica" } else { "master" }
+        let mode = if atomics.is_cluster_enabled() { "cluster" } else { "standalone" };
+        (mode, if atomics.shown_master(&self.client.session).is_some() { "replica" } else { "master" })
     }
 
     /// Applies a handshake, and logs a wrong password.

@@ -42,6 +42,7 @@ pub struct SharedAtomics {
     pub auth_required: AtomicBool,
     /// `cluster-always-master`.
     always_says_master: AtomicBool,
+    cluster_enabled: AtomicBool,
 }
 
 impl SharedAtomics {
@@ -62,10 +63,17 @@ impl SharedAtomics {
         self.reset_measurement_threshold();
         self.protected_mode.store(config.protected_mode, Ordering::Relaxed);
         self.always_says_master.store(config.always_says_master(), Ordering::Relaxed);
+        self.cluster_enabled.store(config.is_cluster_enabled(), Ordering::Relaxed);
         for (signal, options) in [config.shutdown_on_sigint, config.shutdown_on_sigterm].into_iter().enumerate() {
             self.saves_on_shutdown[signal].store(super::shutdown::wants_save(config, options), Ordering::Relaxed);
             self.ends_at_once[signal].store(options.contains(ShutdownOptions::NOW), Ordering::Relaxed);
         }
+    }
+
+    /// `cluster-enabled`.
+    #[inline]
+    pub(crate) fn is_cluster_enabled(&self) -> bool {
+        self.cluster_enabled.load(Ordering::Relaxed)
     }
 
     /// The address of the master that ROLE, INFO and HELLO show to this client; `None` if its node says `master`.

@@ -44,6 +44,8 @@ pub(crate) struct Stats {
     pub(crate) tracks_latency: bool,
     pub(crate) commands_processed: u64,
     pub(crate) error_replies: u64,
+    /// With `cluster-enabled yes`, the requests that a Redis Cluster would refuse.
+    pub(crate) cross_slot_requests: u64,
     /// The reply of the running script contains an error.
     pub(crate) fails: bool,
     /// Requests refused by ACL rules, by [`crate::acl::Reason`].

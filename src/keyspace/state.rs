@@ -92,6 +92,23 @@ impl State {
         Some(&database.items[database.find(self.hash(key), key)?].value)
     }
 
+    /// One step of a scan that changes nothing: visits keys that are not expired. `cursor`, `count` and the result are
+    /// those of [`DbHandle::scan`].
+    pub(crate) fn scan_keys(
+        &self,
+        db: usize,
+        cursor: u64,
+        count: usize,
+        now: Millis,
+        mut visit: impl FnMut(&[u8]),
+    ) -> u64 {
+        self.dbs[db].scan(cursor, count, |handle| {
+            if !self.is_expired(db, handle, now) {
+                visit(self.dbs[db].items[handle].key.as_bytes());
+            }
+        })
+    }
+
     /// A handle to database `db`.
     pub fn db_handle<'a>(&'a mut self, recorder: &'a mut Recorder, db: usize, now: Millis) -> DbHandle<'a> {
         DbHandle { state: self, recorder, db, now }

@@ -174,7 +174,8 @@ impl Acceptor {
         }
         let laddr = stream.local_addr().map_or(String::new(), |addr| addr.to_string());
         let info = ClientInfo { addr: peer.to_string(), laddr, ..ClientInfo::default() };
-        let flags = if loopback { SessionFlags::LOCAL } else { SessionFlags::empty() };
+        let mut flags = if loopback { SessionFlags::LOCAL } else { SessionFlags::empty() };
+        flags.set(SessionFlags::TLS, tls.is_some());
         match stream.into_std() {
             Ok(stream) => {
                 let socket = match tls {

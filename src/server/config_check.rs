@@ -6,6 +6,9 @@ use crate::server_commands::FAMILIES;
 use std::ffi::OsString;
 use std::io::Read;
 
+const ALONE: &str = "`cluster-enabled yes` without `cluster-nodes`: this server has all slots, and shares no locks with \
+                     other servers. To form a cluster, set `cluster-nodes`";
+
 /// Like [`Invocation::parse`], but also checks `rename-command`, the users and the ACL file.
 ///
 /// # Errors
@@ -31,5 +34,6 @@ pub fn config_warnings(config: &Config) -> Vec<String> {
     let names = config.ineffective();
     let ineffective =
         (!names.is_empty()).then(|| format!("These settings are accepted but have no effect: {}", names.join(", ")));
-    ineffective.into_iter().chain(engine::password_warning(config, FAMILIES)).collect()
+    let alone = (config.is_cluster_enabled() && !config.is_clustered()).then(|| ALONE.to_owned());
+    [ineffective, engine::password_warning(config, FAMILIES), alone].into_iter().flatten().collect()
 }

@@ -88,6 +88,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let mut engine = Engine::new(config, Arc::clone(&clock), journal, Arc::default(), process.clone(), FAMILIES)
         .map_err(StartError::Other)?;
     engine.keep_locks(locks, guard);
+    cluster.iter().for_each(|cluster| cluster.describe_shard_to(&mut engine));
     engine.finish_startup(clock.now_us() - start_us).map_err(StartError::Other)?;
     let runtimes: Vec<Runtime> = (0..threads).map(io_thread).collect::<io::Result<_>>()?;
     let shared = Arc::new(Shared::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));

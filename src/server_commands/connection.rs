@@ -70,7 +70,8 @@ const HELLO: ServerCommand = ServerCommand::connection(
 
 fn hello(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.authenticate(Handshake::parse_hello(cx.args)?)?;
-    Handshake::write_hello_reply(cx.client, Some(cx.shown_role()), out);
+    let (mode, role) = cx.shown_mode_and_role();
+    Handshake::write_hello_reply(cx.client, mode, Some(role), out);
     Ok(Flow::Next)
 }
 

@@ -21,6 +21,7 @@ mod server;
 mod slowlog;
 mod sync_stream;
 
+pub(crate) use cluster::{Shard, ShardNode, describe_shard_with};
 pub use debug::digest_of_node;
 pub use info::report;
 pub use locks::{LockMetrics, lock_metrics};
@@ -44,7 +45,7 @@ pub const FAMILIES: &[Family] = &[
     Family::new(acl::COMMANDS),
     Family::new(server::COMMANDS),
     Family::observing(migrate::COMMANDS, || Box::new(migrate::Migration::default())),
-    Family::new(cluster::COMMANDS),
+    Family::observing(cluster::COMMANDS, || Box::new(cluster::ClusterMode::default())),
     Family::new(config::COMMANDS),
     Family::new(command_info::COMMANDS),
     Family::new(debug::COMMANDS),

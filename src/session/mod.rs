@@ -84,6 +84,8 @@ bitflags::bitflags! {
         const DRAINING = 1 << 22;
         /// The server refuses the requests of this drained connection that use keys.
         const REFUSED = 1 << 23;
+        /// The client has connected to `tls-port`, of this node or of one that forwards the connection.
+        const TLS = 1 << 24;
     }
 }
 

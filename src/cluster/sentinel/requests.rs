@@ -100,7 +100,7 @@ impl Subscriber {
             }
             (b"HELLO", _) => {
                 self.authenticate(Handshake::parse_hello(argv)?, handler)?;
-                Handshake::write_hello_reply(&self.client, None, out);
+                Handshake::write_hello_reply(&self.client, "sentinel", None, out);
             }
             (b"CLIENT", [word, ..]) => match &*word.to_ascii_uppercase() {
                 b"SETINFO" | b"SETNAME" | b"TRACKING" => out.status("OK"),

@@ -12,7 +12,7 @@ holdfast has the commands of Redis 7.0 that are [listed at the end](#commands-of
 alternatives. The Sentinel port of a cluster has its own commands, which this page does not list.";
 
 const WITHOUT_FEATURE: &str = "\
-On the port for clients, the commands of the group `cluster` always fail, as in Redis with cluster mode off. `FAILOVER`
+On the port for clients, the group `cluster` needs [`cluster-enabled yes`](../operating/cluster-clients.md). `FAILOVER`
 works only on the Sentinel port. `REPLICAOF` and `SLAVEOF` accept only `NO ONE`.";
 
 #[test]

@@ -39,7 +39,7 @@ fn error_names_the_same_line_as_redis() {
         (&["--port"][..], "port", "wrong number of arguments"),
         (&["--port", "7393", "foo", "--hz", "5"], r#"port "7393" "foo""#, "wrong number of arguments"),
         (&["--port", "--timeout", "3"], r#"port "--timeout" "3""#, "wrong number of arguments"),
-        (&["--port", "7393", "-", "--timeout", "zz"], r#"port "7393" "-""#, "wrong number of arguments"),
+        (&["--port", "7393", "-", "--timeout", "3"], r#"port "7393" "-""#, "wrong number of arguments"),
         (&["--include", "a\"b\\nc", "d"], r#"include "a\"b\\nc" "d""#, "wrong number of arguments"),
         (&["--save", "900"], r#"save "900""#, "Invalid save parameters"),
     ] {

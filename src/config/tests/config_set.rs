@@ -150,9 +150,7 @@ fn features_that_do_not_exist_cannot_be_enabled() {
         assert!(set_error(name, value).contains(' '), "{name}");
         assert_eq!(set(&mut Config::default(), &[(name, keep)]), Ok(vec![]));
     }
-    for args in [["--cluster-enabled", "yes"], ["--loadmodule", "x"]] {
-        assert!(invalid_line(&args).1.contains("supported"), "{args:?}");
-    }
+    assert!(invalid_line(&["--loadmodule", "x"]).1.contains("supported"));
     assert!(invalid_line(&["--slaveof", "a", "1"]).1.contains("replica"));
     serve(&["--replicaof", "no", "one", "--cluster-enabled", "no"]);
 }

@@ -68,7 +68,9 @@ impl From<CallError> for HttpResponse {
                 response
             }
             Some("NOPERM") => plain(StatusCode::FORBIDDEN, text),
-            Some("BUSY" | "LOADING" | "MISCONF" | "READONLY") => plain(StatusCode::SERVICE_UNAVAILABLE, text),
+            Some("BUSY" | "CLUSTERDOWN" | "LOADING" | "MISCONF" | "READONLY") => {
+                plain(StatusCode::SERVICE_UNAVAILABLE, text)
+            }
             _ => plain(StatusCode::BAD_REQUEST, text),
         }
     }

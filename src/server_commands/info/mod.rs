@@ -84,7 +84,7 @@ const SECTIONS: &[Section] = &[
     section("Commandstats", Group::All, stats::commandstats),
     section("Errorstats", Group::Default, stats::errorstats),
     section("Latencystats", Group::All, stats::latencystats),
-    section("Cluster", Group::Default, |_, page| page.line("cluster_enabled", 0)),
+    section("Cluster", Group::Default, sections::cluster),
     section("Keyspace", Group::Default, sections::keyspace),
 ];
 

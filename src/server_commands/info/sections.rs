@@ -20,7 +20,7 @@ pub(super) fn server(engine: &mut Engine, page: &mut Page) {
         ("redis_git_sha1", "00000000"),
         ("redis_git_dirty", "0"),
         ("redis_build_id", "0"),
-        ("redis_mode", "standalone"),
+        ("redis_mode", local.config.mode()),
         ("server_name", "holdfast"),
         ("holdfast_version", HOLDFAST_VERSION),
     ]);
@@ -268,6 +268,14 @@ pub(super) fn cpu(_: &mut Engine, page: &mut Page) {
 fn seconds(time: Option<TimeVal>) -> String {
     let (whole, micros) = time.map_or((0, 0), |time| (time.tv_sec(), time.tv_usec()));
     format!("{whole}.{micros:06}")
+}
+
+pub(super) fn cluster(engine: &mut Engine, page: &mut Page) {
+    let is_enabled = engine.local.atomics.is_cluster_enabled();
+    page.line("cluster_enabled", u8::from(is_enabled));
+    if is_enabled {
+        page.line("cluster_cross_slot_requests", engine.local.stats.cross_slot_requests);
+    }
 }
 
 pub(super) fn keyspace(engine: &mut Engine, page: &mut Page) {

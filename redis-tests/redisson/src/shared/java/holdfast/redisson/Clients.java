@@ -10,6 +10,7 @@ import org.redisson.config.SingleServerConfig;
 final class Clients {
     static final String ADDRESS = System.getProperty("server.address", "redis://127.0.0.1:6379");
     static final String PASSWORD = System.getProperty("server.password", "");
+    static final boolean USES_CLUSTER = Boolean.getBoolean("server.cluster");
 
     private static RedissonClient first;
     private static RedissonClient second;
@@ -33,19 +34,30 @@ final class Clients {
 
     /** A new client, which the caller must shut down. */
     static RedissonClient open(Consumer<Config> settings) {
-        return open(ADDRESS, config -> settings.accept(config), server -> { });
+        if (!USES_CLUSTER) {
+            return open(ADDRESS, settings, server -> { });
+        }
+        Config config = configure(settings);
+        config.useClusterServers().addNodeAddress(ADDRESS).setPassword(PASSWORD.isEmpty() ? null : PASSWORD);
+        return Redisson.create(config);
     }
 
+    /** A new client of one server, in each mode. */
     static RedissonClient open(String address, Consumer<Config> settings, Consumer<SingleServerConfig> connection) {
-        Config config = new Config();
-        Wire.choose(config);
-        settings.accept(config);
+        Config config = configure(settings);
         SingleServerConfig server = config.useSingleServer().setAddress(address);
         if (!PASSWORD.isEmpty()) {
             server.setPassword(PASSWORD);
         }
         connection.accept(server);
         return Redisson.create(config);
+    }
+
+    private static Config configure(Consumer<Config> settings) {
+        Config config = new Config();
+        Wire.choose(config);
+        settings.accept(config);
+        return config;
     }
 
     static RedissonClient withWatchdog(long timeoutMs) {

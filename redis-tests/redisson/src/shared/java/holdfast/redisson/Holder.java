@@ -30,7 +30,7 @@ final class Holder {
     static Process start(String kind, String name, long watchdogMs, long leaseMs) throws Exception {
         List<String> command = new ArrayList<>(List.of(ProcessHandle.current().info().command().orElse("java"),
                 "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path")));
-        for (String property : new String[] {"server.address", "server.password", "protocol",
+        for (String property : new String[] {"server.address", "server.password", "server.cluster", "protocol",
                 "javax.net.ssl.trustStore", "javax.net.ssl.trustStorePassword"}) {
             if (System.getProperty(property) != null) {
                 command.add("-D" + property + "=" + System.getProperty(property));
