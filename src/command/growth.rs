@@ -2,6 +2,7 @@
 //! must know the size of the data, because a compaction needs that much disk space. This module must refuse nothing
 //! while an entry is applied.
 
+use super::hash::DEADLINE_BYTES;
 use super::{CommandError, CommandResult};
 use crate::journal::{Effects, Full};
 use crate::keyspace::{Recorder, State};
@@ -53,7 +54,10 @@ fn snapshot_bytes(value: &Value) -> usize {
         Value::String(string) => string.len(),
         Value::List(list) => list.iter().map(|element| LENGTH_BYTES + element.len()).sum(),
         Value::Set(set) => set.iter().map(bytes).sum(),
-        Value::Hash(hash) => hash.iter().map(|(field, value)| LENGTH_BYTES + field.len() + bytes(value)).sum(),
+        Value::Hash(hash) => {
+            let pairs = hash.iter().map(|(field, value)| LENGTH_BYTES + field.len() + bytes(value));
+            pairs.chain(hash.deadlines().map(|(field, _)| field.len() + DEADLINE_BYTES)).sum()
+        }
         Value::SortedSet(set) => set.iter().map(|(member, _)| LENGTH_BYTES + member.len() + SCORE_BYTES_MAX).sum(),
     }
 }

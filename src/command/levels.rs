@@ -3,6 +3,7 @@
 use super::{Flags, Spec, find};
 use crate::journal::Entry;
 use crate::keyspace::State;
+use crate::rdb;
 use crate::replication::FeatureLevel;
 
 /// The effect that raises the level. A version of level 0 ends with an error that quotes this name.
@@ -17,6 +18,7 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (b"CONFIG", FeatureLevel::ZERO),
     (b"ACL", FeatureLevel::ZERO),
     (LEVEL_EFFECT, FeatureLevel::ONE),
+    (super::hash::stored_deadlines::EFFECT, FeatureLevel::TWO),
 ];
 
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.
@@ -49,10 +51,23 @@ pub(crate) fn own_effect_level(name: &[u8]) -> Option<FeatureLevel> {
     OWN_EFFECTS.iter().find(|(own, _)| *own == name).map(|(_, level)| *level)
 }
 
+/// The level that the value in a request or effect needs, if that is RESTORE.
+pub(crate) fn payload_level(argv: &[&[u8]]) -> FeatureLevel {
+    match argv {
+        [name, _, _, [kind, ..], ..] if name.eq_ignore_ascii_case(b"RESTORE") && !rdb::is_basic_type(*kind) => {
+            FeatureLevel::TWO
+        }
+        _ => FeatureLevel::ZERO,
+    }
+}
+
 /// Whether all effects of the entry are declared, with at most this level.
 pub(crate) fn fits_level(entry: &Entry, level: FeatureLevel) -> bool {
     let needed = |name| own_effect_level(name).or_else(|| find(name).map(|command| command.spec.level()));
-    entry.effects.borrowed().all(|(_, argv)| needed(argv[0]).is_some_and(|needed| needed <= level))
+    entry
+        .effects
+        .borrowed()
+        .all(|(_, argv)| needed(argv[0]).is_some_and(|needed| needed.max(payload_level(&argv)) <= level))
 }
 
 /// Applies [`LEVEL_EFFECT`] with this argument.

@@ -29,7 +29,7 @@ mod tests;
 
 pub use error::{CLIPPED_MAX, CommandError, clip_word};
 pub use growth::data_bytes;
-pub(crate) use levels::{LEVEL_EFFECT, fits_level, own_effect_level};
+pub(crate) use levels::{LEVEL_EFFECT, fits_level, own_effect_level, payload_level};
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 
@@ -122,6 +122,11 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
             continue;
         }
         if state.apply_token(db, &argv) {
+            continue;
+        }
+        if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {
+            let keys = state.db_handle(&mut recorder, db, entry.at);
+            hash::stored_deadlines::apply(keys, key, words).ok_or("invalid deadlines of fields")?;
             continue;
         }
         if let Some(change) = LibraryChange::from_effect(&argv) {

@@ -3,6 +3,7 @@
 
 use super::LEVEL_EFFECT;
 use super::args::log_words;
+use super::hash::stored_deadlines;
 use super::string::LONGEST;
 use crate::journal::{Effects, Entry};
 use crate::keyspace::{LibraryChange, ScriptChange, State, StoredScript, Token};
@@ -110,7 +111,8 @@ fn push_value(key: &[u8], value: &Value, mut push: impl FnMut(&[&[u8]])) {
         Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
         Value::Hash(fields) => {
             let pairs = fields.iter().map(|(field, value)| [field.to_vec(), Scalar::to_vec(value)]);
-            push_elements(b"HSET", key, pairs, push);
+            push_elements(b"HSET", key, pairs, &mut push);
+            push_elements(stored_deadlines::EFFECT, key, stored_deadlines::words(fields), push);
         }
         Value::SortedSet(set) => {
             let pairs = set.iter().map(|(member, score)| [format_double(score).to_vec(), member.to_vec()]);

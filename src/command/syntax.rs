@@ -58,6 +58,7 @@ impl Kind {
             | "milliseconds"
             | "count"
             | "numkeys"
+            | "numfields"
             | "index"
             | "offset"
             | "limit"

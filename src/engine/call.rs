@@ -139,9 +139,6 @@ impl Engine {
         if row.spec.logs_data {
             self.check_data_size(client.db, row, argv)?;
         }
-        if self.replica.recorder.is_recording() && row.is(Flags::DENYOOM) {
-            self.replica.recorder.unlogged_bytes_max = self.journal.growth_bytes_max();
-        }
         // Only SORT uses this value, and SORT has the flag MOVABLEKEYS.
         let reads_all = !row.is(Flags::MOVABLEKEYS) || self.local.rights.reads_all_keys(client, row, argv);
         if row.is(Flags::WRITE) && row.spec.keys.is_empty() {
@@ -150,6 +147,10 @@ impl Engine {
         // A restart and other nodes know a command only by its declared name.
         let declared = row.is_renamed.then(|| [&[row.spec.name.as_bytes()], &argv[1..]].concat());
         let argv = declared.as_deref().unwrap_or(argv);
+        if self.replica.recorder.is_recording() && row.is(Flags::DENYOOM) {
+            self.levels().check_payload(argv)?;
+            self.replica.recorder.unlogged_bytes_max = self.journal.growth_bytes_max();
+        }
         let dirty = self.replica.recorder.begin_command();
         let result = run(&mut self.data_context(client.db, argv, reads_all, context == Context::Script), out);
         self.replica.recorder.end_command(dirty, client.db, argv);

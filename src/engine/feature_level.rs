@@ -6,7 +6,7 @@
 //! A single server has no level, and uses all that its program supports.
 
 use super::commands::{Commands, Row};
-use crate::command::{CommandError, Flags};
+use crate::command::{CommandError, Flags, payload_level};
 use crate::journal::NodeId;
 use crate::replica::Replica;
 use crate::replication::{FeatureLevel, LevelSupport};
@@ -68,6 +68,13 @@ impl<'a> LevelCheck<'a> {
     #[inline]
     pub(super) fn check_command(self, row: &Row) -> Result<(), CommandError> {
         if row.is(Flags::ANY_LEVEL) { self.check(row.full_name, row.spec.level()) } else { Ok(()) }
+    }
+
+    /// [`LevelCheck::check`] for the value that RESTORE creates. The request has the declared name of its command.
+    #[inline]
+    pub(super) fn check_payload(self, argv: &[&[u8]]) -> Result<(), CommandError> {
+        let may_be_refused = self.replica.term() != 0 && self.obstacle().is_some();
+        if may_be_refused { self.check("restore of this type", payload_level(argv)) } else { Ok(()) }
     }
 
     /// [`LevelCheck::check`] for the rules of a user. A node disables a user whose rules name a command that

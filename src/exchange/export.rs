@@ -1,9 +1,10 @@
 //! Exports files that redis-server reads: an RDB image of all data, and the append-only directory of Redis 7.0 with a
-//! manifest and a base that contains all data.
+//! manifest and a base. The deadlines of hash fields follow that base as commands.
 
+use super::field_deadlines::{LEASES_NOTE, leases_note, write_commands};
 use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE, clock_note};
 use crate::keyspace::{State, Token};
-use crate::rdb::{ImageOptions, ImageWriter};
+use crate::rdb::{Format, ImageOptions, ImageWriter};
 use crate::time::{ClockAnchor, Deadline};
 use crate::value::Value;
 use std::fs::{self, File};
@@ -99,6 +100,11 @@ pub(crate) fn keep_foreign_image(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// The oldest format of an image that can contain all data of `state`.
+pub(crate) fn image_format(state: &State) -> Format {
+    if state.has_field_deadlines() { Format::REDIS_7_4 } else { Format::REDIS_7_0 }
+}
+
 /// A file `dump.rdb` with the notes of holdfast. It is being written under a temporary name, or in memory.
 pub struct ImageFile<W = TemporaryFile> {
     image: ImageWriter<W>,
@@ -112,7 +118,18 @@ impl ImageFile {
     /// # Errors
     /// Those of the operating system.
     pub fn create(path: &Path, temporary: PathBuf, form: ImageOptions, wall_offset_ms: i64) -> io::Result<Self> {
-        let image = ImageWriter::new(TemporaryFile::create(path, temporary)?, crate::REDIS_VERSION, form)?;
+        Self::create_as(Format::REDIS_7_0, path, temporary, form, wall_offset_ms)
+    }
+
+    pub(crate) fn create_as(
+        format: Format,
+        path: &Path,
+        temporary: PathBuf,
+        form: ImageOptions,
+        wall_offset_ms: i64,
+    ) -> io::Result<Self> {
+        let image =
+            ImageWriter::with_format(format, TemporaryFile::create(path, temporary)?, crate::REDIS_VERSION, form)?;
         Ok(Self { image, wall_offset_ms })
     }
 
@@ -128,7 +145,11 @@ impl ImageFile {
 impl ImageFile<Vec<u8>> {
     /// Like [`ImageFile::create`], for an image that the server sends to a client.
     pub fn in_memory(wall_offset_ms: i64) -> Self {
-        let image = ImageWriter::new(Vec::new(), crate::REDIS_VERSION, ImageOptions::default());
+        Self::in_memory_as(Format::REDIS_7_0, wall_offset_ms)
+    }
+
+    pub(crate) fn in_memory_as(format: Format, wall_offset_ms: i64) -> Self {
+        let image = ImageWriter::with_format(format, Vec::new(), crate::REDIS_VERSION, ImageOptions::default());
         Self { image: image.expect("writing to memory succeeds"), wall_offset_ms }
     }
 
@@ -189,11 +210,14 @@ impl<W: Write> ImageFile<W> {
         if deadline.is_some_and(|deadline| deadline.wall) {
             self.image.note(DATE_NOTE, b"")?;
         }
+        if let Some(note) = leases_note(value) {
+            self.image.note(LEASES_NOTE, &note)?;
+        }
         let expires_ms = deadline.map(|deadline| deadline.at.0.saturating_add(self.wall_offset_ms));
-        self.image.key(db, name, value, expires_ms)
+        self.image.key(db, name, &value.in_unix_time(self.wall_offset_ms), expires_ms)
     }
 
-    /// Adds all data of `state`.
+    /// Adds all data of `state`, except the deadlines of hash fields.
     ///
     /// # Errors
     /// Those of the operating system.
@@ -202,7 +226,11 @@ impl<W: Write> ImageFile<W> {
         self.settings(&SettingNotes::of(&state.cluster_settings))?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
         for (db, key, value, deadline) in state.all() {
-            self.key(db, key, value, deadline, state.token(db, key))?;
+            let pairs = match value {
+                Value::Hash(hash) if hash.has_deadlines() => Some(Value::Hash(hash.pairs().clone())),
+                _ => None,
+            };
+            self.key(db, key, pairs.as_ref().unwrap_or(value), deadline, state.token(db, key))?;
         }
         Ok(())
     }
@@ -228,10 +256,20 @@ pub fn export_aof(state: &State, dir: &Path, name: &str) -> io::Result<()> {
     let mut image = ImageFile::create(&dir.join(&base), temporary, ImageOptions::default(), state.wall_offset_ms())?;
     image.state(state)?;
     image.finish()?;
-    let manifest = dir.join(format!("{name}.manifest"));
-    let mut out = TemporaryFile::create(&manifest, dir.join(format!("{name}.manifest{UNFINISHED_SUFFIX}")))?;
-    let mut quoted = String::new();
-    crate::resp::quote(base.as_bytes(), &mut quoted);
-    writeln!(out, "file {quoted} seq 1 type b")?;
-    out.sync_and_rename()
+    let create = |file: &str| TemporaryFile::create(&dir.join(file), dir.join(format!("{file}{UNFINISHED_SUFFIX}")));
+    let mut parts = vec![(base, 'b')];
+    if state.has_field_deadlines() {
+        let increment = format!("{name}.1.incr.aof");
+        let mut out = create(&increment)?;
+        write_commands(state, &mut out)?;
+        out.sync_and_rename()?;
+        parts.push((increment, 'i'));
+    }
+    let mut manifest = create(&format!("{name}.manifest"))?;
+    for (file, kind) in parts {
+        let mut quoted = String::new();
+        crate::resp::quote(file.as_bytes(), &mut quoted);
+        writeln!(manifest, "file {quoted} seq 1 type {kind}")?;
+    }
+    manifest.sync_and_rename()
 }

@@ -6,6 +6,7 @@
 mod aof;
 mod commands;
 mod export;
+mod field_deadlines;
 mod libraries;
 mod progress;
 mod settings;
@@ -13,8 +14,8 @@ mod translate;
 mod unsupported;
 
 pub use aof::{Loaded, load_aof};
-pub(crate) use export::keep_foreign_image;
 pub use export::{ImageFile, export_aof};
+pub(crate) use export::{image_format, keep_foreign_image};
 pub(crate) use settings::SettingNotes;
 pub(crate) use unsupported::Unsupported;
 
@@ -22,7 +23,7 @@ use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State,
 use crate::limits::RESTORED_TOKEN_MAX;
 use crate::rdb::{ImageError, Item, read_any_image};
 use crate::time::{ClockAnchor, Deadline, Millis};
-use crate::value::EncodingLimits;
+use crate::value::{EncodingLimits, Value};
 use progress::Progress;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -96,6 +97,8 @@ pub(crate) struct Import<'a> {
     is_date: bool,
     /// The next key is a session lock.
     is_session_lock: bool,
+    /// Which deadlines in the next hash are in server time.
+    field_leases: Option<Vec<u8>>,
 }
 
 /// The number of keys in an image.
@@ -145,6 +148,7 @@ impl<'a> Import<'a> {
             lead_ms: None,
             is_date: false,
             is_session_lock: false,
+            field_leases: None,
         }
     }
 
@@ -176,7 +180,7 @@ impl<'a> Import<'a> {
     }
 
     fn take(&mut self, item: Item) -> Result<(), String> {
-        let (db, name, value, expires_ms, idle_s) = match item {
+        let (db, name, mut value, expires_ms, idle_s) = match item {
             Item::Key { db, name, value, expires_ms, idle_s } => (db, name, value, expires_ms, idle_s),
             Item::Function(code) => {
                 let name = libraries::name_of(&code)?;
@@ -193,6 +197,9 @@ impl<'a> Import<'a> {
             }
         };
         self.check_database(db)?;
+        if let (Some(note), Some(lead_ms), Value::Hash(hash)) = (self.field_leases.take(), self.lead_ms, &mut value) {
+            field_deadlines::restore_leases(hash, &note, lead_ms);
+        }
         let is_date = std::mem::take(&mut self.is_date);
         let deadline = |at: i64| match self.lead_ms.filter(|_| !is_date) {
             Some(lead_ms) => Deadline { at: Millis(at.saturating_add(lead_ms)), wall: false },
@@ -238,6 +245,9 @@ impl<'a> Import<'a> {
         }
         if let Some(change) = settings::parse_note(name, value) {
             self.state.cluster_settings.change(&mut Recorder::new(false), change);
+        }
+        if name == field_deadlines::LEASES_NOTE {
+            self.field_leases = Some(value.to_vec());
         }
         self.is_session_lock |= name == SESSION_LOCK_NOTE;
         self.is_date |= name == DATE_NOTE;

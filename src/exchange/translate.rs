@@ -1,7 +1,8 @@
 //! Converts the commands that Redis and Valkey log and replicate to journal effects. Unix times become server time, and
 //! commands of later versions become those that holdfast has.
 //!
-//! These servers pass on only commands that have changed something. So the conditions of SET and MSETEX were true.
+//! These servers pass on only commands that have changed something. So the conditions of SET and its relatives were
+//! true.
 
 use super::Unsupported;
 use super::libraries::push_function;
@@ -45,6 +46,7 @@ pub(crate) fn push_command(
                 b"RESTORE-ASKING" => argv[0] = b"RESTORE".to_vec(),
                 b"DELEX" | b"DELIFEQ" if argv.len() > 1 => argv = vec![b"DEL".to_vec(), argv.swap_remove(1)],
                 b"SET" => remove_comparison(&mut argv),
+                b"HSETEX" => argv = sort_hsetex(&argv).ok_or("HSETEX without its fields")?,
                 b"XADD" | b"XTRIM" => remove_stream_options(&mut argv),
                 _ => {}
             }
@@ -87,6 +89,16 @@ fn remove_comparison(argv: &mut Words) {
     }
 }
 
+/// `HSETEX key [time] FIELDS count field value ..`, from a command with conditions and with its parts in any order.
+fn sort_hsetex(argv: &[Vec<u8>]) -> Option<Words> {
+    let start = argv.iter().skip(2).position(|word| is(word, "FIELDS"))? + 2;
+    let count = usize::try_from(parse_int(argv.get(start + 1)?)?).ok()?;
+    let (fields, after) = argv[start..].split_at_checked(count.checked_add(1)?.checked_mul(2)?)?;
+    let is_kept = |word: &&Vec<u8>| !["NX", "XX", "FNX", "FXX"].iter().any(|name| is(word, name));
+    let options = argv[2..start].iter().chain(after).filter(is_kept);
+    Some(argv[..2].iter().chain(options).chain(fields).cloned().collect())
+}
+
 /// Removes KEEPREF, which is the default, and the ids of idempotent producers from XADD and XTRIM.
 fn remove_stream_options(argv: &mut Words) {
     let mut at = 2;
@@ -116,7 +128,8 @@ fn as_effect(mut argv: Words, offset_ms: i64) -> Words {
         found.map(|at| at + 4)
     };
     let (at, unit) = match name.as_slice() {
-        b"PEXPIREAT" => (2, MS),
+        b"PEXPIREAT" | b"HPEXPIREAT" => (2, MS),
+        b"HSETEX" if is(&argv[2], "PXAT") => (3, MS),
         b"EXPIREAT" => {
             argv[0] = b"PEXPIREAT".to_vec();
             (2, S)
@@ -164,6 +177,9 @@ mod tests {
             ("XADD s KEEPREF MAXLEN = 5 IDMP p i 1-0 IDMP KEEPREF", "XADD s MAXLEN = 5 1-0 IDMP KEEPREF"),
             ("XADD s NOMKSTREAM IDMPAUTO p 1-0 f v", "XADD s NOMKSTREAM 1-0 f v"),
             ("XTRIM s MINID 5 KEEPREF", "XTRIM s MINID 5"),
+            ("HPEXPIREAT h 1000 GT FIELDS 1 f", "HPEXPIREAT h 900 GT FIELDS 1 f WALL"),
+            ("HSETEX FIELDS FNX FIELDS 1 PXAT 5 PXAT 1000", "HSETEX FIELDS PXAT 900 FIELDS 1 PXAT 5 WALL"),
+            ("HSETEX h XX KEEPTTL FIELDS 1 NX v", "HSETEX h KEEPTTL FIELDS 1 NX v"),
             ("XCFGSET s IDMP-DURATION 10", ""),
         ];
         for (from, to) in cases {

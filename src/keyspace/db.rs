@@ -1,5 +1,6 @@
 //! One database: the hash index, the items, and the timer wheels, whose links are in the items.
 
+use super::field_expiry::FieldExpiry;
 use super::key::Key;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
@@ -64,8 +65,10 @@ pub struct Db {
     /// The timers of deadlines that follow the wall clock. This wheel uses wall time, so a step of that clock moves no
     /// timer. `None` until a key has such a deadline.
     wall_wheel: Option<Box<Wheel>>,
+    /// `None` until a field of a hash has a deadline.
+    pub(super) field_expiry: Option<Box<FieldExpiry>>,
     /// Wall time minus server time, as in `State`.
-    wall_offset_ms: i64,
+    pub(super) wall_offset_ms: i64,
     volatile: usize,
     /// The bytes of the keys with a deadline that are longer than [`LONG_KEY_BYTES`].
     pub(super) long_expiring_key_bytes: usize,
@@ -86,6 +89,7 @@ impl Db {
             items: Slab::new(),
             wheel,
             wall_wheel: None,
+            field_expiry: None,
             wall_offset_ms,
             volatile: 0,
             long_expiring_key_bytes: 0,
@@ -156,6 +160,9 @@ impl Db {
     pub(super) fn remove(&mut self, hash: u64, handle: u32) -> Item {
         self.clear_deadline(handle);
         self.tokens.remove(handle);
+        if let Some(expiry) = &mut self.field_expiry {
+            expiry.remove(handle);
+        }
         let found = self.table.remove(top(hash), handle);
         assert!(found, "an item is indexed under its key's hash");
         self.items.remove(handle)
@@ -201,8 +208,12 @@ impl Db {
 
     /// See `State::set_wall_offset`.
     pub(super) fn set_wall_offset(&mut self, offset_ms: i64) {
+        let back_ms = self.wall_offset_ms.saturating_sub(offset_ms).max(0) as u64;
         if let Some(wheel) = &mut self.wall_wheel {
-            wheel.rewind(self.wall_offset_ms.saturating_sub(offset_ms).max(0) as u64);
+            wheel.rewind(back_ms);
+        }
+        if let Some(expiry) = &mut self.field_expiry {
+            expiry.step_wall_clock(back_ms);
         }
         self.wall_offset_ms = offset_ms;
     }
@@ -239,7 +250,8 @@ impl Db {
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         let next = |wheel: &Wheel, offset_ms| wheel.next_deadline().map(|at| after_deadline(at, offset_ms));
         let wall = self.wall_wheel.as_ref().and_then(|wheel| next(wheel, self.wall_offset_ms));
-        next(&self.wheel, 0).into_iter().chain(wall).min()
+        let fields = self.field_expiry.as_ref().and_then(|expiry| expiry.next_deadline(self.wall_offset_ms));
+        next(&self.wheel, 0).into_iter().chain(wall).chain(fields).min()
     }
 
     pub(super) fn handles(&self) -> impl Iterator<Item = u32> + '_ {
@@ -257,7 +269,7 @@ impl Db {
 
 /// Converts the time of a wheel that is ahead by `offset_ms` to server time. A key expires after the millisecond of its
 /// deadline.
-fn after_deadline(at: u64, offset_ms: i64) -> Millis {
+pub(super) fn after_deadline(at: u64, offset_ms: i64) -> Millis {
     Millis((at as i64).saturating_sub(offset_ms).max(0).saturating_add(1))
 }
 

@@ -23,7 +23,7 @@ pub enum NewDeadline {
 }
 
 const EXPIRED: Event = Event::new(EventClasses::EXPIRED, "expired");
-const DELETED: Event = Event::new(EventClasses::GENERIC, "del");
+pub(super) const DELETED: Event = Event::new(EventClasses::GENERIC, "del");
 const CREATED: Event = Event::new(EventClasses::NEW_KEY, "new");
 
 /// Access to one database. `now` does not change while a command, script or transaction runs.
@@ -65,7 +65,25 @@ impl DbHandle<'_> {
             }
             return (hash, None);
         }
+        if db.field_expiry.is_some() {
+            return (hash, found.filter(|&handle| self.hide_expired_fields(handle)));
+        }
         (hash, found)
+    }
+
+    /// Whether an item counts as missing: it has expired, or all its fields have.
+    fn is_gone(&self, handle: u32) -> bool {
+        self.state.is_expired(self.db, handle, self.now)
+            || self.state.dbs[self.db].has_only_expired_fields(handle, self.now)
+    }
+
+    /// Deletes an item for which [`DbHandle::is_gone`] is true.
+    fn delete_gone(&mut self, handle: u32) {
+        if self.state.is_expired(self.db, handle, self.now) {
+            self.expire(handle);
+        } else {
+            self.expire_fields(handle, usize::MAX);
+        }
     }
 
     pub(super) fn expire(&mut self, handle: u32) {
@@ -83,7 +101,7 @@ impl DbHandle<'_> {
         let Item { key, value, .. } = self.remove_item(hash, handle, HoldEnd::Expired);
         self.discard(value);
         self.recorder.stats.expired += 1;
-        self.recorder.expire_effect(self.db, key.as_bytes());
+        self.recorder.log_expiry(self.db, &[b"DEL", key.as_bytes()]);
         self.recorder.write(hash);
         self.recorder.record(self.db, key.as_bytes(), Some(EXPIRED), kind);
     }
@@ -104,18 +122,18 @@ impl DbHandle<'_> {
         let handle = self.find_and_count(key)?;
         let seconds = self.now.seconds();
         let stamp = !self.recorder.no_touch;
-        let item = &mut self.db_mut().items[handle];
+        let db = self.db_mut();
         if stamp {
-            item.key.set_accessed(seconds);
+            db.items[handle].key.set_accessed(seconds);
         }
-        Some(&item.value)
+        Some(db.visible_value(handle))
     }
 
     /// Like [`DbHandle::read`], but returns the deadline too and does not update the access time: for commands about
     /// the key rather than its value (TTL, TYPE, EXISTS).
     pub fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
         let handle = self.find_and_count(key)?;
-        Some((&self.state.dbs[self.db].items[handle].value, self.state.deadline(self.db, handle)))
+        Some((self.state.dbs[self.db].visible_value(handle), self.state.deadline(self.db, handle)))
     }
 
     /// [`DbHandle::read`] for a command that works on one type.
@@ -175,6 +193,7 @@ impl DbHandle<'_> {
     /// Stores `value` under `key` and replaces an existing value.
     pub fn put(&mut self, key: &[u8], value: Value, deadline: NewDeadline) {
         let (hash, found) = self.find(key);
+        let has_field_deadlines = value.has_field_deadlines();
         let handle = match found {
             None => self.create(hash, key, value),
             Some(handle) => {
@@ -196,6 +215,9 @@ impl DbHandle<'_> {
                 handle
             }
         };
+        if has_field_deadlines {
+            self.set_field_timers(handle);
+        }
         match deadline {
             NewDeadline::At(deadline) => self.set_item_deadline(handle, deadline),
             NewDeadline::Unchanged => {
@@ -255,8 +277,8 @@ impl DbHandle<'_> {
     pub fn peek(&self, key: &[u8]) -> Option<&Value> {
         let db = &self.state.dbs[self.db];
         let handle = db.find(self.state.hash(key), key)?;
-        let expired = self.recorder.mode == RecorderMode::Executing && self.state.is_expired(self.db, handle, self.now);
-        (!expired).then_some(&db.items[handle].value)
+        let expired = self.recorder.mode == RecorderMode::Executing && self.is_gone(handle);
+        (!expired).then(|| db.visible_value(handle))
     }
 
     /// [`DbHandle::peek`] for a command that works on one type.
@@ -376,7 +398,7 @@ impl DbHandle<'_> {
         let db = &self.state.dbs[self.db];
         for handle in db.handles() {
             let item = &db.items[handle];
-            if !self.state.is_expired(self.db, handle, self.now) {
+            if !self.is_gone(handle) {
                 visit(item.key.as_bytes(), &item.value);
             }
         }
@@ -391,7 +413,7 @@ impl DbHandle<'_> {
         let mut expired = Vec::new();
         let next = db.scan(cursor, count, |handle| {
             let item = &db.items[handle];
-            if self.state.is_expired(self.db, handle, self.now) {
+            if self.is_gone(handle) {
                 expired.push(handle);
             } else {
                 visit(item.key.as_bytes(), &item.value);
@@ -399,7 +421,7 @@ impl DbHandle<'_> {
         });
         for handle in expired {
             if self.recorder.mode == RecorderMode::Executing && !self.recorder.keeps_expired() {
-                self.expire(handle);
+                self.delete_gone(handle);
             }
         }
         next
@@ -413,13 +435,13 @@ impl DbHandle<'_> {
         loop {
             let db = &self.state.dbs[self.db];
             let handle = db.random(random)?;
-            if tries_left == 1 || !self.state.is_expired(self.db, handle, self.now) {
+            if tries_left == 1 || !self.is_gone(handle) {
                 return Some(db.items[handle].key.as_bytes().to_vec());
             }
             if self.recorder.keeps_expired() {
                 tries_left -= 1;
             } else {
-                self.expire(handle);
+                self.delete_gone(handle);
             }
         }
     }

@@ -9,6 +9,7 @@
 mod cluster_settings;
 mod db;
 mod db_handle;
+mod field_expiry;
 mod key;
 mod libraries;
 mod locks;

@@ -395,9 +395,10 @@ impl Recorder {
         }
     }
 
-    pub(super) fn expire_effect(&mut self, db: usize, key: &[u8]) {
+    /// Logs the deletion of an expired key, or of expired fields.
+    pub(super) fn log_expiry(&mut self, db: usize, argv: &[&[u8]]) {
         if self.is_recording() && self.mode == RecorderMode::Executing {
-            self.effects.push(db, &[b"DEL", key]);
+            self.effects.push(db, argv);
             self.expiries += 1;
         }
     }

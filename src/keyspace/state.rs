@@ -119,8 +119,8 @@ impl State {
         self.dbs.iter().filter_map(Db::next_deadline).min()
     }
 
-    /// Deletes one expired key, the earliest of its timer wheel first. Returns false if no timer is due. The
-    /// timer of a lock that a session holds only leaves the wheel.
+    /// Deletes one expired key, the earliest of its timer wheel first, or else some expired fields of one hash. Returns
+    /// false if no timer is due. The timer of a lock that a session holds only leaves the wheel.
     pub fn expire_one(&mut self, recorder: &mut Recorder, now: Millis) -> bool {
         // Not each key of a mass expiry may visit all databases. But the others must not wait for its end, so
         // each millisecond begins with the next one.
@@ -131,6 +131,11 @@ impl State {
                 if !self.sessions.keeps(HoldId::new(db, handle), now) {
                     self.db_handle(recorder, db, now).expire(handle);
                 }
+                return true;
+            }
+            if let Some(handle) = self.dbs[db].pop_due_hash(now) {
+                self.last_expiry = (now, db);
+                self.db_handle(recorder, db, now).run_field_timer(handle);
                 return true;
             }
         }

@@ -111,7 +111,8 @@ impl Holder {
     /// Compares the holder of a key that has `value` and a deadline with `owner`; `None` if the value is data.
     pub(crate) fn of(value: &Value, owner: &[u8]) -> Option<Self> {
         Some(match value {
-            Value::Hash(hash) if hash.contains(owner) => match hash.get(MODE) {
+            // The deadline of a field could end a hold before its lease.
+            Value::Hash(hash) if hash.contains(owner) && !hash.has_deadlines() => match hash.get(MODE) {
                 Some(mode) if mode.bytes(&mut IntBuffer::new()) == b"lock" => Self::Owner,
                 // A read lock may have several owners.
                 _ if hash.iter().all(|(field, _)| field == owner || field == MODE) => Self::OwnerInOtherFormat,

@@ -86,16 +86,21 @@ pub struct ImageWriter<W> {
     db: Option<usize>,
     scratch: Vec<u8>,
     form: ImageOptions,
+    format: Format,
 }
 
 impl<W: Write> ImageWriter<W> {
-    /// Begins an image; `out` should be buffered. `version` is the version of the server.
+    /// Begins an image for Redis 7.0; `out` should be buffered. `version` is the version of the server.
     ///
     /// # Errors
     /// Those of `out`.
     pub fn new(out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
-        let mut image = Self { out, checksum: CHECKSUM.digest(), db: None, scratch: Vec::new(), form };
-        image.scratch.extend_from_slice(Format::REDIS_7_0.header().as_bytes());
+        Self::with_format(Format::REDIS_7_0, out, version, form)
+    }
+
+    pub(crate) fn with_format(format: Format, out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
+        let mut image = Self { out, checksum: CHECKSUM.digest(), db: None, scratch: Vec::new(), form, format };
+        image.scratch.extend_from_slice(format.header().as_bytes());
         image.scratch.push(AUX);
         push_string(&mut image.scratch, b"redis-ver", form.strings);
         push_string(&mut image.scratch, version.as_bytes(), form.strings);
@@ -128,8 +133,11 @@ impl<W: Write> ImageWriter<W> {
     /// Adds a key, with its deadline as Unix time.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Those of `out`, and one if the value needs a later format than the image has.
     pub fn key(&mut self, db: usize, name: &[u8], value: &Value, expires_ms: Option<i64>) -> io::Result<()> {
+        if Format::for_value(value) > self.format {
+            return Err(io::Error::other(format!("key '{}' needs a later version of RDB", name.escape_ascii())));
+        }
         let out = &mut self.scratch;
         if self.db.replace(db) != Some(db) {
             out.push(SELECT);

@@ -1,10 +1,11 @@
-//! The RDB format of redis-server. holdfast reads the versions up to Redis 8.8 and Valkey 9.1, and writes version 10,
-//! which Redis 7.0 reads.
+//! The RDB format of redis-server. holdfast reads the versions up to Redis 8.8 and Valkey 9.1, and writes that of
+//! Redis 7.0, or of Redis 7.4 if hash fields have deadlines.
 //!
 //! This module only converts bytes to values and back: it has no keyspace, opens no files and reads no clock. The input
 //! may come from any client (RESTORE). A [`Reader`] never panics, and never allocates more memory than the input that
 //! it has read justifies.
 
+mod expiring_hash;
 mod foreign;
 mod format;
 mod image;
@@ -20,6 +21,7 @@ pub(crate) use foreign::Foreign;
 pub(crate) use format::{Format, is_image};
 pub(crate) use image::read_any_image;
 pub use image::{ImageError, ImageOptions, ImageWriter, Item, read_image};
+pub(crate) use object::is_basic_type;
 pub use object::{push_value, read_value, value_type};
 pub(crate) use payload::{Payload, foreign_type};
 pub use payload::{dump, read_libraries, seal, unseal};

@@ -1,6 +1,7 @@
 //! Values: a byte for type and encoding, followed by the data. Written as Redis 7.0 does for the result of
 //! [`Value::encoding`]; read in all encodings of Redis and Valkey.
 
+use super::expiring_hash;
 use super::foreign::skip_value;
 use super::listpack::{self, Listpack};
 use super::read::{Error, Reader};
@@ -38,6 +39,12 @@ const NODE: usize = 8 << 10;
 /// Redis stores larger data in no listpack.
 const LISTPACK_MAX: usize = 1 << 30;
 
+/// Whether a type byte stands for a string, a list, a set, a sorted set, or a hash without deadlines. All versions of
+/// holdfast read these.
+pub(crate) fn is_basic_type(kind: u8) -> bool {
+    matches!(kind, STRING..=QUICKLIST | HASH_LISTPACK..=QUICKLIST2 | SET_LISTPACK)
+}
+
 /// The type byte of a value. In the payload of DUMP the value follows immediately, in an image after the key.
 pub fn value_type(value: &Value) -> u8 {
     let compact = fits_listpack(value);
@@ -46,6 +53,7 @@ pub fn value_type(value: &Value) -> u8 {
         Value::List(_) => QUICKLIST2,
         Value::Set(_) if value.encoding() == "intset" => SET_INTSET,
         Value::Set(_) => SET,
+        Value::Hash(hash) if hash.has_deadlines() => expiring_hash::TABLE,
         Value::Hash(_) if compact => HASH_LISTPACK,
         Value::Hash(_) => HASH,
         Value::SortedSet(_) if compact => SORTED_SET_LISTPACK,
@@ -64,6 +72,7 @@ pub fn push_value(out: &mut Vec<u8>, value: &Value, strings: Strings) {
             push_length(out, set.len() as u64);
             set.iter().for_each(|member| push_scalar(out, member, strings));
         }
+        Value::Hash(hash) if hash.has_deadlines() => expiring_hash::push_hash(out, hash, strings),
         Value::Hash(hash) if compact => {
             let mut listpack = Listpack::new();
             for (field, value) in hash.iter() {
@@ -193,6 +202,7 @@ pub fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimi
         SORTED_SET_ZIPLIST => read_sorted_set(ziplist::Elements::new(&from.string()?)?, limits),
         SORTED_SET_LISTPACK => read_sorted_set(listpack::Elements::new(&from.string()?)?, limits),
         STREAM | STREAM2 | STREAM3 => Err(Error::Foreign("a stream".to_owned())),
+        _ if expiring_hash::TYPES.contains(&kind) => expiring_hash::read_hash(kind, from, limits).map(Value::Hash),
         _ => match skip_value(kind, from)? {
             Some(type_name) => Err(Error::Foreign(format!("the type {type_name}"))),
             None => Err(Error::Corrupt("unknown value type")),

@@ -7,16 +7,20 @@ use crate::value::{EncodingLimits, Value};
 
 const FOOTER: usize = size_of::<u16>() + size_of::<u64>();
 
-/// The payload that DUMP returns for a value and RESTORE accepts.
+/// The payload that DUMP returns for a value and RESTORE accepts. Deadlines of fields must be in Unix time.
 pub fn dump(value: &Value) -> Vec<u8> {
     let mut payload = vec![value_type(value)];
     push_value(&mut payload, value, Strings::Compressed);
-    seal(payload)
+    seal_as(Format::for_value(value), payload)
 }
 
 /// Appends version and checksum to `payload`.
-pub fn seal(mut payload: Vec<u8>) -> Vec<u8> {
-    payload.extend_from_slice(&Format::REDIS_7_0.0.to_le_bytes());
+pub fn seal(payload: Vec<u8>) -> Vec<u8> {
+    seal_as(Format::REDIS_7_0, payload)
+}
+
+pub(super) fn seal_as(format: Format, mut payload: Vec<u8>) -> Vec<u8> {
+    payload.extend_from_slice(&format.0.to_le_bytes());
     let checksum = CHECKSUM.checksum(&payload);
     payload.extend_from_slice(&checksum.to_le_bytes());
     payload

@@ -189,11 +189,11 @@ struct PendingMigrate {
 impl ServerContext<'_> {
     /// Adds the RESTORE request for a key; false if the key does not exist.
     fn add_restore(&mut self, key: &[u8], replace: bool, requests: &mut Requests) -> bool {
-        let now = self.engine.replica.now;
+        let (now, offset_ms) = (self.engine.replica.now, self.engine.replica.state.wall_offset_ms());
         let mut keys = self.engine.replica.state.db_handle(&mut self.engine.replica.recorder, self.client.db, now);
         let Some((value, deadline)) = keys.inspect(key) else { return false };
         let ttl_ms = deadline.map_or(0, |deadline| deadline.at.since(now).max(1)).to_string();
-        let payload = rdb::dump(value);
+        let payload = rdb::dump(&value.in_unix_time(offset_ms));
         let words: [&[u8]; 5] = [b"RESTORE", key, ttl_ms.as_bytes(), &payload, b"REPLACE"];
         requests.push(if replace { &words } else { &words[..4] });
         true

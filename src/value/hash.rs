@@ -1,4 +1,6 @@
-//! The hash type. A Redisson lock is a hash from owner to hold count. It has no TTL or replies.
+//! The hash type. A Redisson lock is a hash from owner to hold count. It has no clock and no replies.
+
+mod deadlines;
 
 use std::fmt;
 
@@ -12,6 +14,8 @@ use super::string::StringValue;
 use super::table::{self, Table};
 use super::{EncodingLimits, owned_bytes};
 use crate::shrink::Shrink;
+use deadlines::ExpiringHash;
+pub(crate) use deadlines::FieldDeadline;
 
 /// A map from strings to strings. Up to 256 bytes of pairs are stored in one heap block, in insertion order; a larger
 /// hash is a table.
@@ -24,6 +28,7 @@ pub struct Hash(Encoding);
 enum Encoding {
     SmallHash(SmallHash),
     HashTable(CowBox<HashTable>),
+    Expiring(CowBox<ExpiringHash>),
 }
 
 #[derive(Clone)]
@@ -53,6 +58,7 @@ impl Hash {
         match &self.0 {
             Encoding::SmallHash(small) => small.iter().count(),
             Encoding::HashTable(large) => large.table.len(),
+            Encoding::Expiring(expiring) => expiring.pairs.len(),
         }
     }
 
@@ -61,6 +67,7 @@ impl Hash {
         match &self.0 {
             Encoding::SmallHash(small) => small.memory_usage() == 0,
             Encoding::HashTable(large) => large.table.is_empty(),
+            Encoding::Expiring(_) => false,
         }
     }
 
@@ -70,6 +77,7 @@ impl Hash {
         match &self.0 {
             Encoding::SmallHash(small) => small.find(field).map(|place| small.value(place)),
             Encoding::HashTable(large) => large.table.get(field).map(StringValue::scalar),
+            Encoding::Expiring(expiring) => expiring.pairs.get(field),
         }
     }
 
@@ -79,11 +87,16 @@ impl Hash {
         match &self.0 {
             Encoding::SmallHash(small) => small.find(field).is_some(),
             Encoding::HashTable(large) => large.table.contains_key(field),
+            Encoding::Expiring(expiring) => expiring.pairs.contains(field),
         }
     }
 
-    /// Sets a field; returns true if it is new. Replacing a value does not change the order.
+    /// Sets a field; returns true if it is new. Replacing a value does not change the order, but removes the deadline.
     pub fn insert(&mut self, field: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
+        if self.has_deadlines() {
+            self.remove_deadline(field);
+            return self.insert_keeping_deadline(field, value, limits);
+        }
         if field.len().max(value.len()) > limits.hash_max_listpack_value {
             self.make_table().is_hashtable = true;
         }
@@ -95,6 +108,10 @@ impl Hash {
         match &mut self.0 {
             Encoding::SmallHash(small) => small.find(field).inspect(|&place| small.remove(place)).is_some(),
             Encoding::HashTable(large) => large.remove(field),
+            Encoding::Expiring(_) => {
+                self.remove_deadline(field);
+                self.pairs_mut().remove(field)
+            }
         }
     }
 
@@ -110,6 +127,9 @@ impl Hash {
                 return Ok(sum);
             }
         }
+        if let Encoding::Expiring(expiring) = &mut self.0 {
+            return expiring.pairs.increment(field, by, limits);
+        }
         let sum = add(self.get(field).unwrap_or(Scalar::Int(0)), by)?;
         if field.len() > limits.hash_max_listpack_value {
             self.make_table().is_hashtable = true;
@@ -123,6 +143,7 @@ impl Hash {
         HashIter(match &self.0 {
             Encoding::SmallHash(small) => Iter::SmallHash(small.iter()),
             Encoding::HashTable(large) => Iter::HashTable(large.table.iter()),
+            Encoding::Expiring(expiring) => return expiring.pairs.iter(),
         })
     }
 
@@ -131,6 +152,7 @@ impl Hash {
         match &self.0 {
             Encoding::SmallHash(small) => small.iter().nth(index),
             Encoding::HashTable(large) => large.table.get_index(index).map(pair),
+            Encoding::Expiring(expiring) => expiring.pairs.nth(index),
         }
     }
 
@@ -146,7 +168,7 @@ impl Hash {
     /// exists during the whole scan is visited at least once. With encoding `listpack`, one call visits all pairs, as
     /// in Redis.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], Scalar<'_>)) -> u64 {
-        match &self.0 {
+        match &self.pairs().0 {
             Encoding::HashTable(large) if large.is_hashtable => {
                 table::scan_down(cursor, count, large.table.len(), |index| {
                     let (field, value) = pair(large.table.get_index(index).expect("scan stays below len"));
@@ -160,10 +182,12 @@ impl Hash {
         }
     }
 
-    /// The reply of OBJECT ENCODING in Redis 7.0: `listpack`, or `hashtable` after a limit was exceeded.
+    /// The reply of OBJECT ENCODING in Redis 7.0: `listpack`, or `hashtable` after a limit was exceeded. With
+    /// deadlines, the first one is `listpackex` (Redis 7.4).
     pub fn encoding(&self) -> &'static str {
-        match &self.0 {
+        match &self.pairs().0 {
             Encoding::HashTable(large) if large.is_hashtable => "hashtable",
+            _ if self.has_deadlines() => "listpackex",
             _ => "listpack",
         }
     }
@@ -176,6 +200,7 @@ impl Hash {
                 let sizes = large.table.iter().map(|(field, value)| field.memory_usage() + value.memory_usage());
                 size_of::<HashTable>() + table::table_usage(&large.table) + owned_bytes(sizes)
             }
+            Encoding::Expiring(expiring) => expiring.memory_usage(),
         }
     }
 
@@ -201,12 +226,14 @@ impl Hash {
         }
         match &mut self.0 {
             Encoding::HashTable(large) => large,
-            Encoding::SmallHash(_) => unreachable!("converted above"),
+            Encoding::SmallHash(_) | Encoding::Expiring(_) => {
+                unreachable!("converted above, and no caller has deadlines")
+            }
         }
     }
 
     pub(super) fn unshare(&mut self) {
-        if let Encoding::HashTable(table) = &mut self.0 {
+        if let Encoding::HashTable(table) = &mut self.pairs_mut().0 {
             table.unshare();
         }
     }
@@ -267,14 +294,17 @@ impl Default for Hash {
 
 impl PartialEq for Hash {
     fn eq(&self, other: &Hash) -> bool {
-        self.len() == other.len() && self.iter().all(|(field, value)| other.get(field) == Some(value))
+        let is_in_other =
+            |(field, value)| other.get(field) == Some(value) && other.deadline(field) == self.deadline(field);
+        self.len() == other.len() && self.iter().all(is_in_other)
     }
 }
 
 impl fmt::Debug for Hash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let pairs = self.iter().map(|(field, value)| (Scalar::Bytes(field), value));
-        f.debug_map().entries(pairs).finish()
+        let deadlines = self.deadlines().map(|(field, deadline)| (Scalar::Bytes(field), deadline));
+        f.debug_map().entries(pairs).entries(deadlines).finish()
     }
 }
 

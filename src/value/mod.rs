@@ -6,6 +6,7 @@
 //! heap block of 40 bytes. To achieve this, pointers are stored unaligned (`byte_string.rs`) and a small hash is one
 //! block (`small_hash.rs`).
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 mod byte_string;
@@ -19,6 +20,7 @@ mod sorted_set;
 mod string;
 mod table;
 
+pub(crate) use hash::FieldDeadline;
 pub use hash::{Hash, HashIter, IncrementError};
 pub use list::List;
 pub use scalar::{IntBuffer, Scalar};
@@ -67,6 +69,26 @@ impl Value {
             Value::SortedSet(set) => set.unshare(),
         }
         copy
+    }
+
+    /// Whether this is a hash in which a field has a deadline.
+    #[inline]
+    pub(crate) fn has_field_deadlines(&self) -> bool {
+        matches!(self, Value::Hash(hash) if hash.has_deadlines())
+    }
+
+    /// The value with the deadlines of its fields in Unix time, as other servers need them.
+    pub(crate) fn in_unix_time(&self, wall_offset_ms: i64) -> Cow<'_, Value> {
+        match self {
+            Value::Hash(hash) if hash.first_deadline(false).is_some() => {
+                let mut copy = hash.pairs().clone();
+                for (field, deadline) in hash.deadlines() {
+                    copy.set_deadline(field, deadline.to_unix(wall_offset_ms));
+                }
+                Cow::Owned(Value::Hash(copy))
+            }
+            _ => Cow::Borrowed(self),
+        }
     }
 
     /// The reply of OBJECT ENCODING in Redis 7.0.

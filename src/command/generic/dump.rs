@@ -17,16 +17,17 @@ pub(super) const DUMP: DataCommand = Command::new(
     Spec {
         keys: &[KeySpec::one(1, Access::RO.union(Access::ACCESS))],
         since: "2.6.0",
-        summary: "Returns the value of a key in the format of RESTORE, which Redis 7.0 also reads.",
+        summary: "Returns the value of a key in the format of RESTORE, which Redis also reads.",
         complexity: "O(N) where N is the size of the value.",
         syntax: "key",
         tips: &["nondeterministic_output"],
         ..Spec::new("dump", 2, Group::Generic, Flags::READONLY)
     },
     |cx, out| {
+        let offset_ms = cx.keys.state.wall_offset_ms();
         match cx.keys.read(cx.args[1]) {
             None => out.nil(),
-            Some(value) => out.bulk(&rdb::dump(value)),
+            Some(value) => out.bulk(&rdb::dump(&value.in_unix_time(offset_ms))),
         }
         Ok(())
     },
@@ -69,7 +70,7 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Err(NEGATIVE);
     }
     let payload = Payload::open(cx.args[3]).ok_or(UNSOUND)?;
-    let value = read_value(cx, payload)?;
+    let mut value = read_value(cx, payload)?;
     let unit = if options.absolute { TimeUnit::UnixMillis } else { TimeUnit::Millis };
     let mut deadline = match ttl {
         0 => None,
@@ -79,8 +80,10 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if let Some(deadline) = &mut deadline {
         deadline.wall |= options.wall;
     }
+    // The journal gets another payload if this one has expired fields, or a format that earlier versions cannot read.
+    let is_converted = payload.format > Format::REDIS_7_2 || value.has_field_deadlines();
     if cx.keys.recorder.mode == RecorderMode::Executing
-        && deadline.is_some_and(|deadline| deadline.is_too_late(cx.keys.now))
+        && (deadline.is_some_and(|deadline| deadline.is_too_late(cx.keys.now)) || !cx.keys.prune_fields(&mut value))
     {
         if cx.keys.delete(key) {
             cx.keys.log(&[b"DEL", key]);
@@ -89,8 +92,7 @@ fn restore(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         return Ok(());
     }
     growth::admit_value(cx.keys.recorder, &value)?;
-    // Nodes with an earlier version of holdfast read no later format.
-    let converted = (payload.format > Format::REDIS_7_2 && cx.keys.recorder.is_recording()).then(|| rdb::dump(&value));
+    let converted = (is_converted && cx.keys.recorder.is_recording()).then(|| rdb::dump(&value));
     store_as_new(cx, key, value, deadline);
     if let Some(idle_s) = options.idle_s {
         cx.keys.set_idle(key, idle_s);

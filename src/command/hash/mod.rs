@@ -1,10 +1,18 @@
-//! Hash commands: `write` changes fields, `read` returns them, `pick` has HSCAN and HRANDFIELD.
+//! Hash commands: `write` changes fields, `read` returns them, `pick` has HSCAN and HRANDFIELD. `expiry`
+//! and `combined` have the commands for fields with deadlines.
 
+mod combined;
+mod expiry;
+mod field_args;
+mod field_change;
 mod pick;
 mod read;
+pub(super) mod stored_deadlines;
 #[cfg(test)]
 mod tests;
 mod write;
+
+pub(super) use field_change::DEADLINE_BYTES;
 
 use super::{Access, DataCommand, KeySpec};
 use crate::command::cost::DeclaredCost;
@@ -28,9 +36,21 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     read::HEXISTS,
     pick::HSCAN,
     pick::HRANDFIELD,
+    expiry::HEXPIRE,
+    expiry::HPEXPIRE,
+    expiry::HEXPIREAT,
+    expiry::HPEXPIREAT,
+    expiry::HTTL,
+    expiry::HPTTL,
+    expiry::HEXPIRETIME,
+    expiry::HPEXPIRETIME,
+    expiry::HPERSIST,
+    combined::HGETEX,
+    combined::HSETEX,
+    combined::HGETDEL,
 ];
 
-pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS];
+pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS, expiry::COSTS, combined::COSTS];
 
 /// The hash is the first argument of every command here.
 const fn key(access: Access) -> [KeySpec; 1] {

@@ -41,7 +41,7 @@ pub(super) const HMGET: DataCommand = Command::new(
     },
 );
 
-fn write_field(hash: Option<&Hash>, field: &[u8], out: &mut dyn Sink) {
+pub(super) fn write_field(hash: Option<&Hash>, field: &[u8], out: &mut dyn Sink) {
     match hash.and_then(|hash| hash.get(field)) {
         Some(value) => out.bulk(value.bytes(&mut IntBuffer::new())),
         None => out.nil(),

@@ -1,5 +1,6 @@
 //! HSET, HMSET, HSETNX, HDEL, HINCRBY, HINCRBYFLOAT.
 
+use super::field_change::log_fields;
 use super::{event, key};
 use crate::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
 use crate::command::lock::log_session_lease;
@@ -127,14 +128,19 @@ fn hdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if let Some(hash) = cx.keys.write_as::<Hash>(cx.args[1])? {
         removed = cx.args[2..].iter().filter(|field| hash.remove(field)).count();
         if removed > 0 {
-            log_session_lease(&mut cx.keys, cx.args[1]);
-            cx.keys.remove_token(cx.args[1]);
-            cx.keys.changed_by(cx.args[1], Some(event("hdel")), removed as u64);
-            cx.keys.remove_if_empty(cx.args[1]);
+            fields_deleted(cx, removed);
         }
     }
     out.int(removed as i64);
     Ok(())
+}
+
+/// Records that the hash in the request has lost `count` fields. They may have been the owners of a lock.
+pub(super) fn fields_deleted(cx: &mut DataContext<'_>, count: usize) {
+    log_session_lease(&mut cx.keys, cx.args[1]);
+    cx.keys.remove_token(cx.args[1]);
+    cx.keys.changed_by(cx.args[1], Some(event("hdel")), count as u64);
+    cx.keys.remove_if_empty(cx.args[1]);
 }
 
 pub(super) const HINCRBY: DataCommand = Command::new(
@@ -195,9 +201,13 @@ fn hincrbyfloat(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             .checked_add(by),
     };
     let sum = sum.ok_or(CommandError::Text("ERR increment would produce NaN or Infinity"))?.to_text();
-    cx.keys.write_or_create::<Hash>(key)?.insert(field, &sum, cx.limits);
+    let hash = cx.keys.write_or_create::<Hash>(key)?;
+    hash.insert_keeping_deadline(field, &sum, cx.limits);
+    match hash.deadline(field) {
+        None => cx.keys.log(&[b"HSET", key, field, &sum]),
+        Some(_) => log_fields(&mut cx.keys, &[b"HSETEX", key, b"KEEPTTL"], None, &[field, &sum], 2),
+    }
     cx.keys.changed(key, event("hincrbyfloat"));
-    cx.keys.log(&[b"HSET", key, field, &sum]);
     out.bulk(&sum);
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::{Purpose, SnapshotStream, Storage};
 use crate::command::{Categories, CommandError, Flags, Group, Spec, args};
 use crate::config::Config;
 use crate::engine::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use crate::exchange::{ImageFile, SettingNotes, keep_foreign_image};
+use crate::exchange::{ImageFile, SettingNotes, image_format, keep_foreign_image};
 use crate::keyspace::Recorder;
 use crate::rdb::{ImageOptions, Strings};
 use crate::reply::Sink;
@@ -250,7 +250,8 @@ impl Storage<'_> {
             keep_foreign_image(&image_path(config))?;
         }
         let temporary = config.dir.join(unfinished_image());
-        let mut image = ImageFile::create(&image_path(config), temporary, image_options(config), offset_ms)?;
+        let format = image_format(&self.replica.state);
+        let mut image = ImageFile::create_as(format, &image_path(config), temporary, image_options(config), offset_ms)?;
         image.clock(self.replica.clock_anchor())?;
         image.last_token(self.replica.state.last_token())?;
         image.settings(&SettingNotes::of(&self.replica.state.cluster_settings))?;
@@ -283,7 +284,7 @@ impl Storage<'_> {
                 keep_foreign_image(&path)?;
             }
             // Created on this thread, because the disk may hang.
-            let mut image = ImageFile::create(&path, temporary, options, offset_ms)?;
+            let mut image = ImageFile::create_as(stream.format, &path, temporary, options, offset_ms)?;
             // After this check, `image_cancelled` removes the file. So the thread cannot rename it over a newer image.
             if is_cancelled.load(Ordering::SeqCst) {
                 return Err(io::ErrorKind::Interrupted.into());

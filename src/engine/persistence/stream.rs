@@ -2,9 +2,10 @@
 
 use super::omitted_keys::OmittedKeys;
 use crate::command::Packer;
-use crate::exchange::SettingNotes;
+use crate::exchange::{SettingNotes, image_format};
 use crate::journal::Entry;
 use crate::keyspace::{SnapshotItem, State};
+use crate::rdb::Format;
 use std::io;
 use std::sync::mpsc::Receiver;
 
@@ -30,6 +31,8 @@ pub(crate) struct SnapshotStream {
     packer: Packer,
     /// Wall time minus server time.
     pub(crate) wall_offset_ms: i64,
+    /// The oldest format of an image that can contain the keys.
+    pub(crate) format: Format,
     pub(crate) last_token: u64,
     /// The code of all function libraries.
     pub(crate) libraries: Vec<Box<[u8]>>,
@@ -44,6 +47,7 @@ impl SnapshotStream {
             batches,
             packer,
             wall_offset_ms,
+            format: image_format(state),
             last_token,
             libraries,
             settings: SettingNotes::of(&state.cluster_settings),

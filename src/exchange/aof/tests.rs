@@ -174,6 +174,17 @@ fn exported_data_can_be_loaded() {
 }
 
 #[test]
+fn deadlines_of_fields_are_exported_as_commands() {
+    let dir = AofDir::new();
+    let state = state_of(&[(2, "HSET h a 1 b 2"), (2, "HPEXPIREAT h 1700000005000 WALL FIELDS 1 b")]);
+    export_aof(&state, dir.0.path(), "a.aof").expect("written");
+    assert!(fs::read(dir.join("a.aof.1.base.rdb")).expect("a base").starts_with(b"REDIS0010"));
+    let mut back = State::new(4, NOW);
+    assert_eq!(dir.load(&mut back, false), Ok(Some(Loaded { files: 2, commands: 2, torn: false })));
+    assert_eq!(back, state);
+}
+
+#[test]
 fn command_with_too_few_arguments_is_an_error() {
     let dir = AofDir::new();
     dir.write("a.aof.manifest", "file a.aof.1.incr.aof seq 1 type i\n");

@@ -118,10 +118,9 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
     Ok(Flow::Next)
 }
 
-/// All data in the RDB format of Redis 7.0. Keys past their deadline are included; a server that loads the image drops
-/// them.
+/// All data in the RDB format. Keys past their deadline are included; a server that loads the image drops them.
 fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Content) -> io::Result<Vec<u8>> {
-    let mut image = ImageFile::in_memory(stream.wall_offset_ms);
+    let mut image = ImageFile::in_memory_as(stream.format, stream.wall_offset_ms);
     if stream.last_token > 0 {
         image.last_token(stream.last_token)?;
     }
@@ -328,15 +327,17 @@ fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
     let deadline = match argv[0].as_slice() {
         b"LIBRARY" => return Some(Effect { argv: as_function_command(argv), ..effect }),
         name if own_effect_level(name).is_some() => return None,
-        b"PEXPIREAT" => 2,
+        b"PEXPIREAT" | b"HPEXPIREAT" => 2,
+        b"HSETEX" if argv[2] == b"PXAT" => 3,
         b"RESTORE" if argv.iter().skip(4).any(|word| word.eq_ignore_ascii_case(b"ABSTTL")) => 2,
         b"SET" => argv.iter().skip(3).position(|word| word == b"PXAT").map_or(usize::MAX, |at| at + 4),
         _ => usize::MAX,
     };
     if let Some(at) = argv.get(deadline).and_then(|word| number::parse_int(word)) {
         argv[deadline] = at.saturating_add(wall_offset_ms).to_string().into_bytes();
-        if argv.last().is_some_and(|word| word == b"WALL") {
-            argv.pop();
+        let wall = if argv[0] == b"RESTORE" { argv.len() - 1 } else { deadline + 1 };
+        if argv.get(wall).is_some_and(|word| word == b"WALL") {
+            argv.remove(wall);
         }
     }
     Some(effect)
