@@ -47,8 +47,9 @@ limits! {
         /// The copies that one short request can cause, for example by naming a large value many times. Without a
         /// limit, such a request could fill the memory. Several limits below have this value.
         const COPIED_BYTES_MAX: usize = STRING_BYTES_MAX / 2;
-        /// A name of which the server keeps many copies. A longer name of a client or its library, and a longer key of
-        /// a session lock, get an error. `LOCKS LIST` omits longer keys, `LOCKS` cuts longer owners, and waiters of
+        /// A name of which the server keeps many copies. A longer name of a client or its library, a longer key of a
+        /// session lock, and a longer key or owner of `SHARED` or `MLOCK`, get an error.
+        /// `LOCKS LIST` omits longer keys, `LOCKS` cuts longer owners, and waiters of
         /// Redisson and Spring Integration may get no message from the server when such a lock becomes free.
         const NAME_BYTES_MAX: usize = 4 * KB;
         /// A name that is only displayed: a key, owner or client in a log line or in a label of a metric, and the name
@@ -70,6 +71,19 @@ limits! {
         /// An owner keeps its place in the queue for this time after its last `LOCK` has ended, so that it can send the
         /// next one. Later it starts at the end.
         const LOCK_PLACE_KEPT_MS: i64 = 1000;
+        /// The keys of one `MLOCK` or `MUNLOCK`. More get an error, because all are in one journal entry.
+        const MLOCK_KEYS_MAX: usize = 128;
+        /// A place in the queue is written to the journal when it is this old, so that short waits cost nothing. A
+        /// younger one is lost in a crash.
+        const LOCK_PLACE_DURABLE_MS: i64 = 1000;
+        /// After a failover or a restart, a free lock waits this long for the owners of the places in the journal. Then
+        /// others may take it, because these owners may be gone.
+        const LOCK_PLACE_AWAITED_MS: i64 = 2000;
+        /// The search for deadlocks ignores a younger wait, so that requests pay nothing for it.
+        const DEADLOCK_WAIT_MS_MIN: i64 = 1000;
+        /// The keys of all long waits, plus these locks and their holders. With more, the search for deadlocks logs a
+        /// warning and decides nothing, because it would delay other clients.
+        const DEADLOCK_STEPS_MAX: usize = 100_000;
         /// A lock stays free for this time when it is the turn of Redisson's clients, which must first get a message.
         /// Then the next waiter of `LOCK` gets it.
         const REDISSON_TURN_MS: i64 = 20;
@@ -101,6 +115,14 @@ limits! {
         const REMEMBERED_CLIENTS_MAX: usize = 10_000;
         /// The names of these owners and their keys together. `LOCKS` does not show further waiters.
         const REMEMBERED_OWNER_BYTES_MAX: usize = 16 * MB;
+        /// The deadlocks that last, and the refused ones, which `LOCKS DEADLOCKS` keeps. It omits the others, so that
+        /// its memory is bounded.
+        const DEADLOCKS_MAX: usize = 100;
+        /// `LOCKS DEADLOCKS` lists a deadlock for this time after a request got the error. Later it is only in the log.
+        const REFUSED_DEADLOCK_KEPT_MS: i64 = 60_000;
+        /// The waits of a cycle that the error `DEADLOCK` and the log name. They only count the others, so that a line
+        /// stays readable.
+        const DEADLOCK_WAITS_SHOWN_MAX: usize = 16;
         /// An owner that polls for a lock stops counting as a waiter after this time without an attempt, because it has
         /// probably given up.
         const POLLING_WAITER_MS_MAX: i64 = 1000;

@@ -149,6 +149,10 @@ impl Selector {
         self.keys.as_ref().is_none_or(|keys| keys.iter().any(matches))
     }
 
+    pub(super) fn may_read(&self, key: &[u8]) -> bool {
+        self.allows_key(key, Permission::READ)
+    }
+
     /// Whether every key may be read.
     pub(super) fn reads_all_keys(&self) -> bool {
         let matches = |one: &KeyPattern| one.permission.contains(Permission::READ) && &*one.pattern == b"*";

@@ -122,6 +122,11 @@ impl User {
         self.selectors.iter().any(|selector| selector.reads_all_keys() && selector.check(request).is_ok())
     }
 
+    /// Whether a selector allows reading this key.
+    pub(crate) fn may_read(&self, key: &[u8]) -> bool {
+        self.selectors.iter().any(|selector| selector.may_read(key))
+    }
+
     /// Whether the user may subscribe to this channel (or pattern).
     pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|selector| selector.allows_channel(name, is_pattern))

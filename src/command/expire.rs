@@ -2,6 +2,7 @@
 
 use super::args::{self, TimeUnit, is};
 use super::cost::{Added, Cost, CostContext, DeclaredCost};
+use super::lock::{allowed_deadline, is_shared_hold_key};
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::event::EventClasses;
 use crate::keyspace::{Event, RecorderMode};
@@ -121,7 +122,10 @@ fn expire(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command:
     let conditions = Conditions::parse(&cx.args[3..], !is_executing)?;
     let mut deadline = unit.deadline(args::int(cx.args[2])?, &cx.keys, command)?;
     deadline.wall |= conditions.wall;
-    let Some(old) = cx.keys.deadline(key).filter(|old| conditions.allow(*old, deadline)) else {
+    let old = cx.keys.deadline(key).filter(|old| conditions.allow(*old, deadline));
+    let may_change_hold = cx.keys.state.has_shared_holds && is_executing && old.is_some();
+    let deadline = if may_change_hold { allowed_deadline(&cx.keys, key, deadline) } else { Some(deadline) };
+    let (Some(old), Some(deadline)) = (old, deadline) else {
         out.int(0);
         return Ok(());
     };
@@ -240,7 +244,7 @@ const PERSIST: DataCommand = Command::new(
 );
 
 fn persist(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let cleared = cx.keys.clear_deadline(cx.args[1]);
+    let cleared = !is_shared_hold_key(&cx.keys, cx.args[1]) && cx.keys.clear_deadline(cx.args[1]);
     if cleared {
         cx.keys.changed(cx.args[1], Event::new(EventClasses::GENERIC, "persist"));
     }

@@ -121,7 +121,7 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
             levels::apply_level(state, level)?;
             continue;
         }
-        if state.apply_token(db, &argv) {
+        if state.apply_token(db, &argv) || state.places.apply(db, &argv) {
             continue;
         }
         if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {

@@ -46,6 +46,7 @@ impl Packer {
             effects.push(0, &LibraryChange::Load { name, code }.to_effect());
         }
         state.cluster_settings.changes().for_each(|change| effects.push(0, &change.to_effect()));
+        state.places.iter().for_each(|(order, claim)| claim.log(order, |effect| effects.push(claim.db, effect)));
         Self { at, effects, scripts: state.scripts.all() }
     }
 

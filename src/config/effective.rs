@@ -418,6 +418,10 @@ const LOCKS: &[Row] = &[
              but on a follower only to new connections. After a restart or a change of the leader it applies to all \
              locks, but shortens no lease. Only in holdfast.",
         ),
+    yes_no("lock-queue-durable", "yes").replicated().needs_level(2).effect(|_, _| ()).about(
+        "The order of the owners that have waited for a lock for a second survives a crash of the leader and a \
+         restart. Only in holdfast.",
+    ),
     yes_no("lock-shared-tokens", "no").replicated().needs_level(1).effect(|_, _| ()).about(
         "`LOCK` and Redisson's `RFencedLock` draw their fencing tokens from one counter. This applies to every \
          `RFencedLock`, so your storage needs 64 bits for a token. Only in holdfast.",

@@ -13,6 +13,11 @@ impl Config {
         u16::try_from(self.current("cluster-feature-level-max").int()).ok()
     }
 
+    /// Whether the journal gets the places of long waits, which an older version cannot read.
+    pub(crate) fn is_lock_queue_durable(&self) -> bool {
+        self.current("lock-queue-durable").bool()
+    }
+
     /// The secrets that this node accepts from other nodes. It uses the first one itself. An empty one stands for nodes
     /// without `masterauth`.
     pub(crate) fn cluster_secrets(&self) -> Vec<Vec<u8>> {

@@ -7,7 +7,7 @@ use super::connection_command::{ConnectionContext, Runner};
 use super::observer::{Call, Observer, Observers};
 use super::{Engine, ServerContext};
 use crate::command::{CommandError, DataContext, Flags};
-use crate::keyspace::ExpiredKeys;
+use crate::keyspace::{ExpiredKeys, LockEvent};
 use crate::replica::Replica;
 use crate::replication::mistake::{Mistake, is_made};
 use crate::reply::Sink;
@@ -93,6 +93,9 @@ impl Engine {
         // The engine may now give free locks to the next owners.
         self.replica.recorder.expired_keys = ExpiredKeys::Delete;
         self.replica.recorder.elapsed_ms = 0;
+        if !self.replica.recorder.broken_holds.is_empty() {
+            self.repair_shared_holds();
+        }
         if !self.replica.recorder.changes.is_empty() {
             self.notify_of_changes(Some(client.session.id).filter(|_| context != Context::Script));
         }
@@ -223,6 +226,9 @@ impl Engine {
     #[cold]
     pub(super) fn report_lock_events(&mut self, call: Option<Call<'_>>) {
         let events = std::mem::take(&mut self.replica.recorder.locks.events);
+        if events.iter().any(|event| matches!(event, LockEvent::Refused { .. })) {
+            self.expect_long_wait();
+        }
         self.notify(|observer, engine| observer.locks_changed(engine, &events, call));
     }
 

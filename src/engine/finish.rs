@@ -29,6 +29,13 @@ impl Engine {
         if self.replica.state.sessions.is_release_due() {
             self.release_ended_locks();
         }
+        if !self.replica.recorder.broken_holds.is_empty() {
+            self.repair_shared_holds();
+            self.notify_of_changes(None);
+        }
+        if self.local.waiters.locks().has_unwritten_places() {
+            self.write_places();
+        }
         if self.replica.recorder.is_recording() {
             self.append_entry();
         }

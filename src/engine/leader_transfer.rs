@@ -15,14 +15,16 @@ use super::Engine;
 use super::clients::HandedSession;
 use super::waiters::HandedWait;
 use crate::journal::{NodeId, WriteClass};
-use crate::lock::queue::HandedPlace;
+use crate::lock::queue::{HandedClaim, HandedPlace};
 use crate::lock::sessions::HandedLock;
+use crate::replication::FeatureLevel;
 use crate::request::{Argv, ClientId};
 use crate::session::{Client, Muted, Session, SessionFlags};
 use crate::time::Millis;
 use borsh::{BorshDeserialize, BorshSerialize};
 use rand::Rng;
 use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 /// The clients of a leader. Nodes of different versions exchange it, so a change of it or of its parts needs a new
@@ -34,10 +36,22 @@ pub(crate) struct Handover {
     index: u64,
     sessions: Vec<HandedSession>,
     session_locks: Vec<HandedLock>,
-    /// The places in the queues of all locks, first to last.
-    places: Vec<HandedPlace>,
+    /// Below feature level 2: the places in the queues of all locks, first to last.
+    plain_places: Vec<HandedPlace>,
     /// The blocked commands, oldest first.
     waits: Vec<HandedWait>,
+    /// From feature level 2 on: the places. A handover is the end of its message, so older ones can lack this field.
+    #[borsh(serialize_with = "write_unless_empty", deserialize_with = "read_unless_missing")]
+    places: Vec<HandedClaim>,
+}
+
+fn write_unless_empty(places: &[HandedClaim], writer: &mut impl Write) -> io::Result<()> {
+    if places.is_empty() { Ok(()) } else { places.serialize(writer) }
+}
+
+fn read_unless_missing(reader: &mut impl Read) -> io::Result<Vec<HandedClaim>> {
+    let mut rest = Vec::new();
+    if reader.read_to_end(&mut rest)? == 0 { Ok(Vec::new()) } else { borsh::from_slice(&rest) }
 }
 
 /// The handovers that concern this server.
@@ -90,13 +104,15 @@ impl Engine {
         }
         self.local.handovers.is_exported = true;
         let (id, waiters) = (self.local.random.random(), &self.local.waiters);
+        let has_claims = self.replica.state.feature_level >= FeatureLevel::TWO;
         Some(Handover {
             term: self.replica.term(),
             index: self.journal_offset(),
             sessions: self.local.clients.export(id, waiters),
             session_locks: self.replica.state.export_session_locks(),
-            places: waiters.locks().export(),
+            plain_places: if has_claims { Vec::new() } else { waiters.locks().export_plain() },
             waits: waiters.export(),
+            places: if has_claims { waiters.locks().export() } else { Vec::new() },
         })
     }
 
@@ -161,9 +177,9 @@ impl Engine {
         for lock in &handover.session_locks {
             self.replica.state.import_session_lock(lock, |client| sessions.contains_key(&client), self.replica.now);
         }
-        for place in handover.places {
-            self.local.waiters.locks_mut().import(place, self.replica.now);
-        }
+        let (queues, now) = (self.local.waiters.locks_mut(), self.replica.now);
+        handover.plain_places.into_iter().for_each(|place| queues.import_plain(place, now));
+        handover.places.iter().for_each(|place| queues.import(place, now));
         for wait in handover.waits {
             let Some(session) = sessions.get(&wait.client) else { continue };
             self.run_again(

@@ -182,7 +182,11 @@ impl Engine {
 
     /// Replaces the settings.
     pub(crate) fn set_config(&mut self, config: Config) {
+        let was_durable = self.local.config.is_lock_queue_durable();
         self.local.set_config(config, &mut self.replica);
+        if self.local.config.is_lock_queue_durable() != was_durable {
+            self.review_places();
+        }
     }
 
     /// The part of the engine that works with files.

@@ -8,6 +8,7 @@ use super::{Engine, Local};
 use crate::config::Config;
 use crate::journal::Entry;
 use crate::keyspace::LockEvent;
+use crate::lock::deadlock::{Cycle, Wait};
 use crate::request::Argv;
 use crate::session::{Client, Session};
 use crate::time::Millis;
@@ -69,6 +70,17 @@ pub(crate) trait Observer: Any + Send {
     /// Something happened to locks that the recorder reports. `call` is what did it; `None` for a deadline that passed,
     /// or for a client that had waited.
     fn locks_changed(&mut self, _: &mut Engine, _: &[LockEvent], _call: Option<Call<'_>>) {}
+
+    /// The owners that wait for a lock without a place in its queue, for the search for deadlocks.
+    fn polling_waits(&self, _: &Engine) -> Vec<Wait> {
+        Vec::new()
+    }
+
+    /// A search has ended. These cycles are probably deadlocks; those of earlier searches have ended.
+    fn deadlocks_found(&mut self, _: &mut Engine, _: &[Cycle]) {}
+
+    /// The first wait of the cycle has got the error DEADLOCK.
+    fn deadlock_refused(&mut self, _: &mut Engine, _: &Cycle) {}
 
     /// Settings have changed.
     fn config_changed(&mut self, _: &Config) {}

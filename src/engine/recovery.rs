@@ -72,7 +72,7 @@ impl Engine {
             self.replica.resume();
             if !self.replica.state.sessions.has_holds() {
                 // `end_transfer` may have closed the connections that held session locks.
-                self.replica.restart_session_locks();
+                self.await_lock_owners();
             }
             tracing::warn!("No other node leads the cluster: this server continues");
             return Ok(());
@@ -89,7 +89,7 @@ impl Engine {
             self.local.pause.end().iter().for_each(|session| self.wake(session));
         }
         ScriptCache::of(self).forget_compiled();
-        self.replica.restart_session_locks();
+        self.await_lock_owners();
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
         tracing::info!("This server leads the cluster in term {term}");
         Libraries::of(self).reload();
@@ -144,7 +144,7 @@ impl Engine {
         self.replica.state.attach_sessions(sessions);
         self.local.node_settings.state_replaced();
         self.adopt_cluster_settings();
-        self.replica.restart_session_locks();
+        self.await_lock_owners();
         Libraries::of(self).reload();
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! EXEC fails if a watched key has changed since WATCH: by a command of any client, by a script, or because it expired.
 //! A failed SET NX is no change. A key whose deadline had already passed at the time of WATCH counts as missing, so its
-//! deletion is no change either (Redis 7.0).
+//! deletion is no change either (Redis 7.0). EXEC also fails if one of its LOCKCHECK commands does.
 
 use super::commands::{Commands, Flow, Row, ServerCommand, ServerContext, ServerResult};
 use super::connection_command::ConnectionContext;
@@ -66,6 +66,7 @@ fn exec(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     if transaction.aborted {
         return Err(CommandError::Text("EXECABORT Transaction discarded because of previous errors."));
     }
+    super::lock::check_queued_locks(cx.engine, cx.client, &transaction.queue)?;
     if watched_key_changed {
         out.nil_array();
         return Ok(Flow::Next);

@@ -497,6 +497,8 @@ impl DbHandle<'_> {
             let locks = self.state.session_locks().into_iter().filter(|(db, ..)| [a, b].contains(db));
             self.recorder.moved_session_locks.extend(locks.map(|(db, key, token)| (a + b - db, key, token)));
         }
+        self.state.capture_tokens(a);
+        self.state.capture_tokens(b);
         self.state.swap(a, b);
         self.recorder.dirty += 1;
         self.recorder.write_all();

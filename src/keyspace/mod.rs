@@ -29,7 +29,7 @@ pub use cluster_settings::{ClusterSettings, SettingChange, Texts};
 pub use db::{Db, Garbage};
 pub use db_handle::{DbHandle, NewDeadline};
 pub use libraries::{Libraries, LibraryChange};
-pub(crate) use locks::DetachedSessions;
+pub(crate) use locks::{BrokenHold, DetachedSessions, HoldPart};
 pub use locks::{HeldLock, LockCursor};
 pub use recorder::{Change, ChangeKind, Event, ExpiredKeys, KeyspaceStats, Recorder, RecorderMode};
 pub use scripts::{ScriptChange, ScriptSource, Scripts, StoredScript};

@@ -173,6 +173,8 @@ pub struct Recorder {
     pub(crate) ended_strings: BTreeSet<usize>,
     /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
     pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
+    /// The shared holds of which the running command has removed a part.
+    pub(crate) broken_holds: Vec<super::BrokenHold>,
     /// Whether a script has called the last data command.
     pub(crate) is_scripted: bool,
     /// The setting `lock-shared-tokens`.
@@ -229,6 +231,7 @@ impl Recorder {
             locks: LockActivity::default(),
             ended_strings: BTreeSet::new(),
             freed_registry_locks: Vec::new(),
+            broken_holds: Vec::new(),
             is_scripted: false,
             shares_tokens: false,
             mixed_tokens: MixedTokens::default(),

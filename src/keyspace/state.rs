@@ -9,6 +9,7 @@ use super::recorder::Recorder;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
 use crate::lock::HoldId;
+use crate::lock::claim::StoredPlaces;
 use crate::lock::registry::FreedLocks;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Tokens;
@@ -34,6 +35,10 @@ pub struct State {
     pub(crate) freed_locks: FreedLocks,
     /// The connections that hold session locks. No journal contains them. They are here because they refer to items.
     pub(crate) sessions: Sessions,
+    /// Whether a hold key has ever had a token. If not, no key is a part of a shared hold.
+    pub(crate) has_shared_holds: bool,
+    /// The places of owners that have waited for a lock for some time.
+    pub(crate) places: StoredPlaces,
     /// The scripts that the next leader of the cluster must know.
     pub scripts: Scripts,
     /// What CONFIG SET and ACL have changed for all nodes of the cluster.
@@ -58,6 +63,8 @@ impl State {
             library_bytes: 0,
             freed_locks: FreedLocks::default(),
             sessions: Sessions::default(),
+            has_shared_holds: false,
+            places: StoredPlaces::default(),
             scripts: Scripts::default(),
             cluster_settings: ClusterSettings::default(),
             feature_level: FeatureLevel::ZERO,
@@ -107,6 +114,12 @@ impl State {
                 visit(self.dbs[db].items[handle].key.as_bytes());
             }
         })
+    }
+
+    /// Like [`State::value`], but `None` for a key that has expired at `now`.
+    pub(crate) fn live_value(&self, db: usize, key: &[u8], now: Millis) -> Option<&Value> {
+        let handle = self.dbs[db].find(self.hash(key), key).filter(|handle| !self.is_expired(db, *handle, now))?;
+        Some(&self.dbs[db].items[handle].value)
     }
 
     /// A handle to database `db`.
@@ -190,7 +203,7 @@ impl State {
     }
 
     /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens and the sessions of
-    /// unchanged locks, and the scripts and settings of a cluster.
+    /// unchanged locks, the places, and the scripts and settings of a cluster.
     pub fn keep_unsaved_data(&mut self, mut before: Self) {
         self.raise_last_token(before.last_token);
         for (db, key, value, _) in before.all() {
@@ -202,7 +215,7 @@ impl State {
         }
         self.attach_sessions(before.detach_sessions());
         (self.scripts, self.cluster_settings) = (before.scripts, before.cluster_settings);
-        self.feature_level = before.feature_level;
+        (self.feature_level, self.places) = (before.feature_level, before.places);
     }
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
@@ -235,6 +248,7 @@ impl PartialEq for State {
             && self.scripts == other.scripts
             && self.cluster_settings == other.cluster_settings
             && self.feature_level == other.feature_level
+            && self.places == other.places
             && self.dbs.iter().zip(&other.dbs).all(|(a, b)| a.len() == b.len())
             && self.all().all(|(db, key, value, deadline)| {
                 let other_db = &other.dbs[db];

@@ -14,7 +14,7 @@ pub(crate) struct Attempts {
     pub(crate) db: usize,
     pub(crate) client: ClientId,
     pub(crate) first: Millis,
-    last: Millis,
+    pub(crate) last: Millis,
     retries: Retries,
     /// Whether the owner is a value that the client tries to store in a string.
     pub(crate) owner_is_value: bool,

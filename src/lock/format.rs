@@ -11,14 +11,24 @@
 use super::NAME_BYTES_MAX;
 use super::names::LockNames;
 use super::redisson::is_redisson_owner;
-use crate::limits::LOCK_OWNERS_MAX;
+use crate::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX};
 use crate::value::{Hash, IntBuffer, Value};
 
-const MODE: &[u8] = b"mode";
+pub(super) const MODE: &[u8] = b"mode";
 
 /// The part of an owner that reports show.
 pub fn shorten_owner(owner: &[u8]) -> Vec<u8> {
     owner[..owner.len().min(NAME_BYTES_MAX)].to_vec()
+}
+
+/// A key, an owner or the name of a client for a line of the log: cut, and in quotes. Printable characters of valid
+/// UTF-8 stay as they are, so that a search for the name finds the line.
+pub(crate) fn quoted(name: &[u8]) -> String {
+    let chunks = name[..name.len().min(SHOWN_NAME_BYTES_MAX)].utf8_chunks().map(|chunk| match chunk.valid() {
+        text if text.is_ascii() => format!("{}{}", text.as_bytes().escape_ascii(), chunk.invalid().escape_ascii()),
+        text => format!("{}{}", text.escape_debug(), chunk.invalid().escape_ascii()),
+    });
+    format!("\"{}\"", chunks.collect::<String>())
 }
 
 /// The format of a lock.
@@ -34,6 +44,8 @@ pub enum LockKind {
     Write,
     /// A string.
     String,
+    /// Taken by LOCK .. SHARED. Redisson's readers may hold it, too.
+    Shared,
 }
 
 impl LockKind {
@@ -45,6 +57,7 @@ impl LockKind {
             Self::Read => "redisson-read",
             Self::Write => "redisson-write",
             Self::String => "string",
+            Self::Shared => "shared",
         }
     }
 }
@@ -131,7 +144,7 @@ pub(crate) fn fields(owner: &[u8]) -> [[&[u8]; 2]; 2] {
 }
 
 /// The format of a lock that is stored as a hash; `None` if the hash is not a lock.
-pub(super) fn kind_of(hash: &Hash) -> Option<LockKind> {
+pub(crate) fn kind_of(hash: &Hash) -> Option<LockKind> {
     let (first, _) = hash.nth(0)?;
     if is_redisson_owner(first) && hash.nth(1).is_none() {
         return Some(LockKind::Redisson);
@@ -141,6 +154,7 @@ pub(super) fn kind_of(hash: &Hash) -> Option<LockKind> {
     match mode.bytes(&mut IntBuffer::new()) {
         b"lock" => Some(LockKind::Lock),
         b"read" if is_redisson_owner(owner) => Some(LockKind::Read),
+        b"read" if hash.get(owner)?.as_int() == Some(1) => Some(LockKind::Shared),
         b"write" if is_redisson_owner(owner) => Some(LockKind::Write),
         _ => None,
     }

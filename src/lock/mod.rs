@@ -2,31 +2,36 @@
 //! conventions of the client libraries.
 //!
 //! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a
-//! connection: a client is a number. `keyspace/locks/` connects it to the keys. `engine/lock/` has LOCK and UNLOCK, and
-//! carries out the decisions. `server_commands/locks/` has the view.
+//! connection: a client is a number. `keyspace/locks/` connects it to the keys, and `command/lock/` changes them.
+//! `engine/lock/` has the commands, and carries out the decisions. `server_commands/locks/` has the view.
 //!
 //! # Structures
 //!
 //! | What | Where | Belongs to | Survives |
 //! |---|---|---|---|
-//! | A *hold*: a key with an owner and a deadline | `format.rs` | a database | everything: it is in the journal |
+//! | A *hold*: an owner with a deadline | `format.rs`, `shared.rs` | a database | everything: it is in the journal |
 //! | Its *token*, and the largest token so far | `tokens.rs` | a database | everything |
 //! | A *session*: a connection with its holds | `sessions.rs` | the leader | a planned change of the leader |
-//! | A *queue*: a *place* for each owner that waits | `queue.rs` | the leader | a planned change of the leader |
-//! | A *call*: a connection that waits for an owner | `queue.rs` | a place | a planned change of the leader |
+//! | A *place*: a request in the *queue* of each of its keys | `queue/` | the leader | a planned change of the leader |
+//! | Its *claim*: owner, keys and mode | `claim.rs` | a place | everything, once it is a second old |
+//! | A *call*: a connection that waits for an owner | `queue/` | a place | a planned change of the leader |
 //!
 //! A lock is free if its key is missing. So each command can take or end a lock, and a lock of LOCK, of Redisson and of
-//! `SET NX` exclude each other. Only LOCK knows the queue.
+//! `SET NX` exclude each other. Only LOCK and MLOCK know the queue.
 //!
 //! # Rules
 //!
-//! 1. **A request** (`request.rs`). The holder renews at once, and keeps its token. Another owner takes a free lock
-//!    unless the lock is reserved: a call waits for it, or it is the turn of Redisson's clients.
-//! 2. **A free lock** (`queue.rs`) goes to the first place with a call on an open connection. All calls of that owner
-//!    get the same token. If Redisson's clients wait too, their turn alternates with these grants (`turns.rs`).
+//! 1. **A request** (`request.rs`) gets all of its keys or none. It *fits* a lock that is free, that its owner holds,
+//!    or, if it is shared, that has only shared holds and fewer than its limit. A renewal never waits, and keeps its
+//!    token.
+//! 2. **A grant** (`queue/`) goes to a request that fits all of its locks and is first in all of their queues. All
+//!    calls of that owner get the same tokens. If Redisson's clients wait too, their turn alternates with these grants
+//!    (`turns.rs`).
 //! 3. **A place** belongs to an owner, and lasts one second longer than its last call. So a client that repeats its
 //!    request keeps its place.
-//! 4. **A session** (`sessions.rs`) keeps its holds from expiring. A hold is released when its last session has ended.
+//! 4. **A deadlock** (`deadlock/`) that only the order of the queues causes ends, because one request overtakes. Of
+//!    requests with NODEADLOCK, the youngest of a cycle is refused. All other cycles are reported.
+//! 5. **A session** (`sessions.rs`) keeps its holds from expiring. A hold is released when its last session has ended.
 //!    Without its sessions, as after a crash, it lasts for one more lease, in which its owner can take it again.
 //!
 //! # Invariants
@@ -34,6 +39,7 @@
 //! - A hold ends only by a command, by the end of its last session, or after its deadline has passed.
 //! - A later hold has a larger token than each earlier one, under any key.
 //! - Each call belongs to a place, and each place without a call has a timer.
+//! - An owner has at most one place in a queue, and two places have the same order in all queues.
 //! - Each hold of a session has a token with [`Token::session`](crate::keyspace::Token::session). The keyspace reports
 //!   each hold that it deletes or changes, so sessions never search for them.
 //!
@@ -47,6 +53,8 @@
 pub(crate) mod activity;
 pub(crate) mod attempts;
 pub(crate) mod channels;
+pub(crate) mod claim;
+pub(crate) mod deadlock;
 mod format;
 pub(crate) mod lease_info;
 mod names;
@@ -55,6 +63,7 @@ pub(crate) mod redisson;
 pub(crate) mod registry;
 pub(crate) mod request;
 pub(crate) mod sessions;
+pub(crate) mod shared;
 pub(crate) mod token_sharing;
 pub(crate) mod tokens;
 mod turns;
@@ -64,7 +73,7 @@ pub use format::{Holders, LockKind, holders, is_lock, shorten_owner};
 pub use names::LockNames;
 pub use redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
 
-pub(crate) use format::{Holder, fields, is_valid_owner};
+pub(crate) use format::{Holder, fields, is_valid_owner, kind_of};
 pub(crate) use sessions::HoldId;
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.
@@ -72,3 +81,6 @@ pub const NAME_BYTES_MAX: usize = crate::limits::NAME_BYTES_MAX;
 
 /// The database and the key of a lock.
 pub(crate) type LockName = (usize, Box<[u8]>);
+
+/// A key or an owner. Places, queues and timers share one copy.
+pub(crate) type Name = std::sync::Arc<[u8]>;

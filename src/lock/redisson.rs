@@ -8,6 +8,8 @@ use smallvec::SmallVec;
 pub const UNLOCK_LATCH_PREFIX: &[u8] = b"redisson_unlock_latch:";
 /// The prefix for [`redisson_name`] of the key in which Redisson counts the fencing tokens of a lock.
 const TOKEN_COUNTER_PREFIX: &str = "redisson_lock_token";
+/// Redisson adds this to the owner of a write lock.
+pub(crate) const WRITER_SUFFIX: &[u8] = b":write";
 /// The length of the UUID in the name of each client of Redisson.
 pub(super) const UUID_BYTES: usize = 36;
 

@@ -1,6 +1,4 @@
-//! A request for a lock, and the rule that decides it.
-
-use super::format::Holder;
+//! A request for one or more locks, and the table that says with which holds it conflicts.
 
 /// The time after which a lock expires unless its owner renews it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,30 +8,57 @@ pub(crate) enum Lease {
     Session,
 }
 
-/// What a request does if the owner does not hold the lock yet.
+/// With how many others an owner is willing to hold a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Exclusive,
+    /// With other shared holds, if fewer than `limit` exist. With a small limit, the lock is a semaphore.
+    Shared {
+        limit: usize,
+    },
+}
+
+/// What a request does if the owner does not hold all of its locks yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Acquire {
-    /// Takes the lock if it is free.
+    /// Takes the locks if it can have all of them now.
     Try,
-    /// XX: does not take the lock.
+    /// XX: takes no lock.
     Never,
-    /// BLOCK: waits until the lock is free, for at most this number of milliseconds, and takes it. `None` for no limit.
+    /// BLOCK: waits until it can have all, for at most this number of milliseconds. `None` for no limit.
     Block(Option<i64>),
-    /// The owner has waited, and the queue has granted the lock to it.
+    /// The owner has waited, and the queue has granted the locks to it.
     Granted,
 }
 
-/// A LOCK request.
+/// A request of LOCK or MLOCK. It gets all of its keys or none.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LockRequest<'a> {
     pub(crate) db: usize,
-    pub(crate) key: &'a [u8],
+    /// At least one, all different.
+    pub(crate) keys: &'a [&'a [u8]],
     pub(crate) owner: &'a [u8],
+    pub(crate) mode: Mode,
     pub(crate) lease: Lease,
     pub(crate) acquire: Acquire,
+    /// NODEADLOCK: the owner releases nothing while this request waits, and prefers an error to a deadlock.
+    pub(crate) refuses_deadlock: bool,
 }
 
-/// The change that a successful request makes.
+/// The holds of one lock, seen from one owner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occupancy {
+    /// The key is missing.
+    Free,
+    /// This owner has taken the lock with LOCK.
+    Own { is_shared: bool },
+    /// So many other owners share the lock.
+    Shared(usize),
+    /// Another owner holds the lock alone, or this one has taken it with another library.
+    Exclusive,
+}
+
+/// The change that a successful request makes to one lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Creates the hold, with a new token.
@@ -42,38 +67,58 @@ pub(crate) enum Action {
     Renew,
 }
 
-impl LockRequest<'_> {
-    /// What the request does now; `None` if the lock is busy. `is_reserved` asks the queue.
-    pub(crate) fn decide(&self, holder: Holder, is_reserved: impl FnOnce() -> bool) -> Option<Action> {
-        match (holder, self.acquire) {
-            (Holder::Owner, _) => Some(Action::Renew),
-            (Holder::OwnerInOtherFormat | Holder::OtherOwner, _) | (Holder::None, Acquire::Never) => None,
-            (Holder::None, Acquire::Granted) => Some(Action::Take),
-            (Holder::None, Acquire::Try | Acquire::Block(_)) => (!is_reserved()).then_some(Action::Take),
+impl Mode {
+    /// SHARED without LIMIT.
+    pub(crate) const SHARED: Self = Self::Shared { limit: usize::MAX };
+
+    pub(crate) fn is_shared(self) -> bool {
+        self != Self::Exclusive
+    }
+
+    /// The number of shared holds of others beside which a request of this mode can take a lock.
+    pub(crate) fn tolerated_holds(self) -> usize {
+        match self {
+            Self::Exclusive => 0,
+            Self::Shared { limit } => limit - 1,
         }
+    }
+
+    /// The conflict table: what a request of this mode does to a lock if no queue stops it. `None` if it must wait.
+    #[inline]
+    pub(crate) fn action(self, occupancy: Occupancy) -> Option<Action> {
+        match occupancy {
+            Occupancy::Free => Some(Action::Take),
+            Occupancy::Own { .. } => Some(Action::Renew),
+            Occupancy::Shared(holds) => (self.is_shared() && holds <= self.tolerated_holds()).then_some(Action::Take),
+            Occupancy::Exclusive => None,
+        }
+    }
+
+    /// Whether the request would have to change the mode of a hold. That is an error: two owners that both wait to
+    /// upgrade would wait forever, and a downgrade would make a repeated request harmful.
+    #[inline]
+    pub(crate) fn changes_mode(self, occupancy: Occupancy) -> bool {
+        occupancy == Occupancy::Own { is_shared: !self.is_shared() }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Action::{Renew, Take};
     use super::*;
 
     #[test]
-    fn only_a_grant_takes_a_reserved_lock_and_a_renewal_never_waits() {
-        let decide = |holder, acquire, is_reserved| {
-            LockRequest { db: 0, key: b"k", owner: b"a", lease: Lease::Session, acquire }.decide(holder, || is_reserved)
-        };
-        for (acquire, takes_free, takes_reserved) in [
-            (Acquire::Try, true, false),
-            (Acquire::Block(None), true, false),
-            (Acquire::Never, false, false),
-            (Acquire::Granted, true, true),
+    fn only_shared_holds_below_the_limit_are_compatible() {
+        let modes = [Mode::Exclusive, Mode::SHARED, Mode::Shared { limit: 2 }];
+        for (occupancy, actions) in [
+            (Occupancy::Free, [Some(Take); 3]),
+            (Occupancy::Shared(1), [None, Some(Take), Some(Take)]),
+            (Occupancy::Shared(2), [None, Some(Take), None]),
+            (Occupancy::Exclusive, [None; 3]),
+            (Occupancy::Own { is_shared: true }, [Some(Renew); 3]),
         ] {
-            assert_eq!(decide(Holder::None, acquire, false), takes_free.then_some(Action::Take), "{acquire:?}");
-            assert_eq!(decide(Holder::None, acquire, true), takes_reserved.then_some(Action::Take), "{acquire:?}");
-            assert_eq!(decide(Holder::Owner, acquire, true), Some(Action::Renew));
-            assert_eq!(decide(Holder::OtherOwner, acquire, false), None);
-            assert_eq!(decide(Holder::OwnerInOtherFormat, acquire, false), None);
+            assert_eq!(modes.map(|mode| mode.action(occupancy)), actions, "{occupancy:?}");
         }
+        assert_eq!(modes.map(|mode| mode.changes_mode(Occupancy::Own { is_shared: true })), [true, false, false]);
     }
 }

@@ -55,6 +55,10 @@ impl Tokens {
         self.0.is_empty()
     }
 
+    pub(crate) fn handles(&self) -> impl Iterator<Item = u32> {
+        self.0.keys().copied()
+    }
+
     /// The handles and numbers of locks that last as long as a connection.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (u32, u64)> {
         self.0.iter().filter(|(_, packed)| **packed & 1 == 1).map(|(handle, packed)| (*handle, packed >> 1))

@@ -110,7 +110,7 @@ pub(crate) fn missed_message<'a>(
 fn excludes(value: &Value, awaited: Awaited) -> bool {
     let Value::Hash(hash) = value else { return true };
     match kind_of(hash) {
-        Some(LockKind::Read) => awaited != Awaited::ReadWriteLock,
+        Some(LockKind::Read | LockKind::Shared) => awaited != Awaited::ReadWriteLock,
         Some(_) => true,
         // `getMultiLock(group, values)` stores many locks in one hash, each in three fields. Others may be free.
         None => hash.len() == 1,

@@ -4,6 +4,7 @@
 //! A seed determines a run. [`World`] moves time from event to event. `workload.rs` adds clients that take locks, and
 //! random faults: crashes that lose unsynced data, pauses, partitions in one direction, lost, late and repeated
 //! messages, slow disks, clocks that run at different speeds, and nodes that are lost, replaced, added or removed.
+//! `modes.rs` adds clients that wait for shared locks and for several keys, and run into deadlocks.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
 //! `cargo test simulation` plays a few seeds. `seeds.rs` says how to choose others.
@@ -15,6 +16,7 @@ mod leases;
 mod levels;
 mod members;
 mod mistakes;
+mod modes;
 mod scripts;
 mod seeds;
 mod sessions;

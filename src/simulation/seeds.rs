@@ -1,4 +1,4 @@
-//! Plays the workload with many seeds, on all cores.
+//! Plays the workloads with many seeds, on all cores.
 //!
 //! `SIMULATION_SEEDS=1000..2000` chooses the seeds. `SIMULATION_SEEDS=1000..` has no end, until the Unix time
 //! `SIMULATION_UNTIL`.
@@ -34,7 +34,10 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
         if seed >= end {
             return;
         }
-        let played = catch_unwind(|| play(seed));
+        let played = catch_unwind(|| {
+            super::modes::play(seed);
+            play(seed)
+        });
         let mut results = results.lock();
         match played {
             Ok((snapshots_installed, nodes_added)) => {

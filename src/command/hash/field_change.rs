@@ -91,7 +91,7 @@ impl<'a> FieldChange<'a> {
 
 /// Records that fields of the hash in the request were deleted, and logs HDEL instead of the request.
 pub(super) fn log_deletion(cx: &mut DataContext<'_>, fields: &[&[u8]]) {
-    fields_deleted(cx, fields.len());
+    fields_deleted(cx, fields, fields.len());
     cx.keys.log(&[&[&b"HDEL"[..], cx.args[1]], fields].concat());
 }
 

@@ -128,17 +128,17 @@ fn hdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if let Some(hash) = cx.keys.write_as::<Hash>(cx.args[1])? {
         removed = cx.args[2..].iter().filter(|field| hash.remove(field)).count();
         if removed > 0 {
-            fields_deleted(cx, removed);
+            fields_deleted(cx, &cx.args[2..], removed);
         }
     }
     out.int(removed as i64);
     Ok(())
 }
 
-/// Records that the hash in the request has lost `count` fields. They may have been the owners of a lock.
-pub(super) fn fields_deleted(cx: &mut DataContext<'_>, count: usize) {
+/// Records that the hash in the request has lost `count` of these fields. They may have been the owners of a lock.
+pub(super) fn fields_deleted(cx: &mut DataContext<'_>, fields: &[&[u8]], count: usize) {
     log_session_lease(&mut cx.keys, cx.args[1]);
-    cx.keys.remove_token(cx.args[1]);
+    cx.keys.fields_removed(cx.args[1], fields);
     cx.keys.changed_by(cx.args[1], Some(event("hdel")), count as u64);
     cx.keys.remove_if_empty(cx.args[1]);
 }

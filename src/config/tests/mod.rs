@@ -111,6 +111,7 @@ mod table_rows {
             "tls-cluster-optional",
             "cluster-feature-level-max",
             "lock-session-timeout",
+            "lock-queue-durable",
             "lock-shared-tokens",
             "lua-memory-limit",
             "lock-names",
@@ -149,7 +150,7 @@ mod table_rows {
             assert_eq!(config.ineffective(), if row.effect.is_some() { vec![] } else { vec![row.name] });
             let settings_differ = config.settings != Config::default().settings;
             // The engine reads this one by its name: a new field would break programs that construct `Settings`.
-            let has_field = row.effect.is_some() && row.name != "lock-shared-tokens";
+            let has_field = row.effect.is_some() && !["lock-shared-tokens", "lock-queue-durable"].contains(&row.name);
             assert_eq!(settings_differ, has_field, "{}", row.name);
         }
     }

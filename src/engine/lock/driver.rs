@@ -1,84 +1,154 @@
 //! Passes events to [`lock`](crate::lock), and carries out its decisions: changes keys, and replies to waiting clients.
 
-use crate::command::{CommandError, lock};
+use super::MLOCK;
+use super::parse::{self, Form};
+use crate::command::CommandError;
+use crate::command::lock::{self, Terms};
 use crate::engine::Engine;
 use crate::engine::quota::LockChange;
 use crate::journal::WriteClass;
-use crate::lock::queue::{Conditions, Next};
-use crate::lock::request::{Acquire, Action, Lease, LockRequest};
+use crate::keyspace::DbHandle;
+use crate::lock::claim::Order;
+use crate::lock::queue::{KeyState, Next, OtherRequestWaits, Surroundings};
+use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
+use crate::lock::shared::{as_shared, hold_key};
 use crate::lock::wakeups::{Wakeup, redisson_wakeups};
 use crate::replica::Replica;
 use crate::reply::Sink;
 use crate::request::ClientId;
 use crate::resp::Encoder;
 use crate::time::Millis;
+use smallvec::SmallVec;
+use std::collections::BTreeSet;
 
 /// The longest time that a request waits while the engine deletes expired keys.
 const EXPIRY_BUDGET_US: i64 = 1000;
 
+const OTHER_MODE: CommandError = CommandError::Text("ERR the owner holds the lock in the other mode; release it first");
+const OTHER_REQUEST: CommandError =
+    CommandError::Text("ERR the owner waits for the lock with another mode or other keys; send UNLOCK first");
+
+/// What the queues see of the server while they choose an owner.
+struct Server<'a, F> {
+    replica: &'a mut Replica,
+    is_open: F,
+    may_grant: bool,
+}
+
+impl<F: Fn(ClientId) -> bool> Surroundings for Server<'_, F> {
+    fn occupancy(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Occupancy {
+        lock::peek_occupancy(&mut self.replica.db_handle(db), key, owner)
+    }
+
+    fn is_open(&self, client: ClientId) -> bool {
+        (self.is_open)(client)
+    }
+
+    fn may_grant(&self) -> bool {
+        self.may_grant
+    }
+
+    fn now(&self) -> Millis {
+        self.replica.now
+    }
+}
+
+/// Requests.
 impl Engine {
-    /// Runs a request of `client`. Returns the fencing token; `None` if the lock is busy.
+    /// Runs a request of `client`, and writes its fencing tokens. Returns false if it cannot have all of its locks now;
+    /// then it has written and changed nothing.
     ///
     /// # Errors
-    /// If the key holds data, the deadline is out of range, or the memory or the disk is full.
-    pub(super) fn take_or_renew_lock(
+    /// If a key holds data, the owner holds or awaits a lock in another way, the deadline is out of range, or the
+    /// memory or the disk is full.
+    pub(super) fn take_or_renew_locks(
         &mut self,
         client: ClientId,
         request: &LockRequest<'_>,
-    ) -> Result<Option<u64>, CommandError> {
-        let LockRequest { db, key, owner, lease, .. } = *request;
-        let is_session = lease == Lease::Session;
+        form: Form,
+        out: &mut dyn Sink,
+    ) -> Result<bool, CommandError> {
+        let LockRequest { db, keys, owner, mode, lease, acquire, .. } = *request;
         let lease_ms = if let Lease::Ms(ms) = lease { ms } else { self.local.config.lock_session_timeout_ms };
-        let mut keys = self.replica.db_handle(db);
-        let deadline = keys.deadline_after(lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
-        let holder = lock::holder(&mut keys, key, owner)?;
-        let Some(action) = request.decide(holder, || self.local.waiters.locks().is_reserved(db, key)) else {
-            return Ok(None);
-        };
-        let state = &self.replica.state;
-        let hold = (is_session && action == Action::Renew).then(|| state.session_hold(db, key)).flatten();
-        let change = match action {
-            Action::Take if request.acquire == Acquire::Granted => LockChange::Grant,
-            Action::Take => LockChange::Take,
-            Action::Renew => LockChange::Renew {
-                adds_connection: hold.is_some_and(|hold| state.sessions.is_crowded_without(hold, client)),
+        let mut database = self.replica.db_handle(db);
+        let deadline = database.deadline_after(lease_ms).ok_or(CommandError::InvalidExpire("lock"))?;
+        let (mut actions, mut only_renews) = (SmallVec::<[_; 16]>::new(), true);
+        for key in keys {
+            let occupancy = lock::occupancy(&mut database, key, owner)?;
+            if mode.changes_mode(occupancy) {
+                return Err(OTHER_MODE);
+            }
+            let action = mode.action(occupancy);
+            if action != Some(Action::Renew) {
+                only_renews = false;
+                if mode.is_shared() && acquire != Acquire::Never {
+                    lock::check_hold_key(&database, key, owner)?;
+                }
+            }
+            actions.push(action);
+        }
+        let change = match acquire {
+            _ if only_renews => LockChange::Renew { adds_connection: self.adds_connection(client, request) },
+            Acquire::Granted if actions.iter().all(Option::is_some) => LockChange::Grant,
+            Acquire::Granted | Acquire::Never => return Ok(false),
+            Acquire::Try | Acquire::Block(_) => match self.local.waiters.locks().admits(request, &actions) {
+                Ok(true) => LockChange::Take,
+                Ok(false) => return Ok(false),
+                Err(OtherRequestWaits) => return Err(OTHER_REQUEST),
             },
         };
-        self.check_lock_change(change, db, key, owner)?;
+        self.check_lock_change(change, request)?;
+        if matches!(change, LockChange::Take) {
+            // If the owner waits for these locks again, its place is the last one.
+            let calls = self.local.waiters.locks_mut().leave(db, keys[0], owner);
+            debug_assert!(calls.is_none_or(|calls| calls.is_empty()), "only the queue grants to an owner with a call");
+        }
+        let session = (lease == Lease::Session).then_some(client);
+        let terms = Terms { owner, is_shared: mode.is_shared(), deadline, session };
         let Replica { state, recorder, limits, now, .. } = &mut self.replica;
         recorder.begin_command();
-        let mut keys = state.db_handle(recorder, db, *now);
-        let token = match action {
-            Action::Take => {
-                // If the owner waits for this lock again, its place is the last one.
-                let calls = self.local.waiters.locks_mut().leave(db, key, owner);
-                debug_assert!(calls.is_empty(), "a call reserves the lock");
-                lock::take(&mut keys, (key, owner), deadline, is_session, limits)
-            }
-            Action::Renew => {
-                if let Some(hold) = hold
-                    && let Some(Some(old)) = keys.deadline(key)
-                {
-                    keys.state.sessions.adopt(hold, old, *now);
-                }
-                lock::renew(&mut keys, key, deadline, is_session)
-            }
-        };
-        if is_session {
-            let hold = state.session_hold(db, key).expect("the lock has just got such a token");
-            state.sessions.add_hold(hold, client, *now);
+        let mut database = state.db_handle(recorder, db, *now);
+        if form == Form::CountedKeys {
+            out.array(keys.len());
+        }
+        for (key, action) in keys.iter().zip(actions.iter().flatten()) {
+            out.int(lock::store(&mut database, key, *action, &terms, limits) as i64);
+        }
+        if session.is_some() {
             self.local.timer.request_any(state.sessions.next_timer());
         }
-        Ok(Some(token.number))
+        Ok(true)
     }
 
-    /// Releases a lock. If Redisson's clients wait for it, they get the next turn.
-    pub(super) fn release_lock(&mut self, db: usize, key: &[u8]) {
+    /// Whether a renewal would give a session lock unusually many connections.
+    fn adds_connection(&self, client: ClientId, request: &LockRequest<'_>) -> bool {
+        let (LockRequest { db, keys, owner, mode, lease, .. }, state) = (*request, &self.replica.state);
+        let hold_of = |key: &&[u8]| match mode.is_shared() {
+            true => state.session_hold(db, &hold_key(key, owner)),
+            false => state.session_hold(db, key),
+        };
+        lease == Lease::Session
+            && keys.iter().filter_map(hold_of).any(|hold| state.sessions.is_crowded_without(hold, client))
+    }
+
+    /// Returns the database in which the caller releases a hold on `key`. If Redisson's clients wait for the lock, they
+    /// get the next turn.
+    pub(super) fn begin_release(&mut self, db: usize, key: &[u8]) -> DbHandle<'_> {
         if !self.redisson_wakeups(db, key).is_empty() {
             self.local.waiters.locks_mut().releasing_for_redisson(db, key);
         }
         self.replica.recorder.begin_command();
-        lock::release(&mut self.replica.db_handle(db), key);
+        self.replica.db_handle(db)
+    }
+}
+
+/// Events that no request of LOCK causes.
+impl Engine {
+    /// Ends the shared holds of which a command or an expiry has removed a part.
+    #[cold]
+    pub(in crate::engine) fn repair_shared_holds(&mut self) {
+        self.replica.recorder.has_listeners = self.local.has_listeners();
+        lock::repair_holds(&mut self.replica.db_handle(0));
     }
 
     /// Releases some locks of connections that have ended. Postpones this during a pause, and while the disk is full or
@@ -96,8 +166,12 @@ impl Engine {
             self.local.timer.request(*now);
         }
         for (db, key) in locks {
-            self.release_lock(db, &key);
+            // The hash of a shared lock ends with its last hold.
+            if self.replica.state.value(db, &key).and_then(as_shared).is_none() {
+                lock::delete(&mut self.begin_release(db, &key), &key);
+            }
         }
+        self.repair_shared_holds();
         let bytes = self.replica.recorder.effects.as_bytes().len() - before_bytes;
         self.storage().throttle_cleanup(bytes);
         self.notify_of_changes(None);
@@ -116,29 +190,28 @@ impl Engine {
         }
     }
 
-    /// Serves the queue of a lock whose key has changed.
+    /// Serves the queue of a lock that has changed.
     pub(in crate::engine) fn serve_lock(&mut self, db: usize, key: &[u8]) {
         // Deletes the key if it has expired.
-        if self.replica.db_handle(db).exists(key) {
-            if self.replica.state.token(db, key).is_none() {
-                self.local.waiters.locks_mut().taken_by_other_command(db, key);
-            }
-            return;
+        let is_held = self.replica.db_handle(db).exists(key);
+        if is_held && self.replica.state.token(db, key).is_none() {
+            self.local.waiters.locks_mut().taken_by_other_command(db, key);
         }
-        let wakeups = self.redisson_wakeups(db, key);
-        let (now, may_grant) = (self.replica.now, self.may_grant_locks());
-        match self
-            .local
-            .waiters
-            .serve_lock((db, key), Conditions { now, redisson_waits: !wakeups.is_empty(), may_grant })
-        {
-            Some(Next::Owner(owner, calls)) => {
-                for (client, lease) in calls {
-                    self.grant_lock(client, &LockRequest { db, key, owner: &owner, lease, acquire: Acquire::Granted });
-                }
-                if self.replica.db_handle(db).peek(key).is_none() {
-                    // The owner got an error, so the lock is still free for the next one.
-                    self.local.waiters.locks_mut().key_changed(db, key);
+        let wakeups = if is_held { Vec::new() } else { self.redisson_wakeups(db, key) };
+        let state = match is_held {
+            true => KeyState::Held,
+            false if wakeups.is_empty() => KeyState::Free,
+            false => KeyState::AwaitedByRedisson,
+        };
+        let may_grant = self.may_grant_locks();
+        let (queues, is_open) = self.local.waiters.locks_and_openness();
+        let next = queues.serve((db, key), state, &mut Server { replica: &mut self.replica, is_open, may_grant });
+        match next {
+            Some(Next::Owner(calls)) => {
+                self.grant_locks(calls);
+                if !wakeups.is_empty() && self.replica.state.value(db, key).and_then(as_shared).is_some() {
+                    // Redisson's readers can join.
+                    self.local.send_wakeups(&wakeups);
                 }
             }
             Some(Next::Redisson) => {
@@ -149,41 +222,63 @@ impl Engine {
         }
     }
 
+    /// Lets a place go before others that wait for its owner.
+    pub(super) fn overtake(&mut self, order: Order) {
+        let may_grant = self.may_grant_locks();
+        let (queues, is_open) = self.local.waiters.locks_and_openness();
+        let granted = queues.overtake(order, &mut Server { replica: &mut self.replica, is_open, may_grant });
+        if let Some(calls) = granted {
+            self.grant_locks(calls);
+            self.finish_command();
+        }
+    }
+
     /// Whether the server can write a lock that it grants: clients are not paused, and the disk has enough space.
-    fn may_grant_locks(&self) -> bool {
+    pub(super) fn may_grant_locks(&self) -> bool {
         !self.local.pause.may_delay() && self.check_journal(WriteClass::Growth).is_ok()
     }
 
-    /// Gives the lock to a client that waits for it. If another client with the same owner has just got it, renews it.
-    fn grant_lock(&mut self, client: ClientId, request: &LockRequest<'_>) {
-        let Some(blocked) = self.local.waiters.get(client) else { return };
-        self.replica.recorder.author = client;
-        let mut reply = Vec::new();
-        let mut out = Encoder::new(&mut reply, blocked.resp3);
-        // Each of the owner's calls causes an entry.
-        match self.check_journal(WriteClass::Release).and_then(|()| self.take_or_renew_lock(client, request)) {
-            Ok(Some(token)) => out.int(token as i64),
-            Ok(None) => out.nil(),
-            Err(error) => out.error(&error.wire_text()),
+    /// Runs the requests of an owner that the queue has chosen. The first takes the locks, and the others renew them.
+    fn grant_locks(&mut self, calls: BTreeSet<ClientId>) {
+        for client in calls {
+            let Some((db, resp3, request)) = self.local.waiters.take_request(client) else { continue };
+            self.replica.recorder.author = client;
+            let (argv, mut reply) = (request.argv(), Vec::new());
+            let mut out = Encoder::new(&mut reply, resp3);
+            let is_mlock = self.lookup(&argv).is_ok_and(|row| row.spec.name == MLOCK.spec.name);
+            let form = if is_mlock { Form::CountedKeys } else { Form::OneKey };
+            // Each of the owner's calls causes an entry.
+            let outcome = self.check_journal(WriteClass::Release).and_then(|()| {
+                let request = LockRequest { acquire: Acquire::Granted, ..parse::request(form, db, &argv)? };
+                self.take_or_renew_locks(client, &request, form, &mut out)
+            });
+            match outcome {
+                Ok(true) => {}
+                Ok(false) => out.nil(),
+                Err(error) => out.error(&error.wire_text()),
+            }
+            self.end_wait_with_messages(client, &reply);
         }
-        self.end_wait_with_messages(client, &reply);
     }
 
-    /// Ends the sessions, places and turns whose time has passed, and serves the next owners.
+    /// Ends the sessions, places and turns whose time has passed, serves the next owners, and looks for deadlocks.
     pub(in crate::engine) fn run_lock_timers(&mut self) {
         let (now, has_resumed) = (self.replica.now, self.local.pause.take_has_resumed());
         let replica = &mut self.replica;
         replica.state.sessions.run_timers(now, has_resumed || self.local.pause.runs(now));
         self.local.waiters.locks_mut().run_timers(now, |db, key| replica.db_handle(db).peek(key).is_none());
         self.resume_locks();
+        self.continue_deadlock_search();
     }
 
     /// Grants and releases the locks that had to wait, if the server can write again.
     pub(in crate::engine) fn resume_locks(&mut self) {
         if self.local.waiters.locks().has_postponed() && self.may_grant_locks() {
             self.local.waiters.locks_mut().resume();
+            self.local.waiters.locks_mut().review_places(&self.replica.state.places);
         }
-        if self.local.waiters.any_signalled() || self.replica.state.sessions.has_ended() {
+        let has_places = self.local.waiters.locks().has_unwritten_places();
+        if self.local.waiters.any_signalled() || has_places || self.replica.state.sessions.has_ended() {
             self.finish_command();
         }
     }

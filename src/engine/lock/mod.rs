@@ -1,85 +1,71 @@
-//! LOCK and UNLOCK. [`lock`](crate::lock) has their rules; `driver.rs` passes events to it and carries out its
-//! decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
+//! LOCK, UNLOCK and their forms for several keys. [`lock`](crate::lock) has their rules; `driver.rs` passes events to
+//! it and carries out its decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
+//! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, and `check.rs` has the commands that only
+//! read.
 
+mod check;
+mod deadlocks;
 mod driver;
+mod parse;
+mod places;
 #[cfg(test)]
 mod tests;
 mod wakeups;
 
-use super::blocking::timeout_ms;
+pub(super) use check::check_queued_locks;
+pub(super) use deadlocks::DeadlockSearch;
+
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
-use crate::command::args::{self, has_option, is};
 use crate::command::cost::{Added, Cost, CostContext, DeclaredCost};
-use crate::command::lock::holder;
-use crate::command::{Access, CommandError, Flags, Group, KeySpec, Spec};
-use crate::limits::LOCK_ARGUMENT_BYTES_MAX;
-use crate::lock::request::{Acquire, Lease, LockRequest};
-use crate::lock::{Holder, NAME_BYTES_MAX, is_valid_owner};
+use crate::command::{Access, Flags, Group, KeySpec, Spec, lock};
+use crate::lock::request::{Acquire, Action, Lease, LockRequest, Occupancy};
+use crate::lock::shared::hold_key;
+use crate::replication::FeatureLevel;
 use crate::reply::Sink;
-use crate::request::Argv;
 use crate::session::SessionFlags;
+use parse::Form;
 
-pub(crate) const COMMANDS: &[ServerCommand] = &[LOCK, UNLOCK];
-pub(super) const COSTS: &[DeclaredCost] = &[LOCK.costs(lock_cost)];
+pub(crate) const COMMANDS: &[ServerCommand] = &[LOCK, UNLOCK, MLOCK, MUNLOCK, check::LOCKCHECK, check::LOCKWATCH];
+/// UNLOCK and MUNLOCK have the default cost.
+pub(super) const COSTS: &[DeclaredCost] =
+    &[LOCK.costs(|cx| lock_cost(cx, Form::OneKey)), MLOCK.costs(|cx| lock_cost(cx, Form::CountedKeys))];
 
-const INVALID_OWNER: CommandError = CommandError::Text("ERR invalid owner");
-
-fn parse(db: usize, argv: Argv<'_>) -> Result<LockRequest<'_>, CommandError> {
-    let [_, key, owner, options @ ..] = argv else { return Err(CommandError::Syntax) };
-    let (mut lease, mut mode) = (None, None);
-    let mut options = options.iter();
-    while let Some(option) = options.next() {
-        let mut number = || options.next().copied().ok_or(CommandError::Syntax);
-        let is_invalid = if is(option, "px") {
-            lease.replace(Lease::Ms(lease_ms(number()?, 1)?)).is_some()
-        } else if is(option, "ex") {
-            lease.replace(Lease::Ms(lease_ms(number()?, 1000)?)).is_some()
-        } else if is(option, "session") {
-            lease.replace(Lease::Session).is_some()
-        } else if is(option, "xx") {
-            mode.replace(Acquire::Never).is_some()
-        } else if is(option, "block") {
-            mode.replace(Acquire::Block(timeout_ms(number()?)?)).is_some()
-        } else {
-            true
-        };
-        if is_invalid {
-            return Err(CommandError::Syntax);
-        }
-    }
-    let lease = lease.ok_or(CommandError::Syntax)?;
-    if !is_valid_owner(owner) {
-        return Err(INVALID_OWNER);
-    }
-    if key.len().max(owner.len()) > LOCK_ARGUMENT_BYTES_MAX {
-        return Err(CommandError::Text("ERR the key or the owner of the lock is longer than 1 MB"));
-    }
-    if lease == Lease::Session && key.len() > NAME_BYTES_MAX {
-        return Err(CommandError::Text("ERR the key of a session lock is longer than 4096 bytes"));
-    }
-    Ok(LockRequest { db, key, owner, lease, acquire: mode.unwrap_or(Acquire::Try) })
-}
-
-/// Parses the length of a lease, in units of `unit_ms` milliseconds.
-fn lease_ms(arg: &[u8], unit_ms: i64) -> Result<i64, CommandError> {
-    let ms = args::int(arg)?.checked_mul(unit_ms).filter(|ms| *ms > 0);
-    ms.ok_or(CommandError::InvalidExpire("lock"))
-}
+const TAKES: Access = Access::RW.union(Access::ACCESS).union(Access::UPDATE);
+const RELEASES: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
 
 const LOCK: ServerCommand = ServerCommand::engine(
     Spec {
-        keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE))],
+        keys: &[KeySpec::one(1, TAKES)],
         since: "7.2.4",
         summary: "Takes or renews a lock, and returns its fencing token. With BLOCK, waits until the lock is free.",
         complexity: "O(log(N)) where N is the number of clients that wait for the lock.",
-        syntax: "key owner lease=<PX milliseconds | EX seconds | SESSION> condition=[XX | BLOCK milliseconds]",
+        syntax: "key owner lease=<PX milliseconds | EX seconds | SESSION> condition=[XX | BLOCK milliseconds] \
+                 sharing=[SHARED [LIMIT count]] [NODEADLOCK]",
         ..Spec::new("lock", -4, Group::Generic, Flags::WRITE.union(Flags::BLOCKING))
     },
-    take_lock,
+    |cx, out| take_locks(cx, out, Form::OneKey),
 );
 
-fn take_lock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let request = parse(cx.client.db, cx.args)?;
+const MLOCK: ServerCommand = ServerCommand::engine(
+    Spec {
+        keys: &[KeySpec::counted(1, TAKES)],
+        since: "7.2.4",
+        summary: "Takes or renews several locks, all or none, and returns their fencing tokens.",
+        complexity: "O(K*log(N)) where K is the number of keys and N the number of clients that wait.",
+        syntax: "numkeys key [key ...] owner lease=<PX milliseconds | EX seconds | SESSION> \
+                 condition=[XX | BLOCK milliseconds] sharing=[SHARED [LIMIT count]] [NODEADLOCK]",
+        ..Spec::new("mlock", -5, Group::Generic, Flags::WRITE.union(Flags::BLOCKING).union(Flags::MOVABLEKEYS))
+            .needs_level(2)
+    },
+    |cx, out| take_locks(cx, out, Form::CountedKeys),
+);
+
+fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerResult {
+    let request = parse::request(form, cx.client.db, cx.args)?;
+    if request.mode.is_shared() || request.refuses_deadlock {
+        let option = if request.mode.is_shared() { "shared" } else { "nodeadlock" };
+        cx.engine.levels().check(option, FeatureLevel::TWO)?;
+    }
     if request.lease == Lease::Session {
         cx.client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE | SessionFlags::SESSION_LOCK);
     }
@@ -87,16 +73,15 @@ fn take_lock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         // Otherwise clients whose machine has disappeared get the lock for a whole lease, one after the other.
         cx.client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE);
     }
-    if let Some(token) = cx.engine.take_or_renew_lock(cx.client.session.id, &request)? {
-        out.int(token as i64);
+    if cx.engine.take_or_renew_locks(cx.client.session.id, &request, form, out)? {
         return Ok(Flow::Next);
     }
     if request.acquire != Acquire::Never {
-        cx.engine.replica.db_handle(request.db).count_refused_owner(request.key, request.owner);
+        count_refusal(cx, &request);
     }
     match request.acquire {
         Acquire::Block(ttl_ms) if cx.context == Context::Direct => {
-            cx.wait_for_lock(&request, ttl_ms);
+            cx.wait_for_locks(&request, ttl_ms);
             Ok(Flow::Blocked)
         }
         _ => {
@@ -106,45 +91,76 @@ fn take_lock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     }
 }
 
-/// LOCK renews or waits for a lock that exists. UNLOCK has the default cost.
-fn lock_cost(cx: &mut CostContext<'_>) -> Cost {
-    let (key, owner) = (cx.args[1], cx.args[2]);
-    if !cx.exists(1) {
-        return if has_option(&cx.args[3..], &["xx"]) { Cost::RELEASE } else { Cost::GROWTH };
+fn count_refusal(cx: &mut ServerContext<'_>, &LockRequest { db, keys, owner, .. }: &LockRequest<'_>) {
+    let mut database = cx.engine.replica.db_handle(db);
+    for key in keys {
+        if keys.len() == 1 || !matches!(lock::peek_occupancy(&mut database, key, owner), Occupancy::Own { .. }) {
+            database.count_refused_owner(key, owner);
+        }
     }
-    // A lock from a backup has no token yet. As the first write, LOCK checks the space for that itself, so that the
-    // other renewals of a transaction still run.
-    let adds_token = cx.has_changed_data
-        && cx.keys.state.token(cx.keys.db, key).is_none()
-        && holder(&mut cx.keys, key, owner).is_ok_and(|holder| holder == Holder::Owner);
+}
+
+/// A request adds data if it may create a hold now. One that waits for a lock is checked when it gets it.
+fn lock_cost(cx: &mut CostContext<'_>, form: Form) -> Cost {
+    let Ok(LockRequest { db, keys, owner, mode, acquire, .. }) = parse::request(form, cx.keys.db, cx.args) else {
+        return Cost::RELEASE;
+    };
+    let mut adds_token = false;
+    for key in keys {
+        match mode.action(lock::peek_occupancy(&mut cx.keys, key, owner)) {
+            Some(Action::Take) if acquire != Acquire::Never => return Cost::GROWTH,
+            // A lock from a backup has no token yet. As the first write, LOCK checks the space for that itself, so
+            // that the other renewals of a transaction still run.
+            Some(Action::Renew) if cx.has_changed_data => {
+                adds_token |= cx.keys.state.token(db, key).is_none()
+                    || mode.is_shared() && cx.keys.state.token(db, &hold_key(key, owner)).is_none();
+            }
+            _ => {}
+        }
+    }
     Cost::RELEASE.adding_if(adds_token, Added::Attribute)
 }
 
 const UNLOCK: ServerCommand = ServerCommand::engine(
     Spec {
-        keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::DELETE))],
+        keys: &[KeySpec::one(1, RELEASES)],
         since: "7.2.4",
         summary: "Releases a lock, or removes an owner from its queue. Returns whether the owner held the lock.",
         syntax: "key owner",
         ..Spec::new("unlock", 3, Group::Generic, Flags::WRITE.union(Flags::FAST))
     },
-    unlock,
+    |cx, out| unlock(cx, out, Form::OneKey),
 );
 
-fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let [_, key, owner] = cx.args[..] else { return Err(cx.arity()) };
-    if !is_valid_owner(owner) {
-        return Err(INVALID_OWNER);
-    }
+const MUNLOCK: ServerCommand = ServerCommand::engine(
+    Spec {
+        keys: &[KeySpec::counted(1, RELEASES)],
+        since: "7.2.4",
+        summary: "Releases several locks, or removes an owner from their queues. Returns how many the owner held.",
+        complexity: "O(K) where K is the number of keys.",
+        syntax: "numkeys key [key ...] owner",
+        ..Spec::new("munlock", -4, Group::Generic, Flags::WRITE.union(Flags::MOVABLEKEYS)).needs_level(2)
+    },
+    |cx, out| unlock(cx, out, Form::CountedKeys),
+);
+
+fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerResult {
+    let (keys, owner) = parse::release(form, cx.args)?;
     let (db, engine) = (cx.client.db, &mut *cx.engine);
-    for (call, _) in engine.local.waiters.locks_mut().leave(db, key, owner) {
-        engine.end_wait_with(call, |_, out| out.nil());
+    if keys.len() > 1 {
+        // After an error, nothing may have changed.
+        keys.iter().try_for_each(|key| lock::releasable(&mut engine.replica.db_handle(db), key, owner).map(drop))?;
     }
-    let mut keys = engine.replica.db_handle(db);
-    let held = matches!(holder(&mut keys, key, owner)?, Holder::Owner | Holder::OwnerInOtherFormat);
-    if held {
-        engine.release_lock(db, key);
+    let mut released = 0;
+    for key in keys {
+        if let Some(calls) = engine.local.waiters.locks_mut().leave(db, key, owner) {
+            calls.into_iter().for_each(|call| engine.end_wait_with(call, |_, out| out.nil()));
+        }
+        if let Some(hold) = lock::releasable(&mut engine.replica.db_handle(db), key, owner)? {
+            lock::release(&mut engine.begin_release(db, key), key, owner, hold);
+            released += 1;
+        }
     }
-    out.int(held.into());
+    out.int(released);
     Ok(Flow::Next)
 }

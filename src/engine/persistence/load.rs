@@ -58,7 +58,7 @@ impl Engine {
         self.apply_wall_clock_step();
         // The owners of session locks could not connect while the data were loaded.
         let start = self.replica.clock.now();
-        self.replica.restart_session_locks();
+        self.await_lock_owners();
         self.rewind_clock(start);
         let grace_ms = self.local.config.restart_lease_grace_ms;
         if grace_ms > 0 {

@@ -19,6 +19,7 @@ use crate::command::cost::DeclaredCost;
 use crate::command::{CommandError, CommandResult, Flags, Group, data_bytes};
 use crate::journal::{Effects, Full, WriteClass};
 use crate::limits::{KEPT_BYTES_MAX, SMALL_WRITE_BYTES, TRANSACTION_BYTES_MAX};
+use crate::lock::request::LockRequest;
 use crate::quota::{Allowance, LARGE_ENTRY_BYTES, Level, Levels, RunId};
 use crate::replica::Replica;
 use crate::request::{Argv, Owned};
@@ -95,7 +96,7 @@ impl ScriptQuota {
 /// What LOCK is about to do.
 #[derive(Clone, Copy)]
 pub(super) enum LockChange {
-    /// It takes a free lock without a wait.
+    /// It takes a lock without a wait.
     Take,
     /// The first owner in the queue gets the lock.
     Grant,
@@ -186,16 +187,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Checks a change of the lock `key`. LOCK knows only while it runs whether it takes the lock, and a waiter gets
-    /// the lock long after its request was admitted.
+    /// Checks a change of the locks of a request. LOCK knows only while it runs whether it takes a lock, and a waiter
+    /// gets its locks long after its request was admitted.
     #[inline]
-    pub(super) fn check_lock_change(
-        &mut self,
-        change: LockChange,
-        db: usize,
-        key: &[u8],
-        owner: &[u8],
-    ) -> CommandResult {
+    pub(super) fn check_lock_change(&mut self, change: LockChange, request: &LockRequest<'_>) -> CommandResult {
+        let LockRequest { db, keys, owner, mode, .. } = *request;
         let memory_level_max = match change {
             LockChange::Take if !self.has_changed_data() => Level::Normal,
             LockChange::Take | LockChange::Renew { adds_connection: true } => Level::Tight,
@@ -208,14 +204,15 @@ impl Engine {
         match change {
             LockChange::Take => {
                 self.check_write(|_| WriteClass::Growth)?;
-                // A snapshot repeats the key for the deadline and for the token.
-                self.check_new_data(3 * key.len() + owner.len())
+                // A snapshot repeats each key for the deadline and for the token. A hold key has both names.
+                let (key_copies, owner_copies) = if mode.is_shared() { (7, 4) } else { (3, 1) };
+                self.check_new_data(keys.iter().map(|key| key_copies * key.len() + owner_copies * owner.len()).sum())
             }
             // A lock from a backup has no token yet, and a token makes the snapshot larger.
             LockChange::Renew { .. }
                 if !self.has_changed_data()
                     && self.is_data_margin_used_up()
-                    && self.replica.state.token(db, key).is_none() =>
+                    && keys.iter().any(|key| self.replica.state.token(db, key).is_none()) =>
             {
                 Err(Full::no_space().into())
             }

@@ -3,6 +3,7 @@
 use super::LockChange;
 use crate::config::Config;
 use crate::journal::WriteClass;
+use crate::lock::request::{Acquire, Lease, LockRequest, Mode};
 use crate::transcript::Stage;
 
 fn assert_levels(stage: &mut Stage, [highest, memory, disk]: [&str; 3]) {
@@ -12,6 +13,16 @@ fn assert_levels(stage: &mut Stage, [highest, memory, disk]: [&str; 3]) {
         assert!(info.contains(&format!("\\n{field}:{level}\\r")), "{field}:{level} in {info}");
     }
 }
+
+const REQUEST: LockRequest<'_> = LockRequest {
+    db: 0,
+    keys: &[b"lock"],
+    owner: b"owner",
+    mode: Mode::Exclusive,
+    lease: Lease::Session,
+    acquire: Acquire::Try,
+    refuses_deadlock: false,
+};
 
 #[test]
 fn info_shows_the_level_of_the_disk() {
@@ -47,7 +58,7 @@ fn renewal_with_the_same_token_runs_on_a_tight_disk() {
 fn limits_refuse_new_locks_but_no_grant_and_no_renewal() {
     let admitted = |stage: &mut Stage| {
         [LockChange::Take, LockChange::Grant, LockChange::Renew { adds_connection: false }]
-            .map(|change| stage.engine.check_lock_change(change, 0, b"lock", b"owner").is_ok())
+            .map(|change| stage.engine.check_lock_change(change, &REQUEST).is_ok())
     };
     let (mut stage, journal) = Stage::with_flaky_journal(Config::default());
     assert_eq!(admitted(&mut stage), [true; 3]);

@@ -5,10 +5,11 @@
 pub(super) mod acknowledgements;
 mod serve;
 
+use super::lock::DeadlockSearch;
 use super::timer_state::Timer;
 use crate::command::{CommandError, DataContext};
 use crate::journal::Position;
-use crate::lock::queue::{Conditions, Next, Queues};
+use crate::lock::queue::Queues;
 use crate::lock::wakeups::Wakeups;
 use crate::reply::{Reply, Sink};
 use crate::request::{ClientId, Owned};
@@ -24,6 +25,9 @@ use std::sync::Arc;
 /// Tries to run the request in `cx.args` with one key. Returns true if it has written the reply and logged its effects;
 /// otherwise it must not change or write anything.
 pub(crate) type Attempt = fn(&mut DataContext<'_>, key: &[u8], &mut dyn Sink) -> Result<bool, CommandError>;
+
+/// The [`Wait::wanted_type`] of a command that must try again after each change of its key, also after its deletion.
+pub(crate) const ANY_STATE: &str = "*";
 
 /// A blocked client.
 pub(crate) struct BlockedClient {
@@ -79,6 +83,7 @@ pub(crate) struct Waiters {
     /// The clients that wait in WAIT or WAITAOF.
     disk_waits: Vec<DiskWait>,
     locks: Queues,
+    deadlock_search: DeadlockSearch,
     /// The free locks of which Redisson's clients do not know yet.
     wakeups: Wakeups,
 }
@@ -137,7 +142,8 @@ impl Waiters {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Millis> {
-        self.timeouts.first().map(|(at, _)| *at).into_iter().chain(self.locks.next_timer()).min()
+        let timeout = self.timeouts.first().map(|(at, _)| *at);
+        [timeout, self.locks.next_timer(), self.deadlock_search.next_timer()].into_iter().flatten().min()
     }
 
     /// Whether the engine must report changed keys.
@@ -174,16 +180,25 @@ impl Waiters {
         &mut self.wakeups
     }
 
-    /// [`Queues::serve`]. A client that is being closed gets no lock.
-    pub(super) fn serve_lock(&mut self, lock: (usize, &[u8]), conditions: Conditions) -> Option<Next> {
-        self.locks.serve(lock, conditions, |id| !self.by_client[&id].session.has(SessionFlags::KILLED))
+    pub(super) fn deadlock_search_mut(&mut self) -> &mut DeadlockSearch {
+        &mut self.deadlock_search
+    }
+
+    /// The queues of LOCK, and whether one of their clients can get a lock: one that is being closed cannot.
+    pub(super) fn locks_and_openness(&mut self) -> (&mut Queues, impl Fn(ClientId) -> bool) {
+        (&mut self.locks, |id| !self.by_client[&id].session.has(SessionFlags::KILLED))
+    }
+
+    /// The database, the protocol and the request of a client whose wait is about to end.
+    pub(super) fn take_request(&mut self, id: ClientId) -> Option<(usize, bool, Owned)> {
+        self.by_client.get_mut(&id).map(|blocked| (blocked.db, blocked.resp3, std::mem::take(&mut blocked.request)))
     }
 
     /// All waits for the next leader, oldest first. Those of LOCK have the order of their places, because the first one
     /// that runs again takes a lock that is free.
     pub(super) fn export(&self) -> Vec<HandedWait> {
         let mut blocked: Vec<_> = self.by_client.values().collect();
-        blocked.sort_by_cached_key(|blocked| (self.locks.order_of(blocked.session.id), blocked.order));
+        blocked.sort_by_cached_key(|blocked| (self.locks.order_of_call(blocked.session.id), blocked.order));
         let waits = blocked.into_iter().map(|blocked| HandedWait {
             client: blocked.session.id,
             db: blocked.db,

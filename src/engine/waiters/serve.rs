@@ -6,7 +6,7 @@
 //! client costs O(log n) for n blocked clients. The queues of LOCK come before all others.
 
 use super::acknowledgements::{Acknowledgements, Outcome};
-use super::{Attempt, BlockedClient, Wait, WaitId, Waiters};
+use super::{ANY_STATE, Attempt, BlockedClient, Wait, WaitId, Waiters};
 use crate::command::CommandError;
 use crate::engine::commands::{Context, Flow, ServerContext};
 use crate::engine::{Engine, ServerResult};
@@ -45,16 +45,14 @@ impl ServerContext<'_> {
         self.wait(Wait { keys: Vec::new(), attempt: None, wanted_type: "", ttl_ms: None, on_timeout })
     }
 
-    /// Blocks the client until the queue of the lock serves it.
-    pub(in crate::engine) fn wait_for_lock(&mut self, request: &LockRequest<'_>, ttl_ms: Option<i64>) {
-        self.engine.local.waiters.locks_mut().begin_call(self.client.session.id, request, self.engine.replica.now);
-        self.wait(Wait {
-            keys: vec![request.key.into()],
-            attempt: None,
-            wanted_type: "",
-            ttl_ms,
-            on_timeout: Reply::Nil,
-        });
+    /// Blocks the client until the queues of the locks serve it.
+    pub(in crate::engine) fn wait_for_locks(&mut self, request: &LockRequest<'_>, ttl_ms: Option<i64>) {
+        let local = &mut self.engine.local;
+        local.waiters.locks.begin_call(self.client.session.id, request, self.engine.replica.now);
+        local.timer.request_any(local.waiters.locks.next_timer());
+        self.engine.expect_long_wait();
+        let keys = request.keys.iter().map(|key| Box::from(*key)).collect();
+        self.wait(Wait { keys, attempt: None, wanted_type: "", ttl_ms, on_timeout: Reply::Nil });
     }
 
     fn wait(&mut self, wait: Wait) -> WaitId {
@@ -127,11 +125,17 @@ impl Engine {
         }
     }
 
-    /// Serves the clients that wait for `key`, oldest first, as long as it exists and has the type that they wait for.
+    /// Serves the clients that wait for `key`, oldest first: those that wait for any change, and then the others as
+    /// long as it exists and has the type that they wait for.
     fn serve_queue(&mut self, db: usize, key: &[u8]) {
         let mut after = 0;
         // Deletes the key if it has expired.
         self.replica.db_handle(db).exists(key);
+        while let Some((order, id)) = self.local.waiters.next_waiting(db, key, ANY_STATE, after) {
+            self.serve(id, db, key);
+            after = order;
+        }
+        after = 0;
         loop {
             let database = self.replica.db_handle(db);
             let Some(kind) = database.peek(key).map(Value::type_name) else { return };

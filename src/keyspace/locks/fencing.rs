@@ -3,6 +3,7 @@
 use crate::keyspace::{DbHandle, RecorderMode, State, Token};
 use crate::lock::HoldId;
 use crate::lock::redisson::{is_token_counter, token_counter};
+use crate::lock::shared::is_hold_key;
 use crate::lock::token_sharing::shared_token;
 use crate::lock::tokens::next_token;
 use crate::time::Millis;
@@ -46,12 +47,21 @@ impl State {
         }
     }
 
+    /// Copies the locks of a database that is about to lose its tokens for a snapshot that has not visited them yet.
+    pub(in crate::keyspace) fn capture_tokens(&mut self, db: usize) {
+        if self.dbs[db].snapshot.is_some() {
+            let handles: Vec<_> = self.dbs[db].tokens.handles().collect();
+            handles.into_iter().for_each(|handle| self.capture_before_change(db, handle));
+        }
+    }
+
     /// Sets the token of a key. Does nothing if the key is missing.
     pub fn set_token(&mut self, db: usize, key: &[u8], token: Token) {
         self.raise_last_token(token.number);
         let hash = self.hash(key);
         if let Some(handle) = self.dbs[db].find(hash, key) {
             self.dbs[db].tokens.set(handle, token);
+            self.has_shared_holds |= is_hold_key(key);
             if !token.session {
                 // The key has just got a lease of its own.
                 self.sessions.remove_hold(HoldId::new(db, handle));
@@ -80,6 +90,7 @@ impl DbHandle<'_> {
     #[inline]
     pub(in crate::keyspace) fn remove_item_token(&mut self, handle: u32) {
         if !self.state.dbs[self.db].tokens.is_empty() {
+            self.break_shared_holds(handle);
             self.leave_sessions(handle);
             self.state.dbs[self.db].tokens.remove(handle);
         }

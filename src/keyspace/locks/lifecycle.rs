@@ -65,6 +65,7 @@ impl DbHandle<'_> {
         self.capture_before_change(handle);
         self.end_hold(handle, end);
         self.free_registry_lock(handle);
+        self.break_shared_holds(handle);
         self.state.sessions.remove_hold(HoldId::new(self.db, handle));
         self.state.dbs[self.db].remove(hash, handle)
     }

@@ -4,6 +4,8 @@ mod fencing;
 mod lifecycle;
 mod scan;
 mod session_holds;
+mod shared_holds;
 
 pub use scan::{HeldLock, LockCursor};
 pub(crate) use session_holds::DetachedSessions;
+pub(crate) use shared_holds::{BrokenHold, HoldPart};

@@ -4,7 +4,7 @@ use super::client::to_bytes;
 use crate::keyspace::{BOUNDS_MS, Histogram};
 use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCK_SERIES_MAX};
 use crate::quota::Levels;
-use crate::server_commands::LockMetrics;
+use crate::server_commands::{DeadlockCounts, LockMetrics};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
@@ -24,13 +24,19 @@ type Labels = [(&'static str, String); 5];
 struct Metrics {
     server: LockMetrics,
     levels: Levels,
+    deadlocks: DeadlockCounts,
     slow: Vec<(Labels, f64)>,
 }
 
 /// The body of a response. `slow` is the reply to LOCKS SLOW.
-pub(super) fn text(server: &LockMetrics, levels: Levels, slow: &Value) -> String {
+pub(super) fn text(server: &LockMetrics, levels: Levels, deadlocks: DeadlockCounts, slow: &Value) -> String {
     let mut registry = Registry::with_prefix("holdfast");
-    registry.register_collector(Box::new(Metrics { server: server.clone(), levels, slow: slow_locks(slow) }));
+    registry.register_collector(Box::new(Metrics {
+        server: server.clone(),
+        levels,
+        deadlocks,
+        slow: slow_locks(slow),
+    }));
     let mut out = String::new();
     text::encode(&mut out, &registry).expect("a string takes all text");
     out
@@ -107,6 +113,10 @@ impl Collector for Metrics {
         out.durations("lock_hold_seconds", "How long locks were held, in steps of 16 ms", &server.holds)?;
         let help = "Leases that ran out, of locks taken by LOCK and by Redisson";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
+        let help = "Probable deadlocks that last; 0 on followers";
+        out.write("deadlocks", help, &ConstGauge::new(self.deadlocks.lasting as i64))?;
+        let help = "Deadlocks that were found: probable ones, and those that ended with the error DEADLOCK";
+        out.write("deadlocks_found", help, &ConstCounter::new(self.deadlocks.found))?;
         out.durations("expiry_lag_seconds", "Time from a deadline to the deletion of the key", &server.expiry_lag)?;
         out.write("journal_syncs", "Syncs of the journal to disk", &ConstCounter::new(server.syncs))?;
         let seconds = ConstCounter::new(server.sync_us as f64 / 1e6);
@@ -148,7 +158,7 @@ mod tests {
             slow(&format!("{long}2"), "lasts"),
             slow("b", "released")
         ]);
-        let out = super::text(&LockMetrics::default(), Levels::default(), &reply);
+        let out = super::text(&LockMetrics::default(), Levels::default(), DeadlockCounts::default(), &reply);
         let lines: Vec<&str> = out.lines().filter(|line| line.starts_with("holdfast_slow_lock_seconds{")).collect();
         let line = |key: &str| {
             format!(
@@ -160,7 +170,12 @@ mod tests {
 
     #[test]
     fn dashboard_and_alerts_use_only_metrics_that_exist() {
-        let metrics = super::text(&LockMetrics::default(), Levels::default(), &json!([slow("a", "lasts")]));
+        let metrics = super::text(
+            &LockMetrics::default(),
+            Levels::default(),
+            DeadlockCounts::default(),
+            &json!([slow("a", "lasts")]),
+        );
         let dashboard = include_str!("grafana-dashboard.json");
         assert!(serde_json::from_str::<Value>(dashboard).is_ok());
         for file in [dashboard, include_str!("prometheus-alerts.yml")] {

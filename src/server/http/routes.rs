@@ -6,7 +6,7 @@ use crate::engine::{Engine, Handshake};
 use crate::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
 use crate::net::Shared;
 use crate::server::acceptor::Acceptor;
-use crate::server_commands::lock_metrics;
+use crate::server_commands::{deadlock_counts, lock_metrics};
 use crate::session::{Client, ClientInfo, Session};
 use base64ct::{Base64, Encoding};
 use http_body_util::{BodyExt, Full, Limited};
@@ -159,8 +159,9 @@ async fn metrics(
     if peer.ip().to_canonical().is_loopback() {
         check_host(headers, user_has_password(headers, &acceptor.shared))?;
     }
-    let (totals, levels) = read_engine(acceptor, |engine| (lock_metrics(engine), engine.quota_levels()))?;
-    Ok(typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&totals, levels, &slow)))
+    let (totals, levels, deadlocks) =
+        read_engine(acceptor, |engine| (lock_metrics(engine), engine.quota_levels(), deadlock_counts(engine)))?;
+    Ok(typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&totals, levels, deadlocks, &slow)))
 }
 
 /// Checks whether the user whom HELLO names may run a command, without the engine.

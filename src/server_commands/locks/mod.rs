@@ -2,6 +2,7 @@
 //! libraries.
 
 mod clients;
+mod deadlocks;
 mod digest;
 mod list;
 mod metrics;
@@ -12,6 +13,7 @@ mod slow;
 mod tests;
 mod top_locks;
 
+pub(crate) use deadlocks::{DeadlockCounts, deadlock_counts};
 pub use metrics::{LockMetrics, lock_metrics};
 pub(super) use monitor::LockMonitor;
 
@@ -74,6 +76,7 @@ const LOCKS: ServerCommand = Command {
             },
             slow,
         ),
+        deadlocks::DEADLOCKS,
         ServerCommand::engine(
             Spec {
                 since: "7.0.0",

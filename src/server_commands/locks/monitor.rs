@@ -1,6 +1,7 @@
 //! [`LockMonitor`]: the state of the LOCKS commands. It follows failed attempts and finds slow holds and waits.
 
 use super::clients::ClientLabels;
+use super::deadlocks::DeadlockLog;
 use super::list::ListRequest;
 use super::report::LockView;
 use super::slow::{Owner, SlowEntry, SlowKind, SlowLockLog};
@@ -10,6 +11,7 @@ use crate::engine::{Call, Engine, Observer};
 use crate::keyspace::{HeldLock, HoldEnd, LockCursor, LockEvent};
 use crate::limits::SLOW_LOCKS_MAX;
 use crate::lock::attempts::{Attempts, FailedAttempts, Retries};
+use crate::lock::deadlock::{Cycle, Wait};
 use crate::lock::redisson::script_owner;
 use crate::lock::{self, LockKind, LockName, LockNames};
 use crate::session::Session;
@@ -42,6 +44,7 @@ pub(in crate::server_commands) struct LockMonitor {
     pub(super) attempts: FailedAttempts,
     pub(super) clients: ClientLabels,
     pub(super) slow: SlowLockLog,
+    pub(super) deadlocks: DeadlockLog,
     /// The LOCKS LIST requests whose scans have not finished.
     pub(super) list_requests: Vec<ListRequest>,
     slow_scan: Option<SlowScan>,
@@ -92,7 +95,7 @@ impl LockMonitor {
             Some(_) => Retries::Soon,
         };
         let mut attempts = Attempts::new(db, call.client.session.id, engine.replica.now, retries);
-        attempts.owner_is_value = retries == Retries::Soon && call.row.spec.name != "lock";
+        attempts.owner_is_value = retries == Retries::Soon && !matches!(call.row.spec.name, "lock" | "mlock");
         self.attempts.add(key.into(), owner.into(), attempts);
     }
 
@@ -242,6 +245,18 @@ impl Observer for LockMonitor {
         engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
     }
 
+    fn polling_waits(&self, engine: &Engine) -> Vec<Wait> {
+        LockView { engine, monitor: self }.polling_waits()
+    }
+
+    fn deadlocks_found(&mut self, engine: &mut Engine, cycles: &[Cycle]) {
+        self.deadlocks.update(engine, cycles, &self.clients, &self.attempts);
+    }
+
+    fn deadlock_refused(&mut self, engine: &mut Engine, cycle: &Cycle) {
+        self.deadlocks.add_refused(engine, cycle, &self.clients);
+    }
+
     fn timers_run(&mut self, engine: &mut Engine) {
         let now = engine.replica.now;
         if self.next_timer().is_none_or(|next| next > now) {
@@ -273,6 +288,7 @@ impl Observer for LockMonitor {
     }
 
     fn leadership_began(&mut self) {
+        self.deadlocks.forget_probable();
         // A slice at a time, so that clients of a new leader do not wait until all keys are checked.
         self.recheck = Some(LockCursor::default());
         self.next_slice = Some(Millis(0));

@@ -103,7 +103,7 @@ impl<'a> LockView<'a> {
     }
 
     /// Whether a client subscribes to a channel on which Redisson reports that the lock is free.
-    fn has_subscribers(self, key: &[u8]) -> bool {
+    pub(super) fn has_subscribers(self, key: &[u8]) -> bool {
         let pubsub = self.engine.local.clients.pubsub();
         [Awaited::Lock, Awaited::ReadWriteLock]
             .iter()

@@ -1,9 +1,15 @@
 //! Transcripts of LOCK and UNLOCK.
 
+mod check;
+mod deadlocks;
 mod model;
+mod modes_model;
+mod places;
 mod redisson;
 mod registry;
 mod session;
+mod several_keys;
+mod shared;
 mod wakeups;
 
 use crate::config::Config;

@@ -13,6 +13,8 @@ const CLIENTS: usize = 2 * OWNERS;
 const STRING: usize = OWNERS;
 const SESSION_MS: i64 = 10_000;
 const PLACE_KEPT_MS: i64 = 1000;
+const PLACE_DURABLE_MS: i64 = 1000;
+const PLACE_AWAITED_MS: i64 = 2000;
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -92,6 +94,17 @@ struct Place {
     calls: Vec<Call>,
     /// When the place ends if no call waits.
     ends: i64,
+    since: i64,
+    /// Whether it survives a restart.
+    is_durable: bool,
+    /// After a restart: until then it blocks others even without a call.
+    awaited_until: i64,
+}
+
+impl Place {
+    fn blocks(&self, now: i64) -> bool {
+        !self.calls.is_empty() || self.awaited_until > now
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,23 +139,29 @@ impl Model {
 
     fn lock(&mut self, client: usize, lease_ms: Option<i64>, wait_ms: Option<i64>) {
         let owner = client % OWNERS;
+        let mut earlier = self.queue.iter().take_while(|place| place.owner != owner || !place.calls.is_empty());
+        let is_first = !earlier.any(|place| place.blocks(self.now));
         match self.hold {
-            None => {
+            None if is_first => {
                 self.queue.retain(|place| place.owner != owner);
                 self.take(owner);
                 self.renew(client, lease_ms);
             }
             Some(hold) if hold.owner == owner => self.renew(client, lease_ms),
-            Some(_) => match wait_ms {
+            _ => match wait_ms {
                 None => drop(self.replies.insert(client, Reply::Nil)),
                 Some(ms) => {
                     let deadline = if ms == 0 { i64::MAX } else { self.now + ms };
                     let known = self.queue.iter().position(|place| place.owner == owner);
                     let at = known.unwrap_or_else(|| {
-                        self.queue.push(Place { owner, calls: Vec::new(), ends: 0 });
+                        let (calls, since) = (Vec::new(), self.now);
+                        self.queue.push(Place { owner, calls, ends: 0, since, is_durable: false, awaited_until: 0 });
                         self.queue.len() - 1
                     });
-                    self.queue[at].calls.push(Call { client, lease_ms, deadline });
+                    let place = &mut self.queue[at];
+                    place.calls.push(Call { client, lease_ms, deadline });
+                    place.is_durable |= self.now >= place.since + PLACE_DURABLE_MS;
+                    place.awaited_until = 0;
                 }
             },
         }
@@ -171,7 +190,8 @@ impl Model {
     /// The lock is free: the first owner that waits gets it, for all its calls.
     fn free(&mut self) {
         self.hold = None;
-        let Some(at) = self.queue.iter().position(|place| !place.calls.is_empty()) else { return };
+        let first = self.queue.iter().position(|place| place.blocks(self.now));
+        let Some(at) = first.filter(|at| !self.queue[*at].calls.is_empty()) else { return };
         let mut place = self.queue.remove(at);
         self.take(place.owner);
         place.calls.sort_by_key(|call| self.open.iter().position(|client| *client == call.client));
@@ -183,7 +203,7 @@ impl Model {
             self.replies.extend(place.calls.iter().map(|call| (call.client, Reply::Nil)));
         }
         let held = self.hold.is_some_and(|hold| hold.owner == owner);
-        if held {
+        if held || self.hold.is_none() {
             self.free();
         }
         held
@@ -218,7 +238,10 @@ impl Model {
             self.replies.insert(client, Reply::Nil);
         }
         self.queue.retain(|place| !place.calls.is_empty() || place.ends > now);
-        let Some(hold) = self.hold.as_mut() else { return };
+        for place in self.queue.iter_mut().filter(|place| !place.calls.is_empty()) {
+            place.is_durable |= now >= place.since + PLACE_DURABLE_MS;
+        }
+        let Some(hold) = self.hold.as_mut() else { return self.free() };
         hold.kept_until.take_if(|until| *until <= now);
         if hold.deadline < now || hold.has_lost_all_connections() {
             self.free();
@@ -226,7 +249,11 @@ impl Model {
     }
 
     fn restart(&mut self) {
-        self.queue.clear();
+        self.queue.retain(|place| place.is_durable);
+        for place in &mut self.queue {
+            place.calls.clear();
+            (place.ends, place.awaited_until) = (self.now + SESSION_MS, self.now + PLACE_AWAITED_MS);
+        }
         self.open.clear();
         if let Some(hold) = self.hold.as_mut().filter(|hold| hold.session) {
             (hold.clients, hold.deadline) = ([false; CLIENTS], self.now + SESSION_MS);

@@ -1,0 +1,113 @@
+//! The items of [shared locks](crate::lock::shared).
+//!
+//! A hold of LOCK .. SHARED needs both its field in the hash and its hold key. Any command can remove one of them, so
+//! the keyspace reports that, and [`repair_holds`](crate::command::lock::repair_holds) removes the other in the same
+//! entry. Only items with a token count: without one, as after SWAPDB, a hold is like one of Redisson.
+
+use crate::keyspace::{DbHandle, RecorderMode, State};
+use crate::lock::shared::{as_shared, hold_key, is_hold_key, owner_of_hold_key, owners};
+use crate::lock::{Holder, Name};
+use crate::time::Deadline;
+use crate::value::Value;
+
+/// A hold that LOCK .. SHARED has taken. Its deadline may have passed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SharedHold<'a> {
+    pub(crate) owner: &'a [u8],
+    pub(crate) token: u64,
+    pub(crate) deadline: Deadline,
+}
+
+/// A shared hold that has lost one of its two parts.
+pub(crate) struct BrokenHold {
+    pub(crate) db: usize,
+    /// The key of the lock.
+    pub(crate) key: Name,
+    pub(crate) owner: Box<[u8]>,
+    pub(crate) lost: HoldPart,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HoldPart {
+    Field,
+    HoldKey,
+}
+
+impl State {
+    /// The holds of LOCK .. SHARED on the lock `key`. Each owner in the hash costs one lookup.
+    pub(crate) fn shared_holds<'a>(&'a self, db: usize, key: &'a [u8]) -> impl Iterator<Item = SharedHold<'a>> {
+        let fields = self.value(db, key).and_then(as_shared).into_iter().flat_map(owners);
+        fields.filter_map(move |(owner, _)| self.shared_hold(db, key, owner))
+    }
+
+    /// The hold for which `owner` has a hold key with a token. Does not look at the hash.
+    pub(crate) fn shared_hold<'a>(&self, db: usize, key: &[u8], owner: &'a [u8]) -> Option<SharedHold<'a>> {
+        let (name, database) = (hold_key(key, owner), &self.dbs[db]);
+        let handle = database.find(self.hash(&name), &name)?;
+        let names_lock = matches!(&database.items[handle].value, Value::String(lock) if lock.scalar() == *key);
+        let token = database.tokens.get(handle).filter(|_| names_lock)?.number;
+        Some(SharedHold { owner, token, deadline: self.deadline(db, handle)? })
+    }
+
+    /// The deadline of a key, without any side effect. It may have passed.
+    pub(crate) fn deadline_of(&self, db: usize, key: &[u8]) -> Option<Deadline> {
+        self.deadline(db, self.dbs[db].find(self.hash(key), key)?)
+    }
+}
+
+impl DbHandle<'_> {
+    /// A command has removed fields from the hash `key`, perhaps not all of `fields`. An exclusive lock loses its
+    /// token. A shared one loses the holds of these owners.
+    pub(crate) fn fields_removed(&mut self, key: &[u8], fields: &[&[u8]]) {
+        if self.state.token(self.db, key).is_none() {
+            return;
+        }
+        if self.state.value(self.db, key).and_then(as_shared).is_none() {
+            self.remove_token(key);
+        }
+        if self.state.has_shared_holds && self.recorder.mode == RecorderMode::Executing {
+            let broken = fields.iter().map(|owner| BrokenHold::new(self.db, key.into(), owner, HoldPart::Field));
+            self.recorder.broken_holds.extend(broken);
+        }
+    }
+
+    /// Reports the shared holds that need an item which is about to be removed, or to lose its token.
+    #[inline]
+    pub(in crate::keyspace) fn break_shared_holds(&mut self, handle: u32) {
+        if self.state.has_shared_holds && self.recorder.mode == RecorderMode::Executing {
+            self.report_broken_holds(handle);
+        }
+    }
+
+    #[inline(never)]
+    fn report_broken_holds(&mut self, handle: u32) {
+        let (db, database) = (self.db, &self.state.dbs[self.db]);
+        if database.tokens.get(handle).is_none() {
+            return;
+        }
+        let (name, value) = (database.items[handle].key.as_bytes(), &database.items[handle].value);
+        match value {
+            Value::String(key) if is_hold_key(name) => {
+                let key = key.to_vec();
+                let owner = owner_of_hold_key(name, &key);
+                let broken = owner.map(|owner| BrokenHold::new(db, Name::from(&*key), owner, HoldPart::HoldKey));
+                self.recorder.broken_holds.extend(broken);
+            }
+            Value::Hash(hash) => {
+                let shared = owners(hash).filter(|(owner, _)| Holder::of(value, owner) != Some(Holder::Owner));
+                let mut key = None;
+                for (owner, _) in shared {
+                    let key = Name::clone(key.get_or_insert_with(|| name.into()));
+                    self.recorder.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl BrokenHold {
+    fn new(db: usize, key: Name, owner: &[u8], lost: HoldPart) -> Self {
+        Self { db, key, owner: owner.into(), lost }
+    }
+}

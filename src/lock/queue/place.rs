@@ -1,0 +1,108 @@
+//! [`Place`]: one request in the queues of its keys, and whom it keeps waiting while its owner has no call.
+//!
+//! ```text
+//! Awaited ── 2 s ──> Absent ── lock-session-timeout ──> removed
+//!    └───── call ──────┴──> Calling <──> BetweenCalls ── 1 s ──> removed
+//! ```
+
+use crate::lock::claim::Claim;
+use crate::lock::request::Mode;
+use crate::request::ClientId;
+use crate::time::Millis;
+use std::collections::BTreeSet;
+
+/// Whether the owner of a place can get its locks now, and if not, how long the server waits for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// A connection waits for the reply.
+    Calling,
+    /// The last call has ended. The owner is probably sending the next one.
+    BetweenCalls { until: Millis },
+    /// The place comes from the journal. The owner is probably connecting to this server.
+    Awaited { until: Millis, kept_until: Millis },
+    /// The owner has not come in time. It may still come.
+    Absent { until: Millis },
+}
+
+/// Which later requests a place keeps from its keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Blocks {
+    All,
+    /// All except [plain](is_plain) ones.
+    NonPlain,
+    Nobody,
+}
+
+/// Whether a request is exclusive and for one key. Such a request gets its lock at the first release after its next
+/// call, so another one of its kind may use the time between its calls. All others need a moment at which several holds
+/// have ended, which may never come unless later requests wait.
+pub(super) fn is_plain(mode: Mode, key_count: usize) -> bool {
+    mode == Mode::Exclusive && key_count == 1
+}
+
+pub(crate) struct Place {
+    pub(crate) claim: Claim,
+    /// The client that sent the latest call; 0 if there was none on this server.
+    pub(crate) client: ClientId,
+    /// Invariant: it is empty unless the presence is [`Presence::Calling`].
+    pub(super) calls: BTreeSet<ClientId>,
+    pub(super) presence: Presence,
+    /// Whether the latest call has the option NODEADLOCK.
+    pub(super) refuses_deadlock: bool,
+    /// Whether it need not be first, because the places before it wait for its owner.
+    pub(super) overtakes: bool,
+    /// Whether the journal should have it.
+    pub(super) is_durable: bool,
+}
+
+impl Place {
+    pub(super) fn new(claim: Claim, client: ClientId, presence: Presence) -> Self {
+        let calls = BTreeSet::new();
+        Self { claim, client, calls, presence, refuses_deadlock: false, overtakes: false, is_durable: false }
+    }
+
+    pub(super) fn is_plain(&self) -> bool {
+        is_plain(self.claim.mode, self.claim.keys.len())
+    }
+
+    pub(super) fn blocks(&self) -> Blocks {
+        match self.presence {
+            Presence::BetweenCalls { .. } if self.is_plain() => Blocks::NonPlain,
+            Presence::Calling | Presence::BetweenCalls { .. } | Presence::Awaited { .. } => Blocks::All,
+            Presence::Absent { .. } => Blocks::Nobody,
+        }
+    }
+
+    /// When the presence changes unless a call arrives.
+    pub(super) fn timer(&self) -> Option<Millis> {
+        match self.presence {
+            Presence::Calling => None,
+            Presence::BetweenCalls { until } | Presence::Awaited { until, .. } | Presence::Absent { until } => {
+                Some(until)
+            }
+        }
+    }
+
+    /// The presence after [`Place::timer`]; `None` if the place ends.
+    pub(super) fn presence_after_timer(&self) -> Option<Presence> {
+        match self.presence {
+            Presence::Awaited { kept_until, .. } => Some(Presence::Absent { until: kept_until }),
+            _ => None,
+        }
+    }
+
+    /// Whether a connection waits for the reply.
+    pub(crate) fn is_calling(&self) -> bool {
+        self.presence == Presence::Calling
+    }
+
+    /// Whether the owner has asked this server for the locks, and has not given up as far as the server knows.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.presence, Presence::Calling | Presence::BetweenCalls { .. })
+    }
+
+    /// Whether the owner has promised to release nothing now.
+    pub(crate) fn is_promised(&self) -> bool {
+        self.refuses_deadlock && self.is_calling()
+    }
+}

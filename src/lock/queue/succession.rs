@@ -1,0 +1,198 @@
+//! How the order of the queues reaches the next leader: in the journal, and in the handover of a planned change.
+//!
+//! The journal gets a place once it is [`LOCK_PLACE_DURABLE_MS`] old, so a short wait costs nothing. No reply depends
+//! on these effects: if one is missing, an owner loses its position, or others wait for two seconds.
+
+use super::Queues;
+use super::place::{Place, Presence};
+use super::table::Table;
+use crate::limits::{LOCK_PLACE_AWAITED_MS, LOCK_PLACE_DURABLE_MS, LOCK_PLACE_KEPT_MS, NAME_BYTES_MAX};
+use crate::lock::claim::{Claim, Order, StoredPlaces};
+use crate::lock::request::Mode;
+use crate::request::{ClientId, Owned};
+use crate::time::Millis;
+use borsh::{BorshDeserialize, BorshSerialize};
+use std::sync::Arc;
+
+/// Follows which places the journal should have.
+#[derive(Default)]
+pub(super) struct Durability {
+    /// The places up to this one are old enough.
+    last_old: Order,
+    /// No other place becomes old enough before this time.
+    next_timer: Option<Millis>,
+    /// The places that have become durable, or have ended as such, since the last [`Queues::write_places`].
+    unwritten: Vec<Order>,
+    /// The journal may differ in other places, too.
+    pub(super) is_behind: bool,
+}
+
+impl Durability {
+    pub(super) fn call_began(&mut self, order: Order, place: &mut Place) {
+        if order <= self.last_old {
+            self.make_durable(order, place);
+        } else if self.next_timer.is_none() {
+            self.next_timer = Some(Millis(place.claim.since.0 + LOCK_PLACE_DURABLE_MS));
+        }
+    }
+
+    pub(super) fn place_ended(&mut self, order: Order, place: &Place) {
+        self.unwritten.extend(place.is_durable.then_some(order));
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Millis> {
+        self.next_timer
+    }
+
+    pub(super) fn run_timer(&mut self, table: &mut Table, now: Millis) {
+        while self.next_timer.is_some_and(|at| at <= now) {
+            let next = table.places(self.last_old + 1..).next().map(|(order, place)| (order, place.claim.since));
+            self.next_timer = next.map(|(_, since)| Millis(since.0 + LOCK_PLACE_DURABLE_MS));
+            if let Some((order, _)) = next.filter(|_| self.next_timer <= Some(now)) {
+                self.last_old = order;
+                table.update(order, |place| self.make_durable(order, place));
+            }
+        }
+    }
+
+    /// An owner without a call has probably given up, so its place becomes durable only with its next call.
+    fn make_durable(&mut self, order: Order, place: &mut Place) {
+        let is_short = place.claim.keys.iter().chain([&place.claim.owner]).all(|name| name.len() <= NAME_BYTES_MAX);
+        if place.is_calling() && is_short && !std::mem::replace(&mut place.is_durable, true) {
+            self.unwritten.push(order);
+        }
+    }
+}
+
+/// The journal.
+impl Queues {
+    /// Whether [`Queues::write_places`] has work.
+    #[inline]
+    pub(crate) fn has_unwritten_places(&self) -> bool {
+        !self.durability.unwritten.is_empty()
+    }
+
+    /// Updates the places in State, and calls `log` with the database and the effect of each change. Unless
+    /// `is_enabled`, it only removes places.
+    pub(crate) fn write_places(
+        &mut self,
+        stored: &mut StoredPlaces,
+        is_enabled: bool,
+        mut log: impl FnMut(usize, &[&[u8]]),
+    ) {
+        for order in std::mem::take(&mut self.durability.unwritten) {
+            let place = self.table.place(order).filter(|place| is_enabled && place.is_durable);
+            stored.set(order, place.map(|place| &place.claim), &mut log);
+        }
+    }
+
+    /// The server cannot write now, or a setting has changed: [`Queues::review_places`] will compare all places.
+    pub(crate) fn postpone_places(&mut self) {
+        self.durability.unwritten.clear();
+        self.durability.is_behind = true;
+    }
+
+    /// Gives [`Queues::write_places`] the work that [`Queues::postpone_places`] has taken from it.
+    pub(crate) fn review_places(&mut self, stored: &StoredPlaces) {
+        if std::mem::take(&mut self.durability.is_behind) {
+            let durable = self.table.places(..).filter(|(_, place)| place.is_durable).map(|(order, _)| order);
+            self.durability.unwritten.extend(stored.iter().map(|(order, _)| order).chain(durable));
+        }
+    }
+
+    /// This server begins to lead, and gives the owners of the stored places time to connect: for
+    /// [`LOCK_PLACE_AWAITED_MS`] nobody overtakes them, and for `kept_ms` they keep their position. Unless
+    /// `is_enabled`, the places end.
+    pub(crate) fn restore(&mut self, stored: &StoredPlaces, is_enabled: bool, now: Millis, kept_ms: i64) {
+        let (until, kept_until) = (Millis(now.0 + LOCK_PLACE_AWAITED_MS), Millis(now.0 + kept_ms));
+        for (order, claim) in stored.iter() {
+            self.last_order = self.last_order.max(order);
+            if !is_enabled {
+                self.durability.unwritten.push(order);
+            } else if !self.table.place(order).is_some_and(Place::is_waiting) {
+                let place = Place::new(claim.clone(), 0, Presence::Awaited { until, kept_until });
+                self.replace(order, Place { is_durable: true, ..place });
+            }
+        }
+    }
+
+    /// Adds a place of an earlier leader. It replaces those that its owner has in the same queues: they have ended,
+    /// but the journal did not get that.
+    fn replace(&mut self, order: Order, mut place: Place) {
+        place.is_durable |= self.table.remove(order).is_some_and(|same| same.is_durable);
+        let Claim { db, keys, owner, .. } = &place.claim;
+        let earlier: Vec<_> = keys.iter().filter_map(|key| self.order_of(*db, key, owner)).collect();
+        if earlier.iter().any(|order| self.table.place(*order).is_some_and(Place::is_calling)) {
+            return self.durability.place_ended(order, &place);
+        }
+        earlier.into_iter().for_each(|order| drop(self.remove(order)));
+        self.last_order = self.last_order.max(order);
+        self.table.insert(order, place);
+    }
+}
+
+/// A place, for a next leader of feature level 2 or more. Nodes of different versions exchange it.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(crate) struct HandedClaim {
+    db: usize,
+    client: ClientId,
+    /// The effect that would store the place.
+    effect: Owned,
+}
+
+/// A place in a cluster of feature level 1, where all requests are exclusive and for one key.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(crate) struct HandedPlace {
+    db: usize,
+    key: Box<[u8]>,
+    owner: Box<[u8]>,
+    client: ClientId,
+    waiting_since_ms: i64,
+}
+
+/// The handover. An imported place is one whose call has just ended.
+impl Queues {
+    /// The places whose owners have come to this server, first to last.
+    fn handed_places(&self) -> impl Iterator<Item = (Order, &Place)> {
+        self.table.places(..).filter(|(_, place)| place.is_waiting())
+    }
+
+    pub(crate) fn export(&self) -> Vec<HandedClaim> {
+        let export = |(order, Place { claim, client, .. }): (Order, &Place)| HandedClaim {
+            db: claim.db,
+            client: *client,
+            effect: claim.log(order, |effect| Owned::new(effect)),
+        };
+        self.handed_places().map(export).collect()
+    }
+
+    pub(crate) fn import(&mut self, handed: &HandedClaim, now: Millis) {
+        if let Some((order, claim)) = Claim::from_effect(handed.db, &handed.effect.argv()) {
+            self.import_claim(order, claim, handed.client, now);
+        }
+    }
+
+    pub(crate) fn export_plain(&self) -> Vec<HandedPlace> {
+        let export = |(_, Place { claim, client, .. }): (Order, &Place)| HandedPlace {
+            db: claim.db,
+            key: Box::from(&*claim.keys[0]),
+            owner: Box::from(&*claim.owner),
+            client: *client,
+            waiting_since_ms: claim.since.0,
+        };
+        self.handed_places().map(export).collect()
+    }
+
+    /// Gives an owner the last place.
+    pub(crate) fn import_plain(&mut self, place: HandedPlace, now: Millis) {
+        let HandedPlace { db, key, owner, client, waiting_since_ms } = place;
+        let (keys, since) = ([Arc::from(key)].into(), Millis(waiting_since_ms));
+        let claim = Claim { db, keys, owner: owner.into(), mode: Mode::Exclusive, since };
+        self.import_claim(self.last_order + 1, claim, client, now);
+    }
+
+    fn import_claim(&mut self, order: Order, claim: Claim, client: ClientId, now: Millis) {
+        let presence = Presence::BetweenCalls { until: Millis(now.0 + LOCK_PLACE_KEPT_MS) };
+        self.replace(order, Place::new(claim, client, presence));
+    }
+}

@@ -1,0 +1,211 @@
+//! [`Table`]: all places, indexed by order, by key and by timer. It keeps these indexes equal, and decides nothing.
+
+use super::place::{Blocks, Place};
+use crate::lock::Name;
+use crate::lock::claim::Order;
+use crate::lock::turns::Turns;
+use crate::shrink::Shrink;
+use crate::time::Millis;
+use ahash::AHashMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeBounds;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(super) struct Table {
+    places: BTreeMap<Order, Place>,
+    /// By database and key. A queue stays until its lock is free and no owner has a place.
+    queues: Vec<AHashMap<Name, Queue>>,
+    queue_count: usize,
+    /// [`Place::timer`] of each place that has one.
+    timers: BTreeSet<(Millis, Order)>,
+    /// The locks whose next holder may have changed, in the order of their first change.
+    changed: VecDeque<(usize, Name)>,
+}
+
+/// The places of one lock.
+pub(super) struct Queue {
+    pub(super) key: Name,
+    by_owner: AHashMap<Name, Order>,
+    /// The places with [`Blocks::All`].
+    blocking_all: BTreeSet<Order>,
+    /// The places with [`Blocks::NonPlain`].
+    blocking_non_plain: BTreeSet<Order>,
+    pub(super) turns: Turns,
+    /// Whether [`Table::changed`] contains the lock.
+    is_changed: bool,
+}
+
+impl Queue {
+    pub(super) fn order_of(&self, owner: &[u8]) -> Option<Order> {
+        self.by_owner.get(owner).copied()
+    }
+
+    /// The places, in no order.
+    pub(super) fn orders(&self) -> impl ExactSizeIterator<Item = Order> {
+        self.by_owner.values().copied()
+    }
+
+    /// The only place that can get the lock next, unless another one overtakes it.
+    pub(super) fn head(&self) -> Option<Order> {
+        self.blocking_all.first().copied()
+    }
+
+    /// Whether no place keeps the lock from a request with this order, and it is not the turn of Redisson's clients.
+    pub(super) fn admits(&self, order: Order, is_plain: bool) -> bool {
+        let is_first = |places: &BTreeSet<Order>| places.first().is_none_or(|first| *first >= order);
+        !self.turns.is_running() && is_first(&self.blocking_all) && (is_plain || is_first(&self.blocking_non_plain))
+    }
+
+    fn set_blocking(&mut self, order: Order, blocks: Blocks, is_blocking: bool) {
+        let places = match blocks {
+            Blocks::All => &mut self.blocking_all,
+            Blocks::NonPlain => &mut self.blocking_non_plain,
+            Blocks::Nobody => return,
+        };
+        let has_changed = if is_blocking { places.insert(order) } else { places.remove(&order) };
+        debug_assert!(has_changed, "the index agrees with the presence of the place");
+    }
+}
+
+/// Places.
+impl Table {
+    pub(super) fn place(&self, order: Order) -> Option<&Place> {
+        self.places.get(&order)
+    }
+
+    /// First to last.
+    pub(super) fn places(&self, orders: impl RangeBounds<Order>) -> impl Iterator<Item = (Order, &Place)> {
+        self.places.range(orders).map(|(order, place)| (*order, place))
+    }
+
+    /// Adds a place to the queue of each of its keys.
+    pub(super) fn insert(&mut self, order: Order, mut place: Place) {
+        let (db, blocks) = (place.claim.db, place.blocks());
+        for key in &mut place.claim.keys {
+            let queue = self.queue_or_new(db, key, 1);
+            *key = Arc::clone(&queue.key);
+            let earlier = queue.by_owner.insert(Arc::clone(&place.claim.owner), order);
+            assert!(earlier.is_none(), "an owner has one place in a queue");
+            queue.set_blocking(order, blocks, true);
+        }
+        self.timers.extend(place.timer().map(|at| (at, order)));
+        let earlier = self.places.insert(order, place);
+        assert!(earlier.is_none(), "each place has its own order");
+    }
+
+    /// Changes a place, except its keys and its owner.
+    pub(super) fn update<T>(&mut self, order: Order, change: impl FnOnce(&mut Place) -> T) -> T {
+        let place = self.places.get_mut(&order).expect("the place exists");
+        let (blocks, timer) = (place.blocks(), place.timer());
+        let result = change(place);
+        debug_assert_eq!(place.is_calling(), !place.calls.is_empty(), "the presence agrees with the calls");
+        if let Some(at) = timer {
+            self.timers.remove(&(at, order));
+        }
+        self.timers.extend(place.timer().map(|at| (at, order)));
+        for key in place.claim.keys.iter().filter(|_| place.blocks() != blocks) {
+            let queue = self.queues[place.claim.db].get_mut(key).expect("each key of a place has a queue");
+            queue.set_blocking(order, blocks, false);
+            queue.set_blocking(order, place.blocks(), true);
+        }
+        result
+    }
+
+    /// Removes a place from all queues. Their locks count as changed.
+    pub(super) fn remove(&mut self, order: Order) -> Option<Place> {
+        let place = self.places.remove(&order)?;
+        if let Some(at) = place.timer() {
+            self.timers.remove(&(at, order));
+        }
+        for key in &place.claim.keys {
+            let queue = self.queue_mut(place.claim.db, key).expect("each key of a place has a queue");
+            queue.by_owner.remove(&place.claim.owner);
+            queue.by_owner.shrink_if_sparse();
+            queue.set_blocking(order, place.blocks(), false);
+            self.mark_changed(place.claim.db, key);
+        }
+        Some(place)
+    }
+
+    /// The earliest timer, and its place.
+    pub(super) fn next_timer(&self) -> Option<(Millis, Order)> {
+        self.timers.first().copied()
+    }
+}
+
+/// Queues.
+impl Table {
+    #[inline]
+    pub(super) fn has_queues(&self) -> bool {
+        self.queue_count > 0
+    }
+
+    pub(super) fn queue(&self, db: usize, key: &[u8]) -> Option<&Queue> {
+        self.queues.get(db)?.get(key)
+    }
+
+    pub(super) fn queue_mut(&mut self, db: usize, key: &[u8]) -> Option<&mut Queue> {
+        self.queues.get_mut(db)?.get_mut(key)
+    }
+
+    /// The database and key of each queue.
+    pub(super) fn locks(&self) -> impl Iterator<Item = (usize, &Name)> {
+        self.queues.iter().enumerate().flat_map(|(db, queues)| queues.keys().map(move |key| (db, key)))
+    }
+
+    /// The queue of a lock. A new one begins with this number of grants before the turn of Redisson's clients.
+    pub(super) fn queue_or_new(&mut self, db: usize, key: &Name, grants: u32) -> &mut Queue {
+        if self.queues.len() <= db {
+            self.queues.resize_with(db + 1, AHashMap::new);
+        }
+        self.queues[db].entry(Arc::clone(key)).or_insert_with(|| {
+            self.queue_count += 1;
+            Queue {
+                key: Arc::clone(key),
+                by_owner: AHashMap::new(),
+                blocking_all: BTreeSet::new(),
+                blocking_non_plain: BTreeSet::new(),
+                turns: Turns::after_grants(grants),
+                is_changed: false,
+            }
+        })
+    }
+
+    /// Removes the queue of a free lock if no owner has a place in it.
+    pub(super) fn remove_if_empty(&mut self, db: usize, key: &[u8]) -> Option<Queue> {
+        self.queue(db, key).filter(|queue| queue.by_owner.is_empty())?;
+        self.queue_count -= 1;
+        self.queues[db].remove(key)
+    }
+
+    /// Returns whether the lock has a queue.
+    pub(super) fn mark_changed(&mut self, db: usize, key: &[u8]) -> bool {
+        let Some(queue) = self.queues.get_mut(db).and_then(|queues| queues.get_mut(key)) else { return false };
+        if !std::mem::replace(&mut queue.is_changed, true) {
+            self.changed.push_back((db, Arc::clone(&queue.key)));
+        }
+        true
+    }
+
+    #[inline]
+    pub(super) fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Removes and returns the lock that changed first.
+    pub(super) fn next_changed(&mut self) -> Option<(usize, Name)> {
+        let (db, key) = self.changed.pop_front()?;
+        if let Some(queue) = self.queue_mut(db, &key) {
+            queue.is_changed = false;
+        }
+        Some((db, key))
+    }
+}
+
+impl Shrink for Table {
+    fn shrink_if_sparse(&mut self) {
+        self.queues.iter_mut().for_each(Shrink::shrink_if_sparse);
+        self.changed.shrink_if_sparse();
+    }
+}

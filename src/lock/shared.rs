@@ -1,0 +1,75 @@
+//! What a shared lock looks like as keys. It has the format of Redisson's read lock, so that both can hold it together.
+//!
+//! The key of the lock is the hash `{mode: read, owner: 1, ..}`. Each holder also has a *hold key*, which has its lease
+//! and its token. Redisson looks for these keys when it releases a read lock, and deletes the hash if it finds none.
+//! The value of our hold keys is the key of their lock. That of Redisson's is `1`, and they have no token.
+
+use super::format::MODE;
+use crate::value::{Hash, IntBuffer, Value};
+
+const INFIX: &[u8] = b":rwlock_timeout:";
+const SUFFIX: &[u8] = b":rwlock_timeout:1";
+
+/// The field and value that mark a hash as a shared lock.
+pub(crate) const SHARED_MODE: [&[u8]; 2] = [MODE, b"read"];
+
+/// The hash of a lock that several owners can hold; `None` for other values.
+pub(crate) fn as_shared(value: &Value) -> Option<&Hash> {
+    let Value::Hash(hash) = value else { return None };
+    (hash.get(MODE)?.bytes(&mut IntBuffer::new()) == SHARED_MODE[1]).then_some(hash)
+}
+
+/// The owners in the hash of a lock, each with the number of times that it holds the lock.
+pub(crate) fn owners(hash: &Hash) -> impl Iterator<Item = (&[u8], i64)> {
+    hash.iter().filter(|(field, _)| *field != MODE).map(|(owner, count)| (owner, count.as_int().unwrap_or(0)))
+}
+
+/// How all hold keys of the lock `key` begin. It has the cluster slot of `key`.
+fn prefix(key: &[u8]) -> [&[u8]; 3] {
+    if key.contains(&b'{') { [b"", key, b":"] } else { [b"{", key, b"}:"] }
+}
+
+/// The hold key of `owner` for the lock `key`.
+pub(crate) fn hold_key(key: &[u8], owner: &[u8]) -> Vec<u8> {
+    let [open, key, close] = prefix(key);
+    [open, key, close, owner, SUFFIX].concat()
+}
+
+/// The hold key for the `nth` time that a reader of Redisson has taken the lock. The first has the number 1.
+pub(crate) fn nth_hold_key(key: &[u8], owner: &[u8], nth: i64) -> Vec<u8> {
+    let [open, key, close] = prefix(key);
+    [open, key, close, owner, INFIX, IntBuffer::new().format(nth)].concat()
+}
+
+/// Whether [`hold_key`] can return this name.
+#[inline]
+pub(crate) fn is_hold_key(name: &[u8]) -> bool {
+    name.ends_with(SUFFIX)
+}
+
+/// The owner for which `hold_key` is a hold key of the lock `key`; `None` if there is none.
+pub(crate) fn owner_of_hold_key<'a>(hold_key: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
+    prefix(key).iter().try_fold(hold_key.strip_suffix(SUFFIX)?, |rest, part| rest.strip_prefix(*part))
+}
+
+/// Whether one owner can share both locks: they have different hold keys, and neither is a hold key.
+pub(crate) fn can_share_both(a: &[u8], b: &[u8]) -> bool {
+    let bytes = |key| prefix(key).into_iter().flatten();
+    !is_hold_key(a) && !is_hold_key(b) && !bytes(a).eq(bytes(b))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hold_keys_have_the_names_of_redisson_and_give_their_owner() {
+        for (key, name) in [("k", "{k}:a:b:rwlock_timeout:1"), ("x{k}", "x{k}:a:b:rwlock_timeout:1")] {
+            let (key, name) = (key.as_bytes(), name.as_bytes());
+            assert_eq!([hold_key(key, b"a:b"), nth_hold_key(key, b"a:b", 1)], [name; 2]);
+            assert_eq!(owner_of_hold_key(name, key), Some(&b"a:b"[..]));
+            assert_eq!(owner_of_hold_key(name, b"1"), None);
+        }
+        assert!(can_share_both(b"a", b"{b}") && !can_share_both(b"a", b"{a}"));
+    }
+}

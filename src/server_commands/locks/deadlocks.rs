@@ -1,0 +1,173 @@
+//! LOCKS DEADLOCKS, and the log lines and numbers for what the [search](crate::lock::deadlock) has found.
+
+use super::clients::{ClientLabel, ClientLabels};
+use super::monitor::LockMonitor;
+use super::report::{LockView, client_fields, text};
+use super::{ADMIN, DEFAULT_COUNT, count};
+use crate::command::args::is;
+use crate::command::{CommandError, Group, Spec};
+use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
+use crate::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
+use crate::lock::attempts::FailedAttempts;
+use crate::lock::claim::Claim;
+use crate::lock::deadlock::{Cycle, Edge, Wait, describe};
+use crate::lock::request::Mode;
+use crate::lock::shorten_owner;
+use crate::reply::{Reply, Sink};
+use crate::time::Millis;
+use std::collections::VecDeque;
+
+pub(super) const DEADLOCKS: ServerCommand = ServerCommand::engine(
+    Spec {
+        since: "7.2.4",
+        summary: "Lists the cycles of owners that wait for each other, and those that NODEADLOCK has just ended.",
+        complexity: "O(N) where N is the number of waits returned",
+        syntax: "[COUNT count]",
+        tips: &["nondeterministic_output", "request_policy:all_shards"],
+        ..Spec::new("deadlocks", -2, Group::Server, ADMIN).needs_level(2)
+    },
+    list,
+);
+
+fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let max_count = match cx.args[2..] {
+        [] => DEFAULT_COUNT,
+        [word, value] if is(word, "count") => count(value)?,
+        _ => return Err(CommandError::Syntax),
+    };
+    cx.engine.replica.recorder.touch_all();
+    let (now, users) = (cx.engine.replica.now, std::sync::Arc::clone(&cx.engine.local.rights.users));
+    let may_read = |key: &[u8]| users.of(cx.client.user.as_deref()).is_some_and(|user| user.may_read(key));
+    let log = &cx.engine.local.observer::<LockMonitor>().deadlocks;
+    let refused = log.refused.iter().take_while(|found| now.since(found.at) <= REFUSED_DEADLOCK_KEPT_MS);
+    let all = log.probable.iter().map(|found| (found, false)).chain(refused.map(|found| (found, true)));
+    let readable = all.filter(|(found, _)| found.cycle.iter().any(|edge| may_read(&edge.key)));
+    let replies = readable.take(max_count).map(|(found, is_certain)| found.reply(is_certain, now, may_read));
+    Reply::Array(replies.collect()).replay(out);
+    Ok(Flow::Next)
+}
+
+/// A cycle, with the client of each of its first [`LOCK_OWNERS_MAX`] waits.
+struct Deadlock {
+    cycle: Cycle,
+    clients: Vec<Option<ClientLabel>>,
+    /// When the search first found it.
+    at: Millis,
+    is_logged: bool,
+}
+
+impl Deadlock {
+    fn new(cycle: &Cycle, engine: &Engine, clients: &ClientLabels) -> Self {
+        let cycle = cycle[..cycle.len().min(LOCK_OWNERS_MAX)].to_vec();
+        let clients = cycle.iter().map(|edge| clients.get(engine, edge.wait.client)).collect();
+        Self { cycle, clients, at: engine.replica.now, is_logged: false }
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        let name = |edge: &Edge| (edge.wait.claim.db, edge.key.clone(), edge.owner.clone());
+        self.cycle.iter().map(name).eq(other.cycle.iter().map(name))
+    }
+
+    fn reply(&self, is_certain: bool, now: Millis, may_read: impl Fn(&[u8]) -> bool) -> Reply {
+        let end = if is_certain { self.at } else { now };
+        let wait = |(edge, client): (&Edge, &Option<ClientLabel>)| {
+            let is_shown = may_read(&edge.key);
+            let name = |name: &[u8]| if is_shown { Reply::Bulk(shorten_owner(name)) } else { Reply::Nil };
+            let fields = [
+                ("owner", name(&edge.owner)),
+                ("key", name(&edge.key)),
+                ("db", Reply::Int(edge.wait.claim.db as i64)),
+                ("holder", name(&edge.holder)),
+                ("waited-ms", Reply::Int(end.since(edge.wait.claim.since))),
+            ];
+            let fields = fields.into_iter().chain(client_fields(client.clone().filter(|_| is_shown)));
+            Reply::Map(fields.map(|(name, value)| (text(name), value)).collect())
+        };
+        Reply::Map(vec![
+            (text("certain"), Reply::Int(is_certain.into())),
+            (text("waits"), Reply::Array(self.cycle.iter().zip(&self.clients).map(wait).collect())),
+            (text("age-ms"), Reply::Int(now.since(self.at))),
+        ])
+    }
+}
+
+/// The findings of the search.
+#[derive(Default)]
+pub(super) struct DeadlockLog {
+    /// The cycles of the last search, oldest first.
+    probable: Vec<Deadlock>,
+    /// The cycles of which a request was refused, newest first.
+    refused: VecDeque<Deadlock>,
+    /// The number of deadlocks that were logged since the server started.
+    total: u64,
+}
+
+impl DeadlockLog {
+    /// Replaces the probable cycles. Logs one when each of its owners has asked again since it was found: a `tryLock()`
+    /// that has given up looks like a wait until then.
+    pub(super) fn update(&mut self, engine: &Engine, cycles: &[Cycle], clients: &ClientLabels, tried: &FailedAttempts) {
+        // The search took some time, in which an owner may have got its lock.
+        let still_waits = |Edge { wait: Wait { claim, order, .. }, key, .. }: &Edge| match order {
+            Some(order) => engine.local.waiters.locks().place(*order).is_some(),
+            None => tried.get(claim.db, key, &claim.owner).is_some(),
+        };
+        let known = std::mem::take(&mut self.probable);
+        for cycle in cycles.iter().filter(|cycle| cycle.iter().all(still_waits)) {
+            let mut found = Deadlock::new(cycle, engine, clients);
+            if let Some(known) = known.iter().find(|known| known.is_same(&found)) {
+                (found.at, found.is_logged) = (known.at, known.is_logged);
+            }
+            if !found.is_logged && cycle.iter().all(|edge| edge.wait.asked > found.at) {
+                (found.is_logged, self.total) = (true, self.total + 1);
+                tracing::warn!(limited = true, "Probable deadlock: {}", describe(cycle, |_| true));
+            }
+            self.probable.push(found);
+        }
+        self.probable.sort_by_key(|found| found.at);
+    }
+
+    /// The first wait of the cycle has got the error DEADLOCK.
+    pub(super) fn add_refused(&mut self, engine: &Engine, cycle: &Cycle, clients: &ClientLabels) {
+        self.total += 1;
+        tracing::warn!(limited = true, "Deadlock, the first request is refused: {}", describe(cycle, |_| true));
+        self.refused.truncate(DEADLOCKS_MAX - 1);
+        self.refused.push_front(Deadlock::new(cycle, engine, clients));
+    }
+
+    /// The waits of these cycles have ended with an earlier leadership.
+    pub(super) fn forget_probable(&mut self) {
+        self.probable.clear();
+    }
+}
+
+/// For the metrics. Only logged deadlocks count.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct DeadlockCounts {
+    pub(crate) lasting: usize,
+    /// Since the server started.
+    pub(crate) found: u64,
+}
+
+pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {
+    let leads = engine.leads();
+    let log = &engine.local.observer::<LockMonitor>().deadlocks;
+    DeadlockCounts { lasting: log.probable.iter().filter(|found| leads && found.is_logged).count(), found: log.total }
+}
+
+impl LockView<'_> {
+    /// The owners without a place that try again and again. The value of a string names no owner: many clients may use
+    /// the same one.
+    pub(super) fn polling_waits(self) -> Vec<Wait> {
+        let now = self.engine.replica.now;
+        let polling = self.monitor.attempts.iter().filter(|(key, owner, attempts)| {
+            let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
+            may_wait && (attempts.is_trying(now, false) || self.has_subscribers(key))
+        });
+        let waits = polling.map(|(key, owner, attempts)| {
+            let (keys, owner) = ([key.into()].into(), owner.into());
+            let claim = Claim { db: attempts.db, keys, owner, mode: Mode::Exclusive, since: attempts.first };
+            Wait { claim, client: attempts.client, asked: attempts.last, order: None, is_promised: false }
+        });
+        waits.collect()
+    }
+}
