@@ -44,8 +44,8 @@
 //!   values; others apply them.
 //! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
 //! - [`value`]: the five data types. **Invariant:** no keys, no deadlines, no replies; encodings stay private.
-//! - [`lock`]: formats, queue, sessions and tokens of locks, and the conventions of client libraries. **Invariant:**
-//!   events go in and decisions come out; no engine, no keyspace, no sockets.
+//! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
+//!   **Invariant:** events go in and decisions come out; no engine, no keyspace, no sockets.
 //! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
 //! - [`script`]: Lua 5.1 as EVAL offers it. **Invariant:** it knows the server only as [`script::Host`]; `unsafe` is
 //!   allowed here only.
@@ -155,9 +155,9 @@
 //!   space, and an item takes 56 bytes instead of 64.
 //! - A connection owns its [`session::Client`] and lends it to the engine with each request. Only the state that other
 //!   threads need is shared ([`session::Session`]). So the common path needs no lookup and no second lock.
-//! - LOCK stores a lock in Redisson's format, so both exclude each other. The queue for a lock consists of connections.
-//!   So the engine keeps it, and it survives only a planned change of the leader. Fencing tokens survive each one: they
-//!   are part of State.
+//! - LOCK stores exclusive and shared locks in Redisson's formats, so both can use one key. The queue for a lock
+//!   consists of connections, so the engine keeps it. State has only the places that are a second old: a short wait
+//!   costs no entry.
 //! - The sessions of LOCK .. SESSION are in State, although no journal contains them: the keyspace asks them before it
 //!   lets a key expire. So an idle session lock needs no timer.
 //! - The cost of a command is no field of its declaration, which is a public struct, but an entry beside it.
