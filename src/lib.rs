@@ -139,6 +139,9 @@
 //! that ACL and CONFIG SET have changed (`engine/cluster_settings.rs`). Its *feature level* says which effects all
 //! members can apply (`engine/feature_level.rs`).
 //!
+//! After REPLICAOF, State also names a *source*: a Redis server whose changes the leader logs, together with their
+//! offset. Meanwhile clients cannot write, and no key expires (`engine/following/`, `server/following/`).
+//!
 //! A *snapshot* is State at one moment: `dump.rdb`, or the entries that replace an older part of the log. It is taken
 //! while commands run: a timer scans the keys in slices of half a millisecond, a command that is about to change a key
 //! copies it for the snapshot first, and a thread encodes and writes the keys (`keyspace/snapshot_scan.rs`,

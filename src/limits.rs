@@ -363,6 +363,15 @@ limits! {
         const SENTINEL_SUBSCRIPTIONS_MAX: usize = 100;
     }
 
+    "Following a Redis server" {
+        /// The time to connect to the source of `REPLICAOF`, and for each step of the TLS handshake.
+        const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+        /// The server connects again if the source sends nothing for so long. Redis sends `PING` each 10 seconds.
+        const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
+        /// The pause after a connection to the source has failed.
+        const SOURCE_RETRY: Duration = Duration::from_secs(1);
+    }
+
     "HTTP" {
         /// The connections to `http-port`. One more closes the oldest, so that idle ones cannot keep a health check
         /// out.

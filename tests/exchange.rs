@@ -16,14 +16,14 @@ use std::time::{Duration, Instant};
 const DATABASES: usize = 16;
 
 /// A redis-server. Dropping it kills the process.
-struct Redis {
+pub(crate) struct Redis {
     child: Child,
-    port: u16,
+    pub(crate) port: u16,
 }
 
 impl Redis {
     /// `None` if no redis-server is installed.
-    fn start(dir: &Path, args: &[&str]) -> Option<Self> {
+    pub(crate) fn start(dir: &Path, args: &[&str]) -> Option<Self> {
         let port = free_port();
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--enable-debug-command", "yes", "--save", ""]);
@@ -42,7 +42,7 @@ impl Redis {
         Some(redis)
     }
 
-    fn ask(&self, request: &str) -> String {
+    pub(crate) fn ask(&self, request: &str) -> String {
         Connection::to(self.port).ask(request)
     }
 }
@@ -56,7 +56,7 @@ impl Drop for Redis {
 }
 
 /// Creates values of all types and encodings with commands that redis-server logs in different ways.
-fn fill(redis: &Redis) {
+pub(crate) fn fill(redis: &Redis) {
     let mut client = Connection::to(redis.port);
     let mut run = |request: &str| {
         let answer = client.ask(request);

@@ -15,6 +15,7 @@ mod durability;
 mod example_lock;
 mod exchange;
 mod export;
+mod following;
 mod forwarding;
 mod full_disk;
 mod harness;

@@ -8,6 +8,8 @@ import shlex
 EXCEPTIONS = {
     "zrank": "holdfast takes WITHSCORE, as 7.2 does, and so has another arity",
     "zrevrank": "as ZRANK",
+    "replicaof": "holdfast takes NO ONE FORCE, and so has another arity",
+    "slaveof": "as REPLICAOF",
     "command|getkeys": "Redis names no arguments; HELP is made from ours",
     "command|getkeysandflags": "as GETKEYS",
     "client|kill": "Redis marks the address without a filter as deprecated, the only argument that it does so",

@@ -2,7 +2,7 @@
 
 use super::{Flags, Spec, find};
 use crate::journal::Entry;
-use crate::keyspace::State;
+use crate::keyspace::{SOURCE_EFFECT, State};
 use crate::lock::claim::PLACE_EFFECT;
 use crate::rdb;
 use crate::replication::FeatureLevel;
@@ -21,6 +21,7 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (LEVEL_EFFECT, FeatureLevel::ONE),
     (super::hash::stored_deadlines::EFFECT, FeatureLevel::TWO),
     (PLACE_EFFECT, FeatureLevel::TWO),
+    (SOURCE_EFFECT, FeatureLevel::TWO),
 ];
 
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.

@@ -34,12 +34,14 @@ pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 
 use crate::journal::Entry;
-use crate::keyspace::{DbHandle, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State};
+use crate::keyspace::{DbHandle, Garbage, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State};
 use crate::reply::{Sink, Tree};
 use crate::request::Argv;
+use crate::time::Millis;
 use crate::value::EncodingLimits;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use smallvec::SmallVec;
 use std::sync::LazyLock;
 
 /// The input of a data command.
@@ -106,9 +108,22 @@ pub fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, ou
 pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Result<(), String> {
     let mut recorder = Recorder::new(false);
     recorder.mode = RecorderMode::Applying;
+    apply_effects(state, &mut recorder, entry.effects.borrowed(), entry.at, limits, drop)
+}
+
+/// Like [`apply`], for the effects of an entry with the time `at`. `recorder` must be in the mode for that. `discard`
+/// gets the large values that the effects drop. The effect that fails changes nothing, and is the last one taken.
+pub(crate) fn apply_effects<'a>(
+    state: &mut State,
+    recorder: &mut Recorder,
+    effects: impl Iterator<Item = (usize, SmallVec<[&'a [u8]; 6]>)>,
+    at: Millis,
+    limits: &EncodingLimits,
+    mut discard: impl FnMut(Garbage),
+) -> Result<(), String> {
     let mut random = SmallRng::seed_from_u64(0);
     let mut reply = Tree::new(false);
-    for (db, argv) in entry.effects.borrowed() {
+    for (db, argv) in effects {
         if db >= state.databases() {
             return Err(format!("the setting `databases` must be at least {}", db + 1));
         }
@@ -121,24 +136,24 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
             levels::apply_level(state, level)?;
             continue;
         }
-        if state.apply_token(db, &argv) || state.places.apply(db, &argv) {
+        if state.apply_token(db, &argv) || state.places.apply(db, &argv) || state.apply_source(&argv) {
             continue;
         }
         if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {
-            let keys = state.db_handle(&mut recorder, db, entry.at);
+            let keys = state.db_handle(recorder, db, at);
             hash::stored_deadlines::apply(keys, key, words).ok_or("invalid deadlines of fields")?;
             continue;
         }
         if let Some(change) = LibraryChange::from_effect(&argv) {
-            state.change_libraries(&mut recorder, change);
+            state.change_libraries(recorder, change);
             continue;
         }
         if let Some(change) = ScriptChange::from_effect(&argv) {
-            state.scripts.change(&mut recorder, change);
+            state.scripts.change(recorder, change);
             continue;
         }
         if let Some(change) = SettingChange::from_effect(&argv) {
-            state.cluster_settings.change(&mut recorder, change);
+            state.cluster_settings.change(recorder, change);
             continue;
         }
         let name = argv.first().ok_or("an effect without a name")?;
@@ -146,14 +161,19 @@ pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Resul
         if !command.spec.accepts(argv.len()) {
             return Err(format!("effect '{}' has a wrong number of arguments", command.spec.name));
         }
-        let keys = state.db_handle(&mut recorder, db, entry.at);
+        let keys = state.db_handle(recorder, db, at);
         let mut cx = DataContext { keys, args: &argv, random: &mut random, limits, reads_all: true, scripted: false };
         (command.run)(&mut cx, &mut reply)
             .map_err(|error| format!("effect '{}' refused: {error}", String::from_utf8_lossy(name)))?;
-        recorder.garbage.clear();
+        recorder.garbage.drain(..).for_each(&mut discard);
         reply.clear();
     }
     Ok(())
+}
+
+/// The declaration of the data command that applies this effect; `None` if there is none with so many arguments.
+pub(crate) fn effect_spec(argv: Argv<'_>) -> Option<&'static Spec> {
+    find(argv.first()?).map(|command| &command.spec).filter(|spec| spec.accepts(argv.len()))
 }
 
 fn find(name: &[u8]) -> Option<&'static DataCommand> {

@@ -6,7 +6,7 @@ use super::args::log_words;
 use super::hash::stored_deadlines;
 use super::string::LONGEST;
 use crate::journal::{Effects, Entry};
-use crate::keyspace::{LibraryChange, ScriptChange, State, StoredScript, Token};
+use crate::keyspace::{LibraryChange, ScriptChange, Source, State, StoredScript, Token};
 use crate::number::format_double;
 use crate::replication::FeatureLevel;
 use crate::time::{Deadline, Millis};
@@ -47,7 +47,20 @@ impl Packer {
         }
         state.cluster_settings.changes().for_each(|change| effects.push(0, &change.to_effect()));
         state.places.iter().for_each(|(order, claim)| claim.log(order, |effect| effects.push(claim.db, effect)));
+        if let Some(source) = &state.source {
+            Source::log(Some(source), |effect| effects.push(0, effect));
+        }
         Self { at, effects, scripts: state.scripts.all() }
+    }
+
+    /// A packer for keys that belong to no State. Its entries have no time.
+    pub(crate) fn for_keys() -> Self {
+        Self { at: Millis::default(), effects: Effects::default(), scripts: Vec::new() }
+    }
+
+    /// The size of the effects that are in no entry yet.
+    pub(crate) fn bytes(&self) -> usize {
+        self.effects.as_bytes().len()
     }
 
     /// Adds a key, in any order. Calls `take` with each entry that is full; a large value fills several.

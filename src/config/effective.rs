@@ -21,6 +21,7 @@ pub(super) static EFFECTIVE: &[(&str, &[Row])] = &[
     ("Memory and data", DATA),
     ("Journal", JOURNAL),
     ("Cluster", CLUSTER),
+    ("Following a Redis server", super::following::SOURCE),
     ("Locks", LOCKS),
     ("Scripts, events and tracking", SCRIPTS),
     ("Observation", OBSERVATION),

@@ -14,6 +14,7 @@ mod command_line;
 mod discovery;
 mod effective;
 mod error;
+mod following;
 mod implicit_save;
 mod inert;
 mod other_versions;
@@ -40,6 +41,7 @@ use std::path::{Path, PathBuf};
 pub use cluster::{Cluster, NodeAddress};
 pub use command_line::Invocation;
 pub use error::{ConfigError, SourceLine};
+pub(crate) use following::SourceLogin;
 use implicit_save::SaveOrigin;
 pub use rewrite::replace_file;
 pub use settings::{

@@ -98,8 +98,8 @@ impl Engine {
         let all = row.flags | self.queued_flags(client, row);
         self.check_request_quota(client, row, all, argv)?;
         // Finding the flags that a script declares is slow, so it is done only if they matter.
-        if self.local.config.requires_replicas() && self.declared_flags(client, row, argv).contains(Flags::WRITE) {
-            self.check_replicas()?;
+        if self.local.restricts_writes && self.declared_flags(client, row, argv).contains(Flags::WRITE) {
+            self.check_writable()?;
         }
         if row.is(Flags::CHECKS_JOURNAL) {
             // As in Redis 7.0, PING fails while the server refuses writes. But Redisson closes a connection whose PING
@@ -150,10 +150,17 @@ impl Engine {
         peers.iter().filter(|peer| peer.votes && peer.is_online()).count()
     }
 
-    /// Refuses writes if `min-replicas-to-write` requires more replicas.
-    pub(crate) fn check_replicas(&self) -> Result<(), CommandError> {
-        let config = &self.local.config;
-        if config.requires_replicas() && self.good_replicas() < config.min_replicas_to_write as usize {
+    /// Refuses writes while this server follows a source, and if `min-replicas-to-write` requires more replicas.
+    pub(crate) fn check_writable(&self) -> Result<(), CommandError> {
+        let (config, has_source) = (&self.local.config, self.replica.state.has_source());
+        debug_assert_eq!(self.local.restricts_writes, has_source || config.requires_replicas());
+        if !self.local.restricts_writes {
+            return Ok(());
+        }
+        if has_source {
+            return Err(CommandError::Text("READONLY You can't write against a read only replica."));
+        }
+        if self.good_replicas() < config.min_replicas_to_write as usize {
             return Err(CommandError::Text("NOREPLICAS Not enough good replicas to write."));
         }
         Ok(())

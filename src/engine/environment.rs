@@ -49,6 +49,9 @@ pub trait Environment: Send + Sync {
     /// CONFIG SET proc-title-template: sets the title that the system shows for the process.
     fn set_title(&self, _config: &Config) {}
 
+    /// REPLICAOF: starts a thread that connects to the source, and passes its changes to the engine.
+    fn request_source_link(&self) {}
+
     /// MIGRATE: sends requests to another server and waits for its replies.
     fn send_migrate(&self, _batch: &MigrateBatch) -> MigrateReply {
         MigrateReply { error: Some(MigrateError::Connecting), ..MigrateReply::default() }

@@ -5,6 +5,7 @@ use super::clients::Clients;
 use super::cluster_settings::NodeSettings;
 use super::commands::Commands;
 use super::environment::Environment;
+use super::following::Following;
 use super::leader_transfer::Handovers;
 use super::observer::{Family, Observers};
 use super::pause::Pause;
@@ -20,6 +21,7 @@ use super::waiters::Waiters;
 use crate::config::{Config, ShutdownOptions};
 use crate::keyspace::State;
 use crate::lock;
+use crate::replica::Replica;
 use crate::session::Registry;
 use crate::time::{Clock, Millis};
 use rand::rngs::SmallRng;
@@ -72,6 +74,9 @@ pub(crate) struct Local {
     pub(crate) quota: Quota,
     pub(crate) rights: Rights,
     pub(crate) pause: Pause,
+    pub(crate) following: Following,
+    /// Whether this server has a source or needs replicas, so that a request tests only one flag for both.
+    pub(super) restricts_writes: bool,
     /// The state of those server commands that the engine notifies of events.
     pub(crate) observers: Observers,
     pub(crate) stats: Stats,
@@ -107,6 +112,8 @@ impl Local {
             waiters: Waiters::default(),
             persistence: Persistence::new(clock),
             pause: Pause::default(),
+            following: Following::default(),
+            restricts_writes: false,
             observers: Observers::new(families),
             stats: Stats::new(commands.count()),
             scripts: Scripts::new(&config),
@@ -124,6 +131,12 @@ impl Local {
         };
         local.set_users(Arc::clone(&local.rights.users));
         Ok(local)
+    }
+
+    /// Must be called when the settings or the source have changed.
+    pub(super) fn update_write_restrictions(&mut self, replica: &mut Replica) {
+        replica.recorder.has_source = replica.state.has_source();
+        self.restricts_writes = replica.state.has_source() || self.config.requires_replicas();
     }
 
     /// Whether the recorder must report changed keys.

@@ -26,6 +26,7 @@
 //! - Time passes: `timers.rs`. A connection ends: `connections.rs`. The server ends: `shutdown.rs`.
 //! - The journal loses entries, or another node leads: `recovery.rs`; if that is planned, `leader_transfer.rs`.
 //! - The cluster changes a setting, a user or its feature level: `cluster_settings.rs`.
+//! - The server follows a Redis server: `following/`.
 //! - The data or the journal are replaced: `persistence/load.rs`, `persistence/log_control.rs`.
 //! - A request arrives during a slow script: `busy_handler.rs`, `busy_replies.rs`, `deferred.rs`. Commands that also
 //!   run then use a [`ConnectionContext`].
@@ -53,6 +54,7 @@ mod draining;
 mod environment;
 mod feature_level;
 mod finish;
+mod following;
 mod handshake;
 mod leader_transfer;
 mod local;
@@ -95,6 +97,7 @@ pub(crate) use commands::Commands;
 pub(crate) use commands::Row;
 pub(crate) use config_check::{config_errors, password_warning};
 pub(crate) use draining::delay_drained_batch;
+pub(crate) use following::{LinkId, Stored};
 pub(crate) use handshake::{Handshake, check_name};
 pub(crate) use leader_transfer::Handover;
 pub(crate) use local::random_hex_id;

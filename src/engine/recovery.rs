@@ -94,6 +94,7 @@ impl Engine {
         tracing::info!("This server leads the cluster in term {term}");
         Libraries::of(self).reload();
         self.apply_wall_clock_step();
+        self.restart_following();
         self.import_clients(index);
         self.local.timer.request(self.replica.now);
         Ok(())
@@ -144,6 +145,7 @@ impl Engine {
         self.replica.state.attach_sessions(sessions);
         self.local.node_settings.state_replaced();
         self.adopt_cluster_settings();
+        self.restart_following();
         self.await_lock_owners();
         Libraries::of(self).reload();
         Ok(())

@@ -49,6 +49,7 @@ impl Local {
         }
         self.observers.iter_mut().for_each(|observer| observer.config_changed(config));
         self.stats.tracks_latency = config.latency_tracking;
+        self.update_write_restrictions(replica);
     }
 }
 

@@ -81,7 +81,8 @@ impl Engine {
 
     /// Whether the timer deletes expired keys now.
     pub(super) fn expires_keys(&self) -> bool {
-        self.local.debug.active_expire && !self.local.persistence.throttles_cleanup() && !self.defers_expiry()
+        let is_enabled = self.local.debug.active_expire && !self.replica.state.has_source();
+        is_enabled && !self.local.persistence.throttles_cleanup() && !self.defers_expiry()
     }
 
     /// Whether expired keys stay in the database for now, and only count as missing: during CLIENT PAUSE, and while the
@@ -149,6 +150,7 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         self.resume_deferred();
+        self.request_link();
         self.storage().update_directory_locks();
         for session in self.local.clients.take_abandoned(self.replica.now) {
             self.disconnect(&mut Client::of(session));

@@ -1,7 +1,7 @@
 //! The append-only directory of Redis: a manifest that lists the other files, a base and increments.
 
 use super::commands::{Next, next_command};
-use super::translate::push_command;
+use super::translate::{UnixClock, push_command};
 use super::{Import, ImportError, Unsupported, open};
 use crate::command::apply;
 use crate::journal::{Effects, Entry};
@@ -165,7 +165,8 @@ impl Import<'_> {
     fn command(&mut self, db: usize, mut argv: Vec<Vec<u8>>) -> Result<(), String> {
         self.unsupported.adapt(self.state, db, &mut argv);
         let mut entry = Entry { at: self.now, effects: Effects::default() };
-        push_command(&mut entry.effects, db, argv, self.state.wall_offset_ms(), &mut self.unsupported)?;
+        let clock = UnixClock::own(self.state.wall_offset_ms());
+        push_command(&mut entry.effects, db, argv, clock, &mut self.unsupported)?;
         apply(self.state, &entry, self.limits).map_err(|error| {
             // Later words may be values, which do not belong in a log.
             let words = entry.effects.iter().take(1).flat_map(|effect| effect.argv).take(2).collect::<Vec<_>>();

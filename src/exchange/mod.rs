@@ -10,6 +10,9 @@ mod field_deadlines;
 mod libraries;
 mod progress;
 mod settings;
+mod source_batch;
+mod source_image;
+mod source_stream;
 mod translate;
 mod unsupported;
 
@@ -17,6 +20,9 @@ pub use aof::{Loaded, load_aof};
 pub use export::{ImageFile, export_aof};
 pub(crate) use export::{image_format, keep_foreign_image};
 pub(crate) use settings::SettingNotes;
+pub(crate) use source_batch::{SourceBatch, SourceChanges, SourceMessage};
+pub(crate) use source_image::{SourceImageError, read_source_image};
+pub(crate) use source_stream::StreamDecoder;
 pub(crate) use unsupported::Unsupported;
 
 use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State, Token};

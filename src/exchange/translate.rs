@@ -9,11 +9,31 @@ use super::libraries::push_function;
 use crate::journal::Effects;
 use crate::number::parse_int;
 use crate::rdb::{self, Foreign};
+use crate::time::{Deadline, Millis};
 
 type Words = Vec<Vec<u8>>;
 
-/// Adds the effects of a command in database `db`; `offset_ms` is wall time minus server time. The caller handles
-/// SELECT, MULTI and EXEC. A command that this function does not know is added as it is.
+/// The clock to which the Unix times of commands refer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct UnixClock {
+    /// Its time minus server time.
+    pub(crate) offset_ms: i64,
+    /// Whether it is the wall clock of this machine, whose steps the deadlines then follow.
+    pub(crate) is_own: bool,
+}
+
+impl UnixClock {
+    pub(crate) fn own(offset_ms: i64) -> Self {
+        Self { offset_ms, is_own: true }
+    }
+
+    pub(super) fn deadline(self, unix_ms: i64) -> Deadline {
+        Deadline { at: Millis(unix_ms.saturating_sub(self.offset_ms)), wall: self.is_own }
+    }
+}
+
+/// Adds the effects of a command in database `db`. The caller handles SELECT, MULTI and EXEC.
+/// A command that this function does not know is added as it is.
 ///
 /// # Errors
 /// Names the command or the key that holdfast does not support.
@@ -21,7 +41,7 @@ pub(crate) fn push_command(
     effects: &mut Effects,
     db: usize,
     mut argv: Words,
-    offset_ms: i64,
+    clock: UnixClock,
     unsupported: &mut Unsupported,
 ) -> Result<(), String> {
     let name = argv[0].to_ascii_uppercase();
@@ -34,7 +54,7 @@ pub(crate) fn push_command(
         return Ok(());
     }
     let mut push = |argv: Words| {
-        effects.push(db, &as_effect(argv, offset_ms).iter().map(Vec::as_slice).collect::<Vec<_>>());
+        effects.push(db, &as_effect(argv, clock).iter().map(Vec::as_slice).collect::<Vec<_>>());
     };
     match name.as_slice() {
         // They change no data, or only the record by which Redis 8.6 finds duplicates for XADD .. IDMP.
@@ -117,9 +137,9 @@ fn remove_stream_options(argv: &mut Words) {
     }
 }
 
-/// Converts the Unix times of a command to server time; `offset_ms` is wall time minus server time. Relative times stay
-/// relative and count from the import, as in Redis.
-fn as_effect(mut argv: Words, offset_ms: i64) -> Words {
+/// Converts the Unix times of a command to server time. Relative times stay relative and count from the import, as in
+/// Redis.
+fn as_effect(mut argv: Words, clock: UnixClock) -> Words {
     const MS: i64 = 1;
     const S: i64 = 1000;
     let name = argv[0].to_ascii_uppercase();
@@ -149,8 +169,9 @@ fn as_effect(mut argv: Words, offset_ms: i64) -> Words {
     if name == b"RESTORE" && time == 0 {
         return argv;
     }
-    argv[at] = time.saturating_mul(unit).saturating_sub(offset_ms).to_string().into_bytes();
-    argv.push(b"WALL".to_vec());
+    let deadline = clock.deadline(time.saturating_mul(unit));
+    argv[at] = deadline.at.0.to_string().into_bytes();
+    argv.extend(deadline.wall.then(|| b"WALL".to_vec()));
     argv
 }
 
@@ -160,7 +181,7 @@ mod tests {
 
     fn translated(line: &str) -> Result<String, String> {
         let (mut effects, words) = (Effects::default(), line.split(' ').map(|word| word.as_bytes().to_vec()).collect());
-        push_command(&mut effects, 0, words, 100, &mut Unsupported::default())?;
+        push_command(&mut effects, 0, words, UnixClock::own(100), &mut Unsupported::default())?;
         let lines: Vec<_> = effects.iter().map(|effect| effect.argv.join(&b' ').escape_ascii().to_string()).collect();
         Ok(lines.join(", "))
     }
@@ -213,7 +234,7 @@ mod tests {
         ];
         for (from, to) in cases {
             let words = from.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-            assert_eq!(String::from_utf8_lossy(&as_effect(words, 100).join(&b' ')), to);
+            assert_eq!(String::from_utf8_lossy(&as_effect(words, UnixClock::own(100)).join(&b' ')), to);
         }
     }
 }

@@ -129,6 +129,8 @@ pub struct Recorder {
     pub no_touch: bool,
     /// What the running command does with the expired keys that it finds. Must be [`ExpiredKeys::Delete`] for writes.
     pub expired_keys: ExpiredKeys,
+    /// Whether State has a source. Commands then keep all expired keys.
+    pub(crate) has_source: bool,
     /// Changes in order.
     pub changes: Vec<Change>,
     /// The memory that the `keymiss` events among them need.
@@ -210,6 +212,7 @@ impl Recorder {
             events: EventClasses::empty(),
             no_touch: false,
             expired_keys: ExpiredKeys::Delete,
+            has_source: false,
             changes: Vec::new(),
             miss_bytes: 0,
             effects: Effects::default(),
@@ -421,6 +424,7 @@ impl Recorder {
     pub(super) fn keeps_expired(&self) -> bool {
         const SMALL_ENTRY_BYTES: usize = 512 << 10;
         match self.expired_keys {
+            _ if self.has_source => self.mode == RecorderMode::Executing,
             ExpiredKeys::Delete => false,
             ExpiredKeys::DeleteFew => self.effects.as_bytes().len() > SMALL_ENTRY_BYTES,
             ExpiredKeys::Keep => true,

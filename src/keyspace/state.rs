@@ -8,6 +8,7 @@ use super::libraries::Libraries;
 use super::recorder::Recorder;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
+use super::source::Source;
 use crate::lock::HoldId;
 use crate::lock::claim::StoredPlaces;
 use crate::lock::registry::FreedLocks;
@@ -45,6 +46,8 @@ pub struct State {
     pub cluster_settings: ClusterSettings,
     /// What all members of the cluster can apply. It never falls.
     pub(crate) feature_level: FeatureLevel,
+    /// The Redis server that this one follows.
+    pub(crate) source: Option<Source>,
 }
 
 impl State {
@@ -68,6 +71,7 @@ impl State {
             scripts: Scripts::default(),
             cluster_settings: ClusterSettings::default(),
             feature_level: FeatureLevel::ZERO,
+            source: None,
         }
     }
 
@@ -215,7 +219,7 @@ impl State {
         }
         self.attach_sessions(before.detach_sessions());
         (self.scripts, self.cluster_settings) = (before.scripts, before.cluster_settings);
-        (self.feature_level, self.places) = (before.feature_level, before.places);
+        (self.feature_level, self.places, self.source) = (before.feature_level, before.places, before.source);
     }
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
@@ -249,6 +253,7 @@ impl PartialEq for State {
             && self.cluster_settings == other.cluster_settings
             && self.feature_level == other.feature_level
             && self.places == other.places
+            && self.source == other.source
             && self.dbs.iter().zip(&other.dbs).all(|(a, b)| a.len() == b.len())
             && self.all().all(|(db, key, value, deadline)| {
                 let other_db = &other.dbs[db];

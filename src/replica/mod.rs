@@ -193,9 +193,10 @@ impl Replica {
         self.state.next_deadline().is_some_and(|at| at <= self.now)
     }
 
-    /// Whether State may contain expired keys. The locks of an ended session expire without a timer.
+    /// Whether State may contain expired keys. The locks of an ended session expire without a timer. A source may still
+    /// renew a key whose deadline has passed here.
     pub(crate) fn has_expired_keys(&self) -> bool {
-        self.is_expiry_due() || self.state.sessions.has_ended()
+        !self.state.has_source() && (self.is_expiry_due() || self.state.sessions.has_ended())
     }
 
     /// Wall time minus server time, if it differs from the offset in State by more than 100 ms.
@@ -211,9 +212,9 @@ impl Replica {
         ((offset_ms - self.state.wall_offset_ms()).abs() > CLOCK_STEP_MS).then_some(offset_ms)
     }
 
-    /// Deletes one key whose deadline has passed. False if there is none.
+    /// Deletes one key whose deadline has passed. False if there is none, or if a source decides that.
     pub fn expire_one(&mut self) -> bool {
-        self.state.expire_one(&mut self.recorder, self.now)
+        !self.state.has_source() && self.state.expire_one(&mut self.recorder, self.now)
     }
 
     /// Replaces State by what the entries that `source` yields make of empty databases. Observers are not notified, and

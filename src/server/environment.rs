@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// How long all clients wait for [`Environment::run_disk_access`].
@@ -18,6 +19,8 @@ const DISK_WAIT_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct ServerProcess {
     pub(super) listeners: Arc<ListenerHandle>,
+    /// Notified when the engine needs a link to its source.
+    pub(super) link_requests: Arc<Notify>,
     /// Sends the exit status to the thread that has started the server.
     exit: UnboundedSender<i32>,
     /// Sends large values to a thread that frees them, so that clients do not wait.
@@ -32,7 +35,7 @@ impl ServerProcess {
         if let Err(error) = started {
             tracing::warn!("Cannot start the thread that frees memory: {error}");
         }
-        Self { listeners: Arc::default(), exit, lazy_free }
+        Self { listeners: Arc::default(), link_requests: Arc::default(), exit, lazy_free }
     }
 }
 
@@ -83,6 +86,10 @@ impl Environment for ServerProcess {
 
     fn set_title(&self, config: &Config) {
         title::set_title(config);
+    }
+
+    fn request_source_link(&self) {
+        self.link_requests.notify_one();
     }
 
     fn send_migrate(&self, batch: &MigrateBatch) -> MigrateReply {

@@ -10,6 +10,7 @@ mod config_check;
 mod early_clients;
 mod environment;
 mod export;
+mod following;
 mod housekeeping;
 mod http;
 mod listener;
@@ -100,6 +101,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let signals = {
         let _context = first.enter();
         housekeeping::start(&shared, cluster.clone())?;
+        tokio::spawn(following::start_links(Arc::clone(&shared), Arc::clone(&process.link_requests)));
         abort::report_on_signal(&shared)?;
         let signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
         let engine = shared.lock();

@@ -17,6 +17,7 @@ mod memory;
 mod migrate;
 mod monitor;
 mod redaction;
+mod replicaof;
 mod server;
 mod slowlog;
 mod sync_stream;
@@ -45,6 +46,7 @@ pub const FAMILIES: &[Family] = &[
     Family::new(client::COMMANDS),
     Family::new(acl::COMMANDS),
     Family::new(server::COMMANDS),
+    Family::new(replicaof::COMMANDS),
     Family::observing(migrate::COMMANDS, || Box::new(migrate::Migration::default())),
     Family::observing(cluster::COMMANDS, || Box::new(cluster::ClusterMode::default())),
     Family::new(config::COMMANDS),

@@ -1,14 +1,14 @@
-//! TIME, ROLE, REPLICAOF, FAILOVER, LOLWUT and SHUTDOWN.
+//! TIME, ROLE, FAILOVER, LOLWUT and SHUTDOWN.
 
+use super::replicaof;
 use super::sync_stream::SyncStreams;
 use crate::REDIS_VERSION;
-use crate::command::{Categories, Command, CommandError, Flags, Group, Spec, args};
+use crate::command::{Categories, CommandError, Flags, Group, Spec, args};
 use crate::config::ShutdownOptions;
 use crate::engine::{ConnectionContext, Flow, ServerCommand, ServerContext, ServerResult};
-use crate::number;
 use crate::reply::Sink;
 
-pub(super) const COMMANDS: &[ServerCommand] = &[TIME, ROLE, REPLICAOF, SLAVEOF, FAILOVER, LOLWUT, SHUTDOWN];
+pub(super) const COMMANDS: &[ServerCommand] = &[TIME, ROLE, FAILOVER, LOLWUT, SHUTDOWN];
 
 const TIME: ServerCommand = ServerCommand::engine(
     Spec {
@@ -44,8 +44,12 @@ const ROLE: ServerCommand = ServerCommand::engine(
     role,
 );
 
-/// The role of the node that the client is connected to.
+/// The role of the node that the client is connected to. With a source, all nodes are replicas of that.
 fn role(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    if let Some(source) = &cx.engine.replica.state.source {
+        replicaof::write_role(cx.engine, source, out);
+        return Ok(Flow::Next);
+    }
     let offset = cx.engine.journal_offset() as i64;
     if let Some(leader) = cx.engine.local.atomics.shown_master(&cx.client.session) {
         out.array(5);
@@ -68,41 +72,6 @@ fn role(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         out.bulk(offset.to_string().as_bytes());
     }
     Ok(Flow::Next)
-}
-
-const REPLICAOF: ServerCommand = replicaof_command("replicaof", "5.0.0");
-const SLAVEOF: ServerCommand = {
-    let Command { spec, .. } = replicaof_command("slaveof", "1.0.0");
-    ServerCommand::engine(Spec { replaced_by: Some(("5.0.0", "`REPLICAOF`")), ..spec }, replicaof)
-};
-
-const fn replicaof_command(name: &'static str, since: &'static str) -> ServerCommand {
-    ServerCommand::engine(
-        Spec {
-            since,
-            summary: "Accepts NO ONE only: this server cannot replicate another one.",
-            syntax: "args=<host-port=<host port> | no-one=<NO ONE>>",
-            ..Spec::new(
-                name,
-                3,
-                Group::Server,
-                Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE).union(Flags::NO_ASYNC_LOADING),
-            )
-        },
-        replicaof,
-    )
-}
-
-fn replicaof(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (host, port) = (cx.args[1], cx.args[2]);
-    if args::is(host, "NO") && args::is(port, "ONE") {
-        out.status("OK");
-        return Ok(Flow::Next);
-    }
-    if !number::parse_int(port).is_some_and(|port| (0..=65_535).contains(&port)) {
-        return Err(CommandError::Text("ERR Invalid master port"));
-    }
-    Err(CommandError::Text("ERR Replication of another server is not supported"))
 }
 
 const FAILOVER: ServerCommand = ServerCommand::engine(
@@ -200,8 +169,6 @@ mod tests {
             A= -ERR Invalid master port
             A: REPLICAOF a b
             A= -ERR Invalid master port
-            A: REPLICAOF a 6379
-            A= -ERR Replication of another server is not supported
             A: LOLWUT
             A~ "Redis ver. .*
             A: FAILOVER

@@ -13,7 +13,7 @@ alternatives. The Sentinel port of a cluster has its own commands, which this pa
 
 const WITHOUT_FEATURE: &str = "\
 On the port for clients, the group `cluster` needs [`cluster-enabled yes`](../operating/cluster-clients.md). `FAILOVER`
-works only on the Sentinel port. `REPLICAOF` and `SLAVEOF` accept only `NO ONE`.";
+works only on the Sentinel port. `REPLICAOF` and `SLAVEOF` are for a [migration](../operating/migration.md).";
 
 #[test]
 fn page_is_current() {

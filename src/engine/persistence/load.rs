@@ -316,8 +316,13 @@ impl Engine {
         Ok(self.replica.state.key_count())
     }
 
+    /// What happens to data of Redis that holdfast cannot store.
+    pub(crate) fn unsupported_data(&self) -> Unsupported {
+        Unsupported::new(setting(&self.local.config, b"import-skip-unsupported") == "yes")
+    }
+
     fn begin_import(&mut self) -> Import<'_> {
-        let unsupported = Unsupported::new(setting(&self.local.config, b"import-skip-unsupported") == "yes");
+        let unsupported = self.unsupported_data();
         let Replica { state, limits, now, .. } = &mut self.replica;
         Import::new(state, *now, limits, unsupported)
     }

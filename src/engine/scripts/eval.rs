@@ -278,7 +278,7 @@ impl ServerContext<'_> {
             return Err(CommandError::Text("ERR Can not execute a script with write flag using *_ro command."));
         }
         if !compat && !no_writes {
-            self.engine.check_replicas()?;
+            self.engine.check_writable()?;
         }
         let out_of_memory_at_start = self.engine.out_of_memory();
         if out_of_memory_at_start && !compat && !no_writes && !flags.contains(script::Flags::ALLOW_OOM) {
@@ -405,7 +405,7 @@ impl ScriptHost<'_> {
             return Ok(());
         }
         if !self.wrote {
-            self.engine.check_replicas()?;
+            self.engine.check_writable()?;
         }
         let request = Request { db: self.client.db, row, argv, script_keys: Some(self.keys) };
         self.engine.check_script_quota(&mut self.quota, request, !self.wrote)

@@ -91,7 +91,7 @@ macro_rules! delegate_signatures {
 
 /// Checks a certificate, but not the name in it.
 #[derive(Debug)]
-struct AnyName(Arc<WebPkiServerVerifier>);
+pub(super) struct AnyName(pub(super) Arc<WebPkiServerVerifier>);
 
 impl ServerCertVerifier for AnyName {
     fn verify_server_cert(
@@ -161,7 +161,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-fn versions(protocols: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
+pub(super) fn versions(protocols: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     let mut found = Vec::new();
     for word in protocols.split_whitespace() {
         found.push(match word.to_ascii_lowercase().as_str() {

@@ -6,6 +6,7 @@ mod connector;
 mod pacing;
 mod peers;
 mod socket;
+mod source;
 
 pub(crate) use certificates::server_config;
 pub(crate) use connector::Connector;
@@ -14,6 +15,7 @@ pub(crate) use pacing::pace;
 pub(crate) use peers::{PeerTls, session_key};
 pub(crate) use rustls::ServerConfig;
 pub(crate) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
+pub(crate) use source::connect_to_source;
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite, join};

@@ -3,7 +3,9 @@
 use super::{Page, client_buffers, human};
 use crate::REDIS_VERSION;
 use crate::engine::{Engine, Purpose, ScriptMemory};
+use crate::keyspace::Source;
 use crate::server_commands::memory::memory_figures;
+use crate::server_commands::replicaof;
 use crate::server_commands::sync_stream::SyncStreams;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use nix::sys::time::TimeVal;
@@ -207,7 +209,8 @@ pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {
     page.line("quota_disk_level", engine.quota_levels().disk.name());
 }
 
-pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
+/// The role of the node that the client is connected to, without a source.
+fn role(engine: &Engine, page: &mut Page) {
     let client = engine.local.clients.sessions().get(&engine.local.clients.running());
     let leader = client.and_then(|session| engine.local.atomics.shown_master(&session));
     page.line("role", if leader.is_some() { "slave" } else { "master" });
@@ -218,6 +221,13 @@ pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
         page.constants(&[("master_link_status", "up"), ("master_last_io_seconds_ago", "0")]);
         page.constants(&[("master_sync_in_progress", "0"), ("slave_read_only", "0")]);
         page.line("slave_repl_offset", engine.journal_offset());
+    }
+}
+
+pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
+    match &engine.replica.state.source {
+        Some(source) => replicaof::write_info(engine, source, page),
+        None => role(engine, page),
     }
     let replicas = SyncStreams::replicas(engine);
     page.line("connected_slaves", replicas.len());
@@ -241,9 +251,15 @@ pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
         page.line(&format!("slave{n}"), format!("ip={ip},port=0,state=online,offset={offset},lag=0"));
     }
     page.constants(&[("master_failover_state", "no-failover")]);
-    page.line("master_replid", &engine.local.identity.replid);
+    // As on a replica of Redis, these are the id and the offset of the source.
+    let (replid, offset) = match engine.replica.state.source.as_ref().map(Source::position) {
+        Some(Some(position)) => (&position.id, replicaof::shown_offset(engine)),
+        Some(None) => (&engine.local.identity.replid, -1),
+        None => (&engine.local.identity.replid, offset as i64),
+    };
+    page.line("master_replid", replid);
     page.line("master_replid2", "0".repeat(40));
-    page.line("master_repl_offset", engine.journal_offset());
+    page.line("master_repl_offset", offset);
     page.line("second_repl_offset", -1);
     page.line("repl_backlog_active", 0);
     page.line("repl_backlog_size", setting(engine, b"repl-backlog-size"));

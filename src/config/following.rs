@@ -1,0 +1,47 @@
+//! The settings for the connection to the source of REPLICAOF.
+//!
+//! Redis uses `masterauth` for this. Here that is the secret of the cluster, which no other server may get.
+
+use super::Config;
+use super::table::{Row, one_of, text};
+
+pub(super) const SOURCE: &[Row] = &[
+    text("source-user", "").replicated().needs_level(2).effect(|_, _| ()).about(
+        "The user that logs in to the Redis server which `REPLICAOF` names; none: `default`. It needs `PSYNC`, \
+         `REPLCONF` and `TIME`. Only in holdfast.",
+    ),
+    text("source-password", "").sensitive().replicated().needs_level(2).effect(|_, _| ()).about(
+        "The password of that user. The source never gets `masterauth`. In a cluster, `CONFIG SET` stores the \
+         password in the journal of each node, and in backups. Only in holdfast.",
+    ),
+    one_of("source-tls", "no", &["no", "yes", "any-name"]).replicated().needs_level(2).effect(|_, _| ()).about(
+        "`yes`: the connection to the source uses TLS, and its certificate must have the host of `REPLICAOF`; \
+         `any-name`: it may have any name, as in Redis. The authorities are those of `tls-ca-cert-file` and \
+         `tls-ca-cert-dir`; without both, `yes` uses those of the system. The server presents `tls-cert-file` if it \
+         has one. Only in holdfast.",
+    ),
+];
+
+/// How this server connects to its source. Not `Debug`, so that no log can show the password.
+#[derive(Clone)]
+pub(crate) struct SourceLogin {
+    /// Empty for the default user.
+    pub(crate) user: Vec<u8>,
+    /// Empty if there is none.
+    pub(crate) password: Vec<u8>,
+    pub(crate) uses_tls: bool,
+    /// Whether the certificate of the source must have the name of its host.
+    pub(crate) checks_name: bool,
+}
+
+impl Config {
+    pub(crate) fn source_login(&self) -> SourceLogin {
+        let tls = self.current("source-tls").choice();
+        SourceLogin {
+            user: self.current("source-user").text().to_vec(),
+            password: self.current("source-password").text().to_vec(),
+            uses_tls: tls != "no",
+            checks_name: tls != "any-name",
+        }
+    }
+}
