@@ -34,6 +34,8 @@ impl Certificates {
         std::fs::create_dir(&directory).expect("a directory");
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        // OpenSSL takes a certificate with the subject of its issuer for a self-signed one.
+        params.distinguished_name.push(DnType::CommonName, "authority");
         let authority =
             CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("an authority");
         let certificates = Self { directory, authority };

@@ -1,10 +1,10 @@
-//! REPLICAOF. A mock source checks the protocol. The other tests follow a redis-server, and print `SKIPPED` without
-//! one.
+//! REPLICAOF. A mock source checks the protocol. The other tests follow a redis-server, if one is installed.
 
 use crate::certificates::Certificates;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, SOON, ask};
 use crate::exchange::{Redis, fill};
 use crate::harness::{Connection, Scratch, Server, free_port, info, wait_for};
+use std::io::Write;
 use std::net::TcpListener;
 
 const READONLY: &str = "-READONLY You can't write against a read only replica.";
@@ -14,8 +14,8 @@ const IMAGE: &[u8] = b"REDIS0009\xfe\x00\xfc\xa0\x2c\x10\0\0\0\0\0\x00\x01k\x01v
 fn start_redis(dir: &Scratch, args: &[&str]) -> Option<Redis> {
     let redis = Redis::start(dir.path(), &[&["--repl-diskless-sync-delay", "0"], args].concat());
     if redis.is_none() {
-        use std::io::Write;
-        writeln!(std::io::stderr(), "SKIPPED: no redis-server").expect("an output");
+        // Not with a macro, because the test harness shows its output only if the test fails.
+        let _ = writeln!(std::io::stderr(), "1 test could not run: redis-server is not installed");
     }
     redis
 }
@@ -33,6 +33,24 @@ fn wait_for_offset(source: &mut Connection, client: &mut Connection) {
 
 fn wait_for_error(client: &mut Connection, text: &str) {
     wait_for(text, || client.ask("INFO replication").contains(text));
+}
+
+/// A digest of the keys and values in the databases that `fill` uses, and of which keys have a deadline.
+fn contents(client: &mut Connection) -> String {
+    const SCRIPT: &str = "local readers = {string = {'get'}, list = {'lrange', 0, -1}, set = {'smembers'}, \
+                                           hash = {'hgetall'}, zset = {'zrange', 0, -1, 'withscores'}} \
+        local lines = {} \
+        for _, db in ipairs{9, 0} do redis.call('select', db) for _, key in ipairs(redis.call('keys', '*')) do \
+            local kind = redis.call('type', key).ok \
+            local value = redis.call(readers[kind][1], key, unpack(readers[kind], 2)) \
+            if kind == 'set' or kind == 'hash' then table.sort(value) end \
+            lines[#lines + 1] = cjson.encode{db, key, value, redis.call('pttl', key) > 0} \
+        end end \
+        table.sort(lines) \
+        return redis.sha1hex(table.concat(lines))";
+    let digest = client.ask(&format!("EVAL \"{SCRIPT}\" 0"));
+    assert!(digest.starts_with('"'), "{digest}");
+    digest
 }
 
 /// Accepts a connection of the link, and answers its requests up to PSYNC, which it returns. Its time is 1,000 s.
@@ -96,17 +114,17 @@ fn image_and_stream_give_the_same_data_as_on_redis() {
     for diskless in ["yes", "no"] {
         let dir = Scratch::new(&format!("following-diskless-{diskless}"));
         let Some(redis) = start_redis(&dir, &["--repl-diskless-sync", diskless]) else { return };
-        let server = Server::start(&["--enable-debug-command", "yes"]);
+        let server = Server::start(&[]);
         let (mut source, mut client) = (Connection::to(redis.port), server.connect());
         fill(&redis);
         assert_eq!(source.ask("DEBUG POPULATE 5000"), "+OK");
         follow(&mut client, redis.port);
         wait_for_offset(&mut source, &mut client);
-        assert_eq!(client.ask("DEBUG DIGEST"), source.ask("DEBUG DIGEST"));
+        assert_eq!(contents(&mut client), contents(&mut source));
         assert_eq!(source.ask("FLUSHALL"), "+OK");
         fill(&redis);
         assert_eq!([source.ask("SET last 1"), source.ask("WAIT 1 0")], ["+OK", ":1"]);
-        assert_eq!(client.ask("DEBUG DIGEST"), source.ask("DEBUG DIGEST"));
+        assert_eq!(contents(&mut client), contents(&mut source));
     }
 }
 
@@ -171,31 +189,27 @@ fn link_logs_in_over_tls_and_the_log_has_no_password() {
 }
 
 #[test]
-fn next_leader_continues_with_the_password_of_the_cluster() {
+fn next_leader_continues_where_the_committed_data_end() {
     let dir = Scratch::new("following-source");
     let Some(redis) = start_redis(&dir, &[]) else { return };
     let mut source = Connection::to(redis.port);
     assert_eq!([source.ask("SET lock a PX 600000"), source.ask("CONFIG SET requirepass pw")], ["+OK", "+OK"]);
-    let mut cluster = Cluster::start("following-cluster", Vec::new());
+    let mut cluster = Cluster::start("following-cluster", ["--source-password", "pw"].map(String::from).into());
     let first = cluster.leader();
     let mut client = Connection::to(cluster.ports[(first + 1) % 3].0);
-    let retry = |node: usize, request: &str, expected: &str| {
-        wait_for(request, || {
-            let reply = crate::cluster::ask(&mut Connection::to(cluster.ports[node].0), request);
-            reply.is_some_and(|reply| reply.starts_with(expected))
-        });
-    };
-    retry(first, "CONFIG SET source-password pw", "+OK");
-    retry(first, &format!("REPLICAOF 127.0.0.1 {}", redis.port), "+OK");
+    wait_for("the cluster does not follow", || {
+        let request = format!("REPLICAOF 127.0.0.1 {}", redis.port);
+        ask(&mut Connection::to(cluster.ports[first].0), &request).is_some_and(|reply| reply.starts_with("+OK"))
+    });
     assert_eq!(source.ask("INCR n"), ":1");
     wait_for_offset(&mut source, &mut client);
 
     cluster.kill(first);
-    assert_eq!([source.ask("INCR n"), source.ask("CLIENT KILL TYPE replica")[..1].to_owned()], [":2", ":"]);
-    assert_eq!(source.ask_within("WAIT 1 0", crate::cluster::SOON).as_deref(), Some(":1"));
+    assert_eq!(source.ask("INCR n"), ":2");
+    assert_eq!(source.ask_within("WAIT 1 0", SOON).as_deref(), Some(":1"));
     assert_eq!(info(&mut source, "sync_full"), "1");
     let port = cluster.ports[(first + 1) % 3].0;
-    wait_for("no node serves", || crate::cluster::ask(&mut Connection::to(port), "GET n").as_deref() == Some("\"2\""));
+    wait_for("no node serves", || ask(&mut Connection::to(port), "GET n").as_deref() == Some("\"2\""));
     let mut client = Connection::to(port);
     assert_eq!([client.ask("INCR n"), client.ask("REPLICAOF NO ONE")], [READONLY, "+OK"]);
     assert_eq!([client.ask("INCR n"), client.ask("SET lock b NX PX 100")], [":3", "nil"]);

@@ -1,20 +1,21 @@
 //! The settings for the connection to the source of REPLICAOF.
 //!
-//! Redis uses `masterauth` for this. Here that is the secret of the cluster, which no other server may get.
+//! Redis uses `masterauth` for this. Here that is the secret of the cluster, which no other server may get. The
+//! settings belong to each node, so that no journal and no backup contains the password.
 
 use super::Config;
 use super::table::{Row, one_of, text};
 
 pub(super) const SOURCE: &[Row] = &[
-    text("source-user", "").replicated().needs_level(2).effect(|_, _| ()).about(
+    text("source-user", "").effect(|_, _| ()).about(
         "The user that logs in to the Redis server which `REPLICAOF` names; none: `default`. It needs `PSYNC`, \
          `REPLCONF` and `TIME`. Only in holdfast.",
     ),
-    text("source-password", "").sensitive().replicated().needs_level(2).effect(|_, _| ()).about(
-        "The password of that user. The source never gets `masterauth`. In a cluster, `CONFIG SET` stores the \
-         password in the journal of each node, and in backups. Only in holdfast.",
+    text("source-password", "").sensitive().effect(|_, _| ()).about(
+        "The password of that user. The source never gets `masterauth`. Each node of a cluster needs these three \
+         options in its own files, because `CONFIG SET` changes only the leader. Only in holdfast.",
     ),
-    one_of("source-tls", "no", &["no", "yes", "any-name"]).replicated().needs_level(2).effect(|_, _| ()).about(
+    one_of("source-tls", "no", &["no", "yes", "any-name"]).effect(|_, _| ()).about(
         "`yes`: the connection to the source uses TLS, and its certificate must have the host of `REPLICAOF`; \
          `any-name`: it may have any name, as in Redis. The authorities are those of `tls-ca-cert-file` and \
          `tls-ca-cert-dir`; without both, `yes` uses those of the system. The server presents `tls-cert-file` if it \
