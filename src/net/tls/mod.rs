@@ -1,5 +1,6 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
-//! between two nodes of a cluster, `connector` one of a subcommand. `pacing` lets other tasks run between handshakes.
+//! between two nodes of a cluster, `connector` one of a subcommand, `source` one to the source of REPLICAOF.
+//! `pacing` lets other tasks run between handshakes.
 
 mod certificates;
 mod connector;
