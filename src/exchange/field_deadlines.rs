@@ -1,5 +1,6 @@
-//! The deadlines of hash fields in exported files, which have only Unix times.
+//! The deadlines of hash fields in the files and images of Redis, which have only Unix times.
 
+use super::translate::UnixClock;
 use crate::keyspace::State;
 use crate::value::{FieldDeadline, Hash, Value};
 use std::io::{self, Write};
@@ -21,6 +22,15 @@ pub(super) fn restore_leases(hash: &mut Hash, note: &[u8], lead_ms: i64) {
     let leases: Vec<_> = marked.filter_map(|((field, _), _)| Some((field.to_vec(), hash.deadline(field)?))).collect();
     for (field, deadline) in leases {
         hash.set_deadline(&field, FieldDeadline::new(deadline.at_ms().saturating_add(lead_ms), false));
+    }
+}
+
+/// Converts the Unix times of a hash from an image, which are those of `clock`, to server time.
+pub(super) fn convert_to_server_time(value: &mut Value, clock: UnixClock) {
+    let Value::Hash(hash) = value else { return };
+    let deadlines: Vec<_> = hash.deadlines().map(|(field, deadline)| (field.to_vec(), deadline.at_ms())).collect();
+    for (field, unix_ms) in deadlines {
+        hash.set_deadline(&field, FieldDeadline::new(clock.deadline(unix_ms).at.0, false));
     }
 }
 

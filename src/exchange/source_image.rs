@@ -2,6 +2,7 @@
 //! number of keys.
 
 use super::Unsupported;
+use super::field_deadlines::convert_to_server_time;
 use super::libraries::name_of;
 use super::source_batch::{SourceBatch, SourceChanges};
 use super::translate::UnixClock;
@@ -66,7 +67,8 @@ struct Batches<F> {
 impl<F: FnMut(SourceBatch) -> bool> Batches<F> {
     fn add(&mut self, item: Item) -> Result<(), SourceImageError> {
         match item {
-            Item::Key { db, name, value, expires_ms, .. } => {
+            Item::Key { db, name, mut value, expires_ms, .. } => {
+                convert_to_server_time(&mut value, self.clock);
                 let (deadline, mut sent) = (expires_ms.map(|at| self.clock.deadline(at)), Ok(()));
                 self.packer.add(db, &name, &value, deadline, None, |entry| {
                     if sent.is_ok() {
@@ -129,6 +131,18 @@ mod tests {
         let state = state_of(&entries);
         assert_eq!((state.db(2).len(), state.libraries().len()), (500, 1));
         assert!(state.all().all(|(.., deadline)| deadline == Some(Deadline { at: Millis(4000), wall: false })));
+    }
+
+    #[test]
+    fn deadlines_of_fields_are_converted_too() {
+        // A hash of Valkey, whose only field expires at the Unix time 5000.
+        let image = b"VALKEY080\x16\x01h\x01\x01f\x01v\x88\x13\0\0\0\0\0\0\xff\0\0\0\0\0\0\0\0";
+        let mut effects = Vec::new();
+        let outcome = read(image, 1000, |batch| {
+            effects.extend(batch.changes.effects.iter().map(|effect| effect.argv.join(&b' ')));
+            true
+        });
+        assert_eq!((outcome, &effects[1][..]), (Ok(()), &b"FIELD-DEADLINES h f 4000"[..]));
     }
 
     #[test]

@@ -135,6 +135,16 @@ fn lease_follows_the_clock_of_the_source_and_ends_only_after_the_takeover() {
 }
 
 #[test]
+fn fields_expire_only_after_the_takeover() {
+    let (mut stage, link) = following();
+    feed(&mut stage, &link, &[&format!("HSETEX h PXAT {} FIELDS 2 a 1 b 2", source_time(1000))]);
+    stage.play("A: HPTTL h FIELDS 1 a\nA= [:1000]\nadvance 2000\nA: HLEN h\nA= :0");
+    feed(&mut stage, &link, &[&format!("HPEXPIREAT h {} FIELDS 1 a", source_time(5000))]);
+    stage.play("A: REPLICAOF NO ONE\nA= +OK\nadvance 1\nA: HPTTL h FIELDS 2 a b\nA= [:2999, :-2]");
+    stage.assert_replays();
+}
+
+#[test]
 fn clients_get_the_functions_messages_and_changes_of_the_source() {
     let (mut stage, link) = following();
     stage.play("S: SUBSCRIBE c\nS~ [\nW: WATCH k\nW= +OK");
