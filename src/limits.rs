@@ -126,6 +126,16 @@ limits! {
         /// An owner that polls for a lock stops counting as a waiter after this time without an attempt, because it has
         /// probably given up.
         const POLLING_WAITER_MS_MAX: i64 = 1000;
+        /// A string that `SET NX` created counts as a lock under any name after so many failed attempts of others, each
+        /// within that time of the one before. Fewer attempts are probably duplicates, which the key exists to refuse.
+        const CONTENDED_REFUSALS_MIN: usize = 3;
+        /// The holds of each of the five classes of `LOCKS HISTORY`. At the limit it forgets the older half of that
+        /// class, because they count for `maxmemory`.
+        const HISTORY_HOLDS_MAX: usize = 4096;
+        /// The keys and owners of these holds together, with the same effect.
+        const HISTORY_NAME_BYTES_MAX: usize = 512 * KB;
+        /// A hold of this length is long for `LOCKS HISTORY`, so that shorter ones do not replace it there.
+        const LONG_HOLD_MS_MIN: i64 = 1000;
         /// The time series of `holdfast_slow_lock_seconds`. Further holds and waits are omitted, because Prometheus
         /// stores each series.
         const SLOW_LOCK_SERIES_MAX: usize = 20;

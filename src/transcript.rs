@@ -158,12 +158,23 @@ impl Stage {
     /// Applies the journal's entries to an empty State and compares.
     pub(crate) fn assert_replays(&mut self) {
         let entries = self.engine.recovered();
-        assert_eq!(state_of(&entries), self.engine.replica.state, "replaying {entries:?}");
+        let replayed = state_of(&entries);
+        assert_eq!(replayed, self.engine.replica.state, "replaying {entries:?}");
+        self.assert_origins(&replayed);
     }
 
     /// Asserts that the snapshot of the server's State rebuilds an equal one.
     pub(crate) fn assert_reloads(&mut self) {
-        assert_eq!(self.copy_of_state(), self.engine.replica.state);
+        let copy = self.copy_of_state();
+        assert_eq!(copy, self.engine.replica.state);
+        self.assert_origins(&copy);
+    }
+
+    /// States are equal whatever the origins of their keys, because files of Redis have none.
+    fn assert_origins(&self, copy: &State) {
+        for (db, key, ..) in copy.all() {
+            assert_eq!(copy.origin(db, key), self.engine.replica.state.origin(db, key), "{}", key.escape_ascii());
+        }
     }
 
     /// The State that the snapshot of the server's State rebuilds.

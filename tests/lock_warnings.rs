@@ -16,7 +16,7 @@ fn the_log_shows_a_keyed_digest_instead_of_the_value_of_a_string() {
         let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--lock-log-slower-than", "0"]);
         let mut client = server.connect();
         assert!(client.ask("LOCK lock:job worker-a PX 900000").starts_with(':'));
-        assert_eq!(client.ask("SET account:unlock-code:77 secret-1 EX 900"), "+OK");
+        assert_eq!(client.ask("SET account:unlock-code:77 secret-1 NX EX 900"), "+OK");
         log_with(&dir, "has been held", 2);
         let take = "SET account:unlock-code:77 secret-2 NX EX 900";
         wait_for("no wait is shown", || client.ask(take) == "nil" && client.ask("LOCKS SLOW").contains("secret-2"));
@@ -31,6 +31,25 @@ fn the_log_shows_a_keyed_digest_instead_of_the_value_of_a_string() {
         digest.to_owned()
     });
     assert_ne!(digests[0], digests[1]);
+}
+
+#[test]
+fn each_forced_release_is_logged_with_its_user_and_address() {
+    let dir = Scratch::new("forced");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log", "--lock-log-slower-than", "-1"]);
+    let (mut holder, mut operator) = (server.connect(), server.connect());
+    assert_eq!(operator.ask("ACL SETUSER oncall on nopass ~* +@all"), "+OK");
+    assert_eq!(operator.ask("AUTH oncall x"), "+OK");
+    // More than the log has of other lines in a minute.
+    for nth in 0..30 {
+        assert_eq!(holder.ask(&format!("SET lock:订单:{nth} secret NX")), "+OK");
+        assert_eq!(operator.ask(&format!("DEL lock:订单:{nth}")), ":1");
+    }
+    assert!(holder.ask("LOCK job worker-a PX 900000").starts_with(':'));
+    assert_eq!(operator.ask("FLUSHALL"), "+OK");
+    let log = log_with(&dir, "All locks of database 0 (1) were released by force: FLUSHALL of user \"oncall\"", 1);
+    assert_eq!(log.matches("s: DEL of user \"oncall\", client 127.0.0.1:").count(), 30, "{log}");
+    assert!(log.contains("Lock \"lock:订单:29\" was released by force") && !log.contains("secret"), "{log}");
 }
 
 #[test]

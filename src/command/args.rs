@@ -133,7 +133,7 @@ pub fn log_until(keys: &mut DbHandle<'_>, command: &[&[u8]], deadline: Deadline)
 /// Calls `log` with the words that [`log_until`] logs.
 pub fn log_words(command: &[&[u8]], deadline: Deadline, log: impl FnOnce(&[&[u8]])) {
     let mut at = IntBuffer::new();
-    let mut words: SmallVec<[&[u8]; 6]> = SmallVec::from_slice(command);
+    let mut words: SmallVec<[&[u8]; 7]> = SmallVec::from_slice(command);
     words.push(at.format(deadline.at.0));
     if deadline.wall {
         words.push(b"WALL");

@@ -7,6 +7,7 @@ use super::hash::stored_deadlines;
 use super::string::LONGEST;
 use crate::journal::{Effects, Entry};
 use crate::keyspace::{LibraryChange, ScriptChange, Source, State, StoredScript, Token};
+use crate::lock::Origin;
 use crate::number::format_double;
 use crate::replication::FeatureLevel;
 use crate::time::{Deadline, Millis};
@@ -20,7 +21,7 @@ const ENTRY_BYTES: usize = 1 << 20;
 pub fn snapshot(state: &State, at: Millis, mut take: impl FnMut(Entry)) {
     let mut packer = Packer::begin(state, at);
     for (db, key, value, deadline) in state.all() {
-        packer.add(db, key, value, deadline, state.token(db, key), &mut take);
+        packer.add_of_origin((db, key, state.origin(db, key)), value, deadline, state.token(db, key), &mut take);
     }
     packer.finish().for_each(take);
 }
@@ -71,6 +72,18 @@ impl Packer {
         value: &Value,
         deadline: Option<Deadline>,
         token: Option<Token>,
+        take: impl FnMut(Entry),
+    ) {
+        self.add_of_origin((db, key, Origin::Unknown), value, deadline, token, take);
+    }
+
+    /// [`Packer::add`] for a key with its origin.
+    pub(crate) fn add_of_origin(
+        &mut self,
+        (db, key, origin): (usize, &[u8], Origin),
+        value: &Value,
+        deadline: Option<Deadline>,
+        token: Option<Token>,
         mut take: impl FnMut(Entry),
     ) {
         let mut push = |words: &[&[u8]]| {
@@ -79,7 +92,7 @@ impl Packer {
                 take(Entry { at: self.at, effects: std::mem::take(&mut self.effects) });
             }
         };
-        push_value(key, value, &mut push);
+        push_value(key, value, origin, &mut push);
         if let Some(deadline) = deadline {
             log_words(&[b"PEXPIREAT", key], deadline, &mut push);
         }
@@ -111,16 +124,22 @@ impl Packer {
 }
 
 /// Calls `push` with the effects that create the value.
-fn push_value(key: &[u8], value: &Value, mut push: impl FnMut(&[&[u8]])) {
+fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: impl FnMut(&[&[u8]])) {
     match value {
         Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) => {
+            if let Some(word) = origin.word() {
+                push(&[b"SET", key, b"", word]);
+            }
             let piece_bytes = effect_bytes(key);
             // The last piece first, so that the string is allocated once.
             for (nth, piece) in string.scalar().bytes(&mut IntBuffer::new()).chunks(piece_bytes).enumerate().rev() {
                 push(&[b"SETRANGE", key, (nth * piece_bytes).to_string().as_bytes(), piece]);
             }
         }
-        Value::String(string) => push(&[b"SET", key, string.scalar().bytes(&mut IntBuffer::new())]),
+        Value::String(string) => match origin.word() {
+            Some(word) => push(&[b"SET", key, string.bytes(&mut IntBuffer::new()), word]),
+            None => push(&[b"SET", key, string.bytes(&mut IntBuffer::new())]),
+        },
         Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [element.to_vec()]), push),
         Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
         Value::Hash(fields) => {

@@ -115,6 +115,7 @@ impl Engine {
         let recorder = Recorder::new(self.wants_entries());
         let lost = std::mem::replace(&mut self.replica.recorder, recorder);
         self.replica.recorder.stats = lost.stats;
+        self.replica.recorder.is_replicated = lost.is_replicated;
         // The newest RDB file may contain lost changes, so it must be saved again.
         self.replica.recorder.dirty = lost.dirty + 1;
         self.local.copy_settings(&mut self.replica);

@@ -2,8 +2,8 @@
 //! manifest and a base. The deadlines of hash fields follow that base as commands.
 
 use super::field_deadlines::{LEASES_NOTE, leases_note, write_commands};
-use super::{CLOCK_NOTE, DATE_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE, clock_note};
-use crate::keyspace::{State, Token};
+use super::{CLOCK_NOTE, DATE_NOTE, ORIGIN_NOTE, SESSION_LOCK_NOTE, SettingNotes, TOKEN_NOTE, clock_note};
+use crate::keyspace::{CapturedItem, Origin, State, Token};
 use crate::rdb::{Format, ImageOptions, ImageWriter};
 use crate::time::{ClockAnchor, Deadline};
 use crate::value::Value;
@@ -217,6 +217,17 @@ impl<W: Write> ImageFile<W> {
         self.image.key(db, name, &value.in_unix_time(self.wall_offset_ms), expires_ms)
     }
 
+    /// Notes the origin of the next key.
+    pub(crate) fn origin(&mut self, origin: Origin) -> io::Result<()> {
+        origin.word().map_or(Ok(()), |word| self.image.note(ORIGIN_NOTE, word))
+    }
+
+    /// Adds a key of a snapshot.
+    pub(crate) fn captured_key(&mut self, key: &CapturedItem) -> io::Result<()> {
+        self.origin(key.origin)?;
+        self.key(key.db, &key.key, &key.value, key.deadline, key.token)
+    }
+
     /// Adds all data of `state`, except the deadlines of hash fields.
     ///
     /// # Errors
@@ -226,6 +237,7 @@ impl<W: Write> ImageFile<W> {
         self.settings(&SettingNotes::of(&state.cluster_settings))?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
         for (db, key, value, deadline) in state.all() {
+            self.origin(state.origin(db, key))?;
             let pairs = match value {
                 Value::Hash(hash) if hash.has_deadlines() => Some(Value::Hash(hash.pairs().clone())),
                 _ => None,

@@ -25,7 +25,7 @@ pub(crate) use source_image::{SourceImageError, read_source_image};
 pub(crate) use source_stream::StreamDecoder;
 pub(crate) use unsupported::Unsupported;
 
-use crate::keyspace::{LibraryChange, NewDeadline, Recorder, RecorderMode, State, Token};
+use crate::keyspace::{LibraryChange, NewDeadline, Origin, Recorder, RecorderMode, State, Token};
 use crate::limits::RESTORED_TOKEN_MAX;
 use crate::rdb::{ImageError, Item, read_any_image};
 use crate::time::{ClockAnchor, Deadline, Millis};
@@ -72,6 +72,8 @@ const TOKEN_NOTE: &[u8] = b"holdfast-token";
 const DATE_NOTE: &[u8] = b"holdfast-date";
 /// The name of the note before a key that LOCK .. SESSION took.
 const SESSION_LOCK_NOTE: &[u8] = b"holdfast-session-lock";
+/// The name of the note before a string that contains its [`Origin`].
+const ORIGIN_NOTE: &[u8] = b"holdfast-origin";
 
 fn clock_note(anchor: ClockAnchor) -> String {
     format!("{} {}", anchor.boot.unwrap_or_default(), anchor.ahead_us)
@@ -105,6 +107,8 @@ pub(crate) struct Import<'a> {
     is_session_lock: bool,
     /// Which deadlines in the next hash are in server time.
     field_leases: Option<Vec<u8>>,
+    /// The origin of the next key.
+    origin: Origin,
 }
 
 /// The number of keys in an image.
@@ -155,6 +159,7 @@ impl<'a> Import<'a> {
             is_date: false,
             is_session_lock: false,
             field_leases: None,
+            origin: Origin::Unknown,
         }
     }
 
@@ -213,6 +218,7 @@ impl<'a> Import<'a> {
         };
         let keep = expires_ms.map_or(NewDeadline::None, |at| NewDeadline::At(deadline(at)));
         let is_session_lock = std::mem::take(&mut self.is_session_lock);
+        let origin = std::mem::take(&mut self.origin);
         // A session lock gets a new lease after the start.
         let expires = self.expires && !is_session_lock;
         if expires && matches!(keep, NewDeadline::At(deadline) if deadline.passed(self.now)) {
@@ -228,6 +234,7 @@ impl<'a> Import<'a> {
             return Err(format!("duplicate key '{}'", name.escape_ascii()));
         }
         keys.put(&name, value, keep);
+        keys.restore_origin(&name, origin);
         if is_session_lock {
             keys.set_token(&name, Token { number: keys.state.next_token(self.now), session: true });
         }
@@ -254,6 +261,9 @@ impl<'a> Import<'a> {
         }
         if name == field_deadlines::LEASES_NOTE {
             self.field_leases = Some(value.to_vec());
+        }
+        if name == ORIGIN_NOTE {
+            self.origin = Origin::of_word(value);
         }
         self.is_session_lock |= name == SESSION_LOCK_NOTE;
         self.is_date |= name == DATE_NOTE;

@@ -2,9 +2,11 @@
 
 use super::field_expiry::FieldExpiry;
 use super::key::Key;
+use super::locks::Contention;
 use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
 use super::table::Table;
+use crate::lock::Origin;
 use crate::lock::lease_info::LeaseInfo;
 use crate::lock::tokens::Tokens;
 use crate::time::{Deadline, Millis};
@@ -22,7 +24,6 @@ pub(super) struct Item {
     pub(super) value: Value,
     pub(super) timer: Timer,
     pub(super) key: Key,
-    /// Zero while the item has no deadline.
     pub(super) lease: LeaseInfo,
 }
 
@@ -74,6 +75,7 @@ pub struct Db {
     pub(super) long_expiring_key_bytes: usize,
     /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
     pub(super) lock_count: usize,
+    pub(super) contention: Contention,
     pub(super) tokens: Tokens,
     /// The handles of the locks of [registries](crate::lock::registry).
     pub(super) registry_locks: BTreeSet<u32>,
@@ -94,6 +96,7 @@ impl Db {
             volatile: 0,
             long_expiring_key_bytes: 0,
             lock_count: 0,
+            contention: Contention::default(),
             tokens: Tokens::default(),
             registry_locks: BTreeSet::new(),
             snapshot: None,
@@ -234,8 +237,8 @@ impl Db {
             self.wheel.len() + self.wall_wheel.as_ref().map_or(0, |wheel| wheel.len()) <= self.volatile,
             "each linked timer belongs to a key with a deadline"
         );
-        self.lock_count -= usize::from(std::mem::take(&mut self.items[handle].lease).is_lock());
-        debug_assert!(self.lock_count <= self.volatile, "each lock has a deadline");
+        let lease = self.items[handle].lease;
+        debug_assert!(!lease.has_begun() || lease.origin() == Origin::Nx, "other holds need a deadline");
         true
     }
 

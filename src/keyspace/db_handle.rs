@@ -6,6 +6,7 @@ use super::state::State;
 use super::typed::{Typed, WrongType};
 use crate::event::EventClasses;
 use crate::journal::Effects;
+use crate::lock::Origin;
 use crate::lock::activity::HoldEnd;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
@@ -192,18 +193,28 @@ impl DbHandle<'_> {
 
     /// Stores `value` under `key` and replaces an existing value.
     pub fn put(&mut self, key: &[u8], value: Value, deadline: NewDeadline) {
+        self.put_by(key, value, deadline, Origin::Unknown);
+    }
+
+    /// [`DbHandle::put`] for a command of the kind `by`. Returns whether the origin of the key has changed.
+    pub(crate) fn put_by(&mut self, key: &[u8], value: Value, deadline: NewDeadline, by: Origin) -> bool {
         let (hash, found) = self.find(key);
         let has_field_deadlines = value.has_field_deadlines();
-        let handle = match found {
-            None => self.create(hash, key, value),
+        let (handle, has_new_origin) = match found {
+            None => {
+                let handle = self.create(hash, key, value);
+                let origin = self.next_origin(key, Origin::Unknown, by, false);
+                if origin != Origin::Unknown {
+                    self.db_mut().items[handle].lease.set_origin(origin);
+                }
+                (handle, origin != Origin::Unknown)
+            }
             Some(handle) => {
                 self.capture_before_change(handle);
                 self.remove_item_token(handle);
                 let item = &self.db_mut().items[handle];
                 let loses_deadline = deadline == NewDeadline::None && item.has_deadline();
-                if item.lease.is_lock() && (loses_deadline || item.value != value) {
-                    self.end_hold(handle, HoldEnd::Released);
-                }
+                let has_new_origin = self.before_replacing(handle, &value, by, loses_deadline);
                 if loses_deadline {
                     self.recorder.has_removed_deadline |= self.db_mut().clear_deadline(handle);
                 }
@@ -212,22 +223,18 @@ impl DbHandle<'_> {
                 item.key.set_accessed(seconds);
                 let old = std::mem::replace(&mut item.value, value);
                 self.discard(old);
-                handle
+                (handle, has_new_origin)
             }
         };
         if has_field_deadlines {
             self.set_field_timers(handle);
         }
-        match deadline {
-            NewDeadline::At(deadline) => self.set_item_deadline(handle, deadline),
-            NewDeadline::Unchanged => {
-                let db = self.db_mut();
-                if let Some(deadline) = db.deadline(handle).filter(|_| db.items[handle].lease.is_empty()) {
-                    self.update_lease(handle, deadline);
-                }
-            }
-            NewDeadline::None => {}
+        if let NewDeadline::At(deadline) = deadline {
+            self.set_item_deadline(handle, deadline);
+        } else if found.is_some() || by == Origin::Nx {
+            self.begin_hold_without_new_deadline(handle);
         }
+        has_new_origin
     }
 
     pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline) {
@@ -310,7 +317,9 @@ impl DbHandle<'_> {
         let (_, found) = self.find(key);
         found.is_some_and(|handle| {
             self.capture_before_change(handle);
-            self.end_hold(handle, HoldEnd::Released);
+            if self.db_mut().items[handle].lease.origin() != Origin::Nx {
+                self.end_hold(handle, HoldEnd::Released);
+            }
             let had_deadline = self.db_mut().clear_deadline(handle);
             self.recorder.has_removed_deadline |= had_deadline;
             self.restore_session_lease(handle);
@@ -454,6 +463,7 @@ impl DbHandle<'_> {
         self.recorder.touch_all();
         self.record_replaced(&[db]);
         self.recorder.record(db, b"", None, ChangeKind::Flushed);
+        self.report_flushed_locks(db);
         let dropped = self.state.take_db(db, now);
         let count = dropped.len();
         if count > 0 {

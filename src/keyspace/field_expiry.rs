@@ -223,7 +223,7 @@ impl DbHandle<'_> {
         self.recorder.write(hash);
         self.recorder.record(self.db, &key, Some(EXPIRED), ChangeKind::Expired);
         if is_empty {
-            self.remove_item(hash, handle, HoldEnd::Released);
+            self.remove_item(hash, handle, HoldEnd::Expired);
             self.notify(&key, super::db_handle::DELETED);
         }
         !is_empty

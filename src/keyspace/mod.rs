@@ -23,6 +23,7 @@ mod state;
 mod table;
 mod typed;
 
+pub(crate) use crate::lock::Origin;
 pub use crate::lock::activity::{BOUNDS_MS, Histogram, HoldEnd, LockActivity, LockEvent};
 pub use crate::lock::lease_info::LeaseInfo;
 pub use crate::lock::tokens::Token;
@@ -34,6 +35,7 @@ pub(crate) use locks::{BrokenHold, DetachedSessions, HoldPart};
 pub use locks::{HeldLock, LockCursor};
 pub use recorder::{Change, ChangeKind, Event, ExpiredKeys, KeyspaceStats, Recorder, RecorderMode};
 pub use scripts::{ScriptChange, ScriptSource, Scripts, StoredScript};
+pub(crate) use snapshot_scan::CapturedItem;
 pub use snapshot_scan::SnapshotItem;
 pub(crate) use source::{SOURCE_EFFECT, Source, SourceProgress, StreamPosition};
 pub use state::State;

@@ -8,11 +8,11 @@ use super::db::Garbage;
 use crate::event::EventClasses;
 use crate::journal::{Effects, Position};
 use crate::limits::REPORTED_BYTES_MAX;
-use crate::lock::activity::{Histogram, LockActivity};
+use crate::lock::activity::{EndedHolds, Histogram, LockActivity};
+use crate::lock::attempts::Refusals;
 use crate::lock::token_sharing::MixedTokens;
 use crate::time::Millis;
 use smallvec::SmallVec;
-use std::collections::BTreeSet;
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,8 +171,10 @@ pub struct Recorder {
     pub elapsed_ms: i64,
     /// What happened to locks.
     pub locks: LockActivity,
-    /// The indexes of those [`LockActivity::events`] that end the hold of a string: their owner is the value of a key.
-    pub(crate) ended_strings: BTreeSet<usize>,
+    pub(crate) ended_holds: EndedHolds,
+    pub(super) refusals: Refusals,
+    /// Whether other nodes apply the effects, so that these must fit the feature level of State.
+    pub(crate) is_replicated: bool,
     /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
     pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
     /// The shared holds of which the running command has removed a part.
@@ -232,7 +234,9 @@ impl Recorder {
             author: 0,
             elapsed_ms: 0,
             locks: LockActivity::default(),
-            ended_strings: BTreeSet::new(),
+            ended_holds: EndedHolds::default(),
+            refusals: Refusals::default(),
+            is_replicated: false,
             freed_registry_locks: Vec::new(),
             broken_holds: Vec::new(),
             is_scripted: false,

@@ -9,9 +9,9 @@
 use super::db::{Db, Garbage, top};
 use super::snapshot_progress::SnapshotProgress;
 use super::state::State;
-use crate::lock::HoldId;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Token;
+use crate::lock::{HoldId, Origin};
 use crate::time::Deadline;
 use crate::value::Value;
 
@@ -30,6 +30,21 @@ pub struct SnapshotItem {
     pub token: Option<Token>,
 }
 
+/// A [`SnapshotItem`] with the origin of its key.
+#[derive(Debug)]
+pub(crate) struct CapturedItem {
+    item: SnapshotItem,
+    pub(crate) origin: Origin,
+}
+
+impl std::ops::Deref for CapturedItem {
+    type Target = SnapshotItem;
+
+    fn deref(&self) -> &SnapshotItem {
+        &self.item
+    }
+}
+
 /// One step of the scan ends when the [lengths](Value::len) of the copied values exceed this.
 const LENGTH_PER_STEP: usize = 16 * 1024;
 
@@ -37,7 +52,7 @@ const LENGTH_PER_STEP: usize = 16 * 1024;
 #[derive(Default)]
 pub(super) struct SnapshotScan {
     /// Copies of items that were about to change before the scan reached them.
-    captured: Vec<SnapshotItem>,
+    captured: Vec<CapturedItem>,
     /// Emptied databases that the scan has not finished.
     flushed_dbs: Vec<Db>,
 }
@@ -46,16 +61,17 @@ pub(super) struct SnapshotScan {
 type Holders<'a> = Option<(&'a Sessions, usize)>;
 
 impl Db {
-    fn capture(&self, snapshot: &SnapshotProgress, handle: u32, holders: Holders<'_>) -> SnapshotItem {
+    fn capture(&self, snapshot: &SnapshotProgress, handle: u32, holders: Holders<'_>) -> CapturedItem {
         let item = &self.items[handle];
         let seen = |stored| holders.map_or(stored, |(sessions, db)| sessions.deadline(HoldId::new(db, handle), stored));
         let deadline = item.deadline(snapshot.wall_offset_ms).map(seen);
         let token = self.tokens.get(handle);
-        SnapshotItem { db: snapshot.db, key: item.key.as_bytes().into(), value: item.value.clone(), deadline, token }
+        let (key, value, origin) = (item.key.as_bytes().into(), item.value.clone(), item.lease.origin());
+        CapturedItem { item: SnapshotItem { db: snapshot.db, key, value, deadline, token }, origin }
     }
 
     /// Copies an item that is about to change, if the scan still has to visit it.
-    fn capture_before_change(&mut self, hash: u64, handle: u32, holders: Holders<'_>) -> Option<SnapshotItem> {
+    fn capture_before_change(&mut self, hash: u64, handle: u32, holders: Holders<'_>) -> Option<CapturedItem> {
         let snapshot = self.snapshot.as_ref()?;
         if u64::from(top(hash)) < snapshot.next || snapshot.done.contains(handle) {
             return None;
@@ -66,7 +82,7 @@ impl Db {
     }
 
     /// Visits about `count` more keys, fewer if their values are large; false when none are left.
-    fn scan_snapshot(&mut self, count: usize, out: &mut Vec<SnapshotItem>, holders: Holders<'_>) -> bool {
+    fn scan_snapshot(&mut self, count: usize, out: &mut Vec<CapturedItem>, holders: Holders<'_>) -> bool {
         let Some(snapshot) = &self.snapshot else { return false };
         let (mut next, mut length) = (snapshot.next, 0);
         for _ in 0..count {
@@ -103,6 +119,19 @@ impl State {
     /// Visits about `count` more keys, fewer if their values are large, and adds those of the snapshot to `out`, in no
     /// order. False when the scan is complete. Emptied databases that it has finished go to `garbage`.
     pub fn scan_snapshot(&mut self, count: usize, out: &mut Vec<SnapshotItem>, garbage: &mut Vec<Garbage>) -> bool {
+        let mut captured = Vec::new();
+        let has_more = self.capture_next(count, &mut captured, garbage);
+        out.extend(captured.into_iter().map(|captured| captured.item));
+        has_more
+    }
+
+    /// [`State::scan_snapshot`] with the origins of the keys.
+    pub(crate) fn capture_next(
+        &mut self,
+        count: usize,
+        out: &mut Vec<CapturedItem>,
+        garbage: &mut Vec<Garbage>,
+    ) -> bool {
         let Some(scan) = &mut self.snapshot_scan else { return false };
         out.append(&mut scan.captured);
         if let Some(mut db) = scan.flushed_dbs.pop() {

@@ -1,10 +1,11 @@
 //! What has happened to locks: counters for metrics, and events for the view of single locks (LOCKS).
 //!
 //! Taking and releasing a lock usually only changes counters, which is cheap. There are events for what is rare: failed
-//! attempts, long holds, and locks that clients have waited for.
+//! attempts, locks that clients have waited for, and holds that are long or that their holder may not have ended.
 
 use super::NAME_BYTES_MAX;
-use super::format::holders;
+use super::format::{LockKind, kind_of};
+use super::history::{EndedHold, HoldNote, Ring};
 use super::names::LockNames;
 use crate::limits::EVENTS_PER_COMMAND_MAX;
 use crate::value::Value;
@@ -37,7 +38,7 @@ pub enum LockEvent {
         /// Its key.
         key: Box<[u8]>,
     },
-    /// A hold ended that lasted at least [`LockActivity::slow_ms`], or whose lease expired.
+    /// A hold ended that was long or had waiters, that expired, or that another client ended.
     Ended {
         /// Its database.
         db: usize,
@@ -52,6 +53,53 @@ pub enum LockEvent {
         /// How the hold ended.
         end: HoldEnd,
     },
+    /// A database with locks was emptied.
+    Flushed {
+        /// The database.
+        db: usize,
+        /// The number of its locks.
+        count: usize,
+    },
+}
+
+/// How a hold that has ended was stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stored {
+    /// As a hash.
+    Hash,
+    /// As the hash of Redisson's read lock. Its holders have hold keys.
+    ReadLock,
+    /// As the hash of LOCK .. SHARED. Its holders have hold keys.
+    SharedLock,
+    /// As the hold key of a reader of Redisson.
+    ReadHold,
+    /// As the hold key of LOCK .. SHARED.
+    SharedHold,
+    /// As a string, whose value is the owner.
+    String,
+    /// As a string that did not count as a lock at that moment.
+    UnlistedString,
+}
+
+/// What a [`LockEvent::Ended`] lacks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EndDetails {
+    pub(crate) hold: EndedHold,
+    pub(crate) note: Option<HoldNote>,
+    pub(crate) stored: Stored,
+    /// Whether it is certain that no other program than the holder has ended the hold.
+    pub(crate) is_by_holder: bool,
+}
+
+/// What the keyspace records of the holds that end.
+#[derive(Default)]
+pub(crate) struct EndedHolds {
+    /// The number of these holds.
+    pub(crate) count: u64,
+    /// Those that cause no event.
+    pub(crate) fast: Ring<()>,
+    /// One for each [`LockEvent::Ended`] in [`LockActivity::events`].
+    pub(crate) details: Vec<EndDetails>,
 }
 
 /// The upper bounds of the buckets of a [`Histogram`].
@@ -82,7 +130,7 @@ impl Histogram {
 pub struct LockActivity {
     /// Which strings are locks.
     pub names: LockNames,
-    /// The duration from which on a hold causes an event. [`i64::MAX`] for no such events, not even for expired leases.
+    /// The duration from which on a hold or a wait is slow; [`i64::MAX`] if none is.
     pub slow_ms: i64,
     /// Whether each lock that a client takes causes an event.
     pub reports_taken: bool,
@@ -103,7 +151,14 @@ pub struct LockActivity {
 impl LockActivity {
     pub(crate) fn count_taken(&mut self, db: usize, key: &[u8]) {
         self.taken += 1;
-        if self.reports_taken && self.accepts(key, b"") {
+        if self.reports_taken {
+            self.report_taken(db, key);
+        }
+    }
+
+    #[cold]
+    pub(crate) fn report_taken(&mut self, db: usize, key: &[u8]) {
+        if self.accepts(key, b"") {
             self.events.push(LockEvent::Taken { db, key: key.into() });
         }
     }
@@ -115,16 +170,23 @@ impl LockActivity {
         }
     }
 
-    pub(crate) fn end_hold(&mut self, db: usize, key: &[u8], value: &Value, client: u64, held_ms: i64, end: HoldEnd) {
+    #[inline]
+    pub(crate) fn count_end(&mut self, value: &Value, held_ms: i64, end: HoldEnd) {
         self.holds.record(held_ms);
-        let lease_expired = end == HoldEnd::Expired && matches!(value, Value::Hash(_));
-        self.expired += u64::from(lease_expired);
-        if held_ms >= self.slow_ms || lease_expired && self.slow_ms != i64::MAX {
-            let owner = holders(key, value, &self.names).map_or(Vec::new(), |found| found.owner);
-            if self.accepts(key, &owner) {
-                self.events.push(LockEvent::Ended { db, key: key.into(), owner, client, held_ms, end });
-            }
+        // Each holder of a shared lock has a lease of its own.
+        self.expired += u64::from(
+            end == HoldEnd::Expired && matches!(value, Value::Hash(hash) if kind_of(hash) != Some(LockKind::Shared)),
+        );
+    }
+
+    /// Returns false if there is no room for the event.
+    pub(crate) fn report_end(&mut self, key: &[u8], owner: Vec<u8>, hold: &EndedHold, end: HoldEnd) -> bool {
+        let EndedHold { db, client, held_ms, .. } = *hold;
+        let is_accepted = self.accepts(key, &owner);
+        if is_accepted {
+            self.events.push(LockEvent::Ended { db, key: key.into(), owner, client, held_ms, end });
         }
+        is_accepted
     }
 
     fn accepts(&self, key: &[u8], owner: &[u8]) -> bool {

@@ -1,7 +1,9 @@
 //! Remembers owners that failed to take a lock, because they probably wait for it. Clients of Redis wait for a lock in
 //! two ways: they try again every few milliseconds, or they subscribe to a channel and try again after each message.
 
-use crate::limits::{POLLING_WAITER_MS_MAX, REMEMBERED_CLIENTS_MAX, REMEMBERED_OWNER_BYTES_MAX};
+use crate::limits::{
+    CONTENDED_REFUSALS_MIN, POLLING_WAITER_MS_MAX, REMEMBERED_CLIENTS_MAX, REMEMBERED_OWNER_BYTES_MAX,
+};
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::Millis;
@@ -40,11 +42,16 @@ impl Attempts {
     /// client subscribes to the channel of the lock.
     pub(crate) fn is_trying(&self, now: Millis, has_subscribers: bool) -> bool {
         let timeout_ms = match self.retries {
-            Retries::AfterMessage(left_ms) if has_subscribers => POLLING_WAITER_MS_MAX + left_ms,
+            Retries::AfterMessage(left_ms) if has_subscribers => POLLING_WAITER_MS_MAX.saturating_add(left_ms),
             Retries::AfterMessage(_) | Retries::Soon => POLLING_WAITER_MS_MAX,
             Retries::Queued => return false,
         };
         now.since(self.last) <= timeout_ms
+    }
+
+    /// Whether the owner tries again when it gets a message.
+    pub(crate) fn awaits_message(&self) -> bool {
+        matches!(self.retries, Retries::AfterMessage(_))
     }
 }
 
@@ -62,6 +69,11 @@ pub(crate) struct FailedAttempts {
 impl FailedAttempts {
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
+    }
+
+    /// The number of owners, added up over all keys.
+    pub(crate) fn len(&self) -> usize {
+        self.len
     }
 
     /// Adds an attempt. A later attempt of the same owner keeps the time of the first one.
@@ -127,6 +139,30 @@ impl FailedAttempts {
         });
         self.len = self.by_key.values().map(IndexMap::len).sum();
         self.bytes = self.iter().map(|(key, owner, _)| key.len() + owner.len()).sum();
+    }
+}
+
+/// Tells keys that clients wait for from keys that refuse a duplicate now and then. There can be millions of those, so
+/// it has one slot for each class of keys. A key that loses its slot begins again.
+#[derive(Default)]
+pub(crate) struct Refusals(Vec<RefusedKey>);
+
+#[derive(Clone, Copy, Default)]
+struct RefusedKey {
+    hash: u64,
+    last: Millis,
+    count: usize,
+}
+
+impl Refusals {
+    /// Counts a refusal of the key with this hash. Returns whether clients keep being refused on it.
+    pub(crate) fn is_repeated(&mut self, hash: u64, now: Millis) -> bool {
+        const SLOTS: usize = 1024;
+        self.0.resize(SLOTS, RefusedKey::default());
+        let slot = &mut self.0[hash as usize % SLOTS];
+        let earlier = if slot.hash == hash && now.since(slot.last) <= POLLING_WAITER_MS_MAX { slot.count } else { 0 };
+        *slot = RefusedKey { hash, last: now, count: earlier + 1 };
+        slot.count >= CONTENDED_REFUSALS_MIN
     }
 }
 

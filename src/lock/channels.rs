@@ -1,6 +1,6 @@
 //! The client libraries that wait for a lock by subscribing to a channel, and how they name these channels.
 
-use super::redisson::redisson_name;
+use super::redisson::{key_of_name, redisson_name, without_owner};
 
 /// What the subscribers of a channel wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,9 +57,24 @@ impl Awaited {
         FORMATS.iter().filter(move |format| format.awaited == self)
     }
 
-    /// The channel on which Redisson's clients wait for the lock or semaphore `key`.
+    /// The channel on which Redisson's clients wait for the lock, semaphore or latch `key`.
     pub(crate) fn redisson_channel(self, key: &[u8]) -> Vec<u8> {
         let format = self.formats().next().expect("the table has each kind");
-        redisson_name(format.prefix.trim_end_matches(':'), key)
+        if self == Self::Latch {
+            format.subscription(key)
+        } else {
+            redisson_name(format.prefix.trim_end_matches(':'), key)
+        }
+    }
+
+    /// The key for which the subscribers of a channel with this name wait; `None` for a registry. `exists` says whether
+    /// a key exists.
+    pub(crate) fn key(self, name: &[u8], exists: impl Fn(&[u8]) -> bool) -> Option<&[u8]> {
+        match self {
+            Self::Lock => key_of_name(without_owner(name).unwrap_or(name), exists),
+            Self::ReadWriteLock | Self::Semaphore => key_of_name(name, exists),
+            Self::Latch => Some(name),
+            Self::Registry => None,
+        }
     }
 }

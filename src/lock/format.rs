@@ -2,17 +2,20 @@
 //!
 //! - Redisson stores a hash. It maps each owner, `<UUID>:<thread>`, to the number of times that the owner holds the
 //!   lock. A read-write lock also has the field `mode`, and the owner of a write lock ends in `:write`.
+//! - Redisson's `getMultiLock(group, values)` stores all locks of a group in one hash. It maps each value to its owner,
+//!   and has the fields `<value>:<owner>:expire_time` and `<value>:<owner>:lock_count`.
 //! - LOCK stores the hash `{owner: 1, mode: lock}`. So LOCK and Redisson exclude each other, and because of the mode,
 //!   Redisson does not take it for a read or write lock.
 //! - Most other libraries store a string with the name of the owner (`names.rs`).
 //!
-//! Only a key with a deadline can be a lock. The caller checks that.
+//! Only a key with a deadline, or a string that `SET .. NX` created, can be a lock. The caller checks that.
 
 use super::NAME_BYTES_MAX;
-use super::names::LockNames;
-use super::redisson::is_redisson_owner;
+use super::names::{LockNames, Origin};
+use super::redisson::{is_redisson_owner, without_owner};
 use crate::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX};
-use crate::value::{Hash, IntBuffer, Value};
+use crate::value::{Hash, IntBuffer, Scalar, Value};
+use indexmap::IndexMap;
 
 pub(super) const MODE: &[u8] = b"mode";
 
@@ -46,6 +49,8 @@ pub enum LockKind {
     String,
     /// Taken by LOCK .. SHARED. Redisson's readers may hold it, too.
     Shared,
+    /// The locks of a group of Redisson's `getMultiLock(group, values)`.
+    Multi,
 }
 
 impl LockKind {
@@ -58,6 +63,7 @@ impl LockKind {
             Self::Write => "redisson-write",
             Self::String => "string",
             Self::Shared => "shared",
+            Self::Multi => "redisson-multi",
         }
     }
 }
@@ -75,29 +81,67 @@ pub struct Holders {
     pub hold_count: i64,
 }
 
-/// Whether `value` under `key`, which must have a deadline, is a lock. O(1).
+/// Whether `value` under `key`, which must have a deadline, is a lock if it is unknown which command created it. O(1).
 pub fn is_lock(key: &[u8], value: &Value, names: &LockNames) -> bool {
+    is_lock_of_origin(key, value, Origin::Unknown, names)
+}
+
+#[inline]
+pub(crate) fn is_lock_of_origin(key: &[u8], value: &Value, origin: Origin, names: &LockNames) -> bool {
     match value {
-        Value::String(value) => names.is_string_lock(key, value),
+        Value::String(value) => names.is_string_lock(key, value, origin),
         Value::Hash(hash) => kind_of(hash).is_some(),
         _ => false,
     }
 }
 
-/// The owners that hold the lock `key`; `None` if `value` is not a lock. Counts at most 1,000 owners.
+/// The owners that hold the lock `key`; `None` if [`is_lock`] is false. Counts at most 1,000 owners.
 pub fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> {
+    is_lock(key, value, names).then(|| holders_of(value)).flatten()
+}
+
+/// [`holders`] for a key that is known to be a lock.
+pub(crate) fn holders_of(value: &Value) -> Option<Holders> {
+    let (kind, owners) = owners_of(value)?;
+    let (owner_count, hold_count) = (owners.len(), owners.iter().map(|(_, holds)| *holds).fold(0, i64::saturating_add));
+    Some(Holders { kind, owner: owners.into_iter().next()?.0, owner_count, hold_count })
+}
+
+/// Shortened owners, each with the number of times that it holds a lock.
+pub(crate) type Owners = Vec<(Vec<u8>, i64)>;
+
+/// The format of a lock and its first 1,000 owners. Each string has the format of a lock.
+pub(crate) fn owners_of(value: &Value) -> Option<(LockKind, Owners)> {
+    let hash = match value {
+        Value::String(owner) => {
+            return Some((LockKind::String, vec![(shorten_owner(owner.bytes(&mut IntBuffer::new())), 1)]));
+        }
+        Value::Hash(hash) => hash,
+        _ => return None,
+    };
+    let kind = kind_of(hash)?;
+    if kind == LockKind::Multi {
+        let mut owners = IndexMap::<_, i64, ahash::RandomState>::default();
+        for owner in hash.iter().take(3 * LOCK_OWNERS_MAX).filter_map(|(_, value)| as_redisson_owner(value)) {
+            *owners.entry(owner).or_default() += 1;
+        }
+        let owners = owners.into_iter().take(LOCK_OWNERS_MAX);
+        return Some((kind, owners.map(|(owner, holds)| (shorten_owner(owner), holds)).collect()));
+    }
+    let owners = hash.iter().filter(|(field, _)| *field != MODE).take(LOCK_OWNERS_MAX);
+    Some((kind, owners.map(|(owner, holds)| (shorten_owner(owner), holds.as_int().unwrap_or(0))).collect()))
+}
+
+/// The owner of a string, of an exclusive lock of LOCK, or of Redisson's plain lock; and whether it has counted its
+/// holds down to 0, as Redisson does before it deletes the key. Much cheaper than [`holders_of`].
+#[inline]
+pub(crate) fn sole_owner(value: &Value) -> Option<(Scalar<'_>, bool)> {
     match value {
-        Value::String(owner) if names.is_string_lock(key, owner) => {
-            Some(Holders { kind: LockKind::String, owner: owner.to_vec(), owner_count: 1, hold_count: 1 })
-        }
-        Value::Hash(hash) => {
-            let kind = kind_of(hash)?;
-            let owners = || hash.iter().filter(|(field, _)| *field != MODE).take(LOCK_OWNERS_MAX);
-            let (owner, _) = owners().next()?;
-            let hold_count = owners().filter_map(|(_, holds)| holds.as_int()).fold(0, i64::saturating_add);
-            let owner = shorten_owner(owner);
-            Some(Holders { kind, owner, owner_count: owners().count(), hold_count })
-        }
+        Value::String(owner) => Some((owner.scalar(), false)),
+        Value::Hash(hash) => match hash.nth(0)? {
+            (owner, Scalar::Int(holds @ 0..=1)) => Some((Scalar::Bytes(owner), holds == 0)),
+            _ => None,
+        },
         _ => None,
     }
 }
@@ -145,18 +189,37 @@ pub(crate) fn fields(owner: &[u8]) -> [[&[u8]; 2]; 2] {
 
 /// The format of a lock that is stored as a hash; `None` if the hash is not a lock.
 pub(crate) fn kind_of(hash: &Hash) -> Option<LockKind> {
-    let (first, _) = hash.nth(0)?;
-    if is_redisson_owner(first) && hash.nth(1).is_none() {
-        return Some(LockKind::Redisson);
-    }
-    let mode = hash.get(MODE)?;
-    let owner = if first == MODE { hash.nth(1)?.0 } else { first };
+    let mut pairs = hash.iter();
+    let (owner, mode) = match (pairs.next()?, pairs.next()) {
+        ((owner, _), None) => return is_redisson_owner(owner).then_some(LockKind::Redisson),
+        ((MODE, mode), Some((owner, _))) | ((owner, _), Some((MODE, mode))) => (owner, mode),
+        (first, _) if is_of_multi_lock(hash, first) => return Some(LockKind::Multi),
+        ((owner, _), _) => (owner, hash.get(MODE)?),
+    };
     match mode.bytes(&mut IntBuffer::new()) {
         b"lock" => Some(LockKind::Lock),
         b"read" if is_redisson_owner(owner) => Some(LockKind::Read),
         b"read" if hash.get(owner)?.as_int() == Some(1) => Some(LockKind::Shared),
         b"write" if is_redisson_owner(owner) => Some(LockKind::Write),
         _ => None,
+    }
+}
+
+fn as_redisson_owner(value: Scalar<'_>) -> Option<&[u8]> {
+    match value {
+        Scalar::Bytes(owner) if is_redisson_owner(owner) => Some(owner),
+        _ => None,
+    }
+}
+
+/// Whether a pair of `hash` is one of the three that a lock of `getMultiLock(group, values)` has.
+fn is_of_multi_lock(hash: &Hash, (field, value): (&[u8], Scalar<'_>)) -> bool {
+    const COUNT: &[u8] = b":lock_count";
+    match as_redisson_owner(value) {
+        Some(owner) => hash.contains(&[field, b":", owner, COUNT].concat()),
+        None => {
+            field.strip_suffix(COUNT).or_else(|| field.strip_suffix(b":expire_time")).and_then(without_owner).is_some()
+        }
     }
 }
 
@@ -190,6 +253,14 @@ mod tests {
         assert_eq!(kind("k", &hash(&[("mode", "read"), (OWNER, "1")])), Some("redisson-read"));
         assert_eq!(kind("k", &hash(&[("mode", "write"), (&write, "1")])), Some("redisson-write"));
         assert_eq!(kind("k", &hash(&[("worker 7", "1"), ("mode", "lock")])), Some("lock"));
+        assert_eq!(kind("k", &hash(&[(&OWNER.replace(":47", ":-5"), "1")])), Some("redisson"));
+        let (expires, count) = (format!("v:{OWNER}:expire_time"), format!("v:{OWNER}:lock_count"));
+        let mut group = [("v", OWNER), (&expires, "1700000030000"), (&count, "1")];
+        for _ in 0..group.len() {
+            group.rotate_left(1);
+            assert_eq!(kind("k", &hash(&group)), Some("redisson-multi"), "{group:?}");
+        }
+        assert_eq!(kind("k", &hash(&[("author", OWNER), ("a:lock_count", "1")])), None);
         for data in [&[("visits", "3")][..], &[("mode", "read"), ("visits", "3")], &[("mode", "read")], &[]] {
             assert_eq!(kind("lock", &hash(data)), None, "{data:?}");
         }
@@ -210,7 +281,8 @@ mod tests {
     fn name_decides_whether_a_string_is_a_lock() {
         let value = Value::String(StringValue::new(b"token"));
         assert_eq!(kind("my-lock-1", &value), Some("string"));
-        assert_eq!(kind("mutex:1", &value), Some("string"));
+        assert_eq!(kind("OrderLOCK", &value), Some("string"));
+        assert_eq!(kind("Mutex:1", &value), Some("string"));
         assert_eq!(kind("a*b", &value), Some("string"));
         assert_eq!(
             kind("blockchain", &Value::String(StringValue::new(&[b'x'; STRING_LOCK_OWNER_BYTES_MAX + 1]))),
@@ -223,6 +295,13 @@ mod tests {
         ] {
             assert_eq!(kind(name, &value), None, "{name}");
         }
+    }
+
+    #[test]
+    fn the_log_escapes_only_what_cannot_be_read() {
+        assert_eq!(quoted("订单:42 ठीक".as_bytes()), "\"订单:42 ठीक\"");
+        assert_eq!(quoted(b"a\"\n\x01\xff"), r#""a\"\n\x01\xff""#);
+        assert_eq!(quoted("é\n\u{202e}".as_bytes()), r#""é\n\u{202e}""#);
     }
 
     #[test]

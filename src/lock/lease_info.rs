@@ -1,46 +1,78 @@
 //! [`LeaseInfo`]: what LOCKS shows of a lock besides its key, value and deadline.
 
+use super::names::Origin;
 use crate::time::{Deadline, Millis};
 
-/// When a key got a deadline, which client set it, the length of its present lease, and whether the key is a lock. Each
-/// item contains one, in eight bytes without alignment. Zero for a key without a deadline.
+/// When the hold of a key began, which client began it, the length of its present lease, whether the key is a lock, and
+/// which command created it. Each item contains one, in eight bytes without alignment. A key has a hold if it has a
+/// deadline, or if `SET .. NX` created it.
 ///
-/// From the lowest bit: 24 bits of the client's id, 11 bits of the length of the lease as mantissa and exponent
-/// (rounded up by at most 1.6 %), one bit for locks, and 28 bits of time in steps of 16 ms. The time wraps after 49
-/// days, so `limit_age` must be called for each key at least every 24 days.
+/// From the lowest bit: 22 bits of the client's id, 2 bits of origin, 11 bits of the length of the lease as mantissa
+/// and exponent (rounded up by at most 1.6 %), one bit for locks, and 28 bits of time in steps of 16 ms. The time wraps
+/// after 49 days, so `limit_age` must be called for each key at least every 24 days.
 #[derive(Clone, Copy, Default)]
 pub struct LeaseInfo([u8; 8]);
 
-const CLIENT_BITS: u32 = 24;
+/// The number of bits of a client's id that [`LeaseInfo`] stores.
+pub(crate) const CLIENT_BITS: u32 = 22;
+const CLIENT: u64 = (1 << CLIENT_BITS) - 1;
+const NX: u64 = 1 << CLIENT_BITS;
+const PLAIN: u64 = 2 << CLIENT_BITS;
+const ORIGIN: u64 = NX | PLAIN;
+const LEASE_SHIFT: u32 = CLIENT_BITS + 2;
 const LEASE_BITS: u32 = 11;
+const LEASE: u64 = ((1 << LEASE_BITS) - 1) << LEASE_SHIFT;
 const MANTISSA_BITS: u32 = 6;
-const LOCK: u64 = 1 << (CLIENT_BITS + LEASE_BITS);
-const SINCE_SHIFT: u32 = CLIENT_BITS + LEASE_BITS + 1;
+const LOCK: u64 = 1 << (LEASE_SHIFT + LEASE_BITS);
+const SINCE_SHIFT: u32 = LEASE_SHIFT + LEASE_BITS + 1;
 const STEP_MS: i64 = 16;
 const STEPS: i64 = 1 << (64 - SINCE_SHIFT);
 // So that divisions by them are shifts.
 const _: () = assert!(STEP_MS.count_ones() == 1 && STEPS.count_ones() == 1);
 
+/// Stands for the deadline of a lock that has none.
+pub(crate) const NEVER: Deadline = Deadline { at: Millis(i64::MAX), wall: false };
+
 impl LeaseInfo {
-    /// For a key that gets its first deadline at `now`.
-    pub(crate) fn begin(client: u64, now: Millis, deadline: Deadline, lock: bool) -> Self {
-        let client = client & ((1 << CLIENT_BITS) - 1);
+    /// Notes that a hold begins at `now`.
+    pub(crate) fn begin(&mut self, client: u64, now: Millis, deadline: Deadline, lock: bool) {
         let since = ((now.0 >> STEP_MS.ilog2()) & (STEPS - 1)) as u64;
-        let mut info = Self::from_bits(client | since << SINCE_SHIFT | if lock { LOCK } else { 0 });
-        info.renew(now, deadline);
-        info
+        *self = Self::from_bits(self.bits() & ORIGIN | client & CLIENT | since << SINCE_SHIFT);
+        self.set_lock(lock);
+        self.renew(now, deadline);
     }
 
     /// Notes that the key gets another deadline at `now`.
     pub(crate) fn renew(&mut self, now: Millis, deadline: Deadline) {
-        const LEASE: u64 = ((1 << LEASE_BITS) - 1) << CLIENT_BITS;
         let lease_ms = deadline.at.since(now).max(0) as u64;
-        *self = Self::from_bits(self.bits() & !LEASE | pack(lease_ms) << CLIENT_BITS);
+        *self = Self::from_bits(self.bits() & !LEASE | pack(lease_ms) << LEASE_SHIFT);
     }
 
-    /// Whether the next deadline begins a hold: the key is new, or the lock has another owner.
-    pub(crate) fn is_empty(self) -> bool {
-        self.bits() == 0
+    /// Ends the hold, and returns it. Only the origin stays.
+    pub(crate) fn end(&mut self) -> Self {
+        std::mem::replace(self, Self::from_bits(self.bits() & ORIGIN))
+    }
+
+    /// Whether the key has a hold. If not, its next deadline begins one.
+    pub(crate) fn has_begun(self) -> bool {
+        self.bits() & !ORIGIN != 0
+    }
+
+    pub(crate) fn origin(self) -> Origin {
+        match self.bits() & ORIGIN {
+            NX => Origin::Nx,
+            PLAIN => Origin::Plain,
+            _ => Origin::Unknown,
+        }
+    }
+
+    pub(crate) fn set_origin(&mut self, origin: Origin) {
+        let bits = match origin {
+            Origin::Unknown => 0,
+            Origin::Nx => NX,
+            Origin::Plain => PLAIN,
+        };
+        *self = Self::from_bits(self.bits() & !ORIGIN | bits);
     }
 
     pub(crate) fn set_lock(&mut self, lock: bool) {
@@ -52,9 +84,14 @@ impl LeaseInfo {
         self.bits() & LOCK != 0
     }
 
-    /// The low 24 bits of the client's id; 0 if it is unknown.
+    /// The low 22 bits of the client's id; 0 if it is unknown.
     pub fn client(self) -> u64 {
-        self.bits() & ((1 << CLIENT_BITS) - 1)
+        self.bits() & CLIENT
+    }
+
+    /// Whether the client with this id has begun the hold.
+    pub(crate) fn is_client(self, id: u64) -> bool {
+        self.client() == id & CLIENT
     }
 
     /// The time since the key got its first deadline; of a lock, the time since its owner took it.
@@ -68,7 +105,7 @@ impl LeaseInfo {
 
     /// The time since the deadline was set last. Up to 1.6 % of the lease too long, but never longer than the age.
     pub fn renewed_ms(self, now: Millis, deadline: Deadline) -> i64 {
-        let lease_ms = unpack(self.bits() >> CLIENT_BITS & ((1 << LEASE_BITS) - 1)) as i64;
+        let lease_ms = unpack((self.bits() & LEASE) >> LEASE_SHIFT) as i64;
         (lease_ms - deadline.at.since(now)).clamp(0, self.age_ms(now))
     }
 
@@ -116,6 +153,13 @@ mod tests {
         Deadline { at: Millis(ms), wall: false }
     }
 
+    fn begin(client: u64, now: Millis, deadline: Deadline, lock: bool) -> LeaseInfo {
+        let mut info = LeaseInfo::default();
+        info.set_origin(Origin::Nx);
+        info.begin(client, now, deadline, lock);
+        info
+    }
+
     proptest! {
         #[test]
         fn stored_times_are_returned(
@@ -126,7 +170,7 @@ mod tests {
         ) {
             let renewed = renewed.min(held).min(lease);
             let now = Millis(start + held);
-            let mut info = LeaseInfo::begin(7, Millis(start), at(start + 5), true);
+            let mut info = begin(7, Millis(start), at(start + 5), true);
             info.renew(Millis(now.0 - renewed), at(now.0 - renewed + lease));
             prop_assert!(info.is_lock());
             prop_assert_eq!(info.client(), 7);
@@ -144,15 +188,16 @@ mod tests {
 
     #[test]
     fn a_long_lease_changes_no_other_field() {
-        let info = LeaseInfo::begin(u64::MAX, Millis(0), at(i64::MAX), false);
-        assert_eq!((info.client(), info.is_lock(), info.age_ms(Millis(160))), ((1 << 24) - 1, false, 160));
+        let info = begin(u64::MAX, Millis(0), at(i64::MAX), false);
+        assert_eq!((info.client(), info.is_lock(), info.age_ms(Millis(160))), (CLIENT, false, 160));
+        assert_eq!(info.origin(), Origin::Nx);
         assert_eq!(info.age_ms(Millis(-1)), 0, "before its start");
     }
 
     #[test]
     fn the_age_never_wraps() {
         const DAY_MS: i64 = 24 * 3600 * 1000;
-        let mut info = LeaseInfo::begin(1, Millis(0), at(i64::MAX), true);
+        let mut info = begin(1, Millis(0), at(i64::MAX), true);
         for day in 1..200 {
             info.limit_age(Millis(day * DAY_MS));
             let age_days = info.age_ms(Millis(day * DAY_MS)) / DAY_MS;

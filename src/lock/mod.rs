@@ -47,8 +47,8 @@
 //!
 //! `redisson.rs`, `registry.rs` (Spring Integration) and `channels.rs` know how these libraries name things.
 //! `wakeups.rs` has the messages for their waiting clients, and `token_sharing.rs` joins Redisson's tokens with ours.
-//! `names.rs` says which strings are locks. `lease_info.rs`, `activity.rs` and `attempts.rs` record what LOCKS and the
-//! metrics show.
+//! `names.rs` says which strings are locks. `lease_info.rs`, `activity.rs`, `attempts.rs` and `history.rs` record what
+//! LOCKS and the metrics show.
 
 pub(crate) mod activity;
 pub(crate) mod attempts;
@@ -56,6 +56,7 @@ pub(crate) mod channels;
 pub(crate) mod claim;
 pub(crate) mod deadlock;
 mod format;
+pub(crate) mod history;
 pub(crate) mod lease_info;
 mod names;
 pub(crate) mod queue;
@@ -73,7 +74,9 @@ pub use format::{Holders, LockKind, holders, is_lock, shorten_owner};
 pub use names::LockNames;
 pub use redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
 
-pub(crate) use format::{Holder, fields, is_valid_owner, kind_of};
+pub(crate) use format::{Holder, fields, is_valid_owner};
+pub(crate) use format::{Owners, holders_of, is_lock_of_origin, kind_of, owners_of, quoted, sole_owner};
+pub(crate) use names::{Origin, has_default_name};
 pub(crate) use sessions::HoldId;
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.

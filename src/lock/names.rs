@@ -1,65 +1,80 @@
-//! [`LockNames`]: which strings are locks. Most libraries store a string with the name of the owner. It differs from
-//! other data only in the name of its key.
+//! [`LockNames`] and [`Origin`]: which strings are locks. Most libraries store a string with the name of the owner. It
+//! differs from other data only in the name of its key, and in the command that created it.
 
-use super::redisson::{UNLOCK_LATCH_PREFIX, UUID_BYTES};
+use super::redisson::UNLOCK_LATCH_PREFIX;
+use super::shared::is_nth_hold_key;
 use crate::glob;
 use crate::limits::STRING_LOCK_OWNER_BYTES_MAX;
 use crate::value::StringValue;
-use memchr::memmem;
 
-/// Keys up to this length are searched byte by byte, which costs less than the preparations of [`memmem::find`].
-const SHORT_KEY_BYTES: usize = 64;
+/// The command that created a string.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// Any other command, a script, or a file of Redis.
+    #[default]
+    Unknown,
+    /// `SET .. NX` or SETNX. Such a string can be a lock without a deadline.
+    Nx,
+    /// SET without a condition, outside of scripts. Only keys that match `*lock*` have this mark.
+    Plain,
+}
 
-/// The setting `lock-names`: patterns for the keys of strings that are locks.
+impl Origin {
+    /// The word in images, and after the value in the effect SET; `None` for a key without a mark. `PLAIN` needs feature
+    /// level 2.
+    pub(crate) fn word(self) -> Option<&'static [u8]> {
+        match self {
+            Self::Unknown => None,
+            Self::Nx => Some(b"NX"),
+            Self::Plain => Some(b"PLAIN"),
+        }
+    }
+
+    /// The opposite of [`Origin::word`].
+    pub(crate) fn of_word(word: &[u8]) -> Self {
+        [Self::Nx, Self::Plain].into_iter().find(|origin| origin.word() == Some(word)).unwrap_or_default()
+    }
+}
+
+/// The setting `lock-names`: patterns for the keys of strings that are locks. They ignore the case of ASCII letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LockNames(Vec<NamePattern>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NamePattern {
-    /// `*text*`, such as the default. The server checks each new string with a TTL, so this common case is fast.
-    Contains(Vec<u8>),
+    /// `*lock*`. It also matches `blocklist` and `unlock-code`, so it does not apply to [`Origin::Plain`].
+    Default,
     Glob(Vec<u8>),
 }
 
-impl NamePattern {
-    fn new(pattern: &[u8]) -> Self {
-        let inner = pattern.strip_prefix(b"*").and_then(|rest| rest.strip_suffix(b"*"));
-        let is_plain = |text: &&[u8]| !text.is_empty() && !text.iter().any(|byte| b"*?[\\".contains(byte));
-        match inner.filter(is_plain) {
-            Some(text) => Self::Contains(text.to_vec()),
-            None => Self::Glob(pattern.to_vec()),
-        }
-    }
-
-    fn matches(&self, key: &[u8]) -> bool {
-        match self {
-            Self::Contains(text) => contains(key, text),
-            Self::Glob(pattern) => glob::matches(pattern, key),
-        }
-    }
-}
-
-/// Whether `key` contains `text`.
-fn contains(key: &[u8], text: &[u8]) -> bool {
-    if key.len() > SHORT_KEY_BYTES {
-        return memmem::find(key, text).is_some();
-    }
-    let Some(&first) = text.first() else { return true };
-    key.windows(text.len()).any(|part| part[0] == first && part == text)
+/// Whether `key` matches `*lock*`. The server checks most new strings, so this is much faster than a glob.
+pub(crate) fn has_default_name(key: &[u8]) -> bool {
+    const LOWER_CASE: u32 = 0x2020_2020;
+    let is_word = |part: [u8; 4]| u32::from_ne_bytes(part) | LOWER_CASE == u32::from_ne_bytes(*b"lock");
+    key.windows(4).any(|part| part.try_into().is_ok_and(is_word))
 }
 
 impl LockNames {
     /// Parses patterns with spaces between them.
     pub fn new(patterns: &[u8]) -> Self {
         let words = patterns.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-        Self(words.map(NamePattern::new).collect())
+        let is_default = |word: &[u8]| word.eq_ignore_ascii_case(b"*lock*");
+        Self(
+            words
+                .map(|word| if is_default(word) { NamePattern::Default } else { NamePattern::Glob(word.into()) })
+                .collect(),
+        )
     }
 
-    /// Whether the string `value` under `key` is a lock. Strings with which Redisson manages its locks are not.
-    pub(super) fn is_string_lock(&self, key: &[u8], value: &StringValue) -> bool {
-        self.0.iter().any(|pattern| pattern.matches(key))
+    /// Whether the string `value` under `key` is a lock. Hold keys, and the results of Redisson's releases, are not.
+    pub(super) fn is_string_lock(&self, key: &[u8], value: &StringValue, origin: Origin) -> bool {
+        let matches = |pattern: &NamePattern| match pattern {
+            NamePattern::Default => origin != Origin::Plain && has_default_name(key),
+            NamePattern::Glob(pattern) => glob::matches_nocase(pattern, key),
+        };
+        !key.starts_with(UNLOCK_LATCH_PREFIX)
+            && self.0.iter().any(matches)
             && value.len() <= STRING_LOCK_OWNER_BYTES_MAX
-            && !key.starts_with(UNLOCK_LATCH_PREFIX)
-            && (key.len() < UUID_BYTES || !contains(key, b":rwlock_timeout:"))
+            && !is_nth_hold_key(key)
     }
 }

@@ -32,12 +32,15 @@ pub fn keys_of_channel(channel: &[u8]) -> impl Iterator<Item = &[u8]> {
     names.flat_map(|name| [Some(name), name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"))]).flatten()
 }
 
-/// Whether the name of a field begins with `<UUID>:<thread>`.
-pub(super) fn is_redisson_owner(field: &[u8]) -> bool {
-    field.len() > 37
-        && field[36] == b':'
-        && field[37].is_ascii_digit()
+/// Whether the name of a field begins with `<UUID>:<thread>`. The id of a thread may be negative.
+pub(crate) fn is_redisson_owner(field: &[u8]) -> bool {
+    matches!(field.get(UUID_BYTES..), Some([b':', b'0'..=b'9', ..] | [b':', b'-', b'0'..=b'9', ..]))
         && [8, 13, 18, 23].iter().all(|&dash| field[dash] == b'-')
+}
+
+/// Of the [`redisson_keys`], the one that `exists`, or else the first.
+pub(super) fn key_of_name(name: &[u8], exists: impl Fn(&[u8]) -> bool) -> Option<&[u8]> {
+    redisson_keys(name).find(|key| exists(key)).or_else(|| redisson_keys(name).next())
 }
 
 /// The keys that the name in a channel of Redisson can stand for. Redisson puts braces around a key, unless the key

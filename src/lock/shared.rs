@@ -5,6 +5,7 @@
 //! The value of our hold keys is the key of their lock. That of Redisson's is `1`, and they have no token.
 
 use super::format::MODE;
+use super::redisson::{key_of_name, without_owner};
 use crate::value::{Hash, IntBuffer, Value};
 
 const INFIX: &[u8] = b":rwlock_timeout:";
@@ -50,6 +51,37 @@ pub(crate) fn is_hold_key(name: &[u8]) -> bool {
 /// The owner for which `hold_key` is a hold key of the lock `key`; `None` if there is none.
 pub(crate) fn owner_of_hold_key<'a>(hold_key: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
     prefix(key).iter().try_fold(hold_key.strip_suffix(SUFFIX)?, |rest, part| rest.strip_prefix(*part))
+}
+
+/// Whether [`nth_hold_key`] can return this name.
+#[inline]
+pub(super) fn is_nth_hold_key(name: &[u8]) -> bool {
+    name.len() > INFIX.len()
+        && name.iter().rposition(|byte| !byte.is_ascii_digit()).is_some_and(|at| name[..=at].ends_with(INFIX))
+}
+
+/// The hold for which a hold key stands.
+pub(crate) struct Reader<'a> {
+    /// The key of the lock.
+    pub(crate) key: &'a [u8],
+    pub(crate) owner: &'a [u8],
+    /// Whether LOCK has taken it, not Redisson.
+    pub(crate) is_ours: bool,
+}
+
+impl<'a> Reader<'a> {
+    /// `None` if `name` with this value is no hold key. `exists` says whether a key exists: Redisson's hold keys do not
+    /// tell the locks `a` and `{a}` apart.
+    pub(crate) fn of(name: &'a [u8], value: &Value, exists: impl Fn(&[u8]) -> bool) -> Option<Self> {
+        let (Value::String(value), mut buffer) = (value, IntBuffer::new()) else { return None };
+        let key = value.bytes(&mut buffer);
+        if let Some(owner) = owner_of_hold_key(name, key) {
+            return Some(Self { key: &name[prefix(key)[0].len()..][..key.len()], owner, is_ours: true });
+        }
+        let rest = name.strip_suffix(SUFFIX)?;
+        let lock = without_owner(rest)?;
+        Some(Self { key: key_of_name(lock, exists)?, owner: &rest[lock.len() + 1..], is_ours: false })
+    }
 }
 
 /// Whether one owner can share both locks: they have different hold keys, and neither is a hold key.

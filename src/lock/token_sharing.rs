@@ -3,7 +3,8 @@
 //! Redisson counts the tokens of each lock with INCR in a separate key. With `lock-shared-tokens`, that INCR moves the
 //! counter to the next token of the server.
 
-use crate::limits::{SHARED_TOKEN_MAX, SHOWN_NAME_BYTES_MAX};
+use super::format::quoted;
+use crate::limits::SHARED_TOKEN_MAX;
 
 /// The number of keys for which the server remembers that LOCK has taken them.
 const RECENT_KEYS: usize = 4096;
@@ -42,10 +43,10 @@ impl MixedTokens {
     pub(crate) fn warn_if_mixed(&mut self, id: u64, counter: &[u8]) {
         let key = self.recent.get_mut(id as usize % RECENT_KEYS).filter(|key| key.id == id);
         if key.is_some_and(|key| !std::mem::replace(&mut key.has_warned, true)) {
-            let counter = counter[..counter.len().min(SHOWN_NAME_BYTES_MAX)].escape_ascii();
+            let counter = quoted(counter);
             tracing::warn!(
                 limited = true,
-                "LOCK and RFencedLock give unrelated fencing tokens for the lock of \"{counter}\". Set \
+                "LOCK and RFencedLock give unrelated fencing tokens for the lock of {counter}. Set \
                  `lock-shared-tokens yes`"
             );
         }

@@ -111,8 +111,9 @@ fn excludes(value: &Value, awaited: Awaited) -> bool {
     let Value::Hash(hash) = value else { return true };
     match kind_of(hash) {
         Some(LockKind::Read | LockKind::Shared) => awaited != Awaited::ReadWriteLock,
+        // Other locks of the group may be free.
+        Some(LockKind::Multi) => false,
         Some(_) => true,
-        // `getMultiLock(group, values)` stores many locks in one hash, each in three fields. Others may be free.
         None => hash.len() == 1,
     }
 }

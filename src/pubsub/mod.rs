@@ -282,6 +282,11 @@ impl<S> PubSub<S> {
         }
     }
 
+    /// All channels and shard channels with their subscribers, in no defined order.
+    pub(crate) fn all_channels(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = &S>)> {
+        self.channels.iter().chain(&self.shards).map(|(name, subscribers)| (&**name, subscribers.iter()))
+    }
+
     /// Whether a client of Redisson may wait for a lock.
     #[inline]
     pub fn has_lock_channels(&self) -> bool {

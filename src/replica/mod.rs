@@ -94,6 +94,7 @@ impl Replica {
     pub fn promote(&mut self, term: u64) {
         assert!(!self.leads() && term > self.term, "a node leads once in each term");
         (self.role, self.term, self.newest_entry) = (Role::Leader, term, self.now);
+        self.recorder.is_replicated = true;
         // A cluster without entries has no time yet.
         if self.now > Millis::default() && !is_made(Mistake::TrustOwnClock) {
             self.clock.continue_from(self.now);
@@ -239,6 +240,11 @@ impl Replica {
         }
         self.state = fresh;
         Ok(())
+    }
+
+    /// Finds the keys that are locks, after State was loaded from a file.
+    pub(crate) fn find_locks(&mut self) {
+        find_locks(&mut self.state, &self.recorder, self.now);
     }
 
     /// A copy of State, made from its own snapshot.

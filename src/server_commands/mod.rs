@@ -25,7 +25,7 @@ mod sync_stream;
 pub(crate) use cluster::{Shard, ShardNode, describe_shard_with};
 pub use debug::digest_of_node;
 pub use info::report;
-pub(crate) use locks::{DeadlockCounts, deadlock_counts};
+pub(crate) use locks::{DeadlockCounts, PAGE_CLIENT_NAME, deadlock_counts};
 pub use locks::{LockMetrics, lock_metrics};
 
 use crate::engine::{self, Family};

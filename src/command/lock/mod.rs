@@ -9,7 +9,7 @@ use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, Token};
 use crate::lock::request::{Action, Occupancy};
 use crate::lock::shared::hold_key;
-use crate::lock::{Holder, fields};
+use crate::lock::{Holder, Origin, fields};
 use crate::request::ClientId;
 use crate::time::Deadline;
 use crate::value::{EncodingLimits, Hash, Value};
@@ -150,17 +150,22 @@ pub(crate) enum Releasable {
 /// What UNLOCK would release; `None` if `owner` does not hold the lock `key`.
 ///
 /// # Errors
-/// As [`occupancy`].
+/// As [`occupancy`], except for a string without a deadline that `SET .. NX` created.
 #[inline]
 pub(crate) fn releasable(
     keys: &mut DbHandle<'_>,
     key: &[u8],
     owner: &[u8],
 ) -> Result<Option<Releasable>, CommandError> {
-    Ok(match current_holds(keys, key, owner)? {
-        (_, Occupancy::Own { is_shared: true }) => Some(Releasable::SharedHold),
-        (Holder::Owner | Holder::OwnerInOtherFormat, _) => Some(Releasable::Lock),
-        (Holder::None | Holder::OtherOwner, _) => None,
+    Ok(match current_holds(keys, key, owner) {
+        Ok((_, Occupancy::Own { is_shared: true })) => Some(Releasable::SharedHold),
+        Ok((Holder::Owner | Holder::OwnerInOtherFormat, _)) => Some(Releasable::Lock),
+        Ok((Holder::None | Holder::OtherOwner, _)) => None,
+        Err(_) if keys.state.origin(keys.db, key) == Origin::Nx => {
+            let holder = keys.peek(key).and_then(|value| Holder::of(value, owner));
+            (holder == Some(Holder::OwnerInOtherFormat)).then_some(Releasable::Lock)
+        }
+        Err(error) => return Err(error),
     })
 }
 

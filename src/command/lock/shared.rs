@@ -69,8 +69,10 @@ pub(super) fn store(
         delete(keys, &name);
         repair_holds(keys);
         let hash = keys.write_or_create::<Hash>(key).expect("the hold fits the lock");
-        hash.insert(mode, read, limits);
+        // The keyspace counts only the first hold, which creates the lock.
+        let joins = !hash.insert(mode, read, limits);
         hash.insert(terms.owner, b"1", limits);
+        keys.recorder.locks.taken += u64::from(joins);
         keys.changed(key, FIELDS_SET);
         keys.log(&[b"HSET", key, mode, read, terms.owner, b"1"]);
         keys.put(&name, Value::String(StringValue::new(key)), NewDeadline::None);

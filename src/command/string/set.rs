@@ -11,7 +11,7 @@ use crate::command::{
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
 use crate::limits::TOKEN_BYTES_MAX;
-use crate::lock::UNLOCK_LATCH_PREFIX;
+use crate::lock::{Origin, UNLOCK_LATCH_PREFIX};
 use crate::reply::Sink;
 use crate::time::Deadline;
 use crate::value::{StringValue, Value};
@@ -85,6 +85,8 @@ struct Options<'a> {
     keeps_deadline: bool,
     lifetime: Option<(TimeUnit, &'a [u8])>,
     wall: bool,
+    /// Only in an entry: a plain SET has changed the origin of the key.
+    is_plain: bool,
 }
 
 impl<'a> Options<'a> {
@@ -97,6 +99,7 @@ impl<'a> Options<'a> {
             keeps_deadline: false,
             lifetime: None,
             wall: false,
+            is_plain: false,
         };
         let mut rest = argv.iter().copied();
         while let Some(word) = rest.next() {
@@ -112,6 +115,8 @@ impl<'a> Options<'a> {
                 options.keeps_deadline = true;
             } else if args::is_wall(word, keys) {
                 options.wall = true;
+            } else if word == b"PLAIN" && keys.recorder.mode == RecorderMode::Applying {
+                options.is_plain = true;
             } else {
                 options.add_condition(word, &mut rest)?;
             }
@@ -186,7 +191,13 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if options.keeps_deadline {
         log_session_lease(&mut cx.keys, key);
     }
-    store(&mut cx.keys, key, value, keep);
+    let by = match options.condition {
+        Condition::Missing => Origin::Nx,
+        Condition::Always if options.is_plain => Origin::Plain,
+        Condition::Always => unconditional(cx),
+        _ => Origin::Unknown,
+    };
+    store_by(cx, key, value, keep, by);
     if !options.answers_old {
         out.status("OK");
     }
@@ -219,7 +230,7 @@ fn store_purpose(cx: &mut CostContext<'_>, value: &[u8]) -> Purpose {
     if is_same && value.len() <= TOKEN_BYTES_MAX && !cx.is_persistent(1) { Purpose::Release } else { Purpose::Growth }
 }
 
-/// What [`store`] adds to the data.
+/// What [`store_by`] adds to the data.
 fn store_adds(cx: &mut CostContext<'_>, value: &[u8], sets_deadline: bool) -> Added {
     match cx.keys.peek(cx.args[1]) {
         Some(Value::String(old)) if old.len() >= value.len() => {
@@ -233,14 +244,36 @@ fn store_adds(cx: &mut CostContext<'_>, value: &[u8], sets_deadline: bool) -> Ad
     }
 }
 
-/// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself.
-fn store(keys: &mut DbHandle<'_>, key: &[u8], value: &[u8], keep: NewDeadline) {
-    keys.put(key, Value::String(StringValue::new(value)), keep);
+/// The origin of a string that a command stores without a condition. A script may have checked one itself.
+fn unconditional(cx: &DataContext<'_>) -> Origin {
+    if cx.scripted || cx.keys.recorder.mode == RecorderMode::Applying { Origin::Unknown } else { Origin::Plain }
+}
+
+/// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself. The
+/// effect names the origin if that has changed.
+fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
+    let keys = &mut cx.keys;
+    let has_new_origin = keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
     keys.changed(key, SET_EVENT);
-    if let NewDeadline::At(until) = keep {
-        keys.notify(key, EXPIRE_EVENT);
-        args::log_until(keys, &[b"SET", key, value, b"PXAT"], until);
+    match (keep, by.word().filter(|_| has_new_origin)) {
+        (NewDeadline::At(until), origin) => {
+            keys.notify(key, EXPIRE_EVENT);
+            match origin {
+                Some(word) => args::log_until(keys, &[b"SET", key, value, word, b"PXAT"], until),
+                None => args::log_until(keys, &[b"SET", key, value, b"PXAT"], until),
+            }
+        }
+        (NewDeadline::None, Some(word)) if by == Origin::Plain => keys.log(&[b"SET", key, value, word]),
+        (NewDeadline::Unchanged, Some(word)) if by == Origin::Plain => {
+            keys.log(&[b"SET", key, value, word, b"KEEPTTL"])
+        }
+        _ => {}
     }
+}
+
+/// [`store_by`] without a deadline. An existing key keeps its origin.
+fn store(cx: &mut DataContext<'_>, key: &[u8], value: &[u8]) {
+    store_by(cx, key, value, NewDeadline::None, Origin::Unknown);
 }
 
 pub(super) const SETNX: DataCommand = Command::new(
@@ -256,7 +289,9 @@ pub(super) const SETNX: DataCommand = Command::new(
 fn setnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let free = !cx.keys.exists(cx.args[1]);
     if free {
-        store(&mut cx.keys, cx.args[1], cx.args[2], NewDeadline::None);
+        store_by(cx, cx.args[1], cx.args[2], NewDeadline::None, Origin::Nx);
+    } else {
+        cx.keys.count_refused_lock(cx.args[1], cx.args[2]);
     }
     out.int(i64::from(free));
     Ok(())
@@ -290,7 +325,7 @@ pub(super) const PSETEX: DataCommand = Command::new(
 
 fn set_for(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command: &'static str) -> CommandResult {
     let until = deadline(&cx.keys, unit, cx.args[2], command)?;
-    store(&mut cx.keys, cx.args[1], cx.args[3], NewDeadline::At(until));
+    store_by(cx, cx.args[1], cx.args[3], NewDeadline::At(until), unconditional(cx));
     out.status("OK");
     Ok(())
 }
@@ -313,7 +348,7 @@ pub(super) const GETSET: DataCommand = Command::new(
 
 fn getset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     write_string(cx.keys.read_as(cx.args[1])?, out);
-    store(&mut cx.keys, cx.args[1], cx.args[2], NewDeadline::None);
+    store(cx, cx.args[1], cx.args[2]);
     Ok(())
 }
 
@@ -445,7 +480,7 @@ fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec) -> CommandResult {
         return Err(args::arity(spec));
     };
     for [key, value] in pairs {
-        store(&mut cx.keys, key, value, NewDeadline::None);
+        store(cx, key, value);
     }
     Ok(())
 }

@@ -258,6 +258,7 @@ impl Storage<'_> {
         self.replica.state.libraries().values().try_for_each(|code| image.library(code))?;
         let mut delay = SaveDelay::new(self.config);
         for (db, key, value, deadline) in self.replica.state.all() {
+            image.origin(self.replica.state.origin(db, key))?;
             image.key(db, key, value, deadline, self.replica.state.token(db, key))?;
             delay.sleep_after_key(&self.replica.clock);
         }
@@ -294,7 +295,7 @@ impl Storage<'_> {
             image.settings(&stream.settings)?;
             stream.libraries.iter().try_for_each(|code| image.library(code))?;
             stream.keys(|key| {
-                image.key(key.db, &key.key, &key.value, key.deadline, key.token)?;
+                image.captured_key(&key)?;
                 delay.sleep_after_key(&clock);
                 Ok(())
             })?;

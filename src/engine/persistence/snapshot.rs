@@ -7,7 +7,7 @@
 use super::stream::{Batch, SnapshotStream};
 use super::{Persistence, Storage};
 use crate::command::Packer;
-use crate::keyspace::{DetachedSessions, SnapshotItem, State};
+use crate::keyspace::{CapturedItem, DetachedSessions, State};
 use crate::time::Millis;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, channel, sync_channel};
@@ -48,7 +48,7 @@ pub(super) struct RunningSnapshot {
     /// Whether there are more keys to scan.
     more: bool,
     /// Copies of scanned keys that were not sent yet.
-    captured: Vec<SnapshotItem>,
+    captured: Vec<CapturedItem>,
     /// Receives the result of the thread.
     outcome: Receiver<io::Result<()>>,
     /// The number of keys at the start, for INFO.
@@ -174,7 +174,7 @@ impl Storage<'_> {
 
     pub(super) fn finish_snapshot_scan(&mut self) {
         if let Some(snapshot) = &mut self.own.snapshot {
-            while self.replica.state.scan_snapshot(
+            while self.replica.state.capture_next(
                 KEYS_PER_BATCH,
                 &mut snapshot.captured,
                 &mut self.replica.recorder.garbage,
@@ -190,7 +190,7 @@ impl Storage<'_> {
         let start_us = self.replica.clock.now_us();
         while snapshot.send_keys() {
             let unsent = snapshot.captured.len();
-            snapshot.more = self.replica.state.scan_snapshot(
+            snapshot.more = self.replica.state.capture_next(
                 KEYS_PER_STEP,
                 &mut snapshot.captured,
                 &mut self.replica.recorder.garbage,

@@ -4,20 +4,20 @@ use super::omitted_keys::OmittedKeys;
 use crate::command::Packer;
 use crate::exchange::{SettingNotes, image_format};
 use crate::journal::Entry;
-use crate::keyspace::{SnapshotItem, State};
+use crate::keyspace::{CapturedItem, State};
 use crate::rdb::Format;
 use std::io;
 use std::sync::mpsc::Receiver;
 
 /// A message from the scan to the thread.
 pub(crate) enum Batch {
-    Keys(Vec<SnapshotItem>),
+    Keys(Vec<CapturedItem>),
     /// All keys were sent. Without this message the snapshot is incomplete.
     End,
 }
 
 impl Batch {
-    pub(crate) fn keys(self) -> Vec<SnapshotItem> {
+    pub(crate) fn keys(self) -> Vec<CapturedItem> {
         match self {
             Self::Keys(keys) => keys,
             Self::End => Vec::new(),
@@ -58,7 +58,7 @@ impl SnapshotStream {
     ///
     /// # Errors
     /// Those of `take`, and one if the engine cancels the snapshot.
-    pub(crate) fn keys(&self, take: impl FnMut(SnapshotItem) -> io::Result<()>) -> io::Result<()> {
+    pub(crate) fn keys(&self, take: impl FnMut(CapturedItem) -> io::Result<()>) -> io::Result<()> {
         receive(&self.batches, take)
     }
 
@@ -77,7 +77,7 @@ impl SnapshotStream {
                 return Ok(());
             }
             let mut outcome = Ok(());
-            packer.add(key.db, &key.key, &key.value, key.deadline, key.token, |entry| {
+            packer.add_of_origin((key.db, &key.key, key.origin), &key.value, key.deadline, key.token, |entry| {
                 if outcome.is_ok() {
                     outcome = take(&entry);
                 }
@@ -88,7 +88,7 @@ impl SnapshotStream {
     }
 }
 
-fn receive(batches: &Receiver<Batch>, mut take: impl FnMut(SnapshotItem) -> io::Result<()>) -> io::Result<()> {
+fn receive(batches: &Receiver<Batch>, mut take: impl FnMut(CapturedItem) -> io::Result<()>) -> io::Result<()> {
     loop {
         match batches.recv() {
             Ok(Batch::Keys(keys)) => keys.into_iter().try_for_each(&mut take)?,

@@ -86,7 +86,8 @@ impl Gate<'_> {
         let (keys, database) = (keys_with_access(row.spec, argv), self.replica.db_handle(db));
         let exists = |key: &[u8]| database.peek(key).is_some();
         !keys.is_empty() && keys.iter().all(|(at, _)| exists(argv[*at]))
-            || first_key.is_some_and(|key| exists(key) && database.state.lock(db, key).is_some())
+            || first_key
+                .is_some_and(|key| exists(key) && database.state.may_be_lock(db, key, &database.recorder.locks.names))
     }
 
     /// Refuses a request if the disk has no space for its entry of `bytes`. Otherwise the journal would discard the

@@ -259,8 +259,12 @@ impl ServerContext<'_> {
     ) -> ServerResult {
         let mut vm = self.engine.local.scripts.vm.take().expect("a script calls no script");
         let caller = ScriptCall { flags: script.flags, read_only, name: ScriptName::Sha(&script.sha) };
+        let dirty = self.engine.replica.recorder.dirty;
         let flow = self.run_as_script(caller, out, |host, out| vm.run(script, keys, argv, host, out));
         self.engine.local.scripts.vm = Some(vm);
+        if self.engine.replica.recorder.dirty == dirty && flow.is_ok() {
+            self.engine.replica.db_handle(self.client.db).count_refused_script(keys, argv);
+        }
         flow
     }
 

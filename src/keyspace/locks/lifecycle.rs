@@ -1,62 +1,143 @@
-//! Follows each item from its first deadline to its deletion: any command may take or end a lock.
+//! Follows each item from the beginning of its hold to its deletion: any command may take or end a lock.
+//!
+//! A hold begins with the first deadline of an item, or when `SET .. NX` creates it. It ends when the item is deleted,
+//! gets another owner, or loses a deadline without which it cannot be a lock.
 
 use crate::keyspace::db::{Item, LONG_KEY_BYTES};
-use crate::keyspace::{DbHandle, HeldLock, HoldEnd, LeaseInfo, RecorderMode};
-use crate::limits::EVENTS_PER_COMMAND_MAX;
+use crate::keyspace::{DbHandle, HoldEnd, LeaseInfo, RecorderMode};
+use crate::limits::{EVENTS_PER_COMMAND_MAX, LONG_HOLD_MS_MIN, STRING_LOCK_OWNER_BYTES_MAX};
+use crate::lock::activity::{EndDetails, Stored};
+use crate::lock::history::{EndedHold, HoldNote};
+use crate::lock::lease_info::NEVER;
 use crate::lock::registry::is_registry_lock;
-use crate::lock::{self, HoldId};
+use crate::lock::shared::{Reader, as_shared, is_hold_key};
+use crate::lock::{self, HoldId, LockKind, LockNames, Origin};
 use crate::time::Deadline;
-use crate::value::Value;
+use crate::value::IntBuffer;
+
+impl Item {
+    /// Whether format, name and origin make the item a lock. Its hold must have begun.
+    pub(super) fn looks_like_lock(&self, names: &LockNames) -> bool {
+        lock::is_lock_of_origin(self.key.as_bytes(), &self.value, self.lease.origin(), names)
+    }
+}
 
 impl DbHandle<'_> {
     /// Notes that an item gets a deadline. Counts a new lock.
     pub(in crate::keyspace) fn update_lease(&mut self, handle: u32, deadline: Deadline) {
-        let (db, now) = (&mut self.state.dbs[self.db], self.now);
-        let item = &mut db.items[handle];
-        if !item.lease.is_empty() {
-            return item.lease.renew(now, deadline);
+        let item = &mut self.state.dbs[self.db].items[handle];
+        if item.lease.has_begun() {
+            item.lease.renew(self.now, deadline);
+            if item.has_deadline() {
+                return;
+            }
+        } else {
+            self.begin_hold(handle, deadline);
         }
-        self.state.had_long_expiring_key |= item.key.as_bytes().len() > LONG_KEY_BYTES;
-        let locks = &mut self.recorder.locks;
-        let is_lock = lock::is_lock(item.key.as_bytes(), &item.value, &locks.names);
-        item.lease = LeaseInfo::begin(self.recorder.author, now, deadline, is_lock);
-        if is_lock {
-            db.lock_count += 1;
-            locks.count_taken(self.db, item.key.as_bytes());
-        }
+        self.state.had_long_expiring_key |= self.state.dbs[self.db].items[handle].key.as_bytes().len() > LONG_KEY_BYTES;
         self.note_registry_lock(handle);
     }
 
-    /// Counts the end of a hold, if the item that is about to lose its deadline or its owner is a lock.
+    /// Begins the hold of an item that has got a value, if it has kept a deadline or needs none.
+    pub(in crate::keyspace) fn begin_hold_without_new_deadline(&mut self, handle: u32) {
+        let db = &self.state.dbs[self.db];
+        let lease = db.items[handle].lease;
+        match db.deadline(handle) {
+            _ if lease.has_begun() => {}
+            Some(deadline) => self.update_lease(handle, deadline),
+            None if lease.origin() == Origin::Nx => self.begin_hold(handle, NEVER),
+            None => {}
+        }
+    }
+
+    #[inline(always)]
+    fn begin_hold(&mut self, handle: u32, deadline: Deadline) {
+        let db = &mut self.state.dbs[self.db];
+        let (item, locks) = (&mut db.items[handle], &mut self.recorder.locks);
+        let is_lock = item.looks_like_lock(&locks.names);
+        item.lease.begin(self.recorder.author, self.now, deadline, is_lock);
+        let key = item.key.as_bytes();
+        if is_lock {
+            db.lock_count += 1;
+            locks.count_taken(self.db, key);
+        } else if locks.reports_taken
+            && (item.lease.origin() == Origin::Nx || is_hold_key(key) || is_registry_lock(key, &item.value))
+        {
+            // Its owner may have waited for it.
+            locks.report_taken(self.db, key);
+        }
+    }
+
+    /// Ends the hold of an item, if it has one. The item keeps its origin.
+    #[inline]
     pub(in crate::keyspace) fn end_hold(&mut self, handle: u32, end: HoldEnd) {
         let db = &mut self.state.dbs[self.db];
         let item = &mut db.items[handle];
-        if item.lease.is_lock() {
-            let lease = std::mem::take(&mut item.lease);
-            db.lock_count -= 1;
-            let held_ms = lease.age_ms(self.now);
-            let index = self.recorder.locks.events.len();
-            self.recorder.locks.end_hold(self.db, item.key.as_bytes(), &item.value, lease.client(), held_ms, end);
-            if index < self.recorder.locks.events.len() && matches!(item.value, Value::String(_)) {
-                self.recorder.ended_strings.insert(index);
-            }
+        if !item.lease.has_begun() {
+            return;
+        }
+        let lease = item.lease.end();
+        db.lock_count -= usize::from(lease.is_lock());
+        let note = db.contention.remove(handle);
+        // A string that SET NX took and a client deleted was probably a lock, whatever its name.
+        let is_released_nx = lease.origin() == Origin::Nx && end == HoldEnd::Released;
+        if (lease.is_lock() || is_released_nx || note.is_some() || is_hold_key(item.key.as_bytes()))
+            && self.recorder.mode == RecorderMode::Executing
+        {
+            self.record_end(handle, lease, end, note);
         }
     }
 
-    /// Counts that a client tried to take the lock `key` for `owner`, but another owner holds it. `owner` is empty
-    /// if a script has read the deadline of the lock. No effect if the key is not a lock.
-    pub fn count_refused_lock(&mut self, key: &[u8], owner: &[u8]) {
-        // Redisson's script reads the deadline only if it did not get the lock. Its locks are hashes. Scripts of other
-        // libraries may read the deadline of a string for other reasons.
-        let is_refusal = |lock: HeldLock<'_>| !owner.is_empty() || matches!(lock.value, Value::Hash(_));
-        if self.state.lock(self.db, key).is_some_and(is_refusal) {
-            self.recorder.locks.count_refused(self.db, key, owner);
+    /// Counts the end of a hold. A fast one that its holder has released goes straight into the history.
+    fn record_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, note: Option<HoldNote>) {
+        let (item, recorder) = (&self.state.dbs[self.db].items[handle], &mut *self.recorder);
+        let held_ms = lease.age_ms(self.now);
+        if lease.is_lock() {
+            recorder.locks.count_end(&item.value, held_ms, end);
+        } else if note.is_none() && item.value.len() > STRING_LOCK_OWNER_BYTES_MAX && !is_hold_key(item.key.as_bytes())
+        {
+            return;
         }
+        recorder.ended_holds.count += 1;
+        let (order, client, ended_by) = (recorder.ended_holds.count, lease.client(), recorder.author);
+        let hold = EndedHold { order, db: self.db, ended: self.now, held_ms, client, ended_by };
+        let sole = lock::sole_owner(&item.value);
+        let is_by_holder = lease.is_client(ended_by) || sole.is_some_and(|(_, has_let_go)| has_let_go);
+        if end == HoldEnd::Released
+            && is_by_holder
+            && note.is_none()
+            && held_ms < LONG_HOLD_MS_MIN.min(recorder.locks.slow_ms)
+            && (lease.is_lock() || lease.origin() == Origin::Nx)
+            && let Some((owner, _)) = sole
+        {
+            return recorder.ended_holds.fast.add(item.key.as_bytes(), owner.bytes(&mut IntBuffer::new()), hold, ());
+        }
+        self.report_end(handle, lease, end, EndDetails { hold, note, stored: Stored::Hash, is_by_holder });
     }
 
-    /// Counts that LOCK did not get the lock `key` for `owner`.
-    pub fn count_refused_owner(&mut self, key: &[u8], owner: &[u8]) {
-        self.recorder.locks.count_refused(self.db, key, owner);
+    /// Passes the end of a hold on to the view, which knows the clients.
+    #[cold]
+    fn report_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, details: EndDetails) {
+        let item = &self.state.dbs[self.db].items[handle];
+        let (key, exists) = (item.key.as_bytes(), |key: &[u8]| self.state.value(self.db, key).is_some());
+        let (key, owner, stored) = if is_hold_key(key) && !lease.is_lock() {
+            let Some(Reader { key, owner, is_ours }) = Reader::of(key, &item.value, exists) else { return };
+            self.recorder.locks.expired += u64::from(is_ours && end == HoldEnd::Expired);
+            (key, lock::shorten_owner(owner), if is_ours { Stored::SharedHold } else { Stored::ReadHold })
+        } else {
+            let found = lock::holders_of(&item.value);
+            let stored = match found.as_ref().map(|found| found.kind) {
+                Some(LockKind::String) if lease.is_lock() => Stored::String,
+                Some(LockKind::String) => Stored::UnlistedString,
+                Some(LockKind::Shared) => Stored::SharedLock,
+                _ if as_shared(&item.value).is_some() => Stored::ReadLock,
+                _ => Stored::Hash,
+            };
+            (key, found.map_or(Vec::new(), |found| found.owner), stored)
+        };
+        if self.recorder.locks.report_end(key, owner, &details.hold, end) {
+            self.recorder.ended_holds.details.push(EndDetails { stored, ..details });
+        }
     }
 
     /// Removes an item, and ends all that depends on it.

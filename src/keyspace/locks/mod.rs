@@ -1,11 +1,14 @@
 //! Connects the items of the databases to [`lock`](crate::lock), which has the rules. This module grants no lock.
 
+mod contention;
 mod fencing;
 mod lifecycle;
+mod origin;
 mod scan;
 mod session_holds;
 mod shared_holds;
 
+pub(super) use contention::Contention;
 pub use scan::{HeldLock, LockCursor};
 pub(crate) use session_holds::DetachedSessions;
 pub(crate) use shared_holds::{BrokenHold, HoldPart};

@@ -1,7 +1,8 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
 use crate::keyspace::{Db, LeaseInfo, State};
-use crate::lock::{self, LockNames};
+use crate::lock::lease_info::NEVER;
+use crate::lock::{self, LockNames, Origin};
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 
@@ -14,10 +15,22 @@ pub struct HeldLock<'a> {
     pub key: &'a [u8],
     /// Its value, which contains the owner.
     pub value: &'a Value,
-    /// The end of the lease.
+    /// The end of the lease. The greatest possible time if the lock never expires.
     pub deadline: Deadline,
     /// When a client took the lock, and which client.
     pub lease: LeaseInfo,
+}
+
+impl HeldLock<'_> {
+    /// The time until the lease ends; `None` if the lock never expires.
+    pub(crate) fn left_ms(&self, now: Millis) -> Option<i64> {
+        (self.deadline != NEVER).then(|| self.deadline.at.since(now).max(0))
+    }
+
+    /// Whether `SET .. NX` or SETNX created the key.
+    pub(crate) fn is_nx(&self) -> bool {
+        self.lease.origin() == Origin::Nx
+    }
 }
 
 /// The progress of a scan. A scan begins with the default.
@@ -51,27 +64,45 @@ impl State {
 
     /// The lock `key`; `None` if the key is missing or is not a lock.
     pub fn lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
-        self.item_as_lock(db, self.dbs[db].find(self.hash(key), key)?)
+        self.key_as_lock(db, key).filter(|lock| lock.lease.is_lock())
     }
 
-    fn item_as_lock(&self, db: usize, handle: u32) -> Option<HeldLock<'_>> {
-        let item = self.dbs[db].items.get(handle).filter(|item| item.lease.is_lock())?;
-        let deadline = self.deadline(db, handle)?;
-        Some(HeldLock { db, key: item.key.as_bytes(), value: &item.value, deadline, lease: item.lease })
+    /// Whether `key` is a lock, or would be one if no plain SET had created it.
+    pub(crate) fn may_be_lock(&self, db: usize, key: &[u8], names: &LockNames) -> bool {
+        self.key_as_lock(db, key)
+            .is_some_and(|item| item.lease.is_lock() || item.deadline != NEVER && lock::is_lock(key, item.value, names))
+    }
+
+    /// Any key, as if it were a lock; `None` if it is missing.
+    pub(crate) fn key_as_lock(&self, db: usize, key: &[u8]) -> Option<HeldLock<'_>> {
+        Some(self.item_as_lock(db, self.dbs[db].find(self.hash(key), key)?))
+    }
+
+    fn item_as_lock(&self, db: usize, handle: u32) -> HeldLock<'_> {
+        let (item, deadline) = (&self.dbs[db].items[handle], self.deadline(db, handle).unwrap_or(NEVER));
+        HeldLock { db, key: item.key.as_bytes(), value: &item.value, deadline, lease: item.lease }
     }
 
     /// Visits the locks among the next `count` handles. Returns false when the scan is complete.
-    pub fn scan_locks<'a>(
+    pub fn scan_locks<'a>(&'a self, cursor: &mut LockCursor, count: usize, visit: impl FnMut(HeldLock<'a>)) -> bool {
+        self.scan_holds(cursor, count, false, visit)
+    }
+
+    /// [`State::scan_locks`], which also visits all strings that `SET .. NX` created if `with_nx`.
+    pub(crate) fn scan_holds<'a>(
         &'a self,
         cursor: &mut LockCursor,
         count: usize,
+        with_nx: bool,
         mut visit: impl FnMut(HeldLock<'a>),
     ) -> bool {
+        let is_wanted = |lease: LeaseInfo| lease.is_lock() || with_nx && lease.origin() == Origin::Nx;
         while let Some(db) = self.dbs.get(cursor.db) {
-            if db.lock_count == 0 {
+            if db.lock_count == 0 && !with_nx {
                 *cursor = LockCursor { db: cursor.db + 1, next_handle: 0 };
             } else if let Some(handles) = cursor.next_handles(db, count) {
-                handles.filter_map(|handle| self.item_as_lock(cursor.db, handle)).for_each(&mut visit);
+                let wanted = handles.filter(|handle| db.items.get(*handle).is_some_and(|item| is_wanted(item.lease)));
+                wanted.for_each(|handle| visit(self.item_as_lock(cursor.db, handle)));
                 return true;
             }
         }
@@ -85,8 +116,8 @@ impl State {
         while let Some(db) = self.dbs.get_mut(cursor.db) {
             let Some(handles) = cursor.next_handles(db, count) else { continue };
             for handle in handles {
-                let Some(item) = db.items.get_mut(handle).filter(|item| item.has_deadline()) else { continue };
-                let is_lock = lock::is_lock(item.key.as_bytes(), &item.value, names);
+                let Some(item) = db.items.get_mut(handle).filter(|item| item.lease.has_begun()) else { continue };
+                let is_lock = item.looks_like_lock(names) || db.contention.is_promoted(handle);
                 db.lock_count = db.lock_count + usize::from(is_lock) - usize::from(item.lease.is_lock());
                 item.lease.set_lock(is_lock);
                 item.lease.limit_age(now);

@@ -12,8 +12,7 @@ use crate::value::Value;
 
 /// A hold that LOCK .. SHARED has taken. Its deadline may have passed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SharedHold<'a> {
-    pub(crate) owner: &'a [u8],
+pub(crate) struct SharedHold {
     pub(crate) token: u64,
     pub(crate) deadline: Deadline,
 }
@@ -35,18 +34,18 @@ pub(crate) enum HoldPart {
 
 impl State {
     /// The holds of LOCK .. SHARED on the lock `key`. Each owner in the hash costs one lookup.
-    pub(crate) fn shared_holds<'a>(&'a self, db: usize, key: &'a [u8]) -> impl Iterator<Item = SharedHold<'a>> {
+    pub(crate) fn shared_holds<'a>(&'a self, db: usize, key: &'a [u8]) -> impl Iterator<Item = SharedHold> + 'a {
         let fields = self.value(db, key).and_then(as_shared).into_iter().flat_map(owners);
         fields.filter_map(move |(owner, _)| self.shared_hold(db, key, owner))
     }
 
     /// The hold for which `owner` has a hold key with a token. Does not look at the hash.
-    pub(crate) fn shared_hold<'a>(&self, db: usize, key: &[u8], owner: &'a [u8]) -> Option<SharedHold<'a>> {
+    pub(crate) fn shared_hold(&self, db: usize, key: &[u8], owner: &[u8]) -> Option<SharedHold> {
         let (name, database) = (hold_key(key, owner), &self.dbs[db]);
         let handle = database.find(self.hash(&name), &name)?;
         let names_lock = matches!(&database.items[handle].value, Value::String(lock) if lock.scalar() == *key);
         let token = database.tokens.get(handle).filter(|_| names_lock)?.number;
-        Some(SharedHold { owner, token, deadline: self.deadline(db, handle)? })
+        Some(SharedHold { token, deadline: self.deadline(db, handle)? })
     }
 
     /// The deadline of a key, without any side effect. It may have passed.

@@ -6,7 +6,7 @@ use crate::engine::{Engine, Handshake};
 use crate::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
 use crate::net::Shared;
 use crate::server::acceptor::Acceptor;
-use crate::server_commands::{deadlock_counts, lock_metrics};
+use crate::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics};
 use crate::session::{Client, ClientInfo, Session};
 use base64ct::{Base64, Encoding};
 use http_body_util::{BodyExt, Full, Limited};
@@ -122,12 +122,19 @@ async fn route(
         (&Method::GET, "/locks") => {
             let (by, count) = (query.get("by", b"age"), query.get("count", b"100"));
             let pattern = query.get("match", b"*");
-            let found = client.call(&[b"LOCKS", b"LIST", b"BY", &by, b"COUNT", &count, b"MATCH", &pattern]).await?;
-            with_totals(found, acceptor)?
+            let request: &[&[u8]] = &[b"LOCKS", b"LIST", b"BY", &by, b"COUNT", &count, b"MATCH", &pattern];
+            let nx: &[&[u8]] = if query.get("nx", b"0") == b"1" { &[b"WITHNX"] } else { &[] };
+            with_totals(&mut client, request, nx, acceptor).await?
         }
         (&Method::GET, "/slow") => {
-            let found = client.call(&[b"LOCKS", b"SLOW", b"COUNT", &query.get("count", b"100")]).await?;
-            with_totals(found, acceptor)?
+            with_totals(&mut client, &[b"LOCKS", b"SLOW", b"COUNT", &query.get("count", b"100")], &[], acceptor).await?
+        }
+        (&Method::GET, "/history") => {
+            let (count, pattern) = (query.get("count", b"100"), query.get("match", b"*"));
+            client.call(&[b"LOCKS", b"HISTORY", b"COUNT", &count, b"MATCH", &pattern]).await?
+        }
+        (&Method::GET, "/deadlocks") => {
+            client.call(&[b"LOCKS", b"DEADLOCKS", b"COUNT", &query.get("count", b"100")]).await?
         }
         (&Method::GET, "/lock") => {
             client.call(&[b"SELECT", &query.get("db", b"0")]).await?;
@@ -181,8 +188,18 @@ fn read_engine<T>(acceptor: &Arc<Acceptor>, read: impl Fn(&mut Engine) -> T) -> 
     found.ok_or_else(|| plain(StatusCode::SERVICE_UNAVAILABLE, "BUSY A slow script is running"))
 }
 
-/// Adds the number of all locks to the locks that were found.
-fn with_totals(found: Value, acceptor: &Arc<Acceptor>) -> Result<Value, HttpResponse> {
+/// Runs a subcommand of LOCKS, and adds the leader's totals to the entries that it finds. A leader of an older version
+/// knows neither that option nor the other `new_options`.
+async fn with_totals(
+    client: &mut CommandClient,
+    request: &[&[u8]],
+    new_options: &[&[u8]],
+    acceptor: &Arc<Acceptor>,
+) -> Result<Value, HttpResponse> {
+    let found = match client.call(&[request, new_options, &[b"WITHTOTALS"]].concat()).await {
+        Err(CallError::Refused(text)) if text == "ERR syntax error" => client.call(request).await?,
+        reply => return Ok(reply?),
+    };
     let totals = read_engine(acceptor, lock_metrics)?;
     Ok(json!({
         "locks": totals.locks,
@@ -230,7 +247,7 @@ async fn log_in(
 
 /// The request HELLO, with the name and password of the HTTP request if it has some.
 fn hello(headers: &HeaderMap) -> Result<Vec<Vec<u8>>, CallError> {
-    let mut hello = vec![b"HELLO".to_vec(), b"3".to_vec()];
+    let mut hello = vec![b"HELLO".to_vec(), b"3".to_vec(), b"SETNAME".to_vec(), PAGE_CLIENT_NAME.to_vec()];
     if let Some(value) = headers.get(header::AUTHORIZATION) {
         let only_basic = "WRONGPASS the server supports only Basic authentication";
         let (user, password) = credentials(value).ok_or_else(|| CallError::Refused(only_basic.to_owned()))?;

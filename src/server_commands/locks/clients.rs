@@ -2,26 +2,44 @@
 
 use crate::engine::Engine;
 use crate::limits::{REMEMBERED_CLIENTS_MAX, SHOWN_NAME_BYTES_MAX};
+use crate::lock::lease_info::CLIENT_BITS;
+use crate::lock::quoted;
 use crate::request::ClientId;
 use crate::session::Session;
 use ahash::AHashMap;
 use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
 
-/// The number of bits of a client's id that [`LeaseInfo`](crate::keyspace::LeaseInfo) stores.
-const ID_BITS: u32 = 24;
-
-/// The id, address and name of a client, as CLIENT LIST shows them.
+/// A client, as CLIENT LIST shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ClientLabel {
     pub(super) id: ClientId,
     pub(super) addr: String,
     pub(super) name: Vec<u8>,
+    /// `None` for the default user.
+    pub(super) user: Option<Arc<[u8]>>,
+    /// Equal for clients with the same `lib-name`.
+    pub(super) library_hash: u64,
 }
 
 impl ClientLabel {
-    fn of(session: &Session) -> Self {
+    fn of(session: &Session, name_bytes_max: usize) -> Self {
         let info = session.info.lock();
-        Self { id: session.id, addr: info.addr.clone(), name: info.name.clone() }
+        let name = info.name[..info.name.len().min(name_bytes_max)].to_vec();
+        let library_hash = ahash::RandomState::with_seeds(0, 0, 0, 0).hash_one(&info.lib_name);
+        Self { id: session.id, addr: info.addr.clone(), name, user: info.user.clone(), library_hash }
+    }
+
+    pub(super) fn user_name(&self) -> &[u8] {
+        self.user.as_deref().unwrap_or(b"default")
+    }
+}
+
+/// For the log.
+impl fmt::Display for ClientLabel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "client {} {}", self.addr, quoted(&self.name))
     }
 }
 
@@ -39,9 +57,7 @@ impl ClientLabels {
     /// Remembers a client that disconnects.
     pub(super) fn add_disconnected(&mut self, session: &Session) {
         self.newest = self.newest.max(session.id);
-        let mut label = ClientLabel::of(session);
-        label.name = label.name.iter().copied().take(SHOWN_NAME_BYTES_MAX).collect();
-        if self.disconnected.insert(session.id, label).is_none() {
+        if self.disconnected.insert(session.id, ClientLabel::of(session, SHOWN_NAME_BYTES_MAX)).is_none() {
             self.order.push_back(session.id);
         }
         if self.order.len() > REMEMBERED_CLIENTS_MAX
@@ -52,17 +68,17 @@ impl ClientLabels {
         debug_assert_eq!(self.order.len(), self.disconnected.len(), "`order` contains each disconnected client once");
     }
 
-    /// The client whose id ends in these [`ID_BITS`], which [`LeaseInfo`](crate::keyspace::LeaseInfo) stores; the
+    /// The client whose id ends in these [`CLIENT_BITS`], which [`LeaseInfo`](crate::keyspace::LeaseInfo) stores; the
     /// newest one of several. `None` if it is unknown.
     pub(super) fn find(&self, engine: &Engine, id_bits: u64) -> Option<ClientLabel> {
         let newest = self.newest.max(engine.replica.recorder.author).max(engine.local.clients.running());
-        let ids = (0..=newest >> ID_BITS).rev().map(|high| high << ID_BITS | id_bits);
+        let ids = (0..=newest >> CLIENT_BITS).rev().map(|high| high << CLIENT_BITS | id_bits);
         ids.filter(|id| *id != 0).find_map(|id| self.get(engine, id))
     }
 
     /// The client with this id; `None` if it is unknown.
     pub(super) fn get(&self, engine: &Engine, id: ClientId) -> Option<ClientLabel> {
-        let connected = engine.local.clients.sessions().get(&id).map(|session| ClientLabel::of(&session));
+        let connected = engine.local.clients.sessions().get(&id).map(|session| ClientLabel::of(&session, usize::MAX));
         connected.or_else(|| self.disconnected.get(&id).cloned())
     }
 }

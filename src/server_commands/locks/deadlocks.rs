@@ -2,7 +2,8 @@
 
 use super::clients::{ClientLabel, ClientLabels};
 use super::monitor::LockMonitor;
-use super::report::{LockView, client_fields, text};
+use super::report::{client_fields, text};
+use super::waits::LockView;
 use super::{ADMIN, DEFAULT_COUNT, count};
 use crate::command::args::is;
 use crate::command::{CommandError, Group, Spec};
@@ -161,7 +162,7 @@ impl LockView<'_> {
         let now = self.engine.replica.now;
         let polling = self.monitor.attempts.iter().filter(|(key, owner, attempts)| {
             let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
-            may_wait && (attempts.is_trying(now, false) || self.has_subscribers(key))
+            may_wait && (attempts.is_trying(now, false) || self.has_subscribers(key, None))
         });
         let waits = polling.map(|(key, owner, attempts)| {
             let (keys, owner) = ([key.into()].into(), owner.into());

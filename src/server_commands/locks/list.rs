@@ -2,28 +2,47 @@
 //! engine serves other clients between them.
 
 use super::monitor::{LockMonitor, scan_slice};
-use super::report::LockView;
+use super::readable::ReadableKeys;
 use super::top_locks::TopLocks;
+use super::waits::LockView;
 use crate::engine::{Engine, WaitId};
 use crate::glob;
 use crate::keyspace::LockCursor;
 use crate::lock::NAME_BYTES_MAX;
 use crate::reply::Reply;
+use indexmap::IndexMap;
 
 /// The number of handles that a scan with a pattern visits before it reads the clock.
 const MATCH_HANDLES_PER_CLOCK_READ: usize = 16;
 
 /// The order of the locks in the reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum ListOrder {
+    #[default]
     Age,
     Waiters,
 }
 
+/// The options of LOCKS LIST, except COUNT.
+#[derive(Default)]
+pub(super) struct ListOptions {
+    pub(super) order: ListOrder,
+    pub(super) pattern: Option<Vec<u8>>,
+    /// With WITHNX: which of the strings that `SET .. NX` created and that are no locks the reply may contain.
+    pub(super) nx_keys: Option<ReadableKeys>,
+    pub(super) with_totals: bool,
+}
+
+impl ListOptions {
+    /// The reply never contains longer keys.
+    fn matches(&self, key: &[u8]) -> bool {
+        key.len() <= NAME_BYTES_MAX && self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
+    }
+}
+
 /// A LOCKS LIST request and the progress of its scan.
 pub(super) struct ListRequest {
-    order: ListOrder,
-    pattern: Option<Vec<u8>>,
+    options: ListOptions,
     cursor: LockCursor,
     found: TopLocks,
     /// The wait of the client for the reply.
@@ -31,25 +50,25 @@ pub(super) struct ListRequest {
 }
 
 impl ListRequest {
-    pub(super) fn new(order: ListOrder, pattern: Option<&[u8]>, count: usize) -> Self {
-        let pattern = pattern.map(<[u8]>::to_vec);
-        Self { order, pattern, cursor: LockCursor::default(), found: TopLocks::new(count), wait: WaitId::default() }
+    pub(super) fn new(options: ListOptions, count: usize) -> Self {
+        Self { options, cursor: LockCursor::default(), found: TopLocks::new(count), wait: WaitId::default() }
     }
 
     /// Scans for one slice of time. Returns true when the scan is complete.
     pub(super) fn scan(&mut self, engine: &mut Engine, monitor: &LockMonitor) -> bool {
-        let Self { order, pattern, cursor, found, .. } = self;
+        let Self { options, cursor, found, .. } = self;
         scan_slice(engine, |engine, count| {
             let view = LockView { engine, monitor };
+            let may_read = options.nx_keys.as_ref().map(|keys| keys.filter(engine));
             // One match can take milliseconds.
-            let count = if pattern.is_some() { count.min(MATCH_HANDLES_PER_CLOCK_READ) } else { count };
-            engine.replica.state.scan_locks(cursor, count, |lock| {
-                // The reply never contains longer keys.
-                let matches = |pattern: &Vec<u8>| lock.key.len() <= NAME_BYTES_MAX && glob::matches(pattern, lock.key);
-                if pattern.as_ref().is_none_or(matches) {
-                    let rank = match order {
+            let count = if options.pattern.is_some() { count.min(MATCH_HANDLES_PER_CLOCK_READ) } else { count };
+            engine.replica.state.scan_holds(cursor, count, may_read.is_some(), |lock| {
+                if options.matches(lock.key)
+                    && (lock.lease.is_lock() || may_read.as_ref().is_some_and(|may| may(lock.key)))
+                {
+                    let rank = match options.order {
                         ListOrder::Age => lock.lease.age_ms(engine.replica.now),
-                        ListOrder::Waiters => view.count_waiters(lock) as i64,
+                        ListOrder::Waiters => view.count_named_waiters(lock.db, lock.key) as i64,
                     };
                     found.offer(rank, lock.db, lock.key);
                 }
@@ -57,11 +76,22 @@ impl ListRequest {
         })
     }
 
-    /// The reply, from the keys that the scan has found.
+    /// The reply, from the locks that the scan has found and the other keys for which owners wait.
     pub(super) fn into_reply(self, engine: &Engine, monitor: &LockMonitor) -> Reply {
-        let view = LockView { engine, monitor };
-        let names = self.found.into_names();
-        Reply::Array(names.filter_map(|(db, key)| view.report(engine.replica.state.lock(db, &key)?, false)).collect())
+        let (view, mut top) = (LockView { engine, monitor }, TopLocks::new(self.found.count()));
+        let mut ranks: IndexMap<_, _, ahash::RandomState> = self.found.into_ranked().collect();
+        for (name, waiters) in view.awaited().filter(|((_, key), _)| self.options.matches(key)) {
+            match self.options.order {
+                ListOrder::Waiters => drop(ranks.insert(name, waiters as i64)),
+                ListOrder::Age if engine.replica.state.lock(name.0, &name.1).is_none() => {
+                    ranks.entry(name).or_insert(0);
+                }
+                ListOrder::Age => {}
+            }
+        }
+        ranks.iter().for_each(|((db, key), rank)| top.offer(*rank, *db, key));
+        let found = Reply::Array(top.into_names().filter_map(|(db, key)| view.report(db, &key, false)).collect());
+        if self.options.with_totals { monitor.with_totals(engine, found) } else { found }
     }
 }
 
@@ -91,7 +121,7 @@ mod tests {
     fn request_ends_when_its_client_leaves() {
         let mut monitor = LockMonitor::default();
         for client in [1, 2] {
-            let mut request = ListRequest::new(ListOrder::Age, None, 1);
+            let mut request = ListRequest::new(ListOptions::default(), 1);
             request.wait.client = client;
             monitor.add_list_request(request, Millis(0));
         }

@@ -1,9 +1,12 @@
 //! The values that the server exports to Prometheus.
 
 use super::monitor::LockMonitor;
+use super::report::map;
+use super::waits::LockView;
 use super::with_monitor;
 use crate::engine::Engine;
 use crate::keyspace::Histogram;
+use crate::reply::Reply;
 
 /// Counters since the server started, and current values.
 #[derive(Debug, Clone, Default)]
@@ -63,8 +66,16 @@ pub fn lock_metrics(engine: &mut Engine) -> LockMetrics {
 
 impl LockMonitor {
     fn count_waiters(&self, engine: &Engine) -> usize {
-        let view = super::report::LockView { engine, monitor: self };
-        let keys = self.attempts.keys().filter_map(|(db, key)| engine.replica.state.lock(db, key));
-        keys.map(|lock| view.count_waiters(lock)).sum()
+        LockView { engine, monitor: self }.awaited().map(|(_, waiters)| waiters).sum()
+    }
+
+    /// The reply of a subcommand with the option WITHTOTALS.
+    pub(super) fn with_totals(&self, engine: &Engine, found: Reply) -> Reply {
+        map(vec![
+            ("locks", Reply::Int(engine.replica.state.lock_count() as i64)),
+            ("waiters", Reply::Int(self.count_waiters(engine) as i64)),
+            ("slow-ms", engine.local.config.lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
+            ("found", found),
+        ])
     }
 }

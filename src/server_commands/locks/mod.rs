@@ -4,16 +4,21 @@
 mod clients;
 mod deadlocks;
 mod digest;
+mod endings;
+mod history;
 mod list;
 mod metrics;
 mod monitor;
+mod readable;
 mod report;
 mod slow;
 #[cfg(test)]
 mod tests;
 mod top_locks;
+mod waits;
 
 pub(crate) use deadlocks::{DeadlockCounts, deadlock_counts};
+pub(crate) use endings::PAGE_CLIENT_NAME;
 pub use metrics::{LockMetrics, lock_metrics};
 pub(super) use monitor::LockMonitor;
 
@@ -21,16 +26,27 @@ use crate::command::args::is;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::limits::LOCKS_COUNT_MAX;
-use crate::number;
 use crate::reply::{Reply, Sink};
-use list::{ListOrder, ListRequest};
-use report::LockView;
+use crate::{glob, number};
+use list::{ListOptions, ListOrder, ListRequest};
+use readable::ReadableKeys;
+use waits::LockView;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[LOCKS];
 
 const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT);
 /// For LIST, which blocks the client until its scan is complete.
 const ADMIN_BLOCKING: Flags = ADMIN.union(Flags::NO_MULTI);
+
+const GET_SPEC: Spec = Spec {
+    since: "7.0.0",
+    summary: "Shows who holds a lock and who waits for it.",
+    complexity: "O(N) where N is the number of owners that hold the lock or wait for it",
+    syntax: "key",
+    keys: &[KeySpec::one(2, Access::RO.union(Access::ACCESS))],
+    tips: &["nondeterministic_output"],
+    ..Spec::new("get", 3, Group::Server, Flags::READONLY)
+};
 
 const LOCKS: ServerCommand = Command {
     spec: Spec {
@@ -44,25 +60,26 @@ const LOCKS: ServerCommand = Command {
         ServerCommand::engine(
             Spec {
                 since: "7.0.0",
-                summary: "Lists the locks that are held longest, or that have the most waiters.",
+                summary: "Lists the locks that are held longest, or that have the most waiters. WITHNX adds all strings \
+                          that SET NX created, and WITHTOTALS the numbers of all locks and waiters.",
                 complexity: "O(N) where N is the number of keys. The server serves other clients meanwhile.",
-                syntax: "[MATCH pattern] [BY order=<AGE | WAITERS>] [COUNT count]",
+                syntax: "[MATCH pattern] [BY order=<AGE | WAITERS>] [COUNT count] [WITHNX] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("list", -2, Group::Server, ADMIN_BLOCKING)
             },
             list,
         ),
+        ServerCommand::engine(GET_SPEC, get),
         ServerCommand::engine(
             Spec {
-                since: "7.0.0",
-                summary: "Shows who holds a lock and who waits for it.",
-                complexity: "O(N) where N is the number of owners that wait for the lock",
-                syntax: "key",
-                keys: &[KeySpec::one(2, Access::RO.union(Access::ACCESS))],
-                tips: &["nondeterministic_output"],
-                ..Spec::new("get", 3, Group::Server, Flags::READONLY)
+                since: "7.2.4",
+                summary: "Lists the holds that have ended, newest first, of the keys that the user may read.",
+                complexity: "O(N) where N is the number of holds that the server remembers",
+                syntax: "[MATCH pattern] [COUNT count]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("history", -2, Group::Server, ADMIN).needs_level(2)
             },
-            get,
+            history,
         ),
         ServerCommand::engine(
             Spec {
@@ -70,7 +87,7 @@ const LOCKS: ServerCommand = Command {
                 summary: "Lists holds and waits that are longer than lock-log-slower-than. First come locks for which \
                           others wait. REDACT replaces the values of strings by the digests that the log shows.",
                 complexity: "O(N) where N is the number of entries returned",
-                syntax: "[COUNT count] [REDACT]",
+                syntax: "[COUNT count] [REDACT] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("slow", -2, Group::Server, ADMIN)
             },
@@ -95,6 +112,11 @@ fn count(arg: &[u8]) -> Result<usize, CommandError> {
     count.map(|count| count as usize).ok_or(CommandError::Text("ERR COUNT must be between 1 and 500"))
 }
 
+fn pattern(arg: &[u8]) -> Result<&[u8], CommandError> {
+    let too_long = CommandError::Text("ERR the pattern is longer than 4096 bytes");
+    if arg.len() > crate::lock::NAME_BYTES_MAX { Err(too_long) } else { Ok(arg) }
+}
+
 /// Calls `run` with the engine and its monitor. The monitor is part of the engine, so it is moved out meanwhile.
 fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &LockMonitor) -> T) -> T {
     let monitor = std::mem::take(engine.local.observer::<LockMonitor>());
@@ -104,23 +126,26 @@ fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &LockMonit
 }
 
 fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (mut order, mut pattern, mut max_count) = (ListOrder::Age, None, DEFAULT_COUNT);
-    let options = cx.args[2..].chunks(2);
-    for option in options {
-        match option {
-            [word, value] if is(word, "match") && value.len() > crate::lock::NAME_BYTES_MAX => {
-                return Err(CommandError::Text("ERR the pattern is longer than 4096 bytes"));
-            }
-            [word, value] if is(word, "match") => pattern = Some(*value),
-            [word, value] if is(word, "by") && is(value, "age") => order = ListOrder::Age,
-            [word, value] if is(word, "by") && is(value, "waiters") => order = ListOrder::Waiters,
-            [word, value] if is(word, "count") => max_count = count(value)?,
+    let (mut options, mut max_count) = (ListOptions::default(), DEFAULT_COUNT);
+    let mut words = cx.args[2..].iter().copied();
+    while let Some(word) = words.next() {
+        let mut value = || words.next().ok_or(CommandError::Syntax);
+        match word {
+            _ if is(word, "match") => options.pattern = Some(pattern(value()?)?.to_vec()),
+            _ if is(word, "by") => match value()? {
+                order if is(order, "age") => options.order = ListOrder::Age,
+                order if is(order, "waiters") => options.order = ListOrder::Waiters,
+                _ => return Err(CommandError::Syntax),
+            },
+            _ if is(word, "count") => max_count = count(value()?)?,
+            _ if is(word, "withnx") => options.nx_keys = Some(ReadableKeys::new(cx, "locks|list")),
+            _ if is(word, "withtotals") => options.with_totals = true,
             _ => return Err(CommandError::Syntax),
         }
     }
     // The reply depends on all keys.
     cx.engine.replica.recorder.touch_all();
-    let mut request = ListRequest::new(order, pattern, max_count);
+    let mut request = ListRequest::new(options, max_count);
     // Only one request at a time collects keys, however many clients wait.
     let is_first = cx.engine.local.observer::<LockMonitor>().list_requests.is_empty();
     if is_first && with_monitor(cx.engine, |engine, monitor| request.scan(engine, monitor)) {
@@ -138,27 +163,47 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (db, key, now) = (cx.client.db, cx.args[2], cx.engine.replica.now);
     // Deletes the key if it has expired, and makes the reply wait for the last change of the key.
     cx.engine.replica.state.db_handle(&mut cx.engine.replica.recorder, db, now).exists(key);
-    let report = with_monitor(cx.engine, |engine, monitor| {
-        let lock = engine.replica.state.lock(db, key)?;
-        LockView { engine, monitor }.report(lock, true)
-    });
+    let report = with_monitor(cx.engine, |engine, monitor| LockView { engine, monitor }.report(db, key, true));
     report.unwrap_or(Reply::Nil).replay(out);
     Ok(Flow::Next)
 }
 
 fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (mut max_count, mut redacts) = (DEFAULT_COUNT, false);
+    let (mut max_count, mut redacts, mut with_totals) = (DEFAULT_COUNT, false, false);
     let mut options = cx.args[2..].iter();
     while let Some(word) = options.next() {
         match word {
             _ if is(word, "count") => max_count = count(options.next().ok_or(CommandError::Syntax)?)?,
             _ if is(word, "redact") => redacts = true,
+            _ if is(word, "withtotals") => with_totals = true,
             _ => return Err(CommandError::Syntax),
         }
     }
     cx.engine.replica.recorder.touch_all();
-    let now = cx.engine.replica.now;
-    let monitor = cx.engine.local.observer::<LockMonitor>();
-    monitor.slow.reply(max_count, redacts, now, &monitor.attempts).replay(out);
+    let reply = with_monitor(cx.engine, |engine, monitor| {
+        let found = monitor.slow.reply(max_count, redacts, engine.replica.now, &monitor.attempts);
+        if with_totals { monitor.with_totals(engine, found) } else { found }
+    });
+    reply.replay(out);
+    Ok(Flow::Next)
+}
+
+fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let (mut wanted, mut max_count) = (None, DEFAULT_COUNT);
+    for option in cx.args[2..].chunks(2) {
+        match option {
+            [word, value] if is(word, "match") => wanted = Some(pattern(value)?),
+            [word, value] if is(word, "count") => max_count = count(value)?,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    cx.engine.replica.recorder.touch_all();
+    let readable = ReadableKeys::new(cx, "locks|history");
+    let reply = with_monitor(cx.engine, |engine, monitor| {
+        let may_read = readable.filter(engine);
+        let is_shown = |key: &[u8]| wanted.is_none_or(|pattern| glob::matches(pattern, key)) && may_read(key);
+        monitor.history.reply(engine, &monitor.clients, max_count, is_shown)
+    });
+    reply.replay(out);
     Ok(Flow::Next)
 }

@@ -2,17 +2,21 @@
 
 use super::clients::ClientLabels;
 use super::deadlocks::DeadlockLog;
+use super::endings::Ending;
+use super::history::History;
 use super::list::ListRequest;
-use super::report::LockView;
 use super::slow::{Owner, SlowEntry, SlowKind, SlowLockLog};
 use super::top_locks::TopLocks;
+use super::waits::LockView;
 use crate::config::Config;
 use crate::engine::{Call, Engine, Observer};
-use crate::keyspace::{HeldLock, HoldEnd, LockCursor, LockEvent};
+use crate::keyspace::{HeldLock, LockCursor, LockEvent};
 use crate::limits::SLOW_LOCKS_MAX;
 use crate::lock::attempts::{Attempts, FailedAttempts, Retries};
 use crate::lock::deadlock::{Cycle, Wait};
 use crate::lock::redisson::script_owner;
+use crate::lock::registry::{REGISTRY_WAIT_MS, is_registry_owner};
+use crate::lock::shared::{Reader, hold_key, is_hold_key};
 use crate::lock::{self, LockKind, LockName, LockNames};
 use crate::session::Session;
 use crate::time::Millis;
@@ -27,6 +31,9 @@ const HANDLES_PER_CLOCK_READ: usize = 1000;
 /// The minimum time between two scans for slow holds, and this time as a multiple of the duration of the last scan.
 const SLOW_SCAN_PAUSE_MS: i64 = 100;
 const SLOW_SCAN_PAUSE_FACTOR: i64 = 10;
+/// The minimum time between two sweeps of the failed attempts, and the number of owners that add a millisecond to it.
+const SWEEP_PAUSE_MS: i64 = 250;
+const SWEPT_OWNERS_PER_MS: usize = 10;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
 /// A scan of all locks for slow holds.
@@ -45,10 +52,13 @@ pub(in crate::server_commands) struct LockMonitor {
     pub(super) clients: ClientLabels,
     pub(super) slow: SlowLockLog,
     pub(super) deadlocks: DeadlockLog,
+    pub(super) history: History,
     /// The LOCKS LIST requests whose scans have not finished.
     pub(super) list_requests: Vec<ListRequest>,
     slow_scan: Option<SlowScan>,
     next_slow_scan: Millis,
+    /// When [`LockMonitor::sweep`] is due; `None` while there are no failed attempts.
+    next_sweep: Option<Millis>,
     /// The setting `lock-names`.
     names: LockNames,
     /// The progress of [`State::recheck_locks`](crate::keyspace::State::recheck_locks), if it runs.
@@ -78,31 +88,71 @@ impl LockMonitor {
 
     /// A client failed to take a lock.
     fn refused(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), call: Call<'_>) {
-        let scripted = owner.is_empty();
+        let (scripted, now) = (owner.is_empty(), engine.replica.now);
         let owner = if scripted { script_owner(call.argv).unwrap_or_default() } else { owner };
-        let retries = match engine.replica.state.lock(db, key) {
+        let retries = match engine.replica.state.key_as_lock(db, key) {
             _ if engine.local.waiters.locks().has_place(db, key, owner) => Retries::Queued,
             None => return,
-            Some(lock) if matches!(lock.value, Value::Hash(owners) if owners.contains(owner)) => {
+            Some(lock) if scripted && matches!(lock.value, Value::Hash(owners) if owners.contains(owner)) => {
                 // The script has read the deadline of a lock that it has just taken: Redisson's read lock.
                 engine.replica.recorder.locks.refused -= 1;
                 engine.replica.recorder.locks.taken += 1;
-                return self.taken(engine, db, key, owner);
+                return self.taken_by(engine, (db, key, owner), &hold_key(key, owner));
             }
             Some(lock) if scripted && lock.value.type_name() == "hash" => {
-                Retries::AfterMessage(lock.deadline.at.since(engine.replica.now))
+                Retries::AfterMessage(lock.deadline.at.since(now))
+            }
+            // A registry that is going to wait for a message tries a second time after it has subscribed.
+            Some(lock) if is_registry_owner(owner) && self.attempts.get(db, key, owner).is_some() => {
+                Retries::AfterMessage(lock.left_ms(now).unwrap_or(REGISTRY_WAIT_MS))
             }
             Some(_) => Retries::Soon,
         };
-        let mut attempts = Attempts::new(db, call.client.session.id, engine.replica.now, retries);
-        attempts.owner_is_value = retries == Retries::Soon && !matches!(call.row.spec.name, "lock" | "mlock");
+        let mut attempts = Attempts::new(db, call.client.session.id, now, retries);
+        attempts.owner_is_value =
+            !scripted && retries != Retries::Queued && !matches!(call.row.spec.name, "lock" | "mlock");
         self.attempts.add(key.into(), owner.into(), attempts);
+        engine.replica.state.note_contention(db, key, None);
+        if self.next_sweep.is_none() {
+            engine.local.timer.request(*self.next_sweep.insert(Millis(now.0 + SWEEP_PAUSE_MS)));
+        }
     }
 
-    /// A client took a lock. If it has waited for it, records the wait.
-    fn taken(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
+    /// Forgets the owners that have given up. A string that only they made a lock is none any more.
+    fn sweep(&mut self, engine: &mut Engine) {
+        let (now, queues) = (engine.replica.now, engine.local.waiters.locks());
+        self.attempts.remove_old(now, |db, key, owner| queues.has_place(db, key, owner));
+        engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
+        let (view, mut unwanted, mut is_wanted) = (LockView { engine, monitor: self }, Vec::new(), false);
+        for (db, key) in engine.replica.state.promoted_locks() {
+            if view.count_named_waiters(db, &key) == 0 { unwanted.push((db, key)) } else { is_wanted = true }
+        }
+        unwanted.iter().for_each(|(db, key)| engine.replica.state.demote_lock(*db, key, &self.names));
+        let pause_ms = SWEEP_PAUSE_MS.max((self.attempts.len() / SWEPT_OWNERS_PER_MS) as i64);
+        self.next_sweep = (is_wanted || !self.attempts.is_empty()).then_some(Millis(now.0 + pause_ms));
+    }
+
+    /// The hold of `key` has begun: a lock, a string that may be one, or a hold key.
+    fn taken(&mut self, engine: &mut Engine, db: usize, key: &[u8]) {
+        let state = &engine.replica.state;
+        if is_hold_key(key) {
+            let exists = |key: &[u8]| state.value(db, key).is_some();
+            if let Some(reader) = state.value(db, key).and_then(|value| Reader::of(key, value, exists)) {
+                self.taken_by(engine, (db, reader.key, reader.owner), key);
+            }
+        } else if self.attempts.of(db, key).next().is_some()
+            && let Some(found) = state.value(db, key).and_then(lock::holders_of)
+        {
+            engine.replica.state.note_contention(db, key, None);
+            self.taken_by(engine, (db, key, &found.owner), key);
+        }
+    }
+
+    /// An owner took a lock, and the key `hold` has its lease. If it has waited for the lock, records the wait.
+    fn taken_by(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), hold: &[u8]) {
         let Some(attempts) = self.attempts.remove(db, key, owner) else { return };
         let waited_ms = engine.replica.now.since(attempts.first);
+        engine.replica.state.note_contention(db, hold, Some(waited_ms));
         engine.replica.recorder.locks.waits.record(waited_ms);
         if waited_ms >= engine.replica.recorder.locks.slow_ms {
             let client = self.clients.get(engine, attempts.client);
@@ -145,9 +195,6 @@ impl LockMonitor {
     /// Updates the log of slow locks with the slow holds that a scan has found, and with the slow waits.
     fn end_slow_scan(&mut self, engine: &mut Engine, found: TopLocks) {
         let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.locks.slow_ms);
-        let queues = engine.local.waiters.locks();
-        self.attempts.remove_old(now, |db, key, owner| queues.has_place(db, key, owner));
-        engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
         let mut waits: Vec<_> =
             self.attempts.iter().filter(|(.., attempts)| now.since(attempts.first) >= slow_ms).collect();
         waits.sort_unstable_by_key(|(.., attempts)| attempts.first);
@@ -195,7 +242,7 @@ impl LockMonitor {
 
 impl LockView<'_> {
     fn ongoing_hold(self, lock: HeldLock<'_>) -> Option<SlowEntry> {
-        let found = lock::holders(lock.key, lock.value, &self.engine.replica.recorder.locks.names)?;
+        let found = lock::holders_of(lock.value)?;
         let client = self.monitor.clients.find(self.engine, lock.lease.client());
         let began = Millis(self.engine.replica.now.0 - lock.lease.age_ms(self.engine.replica.now));
         Some(SlowEntry {
@@ -212,34 +259,20 @@ impl LockView<'_> {
 
 impl Observer for LockMonitor {
     fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
-        let ended_strings = std::mem::take(&mut engine.replica.recorder.ended_strings);
-        for (index, event) in events.iter().enumerate() {
+        let mut details = std::mem::take(&mut engine.replica.recorder.ended_holds.details).into_iter();
+        for event in events {
             match event {
                 LockEvent::Refused { db, key, owner } => {
                     if let Some(call) = call {
                         self.refused(engine, (*db, key, owner), call);
                     }
                 }
-                LockEvent::Taken { db, key } => {
-                    let names = &engine.replica.recorder.locks.names;
-                    let lock = engine.replica.state.lock(*db, key);
-                    if let Some(found) = lock.and_then(|lock| lock::holders(key, lock.value, names)) {
-                        self.taken(engine, *db, key, &found.owner);
-                    }
+                LockEvent::Taken { db, key } => self.taken(engine, *db, key),
+                LockEvent::Ended { key, owner, end, .. } => {
+                    let details = details.next().expect("the keyspace records both together");
+                    self.hold_ended(engine, Ending { key, owner, end: *end, details }, call);
                 }
-                LockEvent::Ended { db, key, owner, client, held_ms, end } => {
-                    let end = if *end == HoldEnd::Expired { "expired" } else { "released" };
-                    let client = self.clients.find(engine, *client);
-                    let owner = Owner { name: owner.clone(), is_value: ended_strings.contains(&index) };
-                    let (db, key, now) = (*db, key.clone(), engine.replica.now);
-                    let began = Millis(now.0 - held_ms);
-                    let slow = SlowEntry { kind: SlowKind::Hold, db, key, owner, began, end: Some((now, end)), client };
-                    if *held_ms >= engine.replica.recorder.locks.slow_ms {
-                        self.slow.add_ended(slow, now);
-                    } else {
-                        slow.log_expiry(now);
-                    }
-                }
+                LockEvent::Flushed { db, count } => self.locks_flushed(engine, *db, *count, call),
             }
         }
         engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
@@ -259,6 +292,9 @@ impl Observer for LockMonitor {
 
     fn timers_run(&mut self, engine: &mut Engine) {
         let now = engine.replica.now;
+        if self.next_sweep.is_some_and(|next| next <= now) {
+            self.sweep(engine);
+        }
         if self.next_timer().is_none_or(|next| next > now) {
             return;
         }
@@ -273,7 +309,8 @@ impl Observer for LockMonitor {
     }
 
     fn next_timer(&self) -> Option<Millis> {
-        self.next_slice.or(Some(self.next_slow_scan.min(self.next_recheck)))
+        let next_scan = self.next_slice.unwrap_or(self.next_slow_scan.min(self.next_recheck));
+        Some(self.next_sweep.map_or(next_scan, |next| next.min(next_scan)))
     }
 
     fn config_changed(&mut self, config: &Config) {
@@ -289,6 +326,7 @@ impl Observer for LockMonitor {
 
     fn leadership_began(&mut self) {
         self.deadlocks.forget_probable();
+        self.next_sweep = Some(Millis(0));
         // A slice at a time, so that clients of a new leader do not wait until all keys are checked.
         self.recheck = Some(LockCursor::default());
         self.next_slice = Some(Millis(0));

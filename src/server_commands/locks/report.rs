@@ -1,42 +1,20 @@
-//! Describes one lock for LOCKS LIST and LOCKS GET: who holds it, and who waits for it.
+//! Describes one key for LOCKS LIST and LOCKS GET: who holds it, and who waits for it.
 
 use super::clients::ClientLabel;
-use super::monitor::LockMonitor;
-use crate::engine::Engine;
+use super::waits::{LockView, Waiter};
 use crate::keyspace::HeldLock;
-use crate::limits::LOCK_OWNERS_MAX;
-use crate::lock::attempts::Attempts;
 use crate::lock::channels::Awaited;
+use crate::lock::shared::{as_shared, hold_key};
 use crate::lock::{self, LockKind, redisson};
 use crate::reply::Reply;
-use crate::request::ClientId;
 use crate::time::Millis;
-use crate::value::{IntBuffer, List, Value};
-use indexmap::IndexMap;
-
-/// An owner that waits for a lock.
-pub(super) struct Waiter {
-    pub(super) owner: Vec<u8>,
-    /// The start of the wait; `None` if the owner is only known from the queue of Redisson's fair lock.
-    pub(super) since: Option<Millis>,
-    pub(super) client: Option<ClientLabel>,
-}
-
-/// The start of the wait and the client of each owner that waits, if they are known.
-type WaitsByOwner = IndexMap<Vec<u8>, Option<(Millis, ClientId)>, ahash::RandomState>;
-
-/// Reads what the engine and the monitor know about locks.
-#[derive(Clone, Copy)]
-pub(super) struct LockView<'a> {
-    pub(super) engine: &'a Engine,
-    pub(super) monitor: &'a LockMonitor,
-}
+use crate::value::Value;
 
 pub(super) fn text(text: &str) -> Reply {
     Reply::Bulk(text.as_bytes().to_vec())
 }
 
-fn map(pairs: Vec<(&str, Reply)>) -> Reply {
+pub(super) fn map(pairs: Vec<(&str, Reply)>) -> Reply {
     Reply::Map(pairs.into_iter().map(|(name, value)| (text(name), value)).collect())
 }
 
@@ -50,113 +28,106 @@ pub(super) fn client_fields(client: Option<ClientLabel>) -> [(&'static str, Repl
     ]
 }
 
-impl<'a> LockView<'a> {
-    /// The description of a lock; `None` if it has no owner any more. Includes the waiters if `with_waiters`, and only
-    /// their number otherwise.
-    pub(super) fn report(self, lock: HeldLock<'_>, with_waiters: bool) -> Option<Reply> {
-        let now = self.engine.replica.now;
-        let found = lock::holders(lock.key, lock.value, &self.engine.replica.recorder.locks.names)?;
-        let waiting = if with_waiters { self.waiters(lock) } else { Vec::new() };
-        let waiters = if with_waiters { waiting.len() + self.unread_waiters(lock) } else { self.count_waiters(lock) };
+/// A key that has holders.
+struct Held<'a> {
+    lock: HeldLock<'a>,
+    kind: LockKind,
+    /// Not empty.
+    owners: lock::Owners,
+}
+
+impl<'a> Held<'a> {
+    /// The value of another string may be data, so it is not shown as an owner.
+    fn of(lock: HeldLock<'a>) -> Option<Self> {
+        let is_data = matches!(lock.value, Value::String(_)) && !lock.lease.is_lock() && !lock.is_nx();
+        let (kind, owners) = lock::owners_of(lock.value).filter(|(_, owners)| !is_data && !owners.is_empty())?;
+        Some(Self { lock, kind, owners })
+    }
+}
+
+impl LockView<'_> {
+    /// The description of a lock, of a string that `SET .. NX` created, or of any key for which owners wait; `None` for
+    /// other keys. Includes all waiters and holders if `is_detailed`, and only their numbers otherwise.
+    pub(super) fn report(self, db: usize, key: &[u8], is_detailed: bool) -> Option<Reply> {
+        let (now, item) = (self.engine.replica.now, self.engine.replica.state.key_as_lock(db, key));
+        let held = item.and_then(Held::of);
+        let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
+        let waiters =
+            if is_detailed { waiting.len() + self.unread_waiters(db, key) } else { self.count_waiters(db, key) };
+        if waiters == 0 && held.as_ref().is_none_or(|held| !held.lock.lease.is_lock() && !held.lock.is_nx()) {
+            return None;
+        }
+        let owners = held.as_ref().map_or(&[][..], |held| &held.owners);
+        let hold = held.as_ref().map(|held| held.lock).filter(|lock| lock.lease.has_begun());
+        let held_ms = hold.map_or(0, |lock| lock.lease.age_ms(now));
+        let expiring = hold.filter(|lock| lock.left_ms(now).is_some());
         let mut pairs = vec![
-            ("key", Reply::Bulk(lock.key.to_vec())),
-            ("db", Reply::Int(lock.db as i64)),
-            ("kind", text(found.kind.name())),
-            ("owner", Reply::Bulk(found.owner)),
-            ("owners", Reply::Int(found.owner_count as i64)),
-            ("holds", Reply::Int(found.hold_count)),
-            ("token", self.token(lock, found.kind).map_or(Reply::Nil, Reply::Int)),
-            ("held-ms", Reply::Int(lock.lease.age_ms(now))),
-            ("renewed-ms", Reply::Int(lock.lease.renewed_ms(now, lock.deadline))),
-            ("left-ms", Reply::Int(lock.deadline.at.since(now).max(0))),
+            ("key", Reply::Bulk(key.to_vec())),
+            ("db", Reply::Int(db as i64)),
+            ("kind", text(held.as_ref().map_or_else(|| self.kind_without_holder(db, key), |held| held.kind.name()))),
+            ("owner", Reply::Bulk(owners.first().map_or(Vec::new(), |(owner, _)| owner.clone()))),
+            ("owners", Reply::Int(owners.len() as i64)),
+            ("holds", Reply::Int(owners.iter().map(|(_, holds)| *holds).fold(0, i64::saturating_add))),
+            (
+                "token",
+                held.as_ref().and_then(|held| self.token(held, &held.owners[0].0)).map_or(Reply::Nil, Reply::Int),
+            ),
+            ("held-ms", Reply::Int(held_ms)),
+            ("renewed-ms", Reply::Int(expiring.map_or(held_ms, |lock| lock.lease.renewed_ms(now, lock.deadline)))),
+            ("left-ms", item.map_or(Reply::Int(0), |item| left_ms(item, now))),
         ];
-        pairs.extend(client_fields(self.monitor.clients.find(self.engine, lock.lease.client())));
+        pairs.extend(client_fields(hold.and_then(|lock| self.monitor.clients.find(self.engine, lock.lease.client()))));
         pairs.push(("waiters", Reply::Int(waiters as i64)));
-        if with_waiters {
+        if is_detailed {
             pairs.push(("waiting", Reply::Array(waiting.into_iter().map(|waiter| waiter.reply(now)).collect())));
+            let holders = held.iter().flat_map(|held| held.owners.iter().map(|(owner, _)| self.holder(held, owner)));
+            pairs.push(("holders", Reply::Array(holders.collect())));
         }
         Some(map(pairs))
     }
 
-    /// The fencing token of the lock; `None` if it has none.
-    fn token(self, lock: HeldLock<'_>, kind: LockKind) -> Option<i64> {
+    /// What the waiters take a key for.
+    fn kind_without_holder(self, db: usize, key: &[u8]) -> &'static str {
+        match self.subscribers(db, key).first() {
+            Some((Awaited::Semaphore, _)) => "redisson-semaphore",
+            Some((Awaited::Latch, _)) => "redisson-latch",
+            _ if self.engine.local.waiters.locks().owner_count(db, key) > 0 => LockKind::Lock.name(),
+            _ if matches!(self.value(db, key), Some(Value::String(_))) => LockKind::String.name(),
+            _ => LockKind::Redisson.name(),
+        }
+    }
+
+    fn holder(self, held: &Held<'_>, owner: &[u8]) -> Reply {
+        let Held { lock, .. } = *held;
+        let name = as_shared(lock.value).map(|_| hold_key(lock.key, owner));
+        let lease = name.and_then(|key| self.engine.replica.state.key_as_lock(lock.db, &key)).unwrap_or(lock);
+        map(vec![
+            ("owner", Reply::Bulk(owner.to_vec())),
+            ("token", self.token(held, owner).map_or(Reply::Nil, Reply::Int)),
+            ("left-ms", left_ms(lease, self.engine.replica.now)),
+        ])
+    }
+
+    /// The fencing token of one holder; `None` if it has none.
+    fn token(self, Held { lock, kind, .. }: &Held<'_>, owner: &[u8]) -> Option<i64> {
+        let state = &self.engine.replica.state;
         match kind {
             LockKind::Redisson => match self.value(lock.db, &redisson::token_counter(lock.key))? {
                 Value::String(token) => token.as_int(),
                 _ => None,
             },
-            LockKind::Lock => self.engine.replica.state.token(lock.db, lock.key).map(|token| token.number as i64),
+            LockKind::Shared | LockKind::Read => {
+                state.shared_hold(lock.db, lock.key, owner).map(|hold| hold.token as i64)
+            }
+            LockKind::Lock => state.token(lock.db, lock.key).map(|token| token.number as i64),
             _ => None,
         }
     }
+}
 
-    fn value(self, db: usize, key: &[u8]) -> Option<&'a Value> {
-        self.engine.replica.state.value(db, key)
-    }
-
-    /// The owners in the queue of Redisson's fair lock.
-    fn fair_queue(self, lock: HeldLock<'_>) -> Option<&'a List> {
-        match (lock.value, self.value(lock.db, &redisson::fair_queue(lock.key))?) {
-            (Value::Hash(_), Value::List(queue)) => Some(queue),
-            _ => None,
-        }
-    }
-
-    /// Whether a client subscribes to a channel on which Redisson reports that the lock is free.
-    pub(super) fn has_subscribers(self, key: &[u8]) -> bool {
-        let pubsub = self.engine.local.clients.pubsub();
-        [Awaited::Lock, Awaited::ReadWriteLock]
-            .iter()
-            .any(|awaited| pubsub.has_receivers(&awaited.redisson_channel(key)))
-    }
-
-    /// The number of owners that wait for a lock. Does not read the queue of a fair lock, and assumes that the owners
-    /// which try again and again are in it. O(number of these owners).
-    pub(super) fn count_waiters(self, lock: HeldLock<'_>) -> usize {
-        let queues = self.engine.local.waiters.locks();
-        let trying = self.trying_owners(lock).filter(|(owner, _)| !queues.has_place(lock.db, lock.key, owner));
-        queues.owner_count(lock.db, lock.key) + trying.count().max(self.fair_queue(lock).map_or(0, List::len))
-    }
-
-    /// The owners that try to take a lock again and again.
-    fn trying_owners(self, lock: HeldLock<'_>) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
-        let mut owners = self.monitor.attempts.of(lock.db, lock.key).peekable();
-        let subscribed = owners.peek().is_some() && self.has_subscribers(lock.key);
-        owners.filter(move |(_, attempts)| attempts.is_trying(self.engine.replica.now, subscribed))
-    }
-
-    /// The number of owners in the queue of a fair lock that [`LockView::waiters`] leaves out.
-    fn unread_waiters(self, lock: HeldLock<'_>) -> usize {
-        self.fair_queue(lock).map_or(0, List::len).saturating_sub(LOCK_OWNERS_MAX)
-    }
-
-    /// The owners that wait for a lock: first the queue of LOCK, then the first [`LOCK_OWNERS_MAX`] in the queue of
-    /// Redisson's fair lock, then the owners that try again and again.
-    pub(super) fn waiters(self, lock: HeldLock<'_>) -> Vec<Waiter> {
-        let waiters = self.waits_by_owner(lock).into_iter().map(|(owner, known)| Waiter {
-            owner,
-            since: known.map(|(since, _)| since),
-            client: known.and_then(|(_, client)| self.monitor.clients.get(self.engine, client)),
-        });
-        waiters.collect()
-    }
-
-    fn waits_by_owner(self, lock: HeldLock<'_>) -> WaitsByOwner {
-        let Self { engine, monitor } = self;
-        let seen = |attempts: &Attempts| (attempts.first, attempts.client);
-        let queue = engine.local.waiters.locks().owners(lock.db, lock.key);
-        let mut owners: WaitsByOwner =
-            queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((since, client)))).collect();
-        for owner in self.fair_queue(lock).into_iter().flat_map(List::iter).take(LOCK_OWNERS_MAX) {
-            let owner = lock::shorten_owner(owner.bytes(&mut IntBuffer::new()));
-            let known = monitor.attempts.get(lock.db, lock.key, &owner).map(seen);
-            owners.entry(owner).or_insert(known);
-        }
-        for (owner, attempts) in self.trying_owners(lock) {
-            owners.entry(owner.to_vec()).or_insert_with(|| Some(seen(attempts)));
-        }
-        owners
-    }
+/// As PTTL, -1 for a key that never expires.
+fn left_ms(lock: HeldLock<'_>, now: Millis) -> Reply {
+    Reply::Int(lock.left_ms(now).unwrap_or(-1))
 }
 
 impl Waiter {

@@ -4,8 +4,9 @@
 use super::clients::ClientLabel;
 use super::digest::digest;
 use super::report::{client_fields, text};
-use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCKS_MAX};
+use crate::limits::SLOW_LOCKS_MAX;
 use crate::lock::attempts::FailedAttempts;
+use crate::lock::quoted;
 use crate::reply::Reply;
 use crate::time::Millis;
 use std::collections::VecDeque;
@@ -27,7 +28,7 @@ pub(super) struct Owner {
 
 impl Owner {
     /// The name for the log and for metrics, which must not contain the value of a key.
-    fn redacted(&self) -> Vec<u8> {
+    pub(super) fn redacted(&self) -> Vec<u8> {
         if self.is_value { digest(&self.name).into_bytes() } else { self.name.clone() }
     }
 }
@@ -58,10 +59,7 @@ impl SlowEntry {
 
     /// The key, the owner and the client, quoted for a log line.
     fn quoted_names(&self) -> (String, String, String) {
-        let quoted = |name: &[u8]| format!("\"{}\"", name[..name.len().min(SHOWN_NAME_BYTES_MAX)].escape_ascii());
-        let client = self.client.as_ref();
-        let client =
-            client.map_or(String::new(), |client| format!(", client {} {}", client.addr, quoted(&client.name)));
+        let client = self.client.as_ref().map_or(String::new(), |client| format!(", {client}"));
         (quoted(&self.key), quoted(&self.owner.redacted()), client)
     }
 

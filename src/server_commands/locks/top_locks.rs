@@ -27,9 +27,19 @@ impl TopLocks {
         self.found.push(Reverse((rank, (db, key.into()))));
     }
 
+    /// The greatest number of locks.
+    pub(super) fn count(&self) -> usize {
+        self.count
+    }
+
+    /// The locks with their ranks, highest rank first.
+    pub(super) fn into_ranked(self) -> impl Iterator<Item = (LockName, i64)> {
+        self.found.into_sorted_vec().into_iter().map(|Reverse((rank, name))| (name, rank))
+    }
+
     /// The locks, highest rank first.
     pub(super) fn into_names(self) -> impl Iterator<Item = LockName> {
-        self.found.into_sorted_vec().into_iter().map(|Reverse((_, name))| name)
+        self.into_ranked().map(|(name, _)| name)
     }
 }
 

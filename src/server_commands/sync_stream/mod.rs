@@ -130,9 +130,7 @@ fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Conte
     if !options.no_functions {
         stream.libraries.iter().try_for_each(|code| image.library(code))?;
     }
-    stream.keys(|key| {
-        if options.no_keys { Ok(()) } else { image.key(key.db, &key.key, &key.value, key.deadline, key.token) }
-    })?;
+    stream.keys(|key| if options.no_keys { Ok(()) } else { image.captured_key(&key) })?;
     Ok(image.into_bytes())
 }
 
@@ -339,6 +337,10 @@ fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
         if argv.get(wall).is_some_and(|word| word == b"WALL") {
             argv.remove(wall);
         }
+    }
+    // The origin of the key.
+    if argv[0] == b"SET" && argv.get(3).is_some_and(|word| word == b"PLAIN" || word == b"NX" && deadline == 5) {
+        argv.remove(3);
     }
     Some(effect)
 }

@@ -103,7 +103,9 @@ fn effects_are_sent_as_redis_propagates_them() {
     start_sync(&mut stage);
     stage.play(
         r#"
-        A: SET k v EX 1
+        A: SET k v NX EX 1
+        A= +OK
+        A: SET block v
         A= +OK
         A: GET k
         A= "v"
@@ -135,8 +137,8 @@ fn effects_are_sent_as_redis_propagates_them() {
     );
     assert_eq!(
         next_requests(&mut stage),
-        "SELECT 9\nSET k v PXAT 1700000001000\nFLUSHDB\nFLUSHDB ASYNC\nMULTI\nINCR n\nSELECT 3\nSADD s m\nEXEC\n\
-         MULTI\nSREM s m\nSET t 1\nEXEC\nPEXPIREAT t 1700000002000\n"
+        "SELECT 9\nSET k v PXAT 1700000001000\nSET block v\nFLUSHDB\nFLUSHDB ASYNC\nMULTI\nINCR n\nSELECT 3\n\
+         SADD s m\nEXEC\nMULTI\nSREM s m\nSET t 1\nEXEC\nPEXPIREAT t 1700000002000\n"
     );
     stage.play(
         r#"

@@ -1,6 +1,10 @@
 //! LOCKS as clients see it.
 
-use crate::transcript::{Stage, check};
+mod history;
+mod strings;
+mod waits;
+
+use crate::transcript::{Stage, check, split};
 
 const OWNER: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47";
 const OTHER: &str = "9d1f2a3b-1c2d-4e5f-a0b1-c2d3e4f5a6b7:12";
@@ -11,6 +15,21 @@ fn redisson_lock(key: &str, owner: &str) -> String {
                   redis.call('hincrby', KEYS[1], ARGV[2], 1) redis.call('pexpire', KEYS[1], ARGV[1]) return nil end \
                   return redis.call('pttl', KEYS[1])";
     format!("EVAL \"{script}\" 1 {key} 30000 {owner}")
+}
+
+fn ask(stage: &mut Stage, client: &str, request: &str) -> String {
+    stage.send(client, split(request));
+    stage.next_reply(client).expect("a reply")
+}
+
+/// The sorted keys of the entries that the client `A` gets.
+fn listed(stage: &mut Stage, request: &str) -> Vec<String> {
+    let reply = ask(stage, "A", request);
+    assert!(reply.starts_with('['), "{reply}");
+    let entries = reply.split(r#"["key", ""#).skip(1);
+    let mut keys: Vec<_> = entries.map(|entry| entry.split('"').next().expect("a key").to_owned()).collect();
+    keys.sort();
+    keys
 }
 
 #[test]
@@ -43,9 +62,9 @@ fn locks_of_redisson_and_strings_are_shown() {
         D: LOCKS LIST MATCH my* BY AGE
         D~ [["key", "my-lock", .*]]
         D: LOCKS GET orders:42
-        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]]]
+        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400]]]
         D: LOCKS GET other
-        D= nil
+        D~ ["key", "other", "db", :0, "kind", "string", "owner", "token-b", .*
         D: LOCKS GET nosuch
         D= nil
         "#
@@ -127,7 +146,7 @@ fn locks_of_lock_show_their_token_and_their_queue() {
         D= nil
         advance 900
         E: LOCKS GET orders:42
-        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]]]
+        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100]]]
         E: UNLOCK orders:42 worker-c
         E= :0
         C= nil
@@ -143,7 +162,7 @@ fn locks_of_lock_show_their_token_and_their_queue() {
         E: LOCKS SLOW
         E~ [["what", "wait", .*"worker-b", "ms", :60900, "state", "taken", .*"billing"], ["what", "hold", .*"worker-a", .*"released", .*]]
         E: LOCKS GET orders:42
-        E~ .*"owner", "worker-b", .*"waiting", []]
+        E~ .*"owner", "worker-b", .*"waiting", [], 
         "#,
     );
 }

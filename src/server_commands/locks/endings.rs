@@ -1,0 +1,143 @@
+//! Decides how a hold has ended, and tells the history, the log of slow locks and the log.
+//!
+//! No command says that it forces a release, and the holder may release its lock on any connection of its pool. So the
+//! server compares the two clients, and checks whether the request names the owner.
+
+use super::clients::ClientLabel;
+use super::history::{NewEntry, Participants};
+use super::monitor::LockMonitor;
+use super::slow::{Owner, SlowEntry, SlowKind};
+use crate::engine::{Call, Engine};
+use crate::keyspace::HoldEnd;
+use crate::lock::activity::{EndDetails, Stored};
+use crate::lock::history::{HoldNote, Outcome};
+use crate::lock::quoted;
+use crate::lock::redisson::is_redisson_owner;
+use crate::session::ip_of;
+use crate::time::Millis;
+
+/// The name of the connections on which the HTTP port runs commands. Each release on such a connection is forced.
+pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"holdfast-page";
+
+/// A hold that has just ended.
+pub(super) struct Ending<'a> {
+    pub(super) key: &'a [u8],
+    /// Empty if Redisson has removed it before the key.
+    pub(super) owner: &'a [u8],
+    pub(super) end: HoldEnd,
+    pub(super) details: EndDetails,
+}
+
+impl Ending<'_> {
+    fn is_string(&self) -> bool {
+        matches!(self.details.stored, Stored::String | Stored::UnlistedString)
+    }
+
+    fn owner(&self) -> Owner {
+        Owner { name: self.owner.to_vec(), is_value: self.is_string() }
+    }
+
+    /// Whether `call`, which has released the lock, comes from another program than the holder.
+    fn is_forced(&self, call: Call<'_>, Participants { holder, ended_by }: &Participants) -> bool {
+        let Some(ender) = ended_by.as_ref().filter(|_| !self.owner.is_empty()) else { return false };
+        let is_same_program =
+            |holder: &ClientLabel| (&holder.user, holder.library_hash) == (&ender.user, ender.library_hash);
+        let is_same_process =
+            |holder: &ClientLabel| (&holder.name, ip_of(&holder.addr)) == (&ender.name, ip_of(&ender.addr));
+        if ender.name == PAGE_CLIENT_NAME {
+            return true;
+        }
+        if call.argv.contains(&self.owner) {
+            return holder.as_ref().is_some_and(|holder| !is_same_program(holder));
+        }
+        match self.details.stored {
+            Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::ReadHold | Stored::SharedHold => true,
+            // Some libraries release their own lock with DEL.
+            Stored::String => holder.as_ref().is_none_or(|holder| !is_same_program(holder) || !is_same_process(holder)),
+            Stored::UnlistedString => false,
+        }
+    }
+}
+
+impl LockMonitor {
+    /// `call` is the request that has ended the hold, if there is one.
+    pub(super) fn hold_ended<'a>(&mut self, engine: &mut Engine, mut ending: Ending<'a>, call: Option<Call<'a>>) {
+        let EndDetails { mut hold, note, stored, is_by_holder } = ending.details;
+        let mut outcome = match ending.end {
+            HoldEnd::Expired => Outcome::Expired,
+            HoldEnd::Released if note.is_some_and(|note| note.is_session_closed) => Outcome::SessionClosed,
+            HoldEnd::Released => Outcome::Released,
+        };
+        match call.filter(|_| outcome == Outcome::Released) {
+            None => hold.ended_by = 0,
+            // The holds of a shared lock end with it, and are examined themselves.
+            Some(_) if is_by_holder || stored == Stored::SharedLock => {}
+            Some(call) => {
+                let participants = Participants::of(&hold, engine, &self.clients);
+                if ending.is_forced(call, &participants) {
+                    outcome = Outcome::Forced;
+                    log_forced(&ending, call, &participants);
+                }
+            }
+        }
+        if ending.owner.is_empty() && !ending.is_string() {
+            // Each script with which Redisson releases a lock has the owner among its arguments.
+            let owner = call.and_then(|call| call.argv.iter().find(|arg| is_redisson_owner(arg)));
+            ending.owner = owner.copied().unwrap_or_default();
+        }
+        self.note_slow_ending(engine, &ending);
+        let Ending { key, owner, .. } = ending;
+        let note = match stored {
+            // Each holder has an entry of its own. But the hold keys of Redisson outlast its `forceUnlock`.
+            Stored::ReadLock | Stored::SharedLock if outcome != Outcome::Forced => return,
+            Stored::ReadHold | Stored::SharedHold => {
+                note.or(self.attempts.of(hold.db, key).next().map(|_| HoldNote::default()))
+            }
+            _ => note,
+        };
+        self.history.add(engine, NewEntry { key, owner, hold, note, outcome }, &self.clients);
+    }
+
+    /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on purpose.
+    fn note_slow_ending(&mut self, engine: &Engine, ending: &Ending<'_>) {
+        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.locks.slow_ms);
+        let is_lock = matches!(stored, Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::String);
+        let has_lease = matches!(stored, Stored::Hash | Stored::ReadLock | Stored::SharedHold);
+        let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
+        if !is_slow && (!has_expired || !has_lease || slow_ms == i64::MAX) {
+            return;
+        }
+        let slow = SlowEntry {
+            kind: SlowKind::Hold,
+            db: hold.db,
+            key: ending.key.into(),
+            owner: ending.owner(),
+            began: Millis(hold.ended.0 - hold.held_ms),
+            end: Some((hold.ended, if has_expired { "expired" } else { "released" })),
+            client: self.clients.find(engine, hold.client),
+        };
+        if is_slow { self.slow.add_ended(slow, hold.ended) } else { slow.log_expiry(hold.ended) }
+    }
+
+    /// `call` has emptied a database with `count` locks.
+    pub(super) fn locks_flushed(&self, engine: &Engine, db: usize, count: usize, call: Option<Call<'_>>) {
+        if let Some((call, client)) =
+            call.and_then(|call| Some((call, self.clients.get(engine, call.client.session.id)?)))
+        {
+            tracing::warn!("All locks of database {db} ({count}) were released by force: {}", culprit(call, &client));
+        }
+    }
+}
+
+/// Unlike other lines about locks, this one is never omitted.
+fn log_forced(ending: &Ending<'_>, call: Call<'_>, Participants { holder, ended_by }: &Participants) {
+    let seconds = ending.details.hold.held_ms as f64 / 1000.0;
+    let (key, owner) = (quoted(ending.key), quoted(&ending.owner().redacted()));
+    let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
+    let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));
+    tracing::warn!("Lock {key} was released by force after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
+}
+
+fn culprit(call: Call<'_>, client: &ClientLabel) -> String {
+    format!("{} of user {}, {client}", call.row.full_name.to_ascii_uppercase(), quoted(client.user_name()))
+}

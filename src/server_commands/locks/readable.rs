@@ -1,0 +1,29 @@
+//! [`ReadableKeys`]: which keys a subcommand without a key among its arguments may show to its caller.
+
+use super::GET_SPEC;
+use crate::acl::AclRequest;
+use crate::engine::{Engine, ServerContext};
+use std::sync::Arc;
+
+/// The user of a request, and its subcommand.
+pub(super) struct ReadableKeys {
+    user: Option<Arc<[u8]>>,
+    subcommand: &'static str,
+}
+
+impl ReadableKeys {
+    /// `subcommand` is the full name, such as `locks|history`.
+    pub(super) fn new(cx: &ServerContext<'_>, subcommand: &'static str) -> Self {
+        Self { user: cx.client.user.clone(), subcommand }
+    }
+
+    /// Returns whether a selector of the user allows both the subcommand and reading a key.
+    pub(super) fn filter<'a>(&self, engine: &'a Engine) -> impl Fn(&[u8]) -> bool + use<'a> {
+        let user = engine.local.rights.users.of(self.user.as_deref());
+        let id = engine.local.commands.by_full_name(self.subcommand.as_bytes()).map(|row| row.id);
+        move |key| {
+            user.zip(id)
+                .is_some_and(|(user, id)| user.check(&AclRequest::new(id, &GET_SPEC, &[b"locks", b"", key])).is_ok())
+        }
+    }
+}
