@@ -2,10 +2,15 @@
 
 import os
 import shutil
+import subprocess
 import sys
+import tempfile
+import threading
+import time
 import uuid
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "limits")]
@@ -13,7 +18,8 @@ sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "limits")]
 import harness  # noqa: E402 (it is in another directory)
 from wire import Connection, Server, encode  # noqa: E402
 
-PACKAGE = "playwright==1.66.1"
+PACKAGES = ("playwright==1.66.1", "redis==8.1.0")
+REDISSON = "org.redisson:redisson-all:4.7.0"
 # Long, because the machine may be busy. Playwright goes on as soon as a condition is met.
 LIMIT_MS = 15_000
 LEASE_MS = 3_600_000
@@ -51,6 +57,8 @@ MEASURE_STALLS = """() => {
   }, 10);
 }"""
 TESTS = []
+# The paths of downloaded files.
+FILES = {}
 
 
 def test(function):
@@ -103,9 +111,23 @@ class Window:
         """Waits until the page shows this number of locks."""
         self.page.wait_for_function("count => document.querySelectorAll('#rows tr').length === count", arg=count)
 
+    def open_details(self, key):
+        """Returns the holders, the queue and the earlier holds of a lock."""
+        self.row(key).get_by_role("button", name="Details").click()
+        return self.page.locator(".detail").last
+
+    def select(self, tab):
+        self.page.get_by_role("tab", name=tab).click()
+
     def picture(self, name):
         if PICTURES:
-            self.page.screenshot(path=Path(PICTURES) / f"{name}.png")
+            self.page.screenshot(path=Path(PICTURES) / f"{name}.png", full_page=True)
+
+    def assert_readable(self, name):
+        """All texts have enough contrast, and the page is not wider than its window."""
+        self.picture(name)
+        assert not (pale := self.page.evaluate(PALE_TEXTS)), pale
+        assert self.page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth"), name
 
     def answer(self, button):
         self.page.get_by_role("dialog").get_by_role("button", name=button).click()
@@ -143,6 +165,166 @@ def locks_and_their_waiters_appear_without_a_reload(browser):
         window.picture("waiters")
         window.ask("UNLOCK", "orders:42", "worker-1")
         window.row("orders:42").filter(has_text="shipping").wait_for()
+
+
+@contextmanager
+def waiting_threads(lock, count):
+    """Threads that try to take a lock of redis-py, which `lock` returns, until the block ends."""
+    done = threading.Event()
+
+    def wait():
+        own = lock()
+        while not done.is_set() and not own.acquire(blocking_timeout=1):
+            pass
+
+    threads = [threading.Thread(target=wait, daemon=True) for _ in range(count)]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        for thread in threads:
+            thread.join()
+
+
+@test
+def the_example_of_the_manual_is_found_and_is_listed_while_others_wait(browser):
+    import redis
+    with open_page(browser) as window:
+        client = redis.Redis(port=window.server.port)
+        client.set("blocklist:10.0.0.9", 1, ex=900)
+        with client.lock("orders:42", timeout=30, blocking_timeout=5) as lock:
+            window.search("orders")
+            window.sees("orders:42")
+            window.search("")
+            window.sees("No lock is held.")
+            lock.extend(600, replace_ttl=True)
+            with waiting_threads(lambda: client.lock("orders:42", timeout=30), 4):
+                window.sees("1 lock held, 4 owners waiting")
+                window.shows_rows(1)
+                window.picture("redis-py with waiters")
+            window.sees("No lock is held.")
+        window.select("History")
+        window.row("orders:42").filter(has_text="released").wait_for()
+
+
+@test
+def the_default_lock_of_redis_py_never_expires_and_can_be_released(browser):
+    import redis
+    with open_page(browser, "--appendonly", "yes") as window:
+        assert redis.Redis(port=window.server.port).lock("lock:no-timeout").acquire()
+        window.server.restart()
+        window.row("lock:no-timeout").filter(has_text="never expires").wait_for()
+        window.assert_readable("never expires")
+        window.ask_to_release("lock:no-timeout")
+        window.answer("Release lock")
+        window.sees("Released lock:no-timeout.")
+        window.select("History")
+        window.row("lock:no-timeout").filter(has_text="forced").filter(has_text="by default (holdfast-page, ").wait_for()
+
+
+@test
+def a_deadlock_of_redisson_is_named_and_all_its_waits_are_shown(browser):
+    with open_page(browser) as window:
+        java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", FILES["redisson"], HERE / "Stuck.java"]
+        with subprocess.Popen([*java, str(window.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
+            assert b"started\n" in program.stdout
+            window.sees("Probable deadlock")
+            steps = sorted(window.page.locator(".cycle li").all_inner_texts(), key=lambda step: "(shipping, " in step)
+            assert "(billing, 127.0.0.1:" in steps[0] and "for account:2, held by" in steps[0], steps
+            assert "(shipping, 127.0.0.1:" in steps[1] and "for account:1, held by" in steps[1], steps
+            for key, kind in (("printers", "semaphore"), ("warm-up", "latch"), ("seats", "group of locks")):
+                window.row(key).filter(has_text=kind).get_by_role("button", name="1").wait_for()
+            window.assert_readable("deadlock of Redisson")
+            window.ask_to_release("account:1")
+            window.answer("Release lock")
+            window.page.get_by_text("Probable deadlock").wait_for(state="hidden")
+            window.select("History")
+            for key, end, count in (("prices", "released", 2), ("report", "released", 1), ("import", "forced", 1)):
+                window.row(key).first.wait_for()
+                assert window.row(key).filter(has_text=end).count() == count == window.row(key).count(), key
+            window.assert_readable("history of Redisson")
+
+
+def fill_with_locks(window):
+    """A lock with holders, a queue and earlier holds, a shared lock, a lock without a lease, and a deadlock."""
+    first, second = window.client("billing"), window.client("shipping")
+    first.ask("LOCK", "orders:42", "worker-1", "PX", LEASE_MS)
+    second.socket.sendall(encode("LOCK", "orders:42", "worker-2", "PX", 700, "BLOCK", 0))
+    time.sleep(1.2)
+    first.ask("UNLOCK", "orders:42", "worker-1")
+    first.ask("LOCK", "orders:42", "worker-3", "PX", LEASE_MS, "BLOCK", 0)
+    time.sleep(0.5)
+    window.client("on-call").ask("DEL", "orders:42")
+    window.lock("orders:42", "worker-4")
+    for owner in ("worker-5", "worker-6"):
+        window.wait_for_lock("orders:42", owner)
+    for owner in ("report-1", "report-2"):
+        window.client("reports").ask("LOCK", "prices", owner, "PX", 30 * 60_000, "SHARED")
+    window.client("cron").ask("SETNX", "lock:backup", "host-3")
+    window.lock("account:1", "transfer-a")
+    window.lock("account:2", "transfer-b", client="shipping")
+    window.wait_for_lock("account:2", "transfer-a", client="billing")
+    window.wait_for_lock("account:1", "transfer-b")
+
+
+@test
+def a_lock_shows_its_holders_its_queue_and_its_timeline(browser):
+    for name, context in (("light", {}), ("dark", {"color_scheme": "dark"}), ("phone", PHONE)):
+        with open_page(browser, **context) as window:
+            fill_with_locks(window)
+            window.sees("Probable deadlock")
+            details = window.open_details("orders:42")
+            details.get_by_text("worker-6 (shipping, ").wait_for()
+            holds = details.locator(".holds li").all_inner_texts()
+            for hold, owner, end in zip(holds, (3, 2, 1), ("forced by default (on-call, ", "expired", "released"),
+                                        strict=False):
+                assert f"worker-{owner}" in hold and end in hold, holds
+            starts = [bar.bounding_box()["x"] for bar in details.locator(".track i:not(.wait)").all()]
+            assert len(starts) == 3 and starts[0] > starts[1] > starts[2], starts
+            window.assert_readable(f"details {name}")
+            window.select("History")
+            window.sees("Taken at" if name != "phone" else "forced")
+            window.assert_readable(f"history {name}")
+
+
+@test
+def one_holder_of_a_shared_lock_is_released(browser):
+    with open_page(browser) as window:
+        for owner in ("report-1", "report-2"):
+            window.client("reports").ask("LOCK", "prices", owner, "PX", LEASE_MS, "SHARED")
+        window.sees("report-1 and 1 other")
+        window.shows_rows(1)
+        details = window.open_details("prices")
+        details.locator("li").filter(has_text="report-2").get_by_role("button", name="Release").click()
+        window.answer("Release lock")
+        details.locator(".holds li").filter(has_text="report-2").filter(has_text="forced").wait_for()
+        window.assert_readable("shared")
+        assert window.ask("HEXISTS", "prices", "report-1") and not window.ask("HEXISTS", "prices", "report-2")
+
+
+@test
+def each_node_of_a_cluster_shows_the_totals_of_the_leader(browser):
+    with ExitStack() as stack:
+        ports = [[harness.free_port() for _ in ("client", "cluster", "http")] for _ in range(3)]
+        nodes = ",".join(f"127.0.0.1:{port}@{cluster}" for port, cluster, _ in ports)
+        for port, cluster, http in ports:
+            options = ["--dir", stack.enter_context(tempfile.TemporaryDirectory()), "--cluster-nodes", nodes,
+                       "--port", port, "--cluster-port", cluster, "--http-port", http, "--logfile", "log"]
+            stack.callback(harness.stop, subprocess.Popen([harness.BINARY, *map(str, options)]))
+        page = stack.enter_context(browser.new_context()).new_page()
+        page.set_default_timeout(LIMIT_MS)
+        for _, _, http in ports:
+            subprocess.run(["curl", "-sf", "-o/dev/null", "--retry", "30", "--retry-delay", "1", "--retry-all-errors",
+                            f"http://127.0.0.1:{http}/readyz"], check=True)
+        window = Window(page, SimpleNamespace(port=ports[0][0]))
+        window.ask("SET", "lock:job", "worker-1", "NX")
+        window.lock("orders:42", "worker-1")
+        window.wait_for_lock("orders:42", "worker-2")
+        for _, _, http in ports:
+            page.goto(f"http://127.0.0.1:{http}")
+            window.sees("2 locks held, 1 owner waiting")
 
 
 @test
@@ -283,14 +465,15 @@ def the_page_goes_on_after_a_restart(browser):
 
 
 def body(client):
-    folder = client.venv(PACKAGE).parent.parent
+    folder = client.venv(*PACKAGES).parent.parent
+    FILES["redisson"] = client.jar(REDISSON)
     sys.path.append(str(next(folder.glob("lib/python*/site-packages"))))
     from playwright.sync_api import sync_playwright
     with sync_playwright() as playwright:
         # Chromium's sandbox does not work as root.
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-quic"],
                                              chromium_sandbox=os.geteuid() != 0)
-        for function in TESTS:
+        for function in (one for one in TESTS if os.environ.get("ONLY", "") in one.__name__):
             with client.check(function.__name__.replace("_", " ")):
                 function(browser)
         browser.close()
