@@ -32,6 +32,19 @@ fn each_lock_has_one_line_or_one_json_object() {
 }
 
 #[test]
+fn lock_without_a_lease_and_lock_with_several_holders_are_marked() {
+    let server = Server::start(&[]);
+    let mut holder = server.connect();
+    assert_eq!(holder.ask("SETNX stuck:lock worker-a"), ":1");
+    for reader in ["a", "b", "c"] {
+        assert!(holder.ask(&format!("LOCK report {reader} PX 600000 SHARED")).starts_with(':'));
+    }
+    let table = run(&mut client(server.port, "locks")).output;
+    let has = |key: &str, text: &str| table.lines().any(|line| line.starts_with(key) && line.contains(text));
+    assert!(has("stuck:lock", "never expires") && has("report", "(+2)"), "{table}");
+}
+
+#[test]
 fn a_list_that_may_be_incomplete_says_so() {
     let server = Server::start(&[]);
     let script = "for i = 1, 501 do redis.call('SET', 'lock:' .. i, 'a', 'NX', 'PX', 600000) end";

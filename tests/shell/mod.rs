@@ -3,6 +3,7 @@
 mod connections;
 mod list;
 mod losses;
+mod modes;
 mod runs;
 mod terminal;
 

@@ -217,9 +217,9 @@ impl Hold {
         };
         let timing = self.timing(Duration::ZERO, now() + timeout);
         let was_held = match self.client.ask(request, timing).await {
+            Ok(Answer { reply, .. }) if keep_until.is_some() => reply != OwnedFrame::Null,
             // The first request may have released it.
             Ok(Answer { is_repeated: true, .. }) => true,
-            Ok(Answer { reply, .. }) if keep_until.is_some() => reply != OwnedFrame::Null,
             Ok(Answer { reply, .. }) => reply == OwnedFrame::Integer(self.claim.keys.len() as i64),
             Err(error) if is_replaced(&error) => false,
             Err(ClientError::NoServer(why) | ClientError::Refused(why)) => return Release::Failed(why),
