@@ -107,11 +107,6 @@ impl Client {
         self.addresses.len()
     }
 
-    /// Whether a server has ever answered.
-    pub(super) fn has_answer(&self) -> bool {
-        self.has_answer
-    }
-
     /// What has failed since the last answer; `None` if nothing has.
     pub(super) fn failures(&self) -> Option<String> {
         let lines = self.failures.iter().map(|(at, failure)| format!("{}: {}", self.addresses[*at], failure.text()));
@@ -119,7 +114,7 @@ impl Client {
     }
 
     /// Sends the request that `make_request` returns for each attempt, until a server answers. Gives up early if no
-    /// server has ever answered and none is reachable. The future may be dropped.
+    /// address has ever been reachable. The future may be dropped.
     pub(super) async fn ask(
         &mut self,
         make_request: impl Fn() -> Request,
@@ -127,6 +122,7 @@ impl Client {
     ) -> Result<Answer, ClientError> {
         let mut attempts = JoinSet::new();
         let (mut next_attempt_at, mut started) = (now(), 0_u64);
+        let mut has_contact = self.has_answer;
         loop {
             let (index, sent_at, result) = tokio::select! {
                 biased;
@@ -146,10 +142,13 @@ impl Client {
                     self.failures.clear();
                     return Ok(Answer { reply, sent_at, is_repeated: started > 1 });
                 }
-                Err(failure) => self.note_failure(index, failure)?,
+                Err(failure) => {
+                    has_contact |= !matches!(failure, Failure::Unreachable(_));
+                    self.note_failure(index, failure)?;
+                }
             }
             let unreachable = self.failures.values().filter(|failure| matches!(failure, Failure::Unreachable(_)));
-            if !self.has_answer && unreachable.count() == self.addresses.len() {
+            if !has_contact && unreachable.count() == self.addresses.len() {
                 break;
             }
             next_attempt_at = next_attempt_at.min(now() + RETRY_PAUSE);

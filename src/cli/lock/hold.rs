@@ -81,7 +81,7 @@ impl Claim {
     }
 }
 
-/// Rounded up, so that no lease is shorter than this process assumes.
+/// Rounded up, so that no lease is shorter than this process assumes. Never 0, which would block without a limit.
 fn milliseconds(time: Duration) -> String {
     time.as_nanos().div_ceil(1_000_000).max(1).to_string()
 }
@@ -144,7 +144,7 @@ impl Hold {
 
     /// Takes the lock; `None` if it is still busy after `wait`. The future may be dropped.
     pub(super) async fn take(&mut self, wait: Option<Duration>) -> Result<Option<Grant>, Outcome> {
-        let wait_end = wait.map(|wait| now() + wait);
+        let wait_end = wait.map_or(Uptime::MAX, |wait| now() + wait);
         for _ in 0..CONFIRMATIONS {
             if !self.wait_for_grant(wait_end).await? {
                 return Ok(None);
@@ -159,22 +159,20 @@ impl Hold {
         Err(Exit::Lost.because("the lock was lost before the command could start: the server is too slow for --ttl"))
     }
 
-    async fn wait_for_grant(&mut self, wait_end: Option<Uptime>) -> Result<bool, ClientError> {
-        let block = || wait_end.map_or(BLOCK, |end| end.saturating_sub(now()).min(BLOCK));
-        loop {
-            // An owner that is in the queue also waits for a server that restarts.
-            let in_queue = if self.client.has_answer() { self.ttl } else { Duration::ZERO };
-            let expected_at = wait_end.unwrap_or(Uptime::MAX).min(now() + block() + in_queue).max(now());
-            let timing = self.timing(block(), expected_at + CLI_SERVER_TIMEOUT);
-            let request = || match block() {
-                Duration::ZERO => self.claim.lock(self.ttl, &[]),
-                time => self.claim.lock(self.ttl, &["BLOCK", &milliseconds(time)]),
-            };
-            let is_granted = self.claim.tokens(&self.client.ask(request, timing).await?.reply)?.is_some();
-            if is_granted || block().is_zero() {
-                return Ok(is_granted);
+    async fn wait_for_grant(&mut self, wait_end: Uptime) -> Result<bool, ClientError> {
+        // The first request does not block, so that a missing server is noticed early.
+        let timing = self.timing(Duration::ZERO, now() + CLI_SERVER_TIMEOUT);
+        let mut answer = self.client.ask(|| self.claim.lock(self.ttl, &[]), timing).await?;
+        let block = || wait_end.saturating_sub(now()).min(BLOCK);
+        while self.claim.tokens(&answer.reply)?.is_none() {
+            if block().is_zero() {
+                return Ok(false);
             }
+            // Like the holder, a waiter outlasts a restart of the server.
+            let timing = self.timing(block(), wait_end.min(now() + self.ttl) + CLI_SERVER_TIMEOUT);
+            answer = self.client.ask(|| self.claim.lock(self.ttl, &["BLOCK", &milliseconds(block())]), timing).await?;
         }
+        Ok(true)
     }
 
     async fn renew(&mut self, give_up_at: Uptime) -> Result<(Option<Tokens>, Uptime), ClientError> {
