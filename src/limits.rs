@@ -202,6 +202,9 @@ limits! {
         /// because a short compressed payload could fill the memory.
         #[in_unit_tests(MB as u64)]
         const RESTORE_BYTES_MAX: u64 = STRING_BYTES_MAX as u64;
+        /// A HyperLogLog in the sparse encoding, even if `hll-sparse-max-bytes` is higher. A longer one gets the dense
+        /// encoding of 12 KB. The limit is fixed, so that a restart and all nodes build the same string.
+        const SPARSE_HYPERLOGLOG_BYTES_MAX: usize = 3000;
         /// The stars of a glob pattern (as in Redis), the bytes of one of its classes, and the quantifiers of a Lua
         /// pattern. With more, a glob pattern does not match and a Lua function fails, because matching would take too
         /// much time or stack.

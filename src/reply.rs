@@ -31,6 +31,10 @@ pub trait Sink {
     /// A floating point number: RESP3 `,`, RESP2 a bulk string; both in the shortest form of `%.17g` as Redis 7.0
     /// prints it.
     fn double(&mut self, value: f64);
+    /// Like [`Sink::double`], for a number that Redis prints in another form: RESP has `text` for it.
+    fn decimal(&mut self, value: f64, text: &str) {
+        if self.resp3() { self.double(value) } else { self.bulk(text.as_bytes()) }
+    }
     /// A boolean: RESP3 `#`, RESP2 `:1` or `:0`.
     fn boolean(&mut self, value: bool);
     /// An integer too large for 64 bits, in decimal: RESP3 `(`, RESP2 a bulk string.

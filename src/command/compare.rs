@@ -2,6 +2,7 @@
 //! is an option of SET.
 
 use super::args::{self, is};
+use super::string::has_digest;
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::keyspace::Typed;
 use crate::reply::Sink;
@@ -18,14 +19,14 @@ const DELEX: DataCommand = Command::new(
     Spec {
         keys: &[KeySpec::one(1, COMPARED.union(Access::VARIABLE_FLAGS))],
         since: "8.4.0",
-        summary: "Deletes a key, optionally only if its string equals, or does not equal, a value.",
-        syntax: "key [IFEQ value | IFNE value]",
+        summary: "Deletes a key, optionally only if its string equals, or does not equal, a value or a digest.",
+        syntax: "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]",
         ..Spec::new("delex", -2, Group::String, WRITE_FAST)
     },
     delex,
 );
 
-/// Texts and their order are those of Redis 8.4; IFDEQ and IFDNE are not known.
+/// Texts and their order are those of Redis 8.4.
 fn delex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let key = cx.args[1];
     let deletes = match cx.args[2..] {
@@ -35,11 +36,14 @@ fn delex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             Some(stored) => {
                 const NO_STRING: &str = "ERR Key should be of string type if conditions are specified";
                 let stored = StringValue::of(stored).ok_or(CommandError::Text(NO_STRING))?;
-                let equal = stored.scalar() == *value;
                 if is(condition, "ifeq") {
-                    equal
+                    stored.scalar() == *value
                 } else if is(condition, "ifne") {
-                    !equal
+                    stored.scalar() != *value
+                } else if is(condition, "ifdeq") {
+                    has_digest(stored, value)?
+                } else if is(condition, "ifdne") {
+                    !has_digest(stored, value)?
                 } else {
                     const UNKNOWN: &str = "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE";
                     return Err(CommandError::Text(UNKNOWN));

@@ -7,13 +7,16 @@
 //! must also declare its cost.
 
 pub mod args;
+mod bitmap;
 mod compare;
 pub(crate) mod cost;
 pub mod error;
 mod expire;
 mod generic;
+mod geo;
 mod growth;
 pub(crate) mod hash;
+mod hyperloglog;
 mod levels;
 pub(crate) mod list;
 pub(crate) mod lock;
@@ -79,11 +82,14 @@ pub const FAMILIES: &[&[DataCommand]] = &[
     list::COMMANDS,
     set::COMMANDS,
     sorted_set::COMMANDS,
+    bitmap::COMMANDS,
+    hyperloglog::COMMANDS,
+    geo::COMMANDS,
 ];
 
 /// The declared costs of all groups.
 pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] =
-    &[string::COSTS, generic::COSTS, &[expire::COSTS], hash::COSTS, list::COSTS, set::COSTS, sorted_set::COSTS];
+    &[string::COSTS, generic::COSTS, &[expire::COSTS], hash::COSTS, list::COSTS, set::COSTS, sorted_set::COSTS, bitmap::COSTS, geo::COSTS];
 
 /// Writes the reply of HELP for a container command, from the declarations of its subcommands, in the layout of Redis
 /// 7.0.

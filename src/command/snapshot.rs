@@ -124,7 +124,7 @@ impl Packer {
 }
 
 /// Calls `push` with the effects that create the value.
-fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: impl FnMut(&[&[u8]])) {
+pub(super) fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: impl FnMut(&[&[u8]])) {
     match value {
         Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) => {
             if let Some(word) = origin.word() {

@@ -164,6 +164,9 @@ pub enum Group {
     Server,
     Scripting,
     Cluster,
+    Bitmap,
+    HyperLogLog,
+    Geo,
 }
 
 impl Group {
@@ -176,6 +179,9 @@ impl Group {
             Self::List => "list",
             Self::Set => "set",
             Self::SortedSet => "sorted-set",
+            Self::Bitmap => "bitmap",
+            Self::HyperLogLog => "hyperloglog",
+            Self::Geo => "geo",
             Self::PubSub => "pubsub",
             Self::Transactions => "transactions",
             Self::Connection => "connection",
@@ -193,6 +199,9 @@ impl Group {
             Self::List => Categories::LIST,
             Self::Set => Categories::SET,
             Self::SortedSet => Categories::SORTED_SET,
+            Self::Bitmap => Categories::BITMAP,
+            Self::HyperLogLog => Categories::HYPERLOGLOG,
+            Self::Geo => Categories::GEO,
             Self::Transactions => Categories::TRANSACTION,
             Self::Connection => Categories::CONNECTION,
             Self::Scripting => Categories::SCRIPTING,
@@ -377,7 +386,7 @@ impl Spec {
     /// Whether the request may add data, judged by its flags and options. Other writes only delete, move, or change
     /// deadlines. This is the cost of a command that declares none.
     pub fn may_grow(&self, argv: &[&[u8]]) -> bool {
-        const WITH_OPERAND: &[&str] = &["EX", "PX", "EXAT", "PXAT", "IFEQ", "IFNE"];
+        const WITH_OPERAND: &[&str] = &["EX", "PX", "EXAT", "PXAT", "IFEQ", "IFNE", "IFDEQ", "IFDNE"];
         let mut words = argv.iter().skip(self.arity.unsigned_abs() as usize);
         while let Some(option) = words.next().filter(|_| !self.replaces_with.is_empty()) {
             if super::args::has_option(&[option], self.replaces_with) {
@@ -488,13 +497,26 @@ pub fn migrate_options(argv: &[&[u8]]) -> (Vec<usize>, Option<usize>) {
 }
 
 /// SET reads the value only with GET (Redis 7.0: `variable_flags`) or to compare it; DELEX only to compare it.
+/// BITFIELD writes only with SET or INCRBY.
 fn access(spec: &Spec, declared: Access, argv: &[&[u8]]) -> Access {
-    let reads = |arg: &&[u8]| [&b"GET"[..], b"IFEQ", b"IFNE"].iter().any(|word| arg.eq_ignore_ascii_case(word));
+    let has = |from: usize, names| super::args::has_option(argv.get(from..).unwrap_or_default(), names);
     match spec.name {
-        "set" if argv.iter().skip(3).any(reads) => Access::RW | Access::ACCESS | Access::UPDATE,
+        "set" if has(3, &["GET", "IFEQ", "IFNE", "IFDEQ", "IFDNE"]) => Access::RW | Access::ACCESS | Access::UPDATE,
         "set" => Access::OW | Access::UPDATE,
         "delex" if argv.len() == 2 => Access::RM | Access::DELETE,
+        "bitfield" if bitfield_only_reads(&argv[2..]) => Access::RO | Access::ACCESS,
+        "bitfield" => declared - Access::VARIABLE_FLAGS,
         _ => declared,
+    }
+}
+
+fn bitfield_only_reads(mut words: &[&[u8]]) -> bool {
+    loop {
+        words = match words {
+            [name, _, _, rest @ ..] if name.eq_ignore_ascii_case(b"GET") => rest,
+            [name, _, rest @ ..] if name.eq_ignore_ascii_case(b"OVERFLOW") => rest,
+            _ => return words.is_empty(),
+        };
     }
 }
 
@@ -541,7 +563,8 @@ fn begin(begin: Begin, argv: &[&[u8]]) -> Option<i32> {
         Begin::Index(index) => ((index as usize) < argv.len()).then_some(index),
         Begin::Keyword(word, from) if from >= 0 => {
             let found = |arg: &&[u8]| arg.eq_ignore_ascii_case(word.as_bytes());
-            argv.iter().skip(from as usize).position(found).map(|at| at as i32 + from + 1)
+            // The last argument may be a key with the name of the keyword.
+            argv.split_last()?.1.iter().skip(from as usize).position(found).map(|at| at as i32 + from + 1)
         }
         Begin::Keyword(word, from) => {
             let end = argv.len().checked_sub(from.unsigned_abs() as usize)?;

@@ -44,7 +44,7 @@ impl Kind {
 
     /// A type that the notation states.
     fn from_name(name: &str) -> Option<Self> {
-        [Self::String, Self::Integer, Self::Double].into_iter().find(|kind| kind.name() == name)
+        [Self::Key, Self::String, Self::Integer, Self::Double].into_iter().find(|kind| kind.name() == name)
     }
 
     /// The type that follows from the argument's name.
@@ -52,7 +52,7 @@ impl Kind {
         match name.trim_end_matches(|c: char| c.is_ascii_digit()) {
             "key" | "newkey" | "destination" | "source" | "src" | "dst" => Self::Key,
             "pattern" => Self::Pattern,
-            "score" | "timeout" => Self::Double,
+            "score" | "timeout" | "longitude" | "latitude" | "radius" | "width" | "height" => Self::Double,
             "unix-time-seconds" | "unix-time-milliseconds" | "timestamp" => Self::UnixTime,
             "seconds"
             | "milliseconds"

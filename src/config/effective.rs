@@ -275,6 +275,9 @@ const DATA: &[Row] = &[
         .replicated()
         .effect(|s, v| s.zset_max_listpack_value = v.size())
         .about("The longest member of a small sorted set."),
+    memory("hll-sparse-max-bytes", "3000", 0, I64).effect(|_, _| ()).about(
+        "The longest HyperLogLog in the sparse encoding, which is smaller and slower. A value above 3000 acts as 3000.",
+    ),
     int("list-max-listpack-size", "-2", i32::MIN as i64, I32)
         .alias("list-max-ziplist-size")
         .replicated()

@@ -92,7 +92,6 @@ pub(super) static INERT: &[Row] = &[
     int("active-defrag-threshold-upper", "100", 0, 1000),
     int("active-expire-effort", "1", 1, 10),
     yes_no("activerehashing", "yes"),
-    memory("hll-sparse-max-bytes", "3000", 0, I64),
     yes_no("jemalloc-bg-thread", "yes"),
     yes_no("lazyfree-lazy-eviction", "no"),
     int("lfu-decay-time", "1", 0, I32),

@@ -71,7 +71,9 @@ impl Engine {
             let call = Call { client, row, argv, context };
             self.notify(|observer, engine| observer.script_starts(engine, call));
         }
-        self.replica.recorder.expired_keys = if row.is(Flags::WRITE | Flags::MAY_REPLICATE) {
+        // PFCOUNT is a read, although it may replicate.
+        let may_write = row.is(Flags::WRITE | Flags::MAY_REPLICATE) && !row.is(Flags::READONLY);
+        self.replica.recorder.expired_keys = if may_write {
             ExpiredKeys::Delete
         } else if self.defers_expiry() {
             ExpiredKeys::Keep

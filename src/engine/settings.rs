@@ -39,6 +39,8 @@ impl Local {
         replica.recorder.locks.names = LockNames::new(&config.lock_names);
         replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
         replica.recorder.shares_tokens = setting(config, b"lock-shared-tokens") == "yes";
+        replica.recorder.sparse_hyperloglog_bytes_max =
+            setting(config, b"hll-sparse-max-bytes").parse().unwrap_or(usize::MAX);
         replica.set_session_timeout(config.lock_session_timeout_ms);
         replica.limits = encoding_limits(config);
         self.scripts.apply_config(config);

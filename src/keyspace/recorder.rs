@@ -7,7 +7,7 @@
 use super::db::Garbage;
 use crate::event::EventClasses;
 use crate::journal::{Effects, Position};
-use crate::limits::REPORTED_BYTES_MAX;
+use crate::limits::{REPORTED_BYTES_MAX, SPARSE_HYPERLOGLOG_BYTES_MAX};
 use crate::lock::activity::{EndedHolds, Histogram, LockActivity};
 use crate::lock::attempts::Refusals;
 use crate::lock::token_sharing::MixedTokens;
@@ -183,6 +183,8 @@ pub struct Recorder {
     pub(crate) is_scripted: bool,
     /// The setting `lock-shared-tokens`.
     pub(crate) shares_tokens: bool,
+    /// The setting `hll-sparse-max-bytes`. It has its default value while an entry is applied.
+    pub(crate) sparse_hyperloglog_bytes_max: usize,
     pub(super) mixed_tokens: MixedTokens,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     pub(super) seen: Position,
@@ -241,6 +243,7 @@ impl Recorder {
             broken_holds: Vec::new(),
             is_scripted: false,
             shares_tokens: false,
+            sparse_hyperloglog_bytes_max: SPARSE_HYPERLOGLOG_BYTES_MAX,
             mixed_tokens: MixedTokens::default(),
             seen: Position::default(),
             written: SmallVec::new(),

@@ -135,6 +135,10 @@ impl Sink for Encoder<'_> {
         if self.resp3 { self.line(b',', &text) } else { self.bulk(&text) }
     }
 
+    fn decimal(&mut self, _: f64, text: &str) {
+        if self.resp3 { self.line(b',', text.as_bytes()) } else { self.bulk(text.as_bytes()) }
+    }
+
     fn boolean(&mut self, value: bool) {
         self.out.extend_from_slice(match (self.resp3, value) {
             (true, true) => b"#t\r\n",

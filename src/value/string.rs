@@ -44,7 +44,12 @@ impl StringValue {
 
     /// An empty string with encoding `raw`, which SETRANGE, SETBIT and BITFIELD create for a missing key.
     pub fn raw() -> StringValue {
-        StringValue(Encoding::Raw(UnalignedBox::new(Vec::new())))
+        StringValue::from_raw(Vec::new())
+    }
+
+    /// Stores `bytes` without a copy, with encoding `raw`.
+    pub(crate) fn from_raw(bytes: Vec<u8>) -> StringValue {
+        StringValue(Encoding::Raw(UnalignedBox::new(bytes)))
     }
 
     pub(super) fn from_byte_string(byte_string: ByteString) -> StringValue {

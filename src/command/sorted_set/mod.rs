@@ -11,6 +11,8 @@ mod span;
 mod tests;
 mod write;
 
+pub(super) use write::add;
+
 use super::{Access, DataCommand, Flags, KeySpec};
 use crate::command::cost::DeclaredCost;
 use crate::event::EventClasses;

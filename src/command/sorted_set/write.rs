@@ -6,7 +6,9 @@ use crate::command::cost::{Added, Cost, CostContext, DeclaredCost};
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args, growth,
 };
+use crate::keyspace::DbHandle;
 use crate::reply::Sink;
+use crate::request::Argv;
 use crate::value::{EncodingLimits, Inserted, SortedSet};
 use smallvec::SmallVec;
 
@@ -30,7 +32,7 @@ pub(super) const ZADD: DataCommand = Command::new(
         ],
         ..Spec::new("zadd", -4, Group::SortedSet, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
     },
-    |cx, out| add(cx, false, out),
+    |cx, out| add(&mut cx.keys, cx.args, cx.limits, false, out),
 );
 
 pub(super) const ZINCRBY: DataCommand = Command::new(
@@ -43,7 +45,7 @@ pub(super) const ZINCRBY: DataCommand = Command::new(
         ..Spec::new("zincrby", 4, Group::SortedSet, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
     },
     // ZINCRBY parses its increment like an option of ZADD; then a pair is incomplete, as in Redis.
-    |cx, out| add(cx, true, out),
+    |cx, out| add(&mut cx.keys, cx.args, cx.limits, true, out),
 );
 
 /// The options of ZADD.
@@ -119,21 +121,22 @@ impl Rules {
     }
 }
 
-fn add(cx: &mut DataContext<'_>, increment: bool, out: &mut dyn Sink) -> CommandResult {
-    let key = cx.args[1];
-    let (rules, pairs) = Rules::parse(increment, &cx.args[2..]);
+/// Runs the request `argv` for ZADD, or for ZINCRBY if `increment` is true.
+pub(in crate::command) fn add(keys: &mut DbHandle<'_>, argv: Argv<'_>, limits: &EncodingLimits, increment: bool, out: &mut dyn Sink) -> CommandResult {
+    let key = argv[1];
+    let (rules, pairs) = Rules::parse(increment, &argv[2..]);
     rules.check(pairs)?;
     let scores: SmallVec<[f64; 4]> =
         pairs.iter().step_by(2).map(|score| args::float(score)).collect::<Result<_, _>>()?;
     let set = if rules.only_present {
-        cx.keys.write_as::<SortedSet>(key)?
+        keys.write_as::<SortedSet>(key)?
     } else {
-        Some(cx.keys.write_or_create::<SortedSet>(key)?)
+        Some(keys.write_or_create::<SortedSet>(key)?)
     };
     let (mut added, mut updated, mut last) = (0, 0, None);
     if let Some(set) = set {
         for (pair, score) in pairs.chunks_exact(2).zip(scores) {
-            last = rules.apply(set, pair[1], score, cx.limits)?;
+            last = rules.apply(set, pair[1], score, limits)?;
             match last {
                 Some((Inserted::Added, _)) => added += 1,
                 Some((Inserted::Updated, _)) => updated += 1,
@@ -142,8 +145,8 @@ fn add(cx: &mut DataContext<'_>, increment: bool, out: &mut dyn Sink) -> Command
         }
     }
     if added + updated > 0 {
-        cx.keys.recorder.count_unlogged(added as usize * growth::SCORE_BYTES_MAX);
-        cx.keys.changed_by(key, Some(event(if rules.increment { "zincr" } else { "zadd" })), added + updated);
+        keys.recorder.count_unlogged(added as usize * growth::SCORE_BYTES_MAX);
+        keys.changed_by(key, Some(event(if rules.increment { "zincr" } else { "zadd" })), added + updated);
     }
     match last {
         Some((_, score)) if rules.increment => out.double(score),

@@ -1,8 +1,13 @@
-//! String commands: this file has the list, reading and writing ranges; the others are in `set`, `number` and `lcs`.
+//! String commands: this file has the list, reading and writing ranges; the others are in `set`, `msetex`,
+//! `digest`, `number` and `lcs`.
 
+mod digest;
 mod lcs;
+mod msetex;
 mod number;
 mod set;
+
+pub(super) use digest::has_digest;
 
 use crate::command::cost::DeclaredCost;
 use crate::command::{
@@ -30,6 +35,8 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     set::GETDEL,
     set::MSET,
     set::MSETNX,
+    msetex::MSETEX,
+    digest::DIGEST,
     number::INCR,
     number::DECR,
     number::INCRBY,

@@ -1,7 +1,7 @@
 //! SET, the older commands with the same effect, and the commands that also read. This is the hottest path of a lock
 //! server: SET allocates only the value, and a failed SET NX is one lookup.
 
-use super::{WRITE, WRITE_FAST, event, write_string};
+use super::{WRITE, WRITE_FAST, event, has_digest, write_string};
 use crate::command::args::{self, TimeUnit, is};
 use crate::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
 use crate::command::lock::log_session_lease;
@@ -32,9 +32,9 @@ const PERSIST_EVENT: Event = Event::new(EventClasses::GENERIC, "persist");
 pub(super) const SET: DataCommand = Command::new(
     Spec {
         keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE).union(Access::VARIABLE_FLAGS))],
-        replaces_with: &["XX", "IFEQ"],
+        replaces_with: &["XX", "IFEQ", "IFDEQ"],
         summary: "Sets the string value of a key, optionally with a condition and an expiration time.",
-        syntax: "key value condition=[NX | XX | IFEQ value | IFNE value] [GET] \
+        syntax: "key value condition=[NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] \
                  expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | \
                  KEEPTTL]",
         history: &[
@@ -42,34 +42,39 @@ pub(super) const SET: DataCommand = Command::new(
             ("6.0.0", "Accepts `KEEPTTL`."),
             ("6.2.0", "Accepts `GET`, `EXAT` and `PXAT`."),
             ("7.0.0", "Accepts GET with NX."),
-            ("8.4.0", "Accepts `IFEQ` and `IFNE`."),
+            ("8.4.0", "Accepts `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
         ],
         ..Spec::new("set", -3, Group::String, WRITE)
     },
     set,
 );
 
-/// The condition of SET. `Equal` and `Different` are IFEQ and IFNE of Redis 8.4 (IFEQ also of Valkey 8.1).
+/// The condition of SET. `Equal` and `Different` are IFEQ and IFNE of Redis 8.4 (IFEQ also of Valkey 8.1);
+/// IFDEQ and IFDNE compare the digest instead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Condition<'a> {
+pub(super) enum Condition<'a> {
     Always,
     Missing,
     Present,
     Equal(&'a [u8]),
     Different(&'a [u8]),
+    EqualDigest(&'a [u8]),
+    DifferentDigest(&'a [u8]),
 }
 
 impl Condition<'_> {
     /// # Errors
-    /// WRONGTYPE if the option compares a value that is not a string.
+    /// WRONGTYPE if the option compares a value that is not a string; a digest has the wrong length.
     #[inline(always)]
-    fn holds(self, keys: &mut DbHandle<'_>, key: &[u8]) -> Result<bool, CommandError> {
+    pub(super) fn holds(self, keys: &mut DbHandle<'_>, key: &[u8]) -> Result<bool, CommandError> {
         Ok(match self {
             Self::Always => true,
             Self::Missing => !keys.exists(key),
             Self::Present => keys.exists(key),
             Self::Equal(value) => equals(keys, key, value)? == Some(true),
             Self::Different(value) => equals(keys, key, value)? != Some(true),
+            Self::EqualDigest(digest) => digest_equals(keys, key, digest)?,
+            Self::DifferentDigest(digest) => !digest_equals(keys, key, digest)?,
         })
     }
 }
@@ -79,9 +84,14 @@ fn equals(keys: &mut DbHandle<'_>, key: &[u8], value: &[u8]) -> Result<Option<bo
     Ok(keys.write_as::<StringValue>(key)?.map(|there| there.scalar() == *value))
 }
 
-struct Options<'a> {
-    condition: Condition<'a>,
-    answers_old: bool,
+/// Whether `key` exists, and its string has this digest.
+fn digest_equals(keys: &mut DbHandle<'_>, key: &[u8], digest: &[u8]) -> Result<bool, CommandError> {
+    keys.write_as::<StringValue>(key)?.map_or(Ok(false), |there| has_digest(there, digest))
+}
+
+pub(super) struct Options<'a> {
+    pub(super) condition: Condition<'a>,
+    pub(super) answers_old: bool,
     keeps_deadline: bool,
     lifetime: Option<(TimeUnit, &'a [u8])>,
     wall: bool,
@@ -92,7 +102,7 @@ struct Options<'a> {
 impl<'a> Options<'a> {
     /// Redis 7.0: if a time option is repeated with the same unit, the last one counts; another unit is an error.
     #[inline(always)]
-    fn parse(argv: &[&'a [u8]], keys: &DbHandle<'_>) -> Result<Self, CommandError> {
+    pub(super) fn parse(argv: &[&'a [u8]], keys: &DbHandle<'_>) -> Result<Self, CommandError> {
         let mut options = Self {
             condition: Condition::Always,
             answers_old: false,
@@ -124,6 +134,20 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
+    /// The deadline that the options give to a key.
+    #[inline(always)]
+    pub(super) fn new_deadline(&self, keys: &DbHandle<'_>, command: &'static str) -> Result<NewDeadline, CommandError> {
+        Ok(match self.lifetime {
+            Some((unit, time)) => {
+                let mut until = deadline(keys, unit, time, command)?;
+                until.wall |= self.wall;
+                NewDeadline::At(until)
+            }
+            None if self.keeps_deadline => NewDeadline::Unchanged,
+            None => NewDeadline::None,
+        })
+    }
+
     fn add_condition(&mut self, word: &[u8], rest: &mut impl Iterator<Item = &'a [u8]>) -> CommandResult {
         let condition = if is(word, "nx") {
             Condition::Missing
@@ -133,6 +157,10 @@ impl<'a> Options<'a> {
             Condition::Equal(rest.next().ok_or(CommandError::Syntax)?)
         } else if is(word, "ifne") {
             Condition::Different(rest.next().ok_or(CommandError::Syntax)?)
+        } else if is(word, "ifdeq") {
+            Condition::EqualDigest(rest.next().ok_or(CommandError::Syntax)?)
+        } else if is(word, "ifdne") {
+            Condition::DifferentDigest(rest.next().ok_or(CommandError::Syntax)?)
         } else {
             return Err(CommandError::Syntax);
         };
@@ -167,19 +195,12 @@ fn deadline(keys: &DbHandle<'_>, unit: TimeUnit, time: &[u8], command: &'static 
 fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let (key, value) = (cx.args[1], cx.args[2]);
     let options = Options::parse(&cx.args[3..], &cx.keys)?;
-    let keep = match options.lifetime {
-        Some((unit, time)) => {
-            let mut until = deadline(&cx.keys, unit, time, "set")?;
-            until.wall |= options.wall;
-            NewDeadline::At(until)
-        }
-        None if options.keeps_deadline => NewDeadline::Unchanged,
-        None => NewDeadline::None,
-    };
+    let keep = options.new_deadline(&cx.keys, "set")?;
+    let holds = options.condition.holds(&mut cx.keys, key)?;
     if options.answers_old {
         write_string(cx.keys.read_as(key)?, out);
     }
-    if !options.condition.holds(&mut cx.keys, key)? {
+    if !holds {
         if matches!(options.condition, Condition::Missing) {
             cx.keys.count_refused_lock(key, value);
         }
@@ -198,6 +219,14 @@ fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         _ => Origin::Unknown,
     };
     store_by(cx, key, value, keep, by);
+    if matches!(options.condition, Condition::EqualDigest(_) | Condition::DifferentDigest(_)) {
+        // Without the condition, which a node of an older version does not know.
+        match keep {
+            NewDeadline::None => cx.keys.log(&[b"SET", key, value]),
+            NewDeadline::Unchanged => cx.keys.log(&[b"SET", key, value, b"KEEPTTL"]),
+            NewDeadline::At(_) => {}
+        }
+    }
     if !options.answers_old {
         out.status("OK");
     }
@@ -251,7 +280,7 @@ fn unconditional(cx: &DataContext<'_>) -> Origin {
 
 /// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself. The
 /// effect names the origin if that has changed.
-fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
+pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
     let keys = &mut cx.keys;
     let has_new_origin = keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
     keys.changed(key, SET_EVENT);
