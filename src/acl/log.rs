@@ -61,10 +61,21 @@ pub struct Record {
     pub client_info: Vec<u8>,
 }
 
+/// A record, and what its later refusals do not change.
+#[derive(Debug)]
+pub(crate) struct LogEntry {
+    pub(crate) record: Record,
+    /// The number of entries that were created before it.
+    pub(crate) id: u64,
+    /// The time of the first refusal.
+    pub(crate) created: Millis,
+}
+
 /// The entries of ACL LOG.
 #[derive(Debug, Default)]
 pub struct Log {
-    records: VecDeque<Record>,
+    entries: VecDeque<LogEntry>,
+    next_id: u64,
 }
 
 impl Log {
@@ -74,29 +85,39 @@ impl Log {
         /// The entries, and the time, within which Redis 7.0 searches for an equal entry.
         const SEARCHED_ENTRIES: usize = 10;
         const SEARCHED_MS: i64 = 60_000;
-        let is_equal = |known: &Record| {
+        let is_equal = |LogEntry { record: known, .. }: &LogEntry| {
             (known.reason, known.origin) == (record.reason, record.origin)
                 && record.at.since(known.at).abs() <= SEARCHED_MS
                 && known.object == record.object
                 && known.username == record.username
         };
-        if let Some(at) = self.records.iter().take(SEARCHED_ENTRIES).position(is_equal)
-            && let Some(known) = self.records.remove(at)
-        {
-            record.count += known.count;
-        }
-        self.records.push_front(record);
-        self.records.truncate(max_len);
+        let found = self.entries.iter().take(SEARCHED_ENTRIES).position(is_equal);
+        let entry = match found.and_then(|at| self.entries.remove(at)) {
+            Some(known) => {
+                record.count += known.record.count;
+                LogEntry { record, ..known }
+            }
+            None => {
+                self.next_id += 1;
+                LogEntry { id: self.next_id - 1, created: record.at, record }
+            }
+        };
+        self.entries.push_front(entry);
+        self.entries.truncate(max_len);
     }
 
-    /// The newest entries.
+    /// The records of the newest entries.
     pub fn newest(&self, max_len: usize) -> impl ExactSizeIterator<Item = &Record> {
-        self.records.iter().take(max_len)
+        self.newest_entries(max_len).map(|entry| &entry.record)
+    }
+
+    pub(crate) fn newest_entries(&self, max_len: usize) -> impl ExactSizeIterator<Item = &LogEntry> {
+        self.entries.iter().take(max_len)
     }
 
     /// Removes all entries.
     pub fn clear(&mut self) {
-        self.records.clear();
+        self.entries.clear();
     }
 }
 
@@ -122,6 +143,8 @@ mod tests {
             log.add(record(object, at), 128);
         }
         assert_eq!(entries(&log), [("b".to_owned(), 1, 60_002), ("a".to_owned(), 2, 60_000), ("b".to_owned(), 1, 1)]);
+        let origins: Vec<_> = log.newest_entries(3).map(|entry| (entry.id, entry.created.0)).collect();
+        assert_eq!(origins, [(2, 60_002), (0, 0), (1, 1)]);
         assert_eq!(log.newest(1).next().map(|one| one.client_info.clone()), Some(b"60002".to_vec()));
         log.add(Record { origin: Origin::Lua, ..record("b", 60_003) }, 2);
         assert_eq!(entries(&log), [("b".to_owned(), 1, 60_003), ("b".to_owned(), 1, 60_002)]);

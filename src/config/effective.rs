@@ -136,7 +136,7 @@ const PROCESS: &[Row] = &[
         .immutable()
         .effect(|s, v| s.pidfile = v.path_if_any())
         .about("The file for the process id; with `daemonize yes` and no name, `/var/run/redis.pid`."),
-    one_of("loglevel", "notice", &["debug", "verbose", "notice", "warning"])
+    one_of("loglevel", "notice", &["debug", "verbose", "notice", "warning", "nothing"])
         .effect(set_loglevel)
         .about("The least severe lines in the log. `verbose` also shows each connection, without a limit."),
     text("logfile", "").immutable().effect(|s, v| s.logfile = v.path_if_any()).about(
@@ -558,6 +558,7 @@ fn set_loglevel(settings: &mut Settings, value: &Value) {
         "debug" => LogLevel::Debug,
         "verbose" => LogLevel::Verbose,
         "warning" => LogLevel::Warning,
+        "nothing" => LogLevel::Nothing,
         _ => LogLevel::Notice,
     };
 }

@@ -259,6 +259,7 @@ pub enum LogLevel {
     #[default]
     Notice,
     Warning,
+    Nothing,
 }
 
 /// The server saves its data when both conditions are met.

@@ -171,7 +171,7 @@ const WAIT: ServerCommand = ServerCommand::engine(
         syntax: "numreplicas timeout=integer",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         categories: Categories::CONNECTION,
-        ..Spec::new("wait", 3, Group::Generic, Flags::NOSCRIPT)
+        ..Spec::new("wait", 3, Group::Generic, Flags::empty())
     },
     |cx, out| {
         let replicas = args::int(cx.args[1])?;
@@ -187,7 +187,7 @@ const WAITAOF: ServerCommand = ServerCommand::engine(
         syntax: "numlocal numreplicas timeout=integer",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         categories: Categories::CONNECTION,
-        ..Spec::new("waitaof", 4, Group::Generic, Flags::NOSCRIPT)
+        ..Spec::new("waitaof", 4, Group::Generic, Flags::empty())
     },
     waitaof,
 );

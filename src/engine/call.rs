@@ -111,6 +111,7 @@ impl Engine {
         self.just_read = true;
         let elapsed_us = self.read_us - start_us;
         self.local.stats.called(row.id, elapsed_us, result.is_err());
+        self.local.stats.command_us += if context == Context::Direct { elapsed_us } else { 0 };
         if self.local.observers.want_call(elapsed_us, &self.local.config) {
             let (call, blocked) = (Call { client, row, argv, context }, result == Ok(Flow::Blocked));
             self.notify(|observer, engine| observer.command_ended(engine, call, elapsed_us, blocked));

@@ -23,6 +23,9 @@ pub struct SharedAtomics {
     pub writes: AtomicU64,
     pub input_bytes: AtomicU64,
     pub output_bytes: AtomicU64,
+    /// The rounds of all event loops, and their total duration.
+    pub(crate) rounds: AtomicU64,
+    pub(crate) round_us: AtomicU64,
     /// `maxmemory-clients` in bytes; 0 for none.
     pub client_limit_bytes: AtomicU64,
     /// Memory usage of all connections; updated only while there is such a limit.

@@ -43,6 +43,8 @@ pub(crate) struct Stats {
     /// `latency-tracking`.
     pub(crate) tracks_latency: bool,
     pub(crate) commands_processed: u64,
+    /// The duration of the commands that clients have sent, with those that they have called.
+    pub(crate) command_us: i64,
     pub(crate) error_replies: u64,
     /// With `cluster-enabled yes`, the requests that a Redis Cluster would refuse.
     pub(crate) cross_slot_requests: u64,
@@ -52,7 +54,7 @@ pub(crate) struct Stats {
     pub(crate) denied: [u64; 4],
     /// Error replies by their first word.
     pub(crate) errors: BTreeMap<Vec<u8>, u64>,
-    pub(crate) rates: Rates,
+    pub(crate) rates: Rates<5>,
 }
 
 /// A first word of this length or more is not a code (Redis 7.0).
@@ -117,10 +119,11 @@ impl Stats {
         }
     }
 
-    /// Commands, bytes in and bytes out since the start.
-    pub(crate) fn totals(&self, atomics: &SharedAtomics) -> Totals {
-        let [input, output] = [&atomics.input_bytes, &atomics.output_bytes].map(|bytes| bytes.load(Ordering::Relaxed));
-        [self.commands_processed, input, output]
+    /// The commands, the bytes received and sent, and the rounds of the event loops with their duration.
+    pub(crate) fn totals(&self, atomics: &SharedAtomics) -> [u64; 5] {
+        let counters = [&atomics.input_bytes, &atomics.output_bytes, &atomics.rounds, &atomics.round_us];
+        let [input, output, rounds, round_us] = counters.map(|counter| counter.load(Ordering::Relaxed));
+        [self.commands_processed, input, output, rounds, round_us]
     }
 
     /// Adds a sample for the rates of INFO.
@@ -137,13 +140,10 @@ fn empty_durations() -> Durations {
     Histogram::new_with_bounds(1, LONGEST_NS, 2).expect("the constants are valid bounds")
 }
 
-/// The number of commands, bytes received and bytes sent.
-pub(crate) type Totals = [u64; 3];
-
-/// Samples of the totals, for `instantaneous_ops_per_sec` and similar fields of INFO.
+/// Samples of `N` totals, for `instantaneous_ops_per_sec` and similar fields of INFO.
 #[derive(Debug, Default)]
-pub(crate) struct Rates {
-    samples: VecDeque<(i64, Totals)>,
+pub(crate) struct Rates<const N: usize> {
+    samples: VecDeque<(i64, [u64; N])>,
 }
 
 const SAMPLES_MAX: usize = 16;
@@ -151,9 +151,9 @@ const SAMPLE_INTERVAL_US: i64 = 100_000;
 /// Rates are averages over this time, or since the newest sample if that is older.
 const WINDOW_US: i64 = 2_000_000;
 
-impl Rates {
+impl<const N: usize> Rates<N> {
     /// Adds a sample, unless the newest one is less than 100 ms old. Called once a second, and by INFO.
-    pub(crate) fn add_sample(&mut self, now_us: i64, totals: Totals) {
+    pub(crate) fn add_sample(&mut self, now_us: i64, totals: [u64; N]) {
         if self.samples.back().is_some_and(|(at, _)| now_us - at < SAMPLE_INTERVAL_US) {
             return;
         }
@@ -164,14 +164,14 @@ impl Rates {
     }
 
     /// The increase of each total per second; zero without a sample.
-    pub(crate) fn per_second(&self, now_us: i64, totals: Totals) -> [f64; 3] {
+    pub(crate) fn per_second(&self, now_us: i64, totals: [u64; N]) -> [f64; N] {
         let recent = self.samples.iter().find(|(at, _)| now_us - at <= WINDOW_US);
         match recent.or(self.samples.back()) {
             Some((at, then)) if now_us > *at => {
                 let seconds = (now_us - at) as f64 / 1e6;
                 std::array::from_fn(|n| totals[n].saturating_sub(then[n]) as f64 / seconds)
             }
-            _ => [0.0; 3],
+            _ => [0.0; N],
         }
     }
 }

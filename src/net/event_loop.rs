@@ -279,8 +279,10 @@ impl EventLoop {
             return Poll::Ready(());
         }
         self.send(shared, start_us);
+        let end_us = shared.clock.now_us();
+        shared.count_round(end_us - start_us);
         let mut queues = self.queues.lock();
-        let write = queues.unwritten.since_us.is_some() && queues.unwritten.take_due(shared.clock.now_us());
+        let write = queues.unwritten.since_us.is_some() && queues.unwritten.take_due(end_us);
         let done = !queues.has_connections() && queues.messages.is_empty() && queues.unwritten.since_us.is_none();
         // Compared under the lock, because a new task may have set its own waker.
         if done && self.current_task.load(Ordering::Relaxed) == task {

@@ -178,6 +178,11 @@ impl Shared {
         self.limiter.permit_count() > self.links.len()
     }
 
+    fn count_round(&self, duration_us: i64) {
+        self.atomics.rounds.fetch_add(1, Ordering::Relaxed);
+        self.atomics.round_us.fetch_add(duration_us.max(0) as u64, Ordering::Relaxed);
+    }
+
     pub(crate) fn count_input(&self, bytes: usize) {
         self.atomics.reads.fetch_add(1, Ordering::Relaxed);
         self.atomics.input_bytes.fetch_add(bytes as u64, Ordering::Relaxed);

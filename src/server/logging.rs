@@ -54,6 +54,7 @@ fn severity(level: LogLevel) -> u8 {
         LogLevel::Verbose => 1,
         LogLevel::Notice => 2,
         LogLevel::Warning => 3,
+        LogLevel::Nothing => 4,
     }
 }
 

@@ -230,6 +230,8 @@ fn reset_counters(engine: &mut Engine) {
         &atomics.writes,
         &atomics.input_bytes,
         &atomics.output_bytes,
+        &atomics.rounds,
+        &atomics.round_us,
     ];
     counters.into_iter().for_each(|counter| counter.store(0, Ordering::Relaxed));
 }

@@ -77,7 +77,7 @@ fn errors_are_those_of_redis() {
         ("maxmemory-clients", "101%", "percentage argument must be less or equal to 100"),
         ("maxmemory-clients", "%", "argument must be a memory or percent value"),
         ("maxmemory-clients", "-5%", "argument must be a memory or percent value"),
-        ("loglevel", "notice debug", "argument(s) must be one of the following: debug, verbose, notice, warning"),
+        ("loglevel", "notice debug", "argument(s) must be one of the following: debug, verbose, notice, warning, nothing"),
         ("shutdown-on-sigterm", "save nosave", "shutdown options SAVE and NOSAVE can't be used simultaneously"),
         ("shutdown-on-sigint", "", "argument(s) must be one of the following: default, save, nosave, now, force"),
         ("save", "900  1", "Invalid save parameters"),
@@ -121,6 +121,7 @@ fn values_have_the_format_of_redis() {
         ("notify-keyspace-events", "KEA", "AKE"),
         ("shutdown-on-sigterm", "force SAVE now default", "save now force"),
         ("loglevel", "WARNING", "warning"),
+        ("loglevel", "nothing", "nothing"),
         ("hz", "9999", "500"),
         ("hz", "0", "1"),
         (

@@ -546,3 +546,13 @@ fn expired_key_serves_no_blocked_client() {
         "#,
     );
 }
+
+#[test]
+fn wait_replies_at_once_in_a_script() {
+    crate::transcript::check(
+        r#"
+        A: EVAL "redis.call('set', 'k', 1) return {redis.call('wait', 1, 0), redis.call('waitaof', 0, 1, 0)}" 0
+        A= [:0, [:0, :0]]
+        "#,
+    );
+}

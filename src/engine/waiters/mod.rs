@@ -136,6 +136,13 @@ impl Waiters {
         self.timeouts.len()
     }
 
+    /// The number of keys for which clients wait, and of those whose deletion ends a wait (XREADGROUP). O(waits).
+    pub(crate) fn key_counts(&self) -> (usize, usize) {
+        let readers = self.by_client.values().filter(|it| it.request.argv()[0].eq_ignore_ascii_case(b"xreadgroup"));
+        let read: BTreeSet<_> = readers.flat_map(|it| it.keys.iter().map(|key| (it.db, key))).collect();
+        (self.queue_count + self.locks.locks().count(), read.len())
+    }
+
     /// Whether a key has changed for which clients wait.
     pub(crate) fn any_signalled(&self) -> bool {
         !self.signalled.is_empty() || self.locks.has_changes() || !self.wakeups.is_empty()

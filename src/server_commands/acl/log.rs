@@ -31,10 +31,12 @@ fn log(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         _ => return Err(cx.subcommand_syntax()),
     };
     let now = cx.engine.replica.now;
-    let records = cx.engine.local.rights.log.newest(count);
-    out.array(records.len());
-    for record in records {
-        out.map(7);
+    let wall_offset_ms = cx.engine.replica.state.wall_offset_ms();
+    let entries = cx.engine.local.rights.log.newest_entries(count);
+    out.array(entries.len());
+    for entry in entries {
+        let record = &entry.record;
+        out.map(10);
         out.bulk(b"count");
         out.int(record.count as i64);
         for (name, text) in [
@@ -50,6 +52,14 @@ fn log(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         out.double(now.since(record.at) as f64 / 1000.0);
         out.bulk(b"client-info");
         out.bulk(&record.client_info);
+        for (name, number) in [
+            ("entry-id", entry.id as i64),
+            ("timestamp-created", entry.created.0 + wall_offset_ms),
+            ("timestamp-last-updated", record.at.0 + wall_offset_ms),
+        ] {
+            out.bulk(name.as_bytes());
+            out.int(number);
+        }
     }
     Ok(Flow::Next)
 }

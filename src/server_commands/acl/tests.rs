@@ -71,7 +71,7 @@ fn exec_checks_rights_again() {
         B: EXEC
         B~ [-NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: no permission to execute the command or subcommand, -NOPERM .* reason: no permission to touch the specified keys, -NOPERM .* reason: no permission to access one of the channels used as arguments, +PONG]
         A: ACL LOG 1
-        A~ [["count", :1, "reason", "channel", "context", "multi", "object", "a", "username", "u", "age-seconds", "0", "client-info", "id=2 addr=.* cmd=exec user=u .*
+        A~ [["count", :1, "reason", "channel", "context", "multi", "object", "a", "username", "u", "age-seconds", "0", "client-info", "id=2 addr=.* cmd=exec user=u .*", "entry-id", :2, "timestamp-created", :1.*, "timestamp-last-updated", :1.*]]
         "#,
     );
 }

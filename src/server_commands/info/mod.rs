@@ -195,7 +195,8 @@ mod tests {
         stage.send("A", split("INFO everything"));
         let reply = stage.next_reply("A").expect("a reply");
         let text = reply.trim_matches('"').replace("\\r\\n", "\n");
-        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("# ")) {
+        // A listener can have an IPv6 address, as in Redis.
+        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#') && !line.contains("bind=")) {
             assert_eq!(line.matches(':').count(), 1, "{line}");
         }
         for expected in
@@ -203,6 +204,21 @@ mod tests {
         {
             assert!(text.lines().any(|line| line == expected), "{expected} in {text}");
         }
+    }
+
+    #[test]
+    fn listeners_and_awaited_keys_are_shown() {
+        crate::transcript::check_with(
+            &["--bind 127.0.0.1 ::1", "--port 7000"],
+            r#"
+            A: INFO server
+            A~ .*listener0:name=tcp,bind=127.0.0.1,bind=::1,port=7000
+            B: BLPOP a b 0
+            C: BLPOP b c 0
+            A: INFO clients
+            A~ .*total_blocking_keys:3.*total_blocking_keys_on_nokey:0
+            "#,
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::{Page, client_buffers, human};
 use crate::REDIS_VERSION;
+use crate::config::Config;
 use crate::engine::{Engine, Purpose, ScriptMemory};
 use crate::keyspace::Source;
 use crate::server_commands::memory::memory_figures;
@@ -48,9 +49,22 @@ pub(super) fn server(engine: &mut Engine, page: &mut Page) {
     page.line("executable", path_text(std::env::current_exe().ok()));
     page.line("config_file", path_text(engine.local.config.file().map(ToOwned::to_owned)));
     page.line("io_threads_active", u8::from(engine.local.config.io_threads > 1));
+    listeners(&engine.local.config, page);
 }
 
-/// The value of a setting that [`Config`](crate::config::Config) has no typed field for.
+/// As in Redis 7.2, each kind of listener has a fixed number.
+fn listeners(config: &Config, page: &mut Page) {
+    let addresses: String = config.bind.iter().map(|address| format!(",bind={address}")).collect();
+    let network = |name, port| (port != 0 && !addresses.is_empty()).then(|| format!("{name}{addresses},port={port}"));
+    let unix = config.unixsocket.clone().map(|path| format!("unix,bind={}", path_text(Some(path))));
+    for (number, listener) in [network("tcp", config.port), unix, network("tls", config.tls.port)].iter().enumerate() {
+        if let Some(listener) = listener {
+            page.line(&format!("listener{number}"), format_args!("name={listener}"));
+        }
+    }
+}
+
+/// The value of a setting that [`Config`] has no typed field for.
 fn setting(engine: &Engine, name: &[u8]) -> String {
     let found = engine.local.config.query(&[name]);
     found.first().map_or(String::new(), |(_, value)| String::from_utf8_lossy(value).into_owned())
@@ -80,6 +94,9 @@ pub(super) fn clients(engine: &mut Engine, page: &mut Page) {
     page.line("blocked_clients", engine.local.waiters.len() + engine.local.pause.client_count());
     page.line("tracking_clients", engine.local.clients.tracking().len());
     page.line("clients_in_timeout_table", engine.local.waiters.with_timeout());
+    let (keys, keys_that_must_exist) = engine.local.waiters.key_counts();
+    page.line("total_blocking_keys", keys);
+    page.line("total_blocking_keys_on_nokey", keys_that_must_exist);
 }
 
 pub(super) fn memory(engine: &mut Engine, page: &mut Page) {

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     let totals = engine.local.stats.totals(&engine.local.atomics);
-    let [ops, input, output] = engine.local.stats.rates.per_second(engine.replica.clock.now_us(), totals);
+    let [ops, input, output, rounds, round_us] = engine.local.stats.rates.per_second(engine.replica.clock.now_us(), totals);
     engine.local.stats.sample_rates(&engine.local.atomics, engine.replica.clock.now_us());
     let (stats, atomics, keys) = (&engine.local.stats, &engine.local.atomics, &engine.replica.recorder.stats);
     page.line("total_connections_received", atomics.connections_received.load(Ordering::Relaxed));
@@ -49,6 +49,11 @@ pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     ]);
     page.line("client_query_buffer_limit_disconnections", atomics.query_buffer_kills.load(Ordering::Relaxed));
     page.line("client_output_buffer_limit_disconnections", engine.local.clients.closed().for_output);
+    page.line("eventloop_cycles", totals[3]);
+    page.line("eventloop_duration_sum", totals[4]);
+    page.line("eventloop_duration_cmd_sum", stats.command_us);
+    page.line("instantaneous_eventloop_cycles_per_sec", rounds.round() as u64);
+    page.line("instantaneous_eventloop_duration_usec", if rounds > 0.0 { (round_us / rounds) as u64 } else { 0 });
     for (reason, name) in DENIED {
         page.line(&format!("acl_access_denied_{name}"), stats.denied[*reason as usize]);
     }
