@@ -34,9 +34,6 @@ BUILDERS = ("pip==25.3", "setuptools==80.9.0", "wheel==0.45.1", "hatchling==1.28
 # Commands that holdfast does not have. If a test fails because one of them is unknown, it counts as skipped.
 ABSENT = {
     "streams": r"x\w+",
-    "geo commands": r"geo\w+",
-    "bitmaps": r"bit\w+|getbit|setbit",
-    "HyperLogLog": r"pf\w+",
     "modules": r"module|\w+\.\w+",
     "moving data between servers": r"migrate|failover|psync|restore-asking",
 }

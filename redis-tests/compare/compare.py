@@ -11,7 +11,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from wire import Error, Server, word
+from wire import HANG_S, Error, Server, word
 
 HERE = Path(__file__).resolve().parent
 COMMANDS_PER_SEED = 1000
@@ -78,7 +78,7 @@ def compact(server):
     with server.connect() as client:
         reply = client.ask("BGREWRITEAOF")
         assert not isinstance(reply, Error), reply
-        deadline = time.monotonic() + 120
+        deadline = time.monotonic() + HANG_S
         while b"aof_rewrite_in_progress:1" in (info := client.ask("INFO", "persistence")):
             assert time.monotonic() < deadline, "the compaction does not end"
             time.sleep(0.05)

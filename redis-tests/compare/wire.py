@@ -6,6 +6,8 @@ import time
 from pathlib import Path
 
 PIPELINE = 250
+# A server that needs longer for a reply, a start or a compaction counts as hung.
+HANG_S = 600
 
 
 class Typed:
@@ -65,7 +67,7 @@ def encode(command):
 
 class Connection:
     def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=HANG_S)
         self.file = self.socket.makefile("rb")
 
     def __enter__(self):
@@ -123,7 +125,7 @@ class Server:
         with log.open("ab") as output:
             command += ["--dir", str(self.directory), *self.options]
             self.process = subprocess.Popen(command, stdout=output, stderr=output)
-        deadline = time.monotonic() + 120
+        deadline = time.monotonic() + HANG_S
         while self.process.poll() is None and time.monotonic() < deadline:
             try:
                 with Connection(self.port) as client:

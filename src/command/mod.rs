@@ -88,8 +88,17 @@ pub const FAMILIES: &[&[DataCommand]] = &[
 ];
 
 /// The declared costs of all groups.
-pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] =
-    &[string::COSTS, generic::COSTS, &[expire::COSTS], hash::COSTS, list::COSTS, set::COSTS, sorted_set::COSTS, bitmap::COSTS, geo::COSTS];
+pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] = &[
+    string::COSTS,
+    generic::COSTS,
+    &[expire::COSTS],
+    hash::COSTS,
+    list::COSTS,
+    set::COSTS,
+    sorted_set::COSTS,
+    bitmap::COSTS,
+    geo::COSTS,
+];
 
 /// Writes the reply of HELP for a container command, from the declarations of its subcommands, in the layout of Redis
 /// 7.0.

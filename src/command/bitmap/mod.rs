@@ -9,7 +9,9 @@ mod tests;
 
 use super::cost::{Added, Cost, CostContext, DeclaredCost};
 use super::string::LONGEST;
-use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth};
+use super::{
+    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, growth,
+};
 use crate::event::EventClasses;
 use crate::keyspace::{DbHandle, Event};
 use crate::number::parse_int;

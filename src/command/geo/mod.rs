@@ -88,7 +88,8 @@ fn geoadd(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     if !rest.is_empty() || args::has_option(options, &["nx"]) && args::has_option(options, &["xx"]) {
         return Err(CommandError::Syntax);
     }
-    let score = |[longitude, latitude, _]: &[&[u8]; 3]| Ok(cell::score_of(parse_point(longitude, latitude)?).to_string());
+    let score =
+        |[longitude, latitude, _]: &[&[u8]; 3]| Ok(cell::score_of(parse_point(longitude, latitude)?).to_string());
     let scores: Vec<String> = places.iter().map(score).collect::<Result<_, CommandError>>()?;
     let mut zadd = [&[b"ZADD", cx.args[1]], options].concat();
     zadd.extend(scores.iter().zip(places).flat_map(|(score, [.., member])| [score.as_bytes(), member]));

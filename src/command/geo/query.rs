@@ -175,7 +175,9 @@ impl<'a> Parser<'a> {
                 Ok(rest)
             }
             [name, count, rest @ ..]
-                if is(name, "bypolygon") && allows(Origin::Polygon) && matches!(shape, None | Some(Shape::Polygon(_))) =>
+                if is(name, "bypolygon")
+                    && allows(Origin::Polygon)
+                    && matches!(shape, None | Some(Shape::Polygon(_))) =>
             {
                 let vertices = polygon(count, rest)?;
                 let rest = &rest[2 * vertices.len()..];
@@ -195,7 +197,8 @@ impl<'a> Parser<'a> {
                 "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             )));
         }
-        let missing = |names: &[u8]| CommandError::quoting(&[b"ERR exactly one of ", names, b" can be specified for ", argv[0]]);
+        let missing =
+            |names: &[u8]| CommandError::quoting(&[b"ERR exactly one of ", names, b" can be specified for ", argv[0]]);
         let (_, center) = center.ok_or_else(|| missing(b"FROMMEMBER or FROMLONLAT"))?;
         let (shape, unit_m) = shape.ok_or_else(|| missing(b"BYRADIUS and BYBOX"))?;
         match (options.count, options.any) {
@@ -232,7 +235,8 @@ fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), C
 /// Parses the vertices at the beginning of `words`. The errors are those of Valkey 9.
 fn polygon(count: &[u8], words: Argv<'_>) -> Result<Vec<Point>, CommandError> {
     let count = parse_int(count).ok_or(CommandError::Text("ERR invalid number of vertices"))?;
-    let pairs = usize::try_from(count).ok().filter(|count| *count >= 3).and_then(|count| words.as_chunks().0.get(..count));
+    let pairs =
+        usize::try_from(count).ok().filter(|count| *count >= 3).and_then(|count| words.as_chunks().0.get(..count));
     let pairs = pairs.ok_or(CommandError::Text("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"))?;
     pairs.iter().map(|[longitude, latitude]| parse_point(longitude, latitude)).collect()
 }

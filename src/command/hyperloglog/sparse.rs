@@ -31,8 +31,8 @@ impl Run {
     #[inline]
     fn read(encoded: &[u8]) -> Option<Self> {
         let (value, len, bytes) = match *encoded {
-            [byte @ 0x80.., ..] => ((byte >> 2 & 0x1f) + 1, usize::from(byte & 3), 1),
-            [byte @ ..0x40, ..] => (0, usize::from(byte), 1),
+            [byte @ 0x80..=0xff, ..] => ((byte >> 2 & 0x1f) + 1, usize::from(byte & 3), 1),
+            [byte @ 0..=0x3f, ..] => (0, usize::from(byte), 1),
             [high, low, ..] => (0, usize::from(u16::from_be_bytes([high & 0x3f, low])), 2),
             _ => return None,
         };

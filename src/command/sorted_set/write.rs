@@ -122,7 +122,13 @@ impl Rules {
 }
 
 /// Runs the request `argv` for ZADD, or for ZINCRBY if `increment` is true.
-pub(in crate::command) fn add(keys: &mut DbHandle<'_>, argv: Argv<'_>, limits: &EncodingLimits, increment: bool, out: &mut dyn Sink) -> CommandResult {
+pub(in crate::command) fn add(
+    keys: &mut DbHandle<'_>,
+    argv: Argv<'_>,
+    limits: &EncodingLimits,
+    increment: bool,
+    out: &mut dyn Sink,
+) -> CommandResult {
     let key = argv[1];
     let (rules, pairs) = Rules::parse(increment, &argv[2..]);
     rules.check(pairs)?;

@@ -85,7 +85,8 @@ mod tests {
     #[test]
     fn effect_of_set_has_no_digest() {
         let mut stage = Stage::with_journal(Config::default(), Box::new(Memory::keeping()));
-        stage.play("A: SET k hello IFDNE 0000000000000000\nA= +OK\nA: SET k new IFDEQ 9555e8555c62dcfd KEEPTTL\nA= +OK");
+        stage
+            .play("A: SET k hello IFDNE 0000000000000000\nA= +OK\nA: SET k new IFDEQ 9555e8555c62dcfd KEEPTTL\nA= +OK");
         let entries = stage.engine.recovered();
         let effects = entries.iter().flat_map(|entry| entry.effects.borrowed()).map(|(_, argv)| argv.join(&b' '));
         let sets: Vec<_> = effects.filter(|effect| effect.starts_with(b"SET")).collect();

@@ -38,7 +38,8 @@ fn msetex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let (pairs, options) = words.ok_or(CommandError::Text("ERR wrong number of key-value pairs"))?;
     let (pairs, _) = pairs.as_chunks();
     let options = Options::parse(options, &cx.keys)?;
-    if options.answers_old || !matches!(options.condition, Condition::Always | Condition::Missing | Condition::Present) {
+    if options.answers_old || !matches!(options.condition, Condition::Always | Condition::Missing | Condition::Present)
+    {
         return Err(CommandError::Syntax);
     }
     let deadline = options.new_deadline(&cx.keys, "msetex")?;

@@ -77,7 +77,11 @@ fn errors_are_those_of_redis() {
         ("maxmemory-clients", "101%", "percentage argument must be less or equal to 100"),
         ("maxmemory-clients", "%", "argument must be a memory or percent value"),
         ("maxmemory-clients", "-5%", "argument must be a memory or percent value"),
-        ("loglevel", "notice debug", "argument(s) must be one of the following: debug, verbose, notice, warning, nothing"),
+        (
+            "loglevel",
+            "notice debug",
+            "argument(s) must be one of the following: debug, verbose, notice, warning, nothing",
+        ),
         ("shutdown-on-sigterm", "save nosave", "shutdown options SAVE and NOSAVE can't be used simultaneously"),
         ("shutdown-on-sigint", "", "argument(s) must be one of the following: default, save, nosave, now, force"),
         ("save", "900  1", "Invalid save parameters"),

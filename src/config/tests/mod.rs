@@ -153,8 +153,8 @@ mod table_rows {
             assert_eq!(config.ineffective(), if row.effect.is_some() { vec![] } else { vec![row.name] });
             let settings_differ = config.settings != Config::default().settings;
             // The engine reads these by their names: a new field would break programs that construct `Settings`.
-            let is_read_by_name =
-                ["lock-shared-tokens", "lock-queue-durable"].contains(&row.name) || row.name.starts_with("source-");
+            let names = ["lock-shared-tokens", "lock-queue-durable", "hll-sparse-max-bytes"];
+            let is_read_by_name = names.contains(&row.name) || row.name.starts_with("source-");
             let has_field = row.effect.is_some() && !is_read_by_name;
             assert_eq!(settings_differ, has_field, "{}", row.name);
         }

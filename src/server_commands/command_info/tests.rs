@@ -65,7 +65,9 @@ fn flags_and_key_specifications_agree() {
             let kind = keys.access & kinds;
             assert_eq!(kind.iter().count(), 1, "{name}: one of RO, RW, OW, RM");
             let reads_only = kind == Access::RO || kind == Access::NOT_KEY;
-            assert!(reads_only || !row.is(Flags::READONLY), "{name} writes a key but is read-only");
+            // PFCOUNT caches its result in the string.
+            let may_write = !row.is(Flags::READONLY) || row.is(Flags::MAY_REPLICATE);
+            assert!(reads_only || may_write, "{name} writes a key but is read-only");
         }
     }
 }

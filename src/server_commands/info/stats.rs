@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering;
 
 pub(super) fn stats(engine: &mut Engine, page: &mut Page) {
     let totals = engine.local.stats.totals(&engine.local.atomics);
-    let [ops, input, output, rounds, round_us] = engine.local.stats.rates.per_second(engine.replica.clock.now_us(), totals);
+    let [ops, input, output, rounds, round_us] =
+        engine.local.stats.rates.per_second(engine.replica.clock.now_us(), totals);
     engine.local.stats.sample_rates(&engine.local.atomics, engine.replica.clock.now_us());
     let (stats, atomics, keys) = (&engine.local.stats, &engine.local.atomics, &engine.replica.recorder.stats);
     page.line("total_connections_received", atomics.connections_received.load(Ordering::Relaxed));
