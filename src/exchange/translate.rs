@@ -143,13 +143,9 @@ fn as_effect(mut argv: Words, clock: UnixClock) -> Words {
     const MS: i64 = 1;
     const S: i64 = 1000;
     let name = argv[0].to_ascii_uppercase();
-    let options_at = match (name.as_slice(), argv.get(1).and_then(|count| usize::try_from(parse_int(count)?).ok())) {
-        (b"MSETEX", Some(count)) => count.saturating_add(1).saturating_mul(2),
-        _ => 3,
-    };
     let position_after = |word: &str| {
-        let found = argv.iter().skip(options_at).position(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
-        found.map(|at| options_at + at + 1)
+        let found = argv.iter().skip(3).position(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
+        found.map(|at| at + 4)
     };
     let (at, unit) = match name.as_slice() {
         b"PEXPIREAT" | b"HPEXPIREAT" => (2, MS),
@@ -159,7 +155,7 @@ fn as_effect(mut argv: Words, clock: UnixClock) -> Words {
             (2, S)
         }
         b"RESTORE" if position_after("ABSTTL").is_some() => (2, MS),
-        b"SET" | b"MSETEX" => match (position_after("PXAT"), position_after("EXAT")) {
+        b"SET" => match (position_after("PXAT"), position_after("EXAT")) {
             (Some(at), _) => (at, MS),
             (None, Some(at)) => {
                 argv[at - 1] = b"PXAT".to_vec();
@@ -232,7 +228,6 @@ mod tests {
             ("RESTORE k 1000 x ABSTTL", "RESTORE k 900 x ABSTTL WALL"),
             ("RESTORE k 0 x absttl", "RESTORE k 0 x absttl"),
             ("RESTORE k 1000 x", "RESTORE k 1000 x"),
-            ("msetex 2 a 1 exat 2 xx exat 5", "msetex 2 a 1 exat 2 xx PXAT 4900 WALL"),
             ("SET PXAT PXAT", "SET PXAT PXAT"),
             ("SET k v PXAT", "SET k v PXAT"),
             ("EXPIRE k 5", "EXPIRE k 5"),

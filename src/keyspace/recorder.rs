@@ -428,7 +428,7 @@ impl Recorder {
     }
 
     /// Whether expired keys count as missing but are not deleted.
-    pub(super) fn keeps_expired(&self) -> bool {
+    pub(crate) fn keeps_expired(&self) -> bool {
         const SMALL_ENTRY_BYTES: usize = 512 << 10;
         match self.expired_keys {
             _ if self.has_source => self.mode == RecorderMode::Executing,

@@ -8,8 +8,9 @@ UNITS_M = {"m": 1, "KM": 1000, "ft": 0.3048, "mi": 1609.34}
 
 
 def commands(random):
-    # Each seed has its own region, from a few metres to the whole map. Some are at an edge of the map.
-    degrees = 10 ** random.uniform(-4, 2.5)
+    # Each seed has its own region, from a few kilometres to the whole map. Some are at an edge of the map. In a smaller
+    # region, two members could have the same distance, and then their order is not defined.
+    degrees = max(10 ** random.uniform(-4, 2.5), 0.02)
     middle = [random.choice([random.uniform(-limit, limit)] * 3 + [limit, -limit, 0]) for limit in (180, 85)]
 
     def key():
@@ -46,7 +47,8 @@ def commands(random):
 
     def geoadd():
         options = shuffled(random, *(maybe(random, name, chance=0.15) for name in ("NX", "XX", "CH")))
-        return ["GEOADD", key(), *options, *(word for _ in range(random.randint(1, 5)) for word in (*point(), member()))]
+        places = (word for _ in range(random.randint(1, 5)) for word in (*point(), member()))
+        return ["GEOADD", key(), *options, *places]
 
     makers = {
         geoadd: 8,

@@ -92,7 +92,7 @@ pub(super) const BITPOS: DataCommand = Command::new(
     Spec {
         keys: READ_KEY,
         since: "2.8.7",
-        summary: "Returns the offset of the first bit with a value, in a string or in a range of it; -1 if none has it.",
+        summary: "Returns the offset of the first bit with a value in a string or a range of it; -1 if none has it.",
         complexity: COMPLEXITY,
         syntax: "key bit index=[start end_index=[end index_unit=[BYTE | BIT]]]",
         history: HISTORY,

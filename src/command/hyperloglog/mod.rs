@@ -15,7 +15,7 @@ mod tests;
 
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::event::EventClasses;
-use crate::keyspace::{DbHandle, Event, ExpiredKeys, NewDeadline};
+use crate::keyspace::{DbHandle, Event, NewDeadline};
 use crate::limits::SPARSE_HYPERLOGLOG_BYTES_MAX;
 use crate::reply::Sink;
 use crate::value::{Scalar, StringValue, Value};
@@ -140,8 +140,8 @@ fn count_and_cache(keys: &mut DbHandle<'_>, key: &[u8]) -> Result<i64, CommandEr
         return Ok(count);
     }
     let count = sketch.count()?;
-    // While a read may not delete an expired key, as on a full disk, it must not need an entry for its cache either.
-    if keys.recorder.expired_keys != ExpiredKeys::Keep
+    // A read that may not delete an expired key must not write its cache either: on a full disk, or with a source.
+    if !keys.recorder.keeps_expired()
         && let Some(value) = keys.write_as(key)?
     {
         parse_mut(value)?.cache_count(count);
