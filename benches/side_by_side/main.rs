@@ -6,18 +6,21 @@
 //!
 //! Environment: `ROUNDS` (5), `SCALE` (1; factor for the number of operations), `RIVALS` (`name=binary`, separated by
 //! spaces), `ETCD` (binary; without it there is no comparison of clusters), `RESULTS` (directory for the table and the
-//! chart), `PATIENCE` (20; seconds to wait for late events).
+//! chart), `PATIENCE` (20; seconds to wait for late events), `NEW_REDIS` (binary for the contended locks; default: the
+//! first rival).
 //!
 //! `cargo test` runs it with few operations and with holdfast only.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a table is what it is for")]
 
 mod cluster;
+mod contention;
 mod failover;
 mod load;
 mod moments;
 mod report;
 mod server;
+mod waiters;
 mod wire;
 mod workloads;
 
@@ -70,6 +73,7 @@ fn main() -> io::Result<()> {
         text.push_str(&report::table(&names, &rows));
     }
     text.push_str(&moments_table(&options, &servers, &loaded)?);
+    text.push_str(&lock_manager_tables(&options, &servers)?);
     if !little && options.wants(failover::NAME) {
         text.push_str(&failover::measure_all()?);
     }
@@ -235,6 +239,28 @@ fn moments_table(options: &Options, servers: &[Server], loaded: &[Loaded]) -> io
     let names: Vec<_> = servers.iter().map(|server| server.name).collect();
     let head = format!("\n| measurement | {} |\n|---|{}\n", names.join(" | "), "---|".repeat(names.len()));
     Ok(head + &lines.concat())
+}
+
+/// Contended locks, long queues, and the search for deadlocks.
+fn lock_manager_tables(options: &Options, servers: &[Server]) -> io::Result<String> {
+    let (holdfast, mut text) = (&servers[0], String::new());
+    let (waiters, second) =
+        if options.little { (100, Duration::from_millis(100)) } else { (10_000, Duration::from_secs(1)) };
+    if options.wants(contention::NAME) {
+        let rival = match std::env::var("NEW_REDIS") {
+            Ok(binary) => Server::start("redis", Path::new(&binary), &["--appendonly", "no"])?,
+            Err(_) => servers.get(1).unwrap_or(holdfast).fresh()?,
+        };
+        text += &contention::compare(&holdfast.fresh()?, &rival, options.rounds, second.mul_f64(options.scale))?;
+    }
+    if options.wants(waiters::GRANTS) {
+        text += &waiters::compare_grants(holdfast, waiters, options.rounds.min(3))?;
+    }
+    if options.wants(waiters::SEARCH) {
+        // The server searches once a second, among the waits that are older than a second.
+        text += &waiters::measure_search(holdfast, waiters, second.mul_f64(3.5))?;
+    }
+    Ok(text)
 }
 
 /// The quantile of the measured times.

@@ -192,7 +192,7 @@ pub(crate) fn stampede(server: &Server, loaded: &Loaded, waiters: usize, times: 
 
 /// Raises the priority of this thread: it shares its core with the other clients, and waiting for the core would be
 /// measured as latency of the server.
-fn put_first() -> io::Result<()> {
+pub(crate) fn put_first() -> io::Result<()> {
     let thread = nix::unistd::gettid().to_string();
     let first = std::process::Command::new("chrt").args(["--fifo", "--pid", "1", &thread]).output()?;
     if !first.status.success() {

@@ -8,6 +8,8 @@ use std::io;
 const ACQUIRE: &str = include_str!("../acquire.lua");
 const RELEASE: &str = include_str!("../release.lua");
 const RENEW: &str = include_str!("../renew.lua");
+const READ_WRITE_ACQUIRE: &str = include_str!("../read_write_acquire.lua");
+const READ_WRITE_RELEASE: &str = include_str!("../read_write_release.lua");
 const COMPARE_AND_DELETE: &str = include_str!("../../lua/compare_and_delete.lua");
 
 const LEASE: &[u8] = b"30000";
@@ -87,6 +89,8 @@ pub(crate) struct Loaded {
     acquire: Vec<u8>,
     release: Vec<u8>,
     renew: Vec<u8>,
+    read_write_acquire: Vec<u8>,
+    read_write_release: Vec<u8>,
     compare_and_delete: Vec<u8>,
 }
 
@@ -105,6 +109,8 @@ impl Loaded {
             acquire: load(ACQUIRE)?,
             release: load(RELEASE)?,
             renew: load(RENEW)?,
+            read_write_acquire: load(READ_WRITE_ACQUIRE)?,
+            read_write_release: load(READ_WRITE_RELEASE)?,
             compare_and_delete: load(COMPARE_AND_DELETE)?,
         })
     }
@@ -120,6 +126,20 @@ impl Loaded {
             [b"EVALSHA", &self.release, b"3", lock, channel, latch, b"0", LEASE, owner, b"PUBLISH", LATCH];
         request(out, &keys_and_args);
     }
+
+    /// EVALSHA of the script that takes a read-write lock. Only a reader has a `hold` key.
+    pub(crate) fn acquire_read_write(&self, out: &mut Vec<u8>, lock: &[u8], hold: Option<&[u8]>, owner: &[u8]) {
+        evalsha(out, &self.read_write_acquire, &[&[lock], hold.as_slice()].concat(), &[LEASE, owner]);
+    }
+
+    /// EVALSHA of the script that releases a read-write lock. `keys` are the lock, its channel and the latch.
+    pub(crate) fn release_read_write(&self, out: &mut Vec<u8>, keys: [&[u8]; 3], hold: Option<&[u8]>, owner: &[u8]) {
+        evalsha(out, &self.read_write_release, &[&keys, hold.as_slice()].concat(), &[owner, LATCH]);
+    }
+}
+
+fn evalsha(out: &mut Vec<u8>, hash: &[u8], keys: &[&[u8]], args: &[&[u8]]) {
+    request(out, &[&[b"EVALSHA", hash, keys.len().to_string().as_bytes()], keys, args].concat());
 }
 
 /// The name of a held lock: 17 bytes.
