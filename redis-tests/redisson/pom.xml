@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Two flavours of one source tree: "current" (everything) and, with -Pold, "old" (the RLock tests alone). -->
+<!-- Two flavours of one source tree: "current" (everything) and, with -Pold, "old" (the tests in src/shared). -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
