@@ -1,6 +1,7 @@
 """Checks a cluster of three real nodes: any client can use any node, no lock has two holders, no acknowledged lock is
 lost, and fencing tokens grow, whatever happens to one node. The replies also fit one order of all requests."""
 
+import contextlib
 import itertools
 import os
 import random
@@ -10,6 +11,7 @@ import threading
 import time
 import traceback
 import uuid
+from collections import Counter, defaultdict
 from pathlib import Path
 
 from clocks import SPEEDS, check_clocks
@@ -23,6 +25,7 @@ from names import names
 from new_node import new_node
 from nodes import Cluster, SeparateCluster
 from planned import failovers, rolling_restarts
+from queue_order import queue_order
 from reconnects import reconnects
 from redisson import redisson
 from rolling import rotation
@@ -33,6 +36,7 @@ from transfers import transfers
 SECONDS = float(os.environ.get("CLUSTER_SECONDS", "40"))
 SEED = int(os.environ.get("CLUSTER_SEED", str(random.randrange(1 << 32))))
 LOCKS = 4
+PERMITS = 2
 
 SCRIPTS = Path(__file__).resolve().parents[2] / "lua"
 ACQUIRE = (SCRIPTS / "reentrant_acquire.lua").read_text()
@@ -47,6 +51,8 @@ class Ledger:
         self.guard = threading.Lock()
         self.holders, self.fences, self.kept = {}, {}, {}
         self.taken = 0
+        # For each shared lock: the owners that work, and their highest number so far.
+        self.sharers, self.most_sharers = defaultdict(set), Counter()
         self.history = History(lease_ms, ACQUIRE, RELEASE)
 
     def fence(self, lock):
@@ -75,6 +81,16 @@ class Ledger:
             del self.holders[lock]
             return True
 
+    @contextlib.contextmanager
+    def share(self, lock, owner):
+        """Only counts. The history decides whether the holds were allowed."""
+        with self.guard:
+            self.sharers[lock].add(owner)
+            self.most_sharers[lock] = max(self.most_sharers[lock], len(self.sharers[lock]))
+        yield
+        with self.guard:
+            self.sharers[lock].remove(owner)
+
     def check_held(self, held, lock, sent):
         """The release of a lock returned `held`. The lock was requested at the time `sent`."""
         if not held and time.monotonic() < sent + self.lease_s:
@@ -96,7 +112,7 @@ class Worker(threading.Thread):
             try:
                 connection = self.random.choice(self.cluster.nodes).connect()
                 while time.monotonic() < self.end:
-                    self.random.choice([self.plain, self.redisson, self.fenced, self.keep])(connection)
+                    self.step(connection)
             except OSError:
                 time.sleep(0.01)
             except RuntimeError as error:
@@ -104,6 +120,9 @@ class Worker(threading.Thread):
                     self.error = error
             except AssertionError as error:
                 self.error = error
+
+    def step(self, connection):
+        self.random.choice([self.plain, self.redisson, self.fenced, self.keep])(connection)
 
     def hold(self, lock, owner, sent, **fence):
         """Works for a moment. Returns whether the client must release the lock: the lease still lasts."""
@@ -137,6 +156,26 @@ class Worker(threading.Thread):
             self.ledger.kept[lock] = owner.encode()
 
 
+class Sharer(Worker):
+    """Takes one lock again and again: mostly shared, sometimes exclusively."""
+
+    lock, mode = "readers", ("SHARED",)
+
+    def step(self, connection):
+        lock, owner, mode = self.lock, str(uuid.uuid4()), self.mode if self.random.random() < 0.8 else ()
+        # Long enough for the place to be logged.
+        for _ in range(3):
+            if self.ask(connection, "LOCK", lock, owner, "PX", LEASE_MS, "BLOCK", 700, *mode):
+                with self.ledger.share(lock, owner):
+                    time.sleep(self.random.random() / 25)
+                break
+        self.ask(connection, "UNLOCK", lock, owner)
+
+
+class PermitHolder(Sharer):
+    lock, mode = "permits", ("SHARED", "LIMIT", PERMITS)
+
+
 def check_kept(cluster, ledger):
     """Compares all kept locks with what one of the nodes returns."""
     for _ in range(10):
@@ -154,8 +193,10 @@ def check_kept(cluster, ledger):
 
 def run_workers(cluster, ledger, seconds, disturb):
     """Calls `disturb` again and again while clients take locks."""
+    cluster.wait_for_shared_locks()
     end = time.monotonic() + seconds
-    workers = [Worker(number, cluster, ledger, end) for number in range(9)]
+    kinds = 9 * [Worker] + 5 * [Sharer] + 4 * [PermitHolder]
+    workers = [kind(number, cluster, ledger, end) for number, kind in enumerate(kinds)]
     [worker.start() for worker in workers]
     while time.monotonic() < end:
         disturb()
@@ -176,6 +217,9 @@ def report(ledger, times):
     show(times)
     print(f"  {ledger.taken} locks taken, {len(ledger.kept)} kept")
     assert ledger.taken > 100 and ledger.kept, "the clients took no locks"
+    readers, permits = ledger.most_sharers[Sharer.lock], ledger.most_sharers[PermitHolder.lock]
+    print(f"  at most {readers} readers and {permits} holders of a permit at the same time")
+    assert readers > PERMITS and permits >= PERMITS, "the clients shared too little to test the limit"
 
 
 def check_times(times):
@@ -295,7 +339,8 @@ PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SE
          "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
          "rotation": rotation, "sentinel": sentinel, "redisson": redisson, "names": names,
-         "client-settings": client_settings, "reconnects": reconnects, "cluster-mode": cluster_mode}
+         "client-settings": client_settings, "reconnects": reconnects, "cluster-mode": cluster_mode,
+         "queue-order": queue_order}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
 MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
 

@@ -40,9 +40,13 @@ class History:
                     "Call": math.floor(1000 * call), "Return": math.ceil(1000 * time.monotonic()),
                     "LeaseMs": self.lease_ms, "Queues": request[0] == "LOCK",
                     "Fence": reply if request[0] == "LOCK" and reply else 0,
+                    "Shared": "SHARED" in request,
+                    "Limit": request[request.index("LIMIT") + 1] if "LIMIT" in request else 0,
                 })
 
     def check(self):
+        # The test shows that the program refuses wrong histories.
+        subprocess.run(["go", "test", "."], cwd=PROGRAM, stdout=subprocess.DEVNULL, timeout=300, check=True)
         lines = "\n".join(json.dumps(request) for request in self.requests)
         done = subprocess.run(["go", "run", "."], cwd=PROGRAM, input=lines, capture_output=True, text=True, timeout=300,
                               check=False)

@@ -161,6 +161,17 @@ class Cluster:
             time.sleep(0.05)
         raise AssertionError("a follower does not catch up")
 
+    def wait_for_shared_locks(self, seconds=20.0):
+        """Waits until a new cluster has reached the feature level of shared locks and of the durable queue."""
+        end = time.monotonic() + seconds
+        while True:
+            try:
+                return self.leader().connect().ask("LOCK", "probe", "probe", "PX", 1, "SHARED")
+            except (OSError, RuntimeError):
+                if time.monotonic() > end:
+                    raise
+                time.sleep(0.05)
+
     def compact(self, chance):
         """Makes the leader discard the part of its log that a node may lack which does not run."""
         # More than nodes keep for others.

@@ -10,6 +10,7 @@ import (
 	"log"
 	"math"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -30,51 +31,76 @@ type request struct {
 	Fence int64
 	// LOCK is also refused while a free lock is reserved for the next owner in its queue.
 	Queues bool
+	Shared bool
+	// The number of holds at which a shared request does not fit; 0 without a limit.
+	Limit int
 }
 
-// state of one lock. The owner is empty while the lock is free.
-type state struct {
+type hold struct {
 	Owner string
 	// The lease does not end before.
-	Until int64
+	Until  int64
+	Shared bool
+}
+
+// state of one lock. A hold stays after Until, until a reply shows that its lease has ended.
+type state struct {
+	// In the order of their grants.
+	Holds []hold
 	Fence int64
+}
+
+func (now state) without(index int) state {
+	return state{Holds: slices.Delete(slices.Clone(now.Holds), index, index+1), Fence: now.Fence}
+}
+
+// grant returns the states after a grant; none if the request cannot fit, even after all leases that may have ended.
+func grant(now state, request request) []any {
+	if request.Fence != 0 && request.Fence <= now.Fence {
+		return nil
+	}
+	conflict := slices.IndexFunc(now.Holds, func(other hold) bool { return !other.Shared || !request.Shared })
+	if conflict < 0 && (request.Limit == 0 || len(now.Holds) < request.Limit) {
+		granted := hold{Owner: request.Owner, Until: request.Call + request.LeaseMs, Shared: request.Shared}
+		return []any{state{Holds: append(slices.Clone(now.Holds), granted), Fence: max(now.Fence, request.Fence)}}
+	}
+	// The lease of the hold in conflict must have ended. At the limit, it can be that of any hold.
+	var states []any
+	for index, other := range now.Holds {
+		if (conflict < 0 || index == conflict) && request.Return >= other.Until {
+			states = append(states, grant(now.without(index), request)...)
+		}
+	}
+	return states
 }
 
 // step returns the states in which the lock can be after a request; none if the reply is wrong.
 func step(before, input, _ any) []any {
 	now, request := before.(state), input.(request)
-	free := state{Fence: now.Fence}
-	taken := state{Owner: request.Owner, Until: request.Call + request.LeaseMs, Fence: max(now.Fence, request.Fence)}
-	mayBeFree := now.Owner == "" || request.Return >= now.Until
-	isOwner := now.Owner == request.Owner
+	own := slices.IndexFunc(now.Holds, func(other hold) bool { return other.Owner == request.Owner })
 	switch request.Action + " " + request.Outcome {
 	case "take done":
-		if mayBeFree && (request.Fence == 0 || request.Fence > now.Fence) {
-			return []any{taken}
-		}
+		return grant(now, request)
 	case "take refused":
-		if now.Owner != "" || request.Queues {
+		if len(now.Holds) > 0 || request.Queues {
 			return []any{now}
 		}
 	case "take unknown":
-		if mayBeFree {
-			return []any{now, taken}
-		}
-		return []any{now}
+		return append(grant(now, request), now)
 	case "release done":
-		if isOwner {
-			return []any{free}
+		if own >= 0 {
+			return []any{now.without(own)}
 		}
 	case "release refused":
-		if !isOwner {
+		if own < 0 {
 			return []any{now}
 		}
-		if mayBeFree {
-			return []any{free}
+		if request.Return >= now.Holds[own].Until {
+			return []any{now.without(own)}
 		}
 	case "release unknown":
-		if isOwner {
-			return []any{now, free}
+		if own >= 0 {
+			return []any{now, now.without(own)}
 		}
 		return []any{now}
 	default:
@@ -83,9 +109,34 @@ func step(before, input, _ any) []any {
 	return nil
 }
 
+// check returns whether the requests for one lock are linearizable. No owner may send a request after one with an
+// unknown outcome, or take a lock that it holds.
+func check(requests []request) porcupine.CheckResult {
+	var operations []porcupine.Operation
+	for _, one := range requests {
+		if one.Outcome == "unknown" {
+			// Such a hold could only explain a refusal, and a refusal of LOCK needs no explanation.
+			if one.Queues {
+				continue
+			}
+			one.Return = math.MaxInt64
+		}
+		operations = append(operations, porcupine.Operation{Input: one, Call: one.Call, Return: one.Return})
+	}
+	model := porcupine.NondeterministicModel{
+		Init: func() []any { return []any{state{}} },
+		Step: step,
+		Equal: func(first, second any) bool {
+			one, other := first.(state), second.(state)
+			return one.Fence == other.Fence && slices.Equal(one.Holds, other.Holds)
+		},
+	}
+	return porcupine.CheckOperationsTimeout(model.ToModel(), operations, limit)
+}
+
 func main() {
 	log.SetFlags(0)
-	locks := map[string][]porcupine.Operation{}
+	locks := map[string][]request{}
 	count := 0
 	for decoder := json.NewDecoder(os.Stdin); ; count++ {
 		var one request
@@ -94,14 +145,10 @@ func main() {
 		} else if err != nil {
 			log.Fatal(err)
 		}
-		if one.Outcome == "unknown" {
-			one.Return = math.MaxInt64
-		}
-		locks[one.Lock] = append(locks[one.Lock], porcupine.Operation{Input: one, Call: one.Call, Return: one.Return})
+		locks[one.Lock] = append(locks[one.Lock], one)
 	}
-	model := porcupine.NondeterministicModel{Init: func() []any { return []any{state{}} }, Step: step}
 	for lock, requests := range locks {
-		if result := porcupine.CheckOperationsTimeout(model.ToModel(), requests, limit); result != porcupine.Ok {
+		if result := check(requests); result != porcupine.Ok {
 			log.Fatalf("the history of %s is not linearizable: %s", lock, result)
 		}
 	}
