@@ -132,8 +132,8 @@
 //! a planned change of the leader, the old leader sends all replies and ends its leadership itself, so that nothing is
 //! lost (`engine/leader_transfer.rs`). It hands its sessions to the successor, where their connections continue.
 //! Entries of the log also add and remove nodes (`replication/members.rs`).
-//! `cluster/` connects the nodes, and forwards clients of a follower to the leader. `simulation/` runs three
-//! nodes with real engines.
+//! `cluster/` connects the nodes, and forwards clients of a follower to the leader. Clients of Redis Cluster see the
+//! nodes as one shard (`server_commands/cluster/`). `simulation/` runs three nodes with real engines.
 //!
 //! In a cluster State also contains what clients expect of each new leader: their scripts, and the users and settings
 //! that ACL and CONFIG SET have changed (`engine/cluster_settings.rs`). Its *feature level* says which effects all

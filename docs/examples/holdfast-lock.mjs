@@ -150,5 +150,5 @@ function isTemporary(error) {
     if (!(error instanceof Error) || error instanceof TypeError) return false;
     // An error of the server begins with a code in capitals. All others come from the connection.
     const code = /^[A-Z]+(?= )/.exec(error.message)?.[0];
-    return code === undefined || code === 'READONLY' || code === 'LOADING';
+    return code === undefined || code === 'READONLY' || code === 'CLUSTERDOWN' || code === 'LOADING';
 }

@@ -151,7 +151,8 @@ func (lock *Lock) send(ctx context.Context, request []any) (int64, error) {
 func isTemporary(err error) bool {
 	var reply redis.Error
 	if errors.As(err, &reply) {
-		return strings.HasPrefix(reply.Error(), "READONLY") || strings.HasPrefix(reply.Error(), "LOADING")
+		code, _, _ := strings.Cut(reply.Error(), " ")
+		return code == "READONLY" || code == "CLUSTERDOWN" || code == "LOADING"
 	}
 	return !errors.Is(err, redis.ErrClosed)
 }

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import Self
 
 import redis
+from redis.exceptions import ClusterDownError
 
 BLOCK_S = 1.0  # shorter than the socket timeout of the client
 RETRY_S = 0.1
@@ -41,7 +42,7 @@ class _Moment:
 def _is_temporary(error: Exception) -> bool:
     if isinstance(error, redis.AuthenticationError):
         return False
-    return isinstance(error, redis.ConnectionError | redis.TimeoutError | redis.ReadOnlyError)
+    return isinstance(error, redis.ConnectionError | redis.TimeoutError | redis.ReadOnlyError | ClusterDownError)
 
 
 class Lock:

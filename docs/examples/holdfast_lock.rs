@@ -192,7 +192,8 @@ async fn reach_deadline(ttl: Duration, confirmed: &watch::Sender<Moment>) {
 async fn ask(send: &Sender, request: &Cmd) -> Reply {
     loop {
         match send(request.clone()).await {
-            Err(error) if error.is_io_error() || matches!(error.code(), Some("READONLY" | "LOADING")) => {}
+            Err(error) if error.is_io_error() => {}
+            Err(error) if matches!(error.code(), Some("READONLY" | "CLUSTERDOWN" | "LOADING")) => {}
             reply => return reply,
         }
         sleep(RETRY).await;

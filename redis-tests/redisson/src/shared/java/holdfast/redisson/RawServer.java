@@ -37,13 +37,13 @@ final class RawServer {
         }
     }
 
-    /** The number of clients that are subscribed to the channel. */
+    /** The number of clients that are subscribed to the channel. In a cluster, Redisson uses shard channels. */
     static long listeners(String channel) throws IOException {
-        return (Long) ((List<?>) ask("PUBSUB", "NUMSUB", channel)).get(1);
+        return (Long) ((List<?>) ask("PUBSUB", Clients.USES_CLUSTER ? "SHARDNUMSUB" : "NUMSUB", channel)).get(1);
     }
 
     static List<?> channels(String pattern) throws IOException {
-        return (List<?>) ask("PUBSUB", "CHANNELS", pattern);
+        return (List<?>) ask("PUBSUB", Clients.USES_CLUSTER ? "SHARDCHANNELS" : "CHANNELS", pattern);
     }
 
     private static byte[] encode(String... words) {
