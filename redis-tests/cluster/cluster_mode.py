@@ -45,7 +45,8 @@ def cluster_mode():
                 leader.kill()
                 since = time.time() + ELECTION_MIN_S
                 pauses = {name: it.time_to_lock(since, limit_s) + ELECTION_MIN_S for name, it in running.items()}
-                print("  until the next lock:", ", ".join(f"{name} {s:.1f} s" for name, s in pauses.items()), flush=True)
+                shown = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in pauses.items())
+                print(f"  until the next lock: {shown}", flush=True)
                 rival = cluster.leader().connect()
                 lost = [name for name in running if rival.ask("SET", f"first:{name}", "rival", "NX")]
                 assert not lost, f"these clients have lost their first lock: {lost}"

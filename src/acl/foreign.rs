@@ -23,9 +23,9 @@ pub(super) const FOREIGN: &[(&[&str], &[&str])] = &[
     (&["write", "stream", "slow", "blocking"], &["xreadgroup"]),
 ];
 
-/// Commands and categories of Redis 6.2 to 8.8 and of Valkey up to 9.1 that Redis 7.0 lacks, separated by spaces. A rule
-/// that names one changes nothing, because no client can run such a command. They are not in the catalog: ACL LIST would
-/// then name them, and neither Redis 7.0 nor an older node could read that.
+/// Commands and categories of Redis 6.2 to 8.8 and of Valkey up to 9.1 that Redis 7.0 lacks, separated by spaces. A
+/// rule that names one changes nothing, because no client can run such a command. They are not in the catalog: ACL LIST
+/// would then name them, and neither Redis 7.0 nor an older node could read that.
 const OF_OTHER_VERSIONS: &str = "\
     @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \

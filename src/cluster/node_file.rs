@@ -32,8 +32,8 @@ pub(super) struct NodeFile {
 }
 
 /// Refuses to start a single server in the directory of a member. It would grant locks that the cluster has granted to
-/// other owners. A node that has never joined a cluster may become a single server. With `cluster-enabled yes`, this also
-/// applies to a member of a Redis Cluster.
+/// other owners. A node that has never joined a cluster may become a single server. With `cluster-enabled yes`, this
+/// also applies to a member of a Redis Cluster.
 ///
 /// # Errors
 /// The directory belongs to a cluster, and `cluster-nodes` is empty. The text is complete.

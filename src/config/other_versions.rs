@@ -27,7 +27,7 @@ pub(super) const ONLY_OFF: &[(&str, &str, &str)] = &[
     (
         "unixsocketgroup",
         "",
-        "holdfast cannot change the group of the socket. Run holdfast in that group, or restrict the socket's directory",
+        "holdfast cannot change the group of the socket. Run holdfast in that group, or restrict its directory",
     ),
 ];
 
@@ -108,8 +108,8 @@ pub(super) const IGNORED: &[&str] = &[
     "tls-auto-reload-interval",
 ];
 
-/// Checks a line with a name in lower case. `None` if it is no setting of [`IGNORED`] or [`ONLY_OFF`]. Otherwise returns
-/// the name if the log must say that the setting has no effect.
+/// Checks a line with a name in lower case. `None` if it is no setting of [`IGNORED`] or [`ONLY_OFF`]. Otherwise
+/// returns the name if the log must say that the setting has no effect.
 pub(super) fn check(name: &[u8], values: &[Vec<u8>]) -> Option<Result<Option<&'static str>, Reason>> {
     let ignored = IGNORED.iter().copied().find(|known| known.as_bytes() == name);
     let only_off = ONLY_OFF.iter().find(|(known, ..)| known.as_bytes() == name);

@@ -63,7 +63,8 @@ impl Config {
         replace_file(path, &with_line_ends_of(&old, new)).map_err(|error| reason(&error))
     }
 
-    /// `old` with the current settings; its lines must end with LF. With `all`, settings that have their default value are added too.
+    /// `old` with the current settings; its lines must end with LF. With `all`, settings that have their
+    /// default value are added too.
     pub(super) fn rewritten(&self, old: &[u8], all: bool, users: &[Vec<u8>]) -> Vec<u8> {
         let mut new = Vec::with_capacity(old.len());
         let mut written = vec![false; self.values.len()];

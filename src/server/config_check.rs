@@ -6,8 +6,8 @@ use crate::server_commands::FAMILIES;
 use std::ffi::OsString;
 use std::io::Read;
 
-const ALONE: &str = "`cluster-enabled yes` without `cluster-nodes`: this server has all slots, and shares no locks with \
-                     other servers. To form a cluster, set `cluster-nodes`";
+const ALONE: &str = "`cluster-enabled yes` without `cluster-nodes`: this server has all slots, and shares no locks \
+                     with other servers. To form a cluster, set `cluster-nodes`";
 
 /// Like [`Invocation::parse`], but also checks `rename-command`, the users and the ACL file.
 ///

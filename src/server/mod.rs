@@ -108,11 +108,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
         listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners)?;
         drop(engine);
         if let Some(cluster) = &cluster {
-            cluster.form(&shared);
-            cluster.operations_runtime().spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(&shared)));
-            let (shared, listeners) = (Arc::clone(&shared), Arc::clone(&process.listeners));
-            let thread = std::thread::Builder::new().name("certificates".to_owned()).stack_size(STACK_BYTES);
-            thread.spawn(move || certificate_renewal::follow_certificates(&shared, &listeners))?;
+            start_cluster_tasks(cluster, &shared, &process)?;
         }
         signals
     };
@@ -130,6 +126,16 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     tracing::warn!("holdfast is now ready to exit, bye bye...");
     runtimes.into_iter().for_each(Runtime::shutdown_background);
     Ok(status)
+}
+
+/// Starts what a node of a cluster does in the background.
+fn start_cluster_tasks(cluster: &Arc<Cluster>, shared: &Arc<Shared>, process: &ServerProcess) -> io::Result<()> {
+    cluster.form(shared);
+    cluster.operations_runtime().spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(shared)));
+    let (shared, listeners) = (Arc::clone(shared), Arc::clone(&process.listeners));
+    let thread = std::thread::Builder::new().name("certificates".to_owned()).stack_size(STACK_BYTES);
+    thread.spawn(move || certificate_renewal::follow_certificates(&shared, &listeners))?;
+    Ok(())
 }
 
 /// Files that the server removes when it exits.

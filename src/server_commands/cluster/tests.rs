@@ -84,7 +84,8 @@ fn followers_are_replicas() {
     let shard = Shard { id: 7, leader: node(2, true), followers: vec![node(1, true), node(3, false)] };
     let mut stage = Stage::with_options(ENABLED);
     describe_shard_with(&mut stage.engine, move || Some(shard.clone()));
-    let replicas = "\"#1 10.0.0.1:6379@16379 slave #2 0 0 0 connected\", \"#3 10.0.0.3:6379@16379 slave,fail #2 0 0 0 disconnected\"";
+    let replicas = "\"#1 10.0.0.1:6379@16379 slave #2 0 0 0 connected\", \
+                    \"#3 10.0.0.3:6379@16379 slave,fail #2 0 0 0 disconnected\"";
     let text = format!(
         r##"
         A: CLUSTER SLOTS
