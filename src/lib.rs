@@ -43,7 +43,7 @@
 //! - [`config`]: settings from redis.conf, the command line and CONFIG SET. **Invariant:** it only reads and checks
 //!   values; others apply them.
 //! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
-//! - [`value`]: the five data types. **Invariant:** no keys, no deadlines, no replies; encodings stay private.
+//! - [`value`]: the data types. **Invariant:** no keys, no deadlines, no replies; encodings stay private.
 //! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
 //!   **Invariant:** events go in and decisions come out; no engine, no keyspace, no sockets.
 //! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.

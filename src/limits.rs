@@ -194,6 +194,15 @@ limits! {
         /// The count of `SRANDMEMBER`, `HRANDFIELD` and `ZRANDMEMBER`. A lower one gets an error, because other clients
         /// wait for tens of milliseconds while a million members are drawn.
         const RANDOM_COUNT_MIN: i64 = -1_000_000;
+        /// The fields and values of one entry of a stream. A larger one gets an error, as in Redis, because `dump.rdb`
+        /// could not store it.
+        const STREAM_ENTRY_BYTES_MAX: usize = 1024 * MB;
+        /// A block of a stream with several entries, whatever `stream-node-max-bytes` says. The next entry begins a new
+        /// block, because `XDEL` moves the rest of its block, and a snapshot cannot split a block.
+        const STREAM_BLOCK_BYTES_MAX: usize = MB;
+        /// The entries that a blocked `XREAD` or `XREADGROUP` without `COUNT` gets, as in Redis. The next call returns
+        /// the others.
+        const STREAM_BLOCKED_COUNT_DEFAULT: usize = 1000;
         /// The result of `SORT .. STORE`. A larger one gets an error, because `GET` can copy a large value once for
         /// each element.
         #[in_unit_tests(MB)]

@@ -32,7 +32,7 @@ fn groups() -> Vec<Group> {
     groups
 }
 
-const PREFIXES: &[&str] = &["s", "l", "h", "u", "z"];
+const PREFIXES: &[&str] = &["s", "l", "h", "u", "z", "x"];
 const VALUES: &[&str] = &["", "1", "-7", "3.5", "token", "WALL", "a value of more than fourteen bytes"];
 
 struct Generator {

@@ -76,7 +76,7 @@ def fill_in(request, prefix, chance):
     now_ms = int(1000 * time.time())
     kinds = {
         "key": lambda: f"{prefix}{chance.randrange(4)}",
-        "any_key": lambda: f"{chance.choice('slhuz')}{chance.randrange(4)}",
+        "any_key": lambda: f"{chance.choice('slhuzx')}{chance.randrange(4)}",
         "value": lambda: chance.choice(VALUES),
         "int": lambda: chance.randrange(-3, 8),
         "float": lambda: chance.choice(["0.1", "-2.5", "3", "1e3", "inf"]),

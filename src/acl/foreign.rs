@@ -5,22 +5,9 @@
 
 /// Names, grouped by their categories. A container precedes its subcommands.
 pub(super) const FOREIGN: &[(&[&str], &[&str])] = &[
-    (&["slow"], &["module", "module|help", "xgroup", "xinfo"]),
+    (&["slow"], &["module", "module|help"]),
     (&["admin", "slow", "dangerous"], &["module|list", "module|load", "module|loadex", "module|unload", "psync"]),
     (&["keyspace", "write", "slow", "dangerous"], &["restore-asking"]),
-    (&["write", "stream", "fast"], &["xack", "xadd", "xautoclaim", "xclaim", "xdel", "xsetid"]),
-    (
-        &["write", "stream", "slow"],
-        &["xgroup|create", "xgroup|createconsumer", "xgroup|delconsumer", "xgroup|destroy", "xgroup|setid", "xtrim"],
-    ),
-    (&["stream", "slow"], &["xgroup|help", "xinfo|help"]),
-    (
-        &["read", "stream", "slow"],
-        &["xinfo|consumers", "xinfo|groups", "xinfo|stream", "xpending", "xrange", "xrevrange"],
-    ),
-    (&["read", "stream", "fast"], &["xlen"]),
-    (&["read", "stream", "slow", "blocking"], &["xread"]),
-    (&["write", "stream", "slow", "blocking"], &["xreadgroup"]),
 ];
 
 /// Commands and categories of Redis 6.2 to 8.8 and of Valkey up to 9.1 that Redis 7.0 lacks, separated by spaces. A

@@ -57,8 +57,8 @@ impl<F> Command<F> {
 }
 
 /// The cost of a request for the command `spec`. `server_costs` are the declarations outside of this module.
-pub(crate) fn cost_of(spec: &Spec, server_costs: &[DeclaredCost], cx: &mut CostContext<'_>) -> Cost {
-    let mut declared = super::COSTS.iter().copied().flatten().copied().flatten().chain(server_costs);
+pub(crate) fn cost_of(spec: &Spec, server_costs: &[&[DeclaredCost]], cx: &mut CostContext<'_>) -> Cost {
+    let mut declared = super::COSTS.iter().copied().flatten().chain(server_costs).copied().flatten();
     if let Some(found) = declared.find(|found| found.group == spec.group && found.name == spec.name) {
         return (found.function)(cx);
     }

@@ -59,5 +59,6 @@ fn snapshot_bytes(value: &Value) -> usize {
             pairs.chain(hash.deadlines().map(|(field, _)| field.len() + DEADLINE_BYTES)).sum()
         }
         Value::SortedSet(set) => set.iter().map(|(member, _)| LENGTH_BYTES + member.len() + SCORE_BYTES_MAX).sum(),
+        Value::Stream(stream) => super::stream::snapshot_bytes(stream),
     }
 }

@@ -25,6 +25,7 @@ pub(crate) mod set;
 mod snapshot;
 pub(crate) mod sorted_set;
 pub mod spec;
+pub(crate) mod stream;
 mod string;
 pub mod syntax;
 #[cfg(test)]
@@ -85,6 +86,7 @@ pub const FAMILIES: &[&[DataCommand]] = &[
     bitmap::COMMANDS,
     hyperloglog::COMMANDS,
     geo::COMMANDS,
+    stream::COMMANDS,
 ];
 
 /// The declared costs of all groups.
@@ -98,6 +100,7 @@ pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] = &[
     sorted_set::COSTS,
     bitmap::COSTS,
     geo::COSTS,
+    stream::COSTS,
 ];
 
 /// Writes the reply of HELP for a container command, from the declarations of its subcommands, in the layout of Redis
@@ -173,6 +176,8 @@ pub(crate) fn apply_effects<'a>(
         }
         let name = argv.first().ok_or("an effect without a name")?;
         let command = find(name).ok_or_else(|| format!("unknown effect '{}'", String::from_utf8_lossy(name)))?;
+        let is_named = |sub: &&DataCommand| argv.get(1).is_some_and(|word| args::is(word, sub.spec.name));
+        let command = command.subcommands.iter().find(is_named).unwrap_or(command);
         if !command.spec.accepts(argv.len()) {
             return Err(format!("effect '{}' has a wrong number of arguments", command.spec.name));
         }
@@ -195,7 +200,7 @@ fn find(name: &[u8]) -> Option<&'static DataCommand> {
     /// A restart looks up millions of names.
     static BY_FIRST_LETTER: LazyLock<[Vec<&DataCommand>; 256]> = LazyLock::new(|| {
         let mut lists = [const { Vec::new() }; 256];
-        for command in FAMILIES.iter().copied().flatten() {
+        for command in FAMILIES.iter().copied().flatten().chain(stream::EFFECTS) {
             lists[usize::from(command.spec.name.as_bytes()[0])].push(command);
         }
         lists

@@ -4,6 +4,7 @@
 use super::LEVEL_EFFECT;
 use super::args::log_words;
 use super::hash::stored_deadlines;
+use super::stream::push_stream;
 use super::string::LONGEST;
 use crate::journal::{Effects, Entry};
 use crate::keyspace::{LibraryChange, ScriptChange, Source, State, StoredScript, Token};
@@ -151,6 +152,7 @@ pub(super) fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: im
             let pairs = set.iter().map(|(member, score)| [format_double(score).to_vec(), member.to_vec()]);
             push_elements(b"ZADD", key, pairs, push);
         }
+        Value::Stream(stream) => push_stream(key, stream, push),
     }
 }
 
@@ -159,7 +161,8 @@ fn effect_bytes(key: &[u8]) -> usize {
     key.len().max(1024) * 32
 }
 
-fn push_elements<const N: usize>(
+/// Calls `push` with effects that have the command, the key, and some of the elements each.
+pub(super) fn push_elements<const N: usize>(
     command: &[u8],
     key: &[u8],
     elements: impl Iterator<Item = [Vec<u8>; N]>,
@@ -188,7 +191,9 @@ mod tests {
     #[test]
     fn large_value_is_split_into_entries() {
         let mut stage = Stage::new();
-        for words in ["'RPUSH', 'list'", "'SADD', 'set'", "'HSET', 'hash', i", "'ZADD', 'sorted', i"] {
+        for words in
+            ["'RPUSH', 'list'", "'SADD', 'set'", "'HSET', 'hash', i", "'ZADD', 'sorted', i", "'XADD', 'stream', '*', i"]
+        {
             let script = format!("for i = 1, 30 do redis.call({words}, i .. ('x'):rep(100000)) end");
             stage.play(&format!("A: EVAL \"{script}\" 0\nA= nil"));
         }

@@ -167,6 +167,7 @@ pub enum Group {
     Bitmap,
     HyperLogLog,
     Geo,
+    Stream,
 }
 
 impl Group {
@@ -188,6 +189,7 @@ impl Group {
             Self::Server => "server",
             Self::Scripting => "scripting",
             Self::Cluster => "cluster",
+            Self::Stream => "stream",
         }
     }
 
@@ -202,6 +204,7 @@ impl Group {
             Self::Bitmap => Categories::BITMAP,
             Self::HyperLogLog => Categories::HYPERLOGLOG,
             Self::Geo => Categories::GEO,
+            Self::Stream => Categories::STREAM,
             Self::Transactions => Categories::TRANSACTION,
             Self::Connection => Categories::CONNECTION,
             Self::Scripting => Categories::SCRIPTING,
@@ -561,6 +564,7 @@ fn add_keys(keys: &KeySpec, argv: &[&[u8]], into: &mut Vec<usize>) -> bool {
 fn begin(begin: Begin, argv: &[&[u8]]) -> Option<i32> {
     match begin {
         Begin::Index(index) => ((index as usize) < argv.len()).then_some(index),
+        Begin::Keyword("STREAMS", _) => first_stream(argv),
         Begin::Keyword(word, from) if from >= 0 => {
             let found = |arg: &&[u8]| arg.eq_ignore_ascii_case(word.as_bytes());
             // The last argument may be a key with the name of the keyword.
@@ -574,6 +578,15 @@ fn begin(begin: Begin, argv: &[&[u8]]) -> Option<i32> {
         Begin::Unknown => sort_destination(argv),
         Begin::Data => None,
     }
+}
+
+/// The first key of XREAD and XREADGROUP. A group or a consumer may also have the name STREAMS.
+fn first_stream(argv: &[&[u8]]) -> Option<i32> {
+    let mut at = 1;
+    while !argv.get(at)?.eq_ignore_ascii_case(b"STREAMS") {
+        at += if argv[at].eq_ignore_ascii_case(b"GROUP") { 3 } else { 1 };
+    }
+    Some(at as i32 + 1)
 }
 
 /// The destination of SORT, the only key with this specification. It follows the last STORE that is an option and not

@@ -299,7 +299,7 @@ impl<'a> Parser<'a> {
 }
 
 fn is_token(word: &str) -> bool {
-    matches!(word, "=" | "~" | EMPTY)
+    matches!(word, "=" | "~" | "*" | "$" | EMPTY)
         || word.starts_with(|c: char| c.is_ascii_uppercase()) && word == word.to_ascii_uppercase()
 }
 

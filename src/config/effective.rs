@@ -251,6 +251,12 @@ const DATA: &[Row] = &[
              in, then those with large buffers, then those of the user who takes most memory, holders of session locks \
              last.",
         ),
+    memory("stream-node-max-bytes", "4096", 0, I64)
+        .effect(|_, _| ())
+        .about("The size of a block of a stream; 0 for no limit. Trimming with `~` removes only whole blocks."),
+    int("stream-node-max-entries", "100", 0, i64::MAX)
+        .effect(|_, _| ())
+        .about("The entries in a block of a stream; 0 for no limit."),
     int("hash-max-listpack-entries", "512", 0, i64::MAX)
         .alias("hash-max-ziplist-entries")
         .replicated()

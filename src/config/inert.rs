@@ -99,8 +99,6 @@ pub(super) static INERT: &[Row] = &[
     int("list-compress-depth", "0", 0, I32),
     int("maxmemory-eviction-tenacity", "10", 0, 100),
     int("maxmemory-samples", "5", 1, I32),
-    memory("stream-node-max-bytes", "4096", 0, I64),
-    int("stream-node-max-entries", "100", 0, i64::MAX),
     // Process and system
     yes_no("always-show-logo", "no").immutable(),
     text("bgsave_cpulist", "").immutable(),

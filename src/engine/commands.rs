@@ -321,7 +321,7 @@ impl Row {
 
     /// All ACL categories. A command that only has subcommands is not in the category of its group (Redis 7.0).
     pub(crate) fn categories(&self) -> Categories {
-        if self.spec.flags.is_empty() && !self.subcommands.is_empty() {
+        if self.spec.flags.difference(Flags::ANY_LEVEL).is_empty() && !self.subcommands.is_empty() {
             return self.spec.categories | Categories::SLOW;
         }
         self.spec.all_categories()

@@ -34,12 +34,13 @@
 //! # Commands
 //!
 //! Those that the engine itself depends on are here: `transaction.rs`, `subscriptions.rs`, `blocking.rs`,
-//! `blocking_sorted.rs`, and those in `scripts/`, `lock/` and `persistence/`. All others are in
+//! `blocking_sorted.rs`, `blocking_stream.rs`, and those in `scripts/`, `lock/` and `persistence/`. All others are in
 //! [`server_commands`](crate::server_commands) and [`command`](crate::command). `observer.rs` notifies them of events.
 
 mod admission;
 pub(crate) mod blocking;
 pub(crate) mod blocking_sorted;
+pub(crate) mod blocking_stream;
 mod busy_handler;
 mod busy_replies;
 mod call;

@@ -7,6 +7,7 @@ use crate::event::EventClasses;
 use crate::lock::LockNames;
 use crate::replica::Replica;
 use crate::value::EncodingLimits;
+use crate::value::stream::BlockLimits;
 use std::ops::Deref;
 
 /// A [`Config`] that only [`Local::set_config`] can change.
@@ -41,6 +42,7 @@ impl Local {
         replica.recorder.shares_tokens = setting(config, b"lock-shared-tokens") == "yes";
         replica.recorder.sparse_hyperloglog_bytes_max =
             setting(config, b"hll-sparse-max-bytes").parse().unwrap_or(usize::MAX);
+        replica.recorder.stream_blocks = block_limits(config);
         replica.set_session_timeout(config.lock_session_timeout_ms);
         replica.limits = encoding_limits(config);
         self.scripts.apply_config(config);
@@ -53,6 +55,11 @@ impl Local {
         self.stats.tracks_latency = config.latency_tracking;
         self.update_write_restrictions(replica);
     }
+}
+
+fn block_limits(config: &Config) -> BlockLimits {
+    let number = |name: &[u8]| setting(config, name).parse().unwrap_or(usize::MAX);
+    BlockLimits { entries: number(b"stream-node-max-entries"), bytes: number(b"stream-node-max-bytes") }
 }
 
 /// The event classes that the server publishes; empty if keyspace and keyevent channels are both off.

@@ -67,7 +67,6 @@ pub(crate) fn push_command(
                 b"DELEX" | b"DELIFEQ" if argv.len() > 1 => argv = vec![b"DEL".to_vec(), argv.swap_remove(1)],
                 b"SET" => remove_comparison(&mut argv),
                 b"HSETEX" => argv = sort_hsetex(&argv).ok_or("HSETEX without its fields")?,
-                b"XADD" | b"XTRIM" => remove_stream_options(&mut argv),
                 _ => {}
             }
             push(argv);
@@ -117,24 +116,6 @@ fn sort_hsetex(argv: &[Vec<u8>]) -> Option<Words> {
     let is_kept = |word: &&Vec<u8>| !["NX", "XX", "FNX", "FXX"].iter().any(|name| is(word, name));
     let options = argv[2..start].iter().chain(after).filter(is_kept);
     Some(argv[..2].iter().chain(options).chain(fields).cloned().collect())
-}
-
-/// Removes KEEPREF, which is the default, and the ids of idempotent producers from XADD and XTRIM.
-fn remove_stream_options(argv: &mut Words) {
-    let mut at = 2;
-    while let Some(word) = argv.get(at) {
-        let (kept, removed) = match word.to_ascii_uppercase().as_slice() {
-            b"KEEPREF" => (0, 1),
-            b"IDMPAUTO" => (0, 2),
-            b"IDMP" => (0, 3),
-            b"NOMKSTREAM" => (1, 0),
-            b"MAXLEN" | b"MINID" if argv.get(at + 1).is_some_and(|word| word == b"=" || word == b"~") => (3, 0),
-            b"MAXLEN" | b"MINID" | b"LIMIT" => (2, 0),
-            _ => return,
-        };
-        argv.drain(at..argv.len().min(at + removed));
-        at += kept;
-    }
 }
 
 /// Converts the Unix times of a command to server time. Relative times stay relative and count from the import, as in
@@ -195,9 +176,6 @@ mod tests {
             ("MSETEX 2 a 1 NX 2 NX EXAT 5", "SET a 1 PXAT 4900 WALL, SET NX 2 PXAT 4900 WALL"),
             ("MSETEX 1 a 1 KEEPTTL XX", "SET a 1 KEEPTTL"),
             ("RESTORE-ASKING k 1000 x ABSTTL", "RESTORE k 900 x ABSTTL WALL"),
-            ("XADD s KEEPREF MAXLEN = 5 IDMP p i 1-0 IDMP KEEPREF", "XADD s MAXLEN = 5 1-0 IDMP KEEPREF"),
-            ("XADD s NOMKSTREAM IDMPAUTO p 1-0 f v", "XADD s NOMKSTREAM 1-0 f v"),
-            ("XTRIM s MINID 5 KEEPREF", "XTRIM s MINID 5"),
             ("HPEXPIREAT h 1000 GT FIELDS 1 f", "HPEXPIREAT h 900 GT FIELDS 1 f WALL"),
             ("HSETEX FIELDS FNX FIELDS 1 PXAT 5 PXAT 1000", "HSETEX FIELDS PXAT 900 FIELDS 1 PXAT 5 WALL"),
             ("HSETEX h XX KEEPTTL FIELDS 1 NX v", "HSETEX h KEEPTTL FIELDS 1 NX v"),

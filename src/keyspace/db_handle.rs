@@ -367,6 +367,17 @@ impl DbHandle<'_> {
         self.recorder.record(self.db, key, event, ChangeKind::Modified);
     }
 
+    /// Like [`DbHandle::changed_by`], for a change that breaks no watch, invalidates no cache and serves no blocked
+    /// client: the bookkeeping of a stream and its groups (Redis 7.0).
+    pub(crate) fn changed_unobserved(&mut self, key: &[u8], event: Option<Event>, dirty: u64) {
+        self.recorder.dirty += dirty;
+        if self.recorder.is_recording() {
+            let hash = self.state.hash(key);
+            self.recorder.write(hash);
+        }
+        self.recorder.record(self.db, key, event, ChangeKind::EventOnly);
+    }
+
     /// Publishes an event without a change (`expire` after `set`).
     pub fn notify(&mut self, key: &[u8], event: Event) {
         self.recorder.record(self.db, key, Some(event), ChangeKind::EventOnly);

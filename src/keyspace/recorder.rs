@@ -12,6 +12,7 @@ use crate::lock::activity::{EndedHolds, Histogram, LockActivity};
 use crate::lock::attempts::Refusals;
 use crate::lock::token_sharing::MixedTokens;
 use crate::time::Millis;
+use crate::value::stream::BlockLimits;
 use smallvec::SmallVec;
 
 /// A keyspace event. `notify-keyspace-events` enables events by class.
@@ -185,6 +186,8 @@ pub struct Recorder {
     pub(crate) shares_tokens: bool,
     /// The setting `hll-sparse-max-bytes`. It has its default value while an entry is applied.
     pub(crate) sparse_hyperloglog_bytes_max: usize,
+    /// The settings `stream-node-max-*`. Entries are applied with their defaults.
+    pub(crate) stream_blocks: BlockLimits,
     pub(super) mixed_tokens: MixedTokens,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     pub(super) seen: Position,
@@ -244,6 +247,7 @@ impl Recorder {
             is_scripted: false,
             shares_tokens: false,
             sparse_hyperloglog_bytes_max: SPARSE_HYPERLOGLOG_BYTES_MAX,
+            stream_blocks: BlockLimits::default(),
             mixed_tokens: MixedTokens::default(),
             seen: Position::default(),
             written: SmallVec::new(),

@@ -1,6 +1,6 @@
 //! [`Typed`]: converts a value to the type that a command needs.
 
-use crate::value::{Hash, List, Set, SortedSet, StringValue, Value};
+use crate::value::{Hash, List, Set, SortedSet, Stream, StringValue, Value};
 
 /// The value has another type than the command needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,3 +37,4 @@ typed!(List, List, List::new());
 typed!(Hash, Hash, Hash::new());
 typed!(Set, Set, Set::new());
 typed!(SortedSet, SortedSet, SortedSet::new());
+typed!(Stream, Stream, Stream::new());

@@ -274,7 +274,7 @@ fn read_items<R: Read>(
                     continue;
                 }
                 let value = read_value(kind, reader, limits).map_err(|error| with_key_name(error, &name))?;
-                if matches!(value, Value::String(_)) || !value.is_empty() {
+                if value.can_be_stored() {
                     take(Ok(Item::Key { db, name, value, expires_ms, idle_s }))?;
                 }
             }
@@ -389,7 +389,7 @@ mod tests {
             (b"VALKEY080\xf3", "an unfinished migration of slots is not supported (near byte 10)"),
             (b"*1\r\n$4\r\nPING\r\n", "not an RDB image (near byte 9)"),
             (b"REDIS0014\x1c\x01k\0\0", "the type array (key 'k') is not supported (near byte 14)"),
-            (b"REDIS0010\x13\x01k\x01", "a stream (key 'k') is not supported (near byte 12)"),
+            (b"REDIS0010\x13\x01k\x01", "cut short (near byte 13)"),
             (b"REDIS0010\xffabcdefgh", "wrong checksum (near byte 18)"),
             (b"REDIS0010\xff", "cut short (near byte 10)"),
         ];

@@ -14,6 +14,7 @@ mod lzf;
 mod object;
 mod payload;
 mod read;
+pub(crate) mod stream;
 mod write;
 mod ziplist;
 

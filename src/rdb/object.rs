@@ -5,6 +5,7 @@ use super::expiring_hash;
 use super::foreign::skip_value;
 use super::listpack::{self, Listpack};
 use super::read::{Error, Reader};
+use super::stream::{StreamFormat, push_stream, read_stream};
 use super::write::{Strings, push_length, push_string};
 use super::ziplist::{self, Zipmap};
 use crate::number::{format_double, parse_double};
@@ -23,13 +24,10 @@ const SET_INTSET: u8 = 11;
 const SORTED_SET_ZIPLIST: u8 = 12;
 const HASH_ZIPLIST: u8 = 13;
 const QUICKLIST: u8 = 14;
-const STREAM: u8 = 15;
 const HASH_LISTPACK: u8 = 16;
 const SORTED_SET_LISTPACK: u8 = 17;
 const QUICKLIST2: u8 = 18;
-const STREAM2: u8 = 19;
 const SET_LISTPACK: u8 = 20;
-const STREAM3: u8 = 21;
 
 /// The types of quicklist nodes.
 const PLAIN: u64 = 1;
@@ -58,6 +56,7 @@ pub fn value_type(value: &Value) -> u8 {
         Value::Hash(_) => HASH,
         Value::SortedSet(_) if compact => SORTED_SET_LISTPACK,
         Value::SortedSet(_) => SORTED_SET,
+        Value::Stream(_) => StreamFormat::Redis7 as u8,
     }
 }
 
@@ -67,6 +66,7 @@ pub fn push_value(out: &mut Vec<u8>, value: &Value, strings: Strings) {
     match value {
         Value::String(string) => push_scalar(out, string.scalar(), strings),
         Value::List(list) => push_list(out, list, strings),
+        Value::Stream(stream) => push_stream(out, stream, strings),
         Value::Set(set) if value.encoding() == "intset" => push_string(out, &intset(set), strings),
         Value::Set(set) => {
             push_length(out, set.len() as u64);
@@ -165,6 +165,9 @@ fn intset(set: &Set) -> Vec<u8> {
 /// # Errors
 /// [`Error`]
 pub fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimits) -> Result<Value, Error> {
+    if let Some(format) = StreamFormat::of(kind) {
+        return read_stream(format, from).map(Value::Stream);
+    }
     match kind {
         STRING => Ok(Value::String(StringValue::new(&from.string()?))),
         LIST => read_elements(from, List::new(), |list, from| push_back(list, Scalar::Bytes(&from.string()?)))
@@ -201,7 +204,6 @@ pub fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimi
         HASH_LISTPACK => read_hash(listpack::Elements::new(&from.string()?)?, limits),
         SORTED_SET_ZIPLIST => read_sorted_set(ziplist::Elements::new(&from.string()?)?, limits),
         SORTED_SET_LISTPACK => read_sorted_set(listpack::Elements::new(&from.string()?)?, limits),
-        STREAM | STREAM2 | STREAM3 => Err(Error::Foreign("a stream".to_owned())),
         _ if expiring_hash::TYPES.contains(&kind) => expiring_hash::read_hash(kind, from, limits).map(Value::Hash),
         _ => match skip_value(kind, from)? {
             Some(type_name) => Err(Error::Foreign(format!("the type {type_name}"))),

@@ -36,6 +36,7 @@ pub const FAMILIES: &[Family] = &[
     Family::new(engine::subscriptions::COMMANDS),
     Family::new(engine::blocking::COMMANDS),
     Family::new(engine::blocking_sorted::COMMANDS),
+    Family::new(engine::blocking_stream::COMMANDS),
     Family::new(engine::lock::COMMANDS),
     Family::new(engine::scripts::eval::COMMANDS),
     Family::new(engine::scripts::functions::COMMANDS),

@@ -1,4 +1,4 @@
-//! Compact storage for byte strings: the building blocks of the five types.
+//! Compact storage for byte strings: the building blocks of the types.
 //!
 //! All types here have alignment 1. A pointer with alignment 8 would need padding after each enum tag, and a
 //! [`Value`](super::Value) would take 16 bytes instead of 10.

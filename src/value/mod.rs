@@ -1,5 +1,5 @@
-//! The five types of values: string, list, hash, set, sorted set. They are pure data: no keys, TTL, replies or clock.
-//! The caller passes the random number generator.
+//! The types of values: string, list, hash, set, sorted set, stream. They are pure data: no keys, TTL, replies or
+//! clock. The caller passes the random number generator.
 //!
 //! The storage format is private; [`Value::encoding`] returns the name that Redis 7.0 would report. The layout is
 //! optimised for locks: a `Value` takes 10 bytes, and a held Redisson lock, a hash with one 38-byte owner, adds one
@@ -17,6 +17,7 @@ mod scalar;
 mod set;
 mod small_hash;
 mod sorted_set;
+pub(crate) mod stream;
 mod string;
 mod table;
 
@@ -26,9 +27,10 @@ pub use list::List;
 pub use scalar::{IntBuffer, Scalar};
 pub use set::Set;
 pub use sorted_set::{Inserted, LexBound, NotANumber, SortedSet, SortedSetIter};
+pub use stream::Stream;
 pub use string::StringValue;
 
-/// A value of one of the five types.
+/// A value of one of the six types.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// Bytes or an integer.
@@ -41,12 +43,14 @@ pub enum Value {
     Set(Set),
     /// A set ordered by score.
     SortedSet(SortedSet),
+    /// Entries with ascending ids, and consumer groups.
+    Stream(Stream),
 }
 
 const _: () = assert!(size_of::<Value>() == 10 && align_of::<Value>() == 1 && size_of::<Option<Value>>() == 10);
 
 impl Value {
-    /// The reply of TYPE: `string`, `list`, `hash`, `set` or `zset`.
+    /// The reply of TYPE: `string`, `list`, `hash`, `set`, `zset` or `stream`.
     pub fn type_name(&self) -> &'static str {
         match self {
             Value::String(_) => "string",
@@ -54,6 +58,7 @@ impl Value {
             Value::Hash(_) => "hash",
             Value::Set(_) => "set",
             Value::SortedSet(_) => "zset",
+            Value::Stream(_) => "stream",
         }
     }
 
@@ -67,6 +72,7 @@ impl Value {
             Value::Hash(hash) => hash.unshare(),
             Value::Set(set) => set.unshare(),
             Value::SortedSet(set) => set.unshare(),
+            Value::Stream(stream) => stream.unshare(),
         }
         copy
     }
@@ -99,10 +105,11 @@ impl Value {
             Value::Hash(hash) => hash.encoding(),
             Value::Set(set) => set.encoding(),
             Value::SortedSet(set) => set.encoding(),
+            Value::Stream(_) => "stream",
         }
     }
 
-    /// The number of bytes of a string, or the number of elements, fields or members of the other types.
+    /// The number of bytes of a string, or the number of elements, fields, members or entries of the other types.
     pub fn len(&self) -> usize {
         match self {
             Value::String(string) => string.len(),
@@ -110,10 +117,11 @@ impl Value {
             Value::Hash(hash) => hash.len(),
             Value::Set(set) => set.len(),
             Value::SortedSet(set) => set.len(),
+            Value::Stream(stream) => stream.entries().len(),
         }
     }
 
-    /// Whether [`Value::len`] is 0. A key with an empty collection must be deleted; an empty string may stay.
+    /// Whether [`Value::len`] is 0.
     pub fn is_empty(&self) -> bool {
         match self {
             Value::String(string) => string.is_empty(),
@@ -121,7 +129,14 @@ impl Value {
             Value::Hash(hash) => hash.is_empty(),
             Value::Set(set) => set.is_empty(),
             Value::SortedSet(set) => set.is_empty(),
+            Value::Stream(stream) => stream.entries().len() == 0,
         }
+    }
+
+    /// Whether a key can have this value. A key with an empty collection must be deleted, but an empty string or stream
+    /// stays.
+    pub(crate) fn can_be_stored(&self) -> bool {
+        matches!(self, Value::String(_) | Value::Stream(_)) || !self.is_empty()
     }
 
     /// Heap bytes, estimated from capacities and the first elements, without the 10 bytes of the `Value` itself. O(1).
@@ -132,6 +147,7 @@ impl Value {
             Value::Hash(hash) => hash.memory_usage(),
             Value::Set(set) => set.memory_usage(),
             Value::SortedSet(set) => set.memory_usage(),
+            Value::Stream(stream) => stream.memory_usage(),
         }
     }
 }

@@ -140,7 +140,7 @@ fn read_value(cx: &DataContext<'_>, payload: Payload<'_>) -> Result<Value, Comma
         }
         _ => BAD,
     })?;
-    if matches!(value, Value::String(_)) || !value.is_empty() { Ok(value) } else { Err(BAD) }
+    if value.can_be_stored() { Ok(value) } else { Err(BAD) }
 }
 
 /// Logs the command with an absolute deadline.

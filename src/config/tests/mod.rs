@@ -154,7 +154,8 @@ mod table_rows {
             let settings_differ = config.settings != Config::default().settings;
             // The engine reads these by their names: a new field would break programs that construct `Settings`.
             let names = ["lock-shared-tokens", "lock-queue-durable", "hll-sparse-max-bytes"];
-            let is_read_by_name = names.contains(&row.name) || row.name.starts_with("source-");
+            let is_read_by_name = names.contains(&row.name)
+                || ["source-", "stream-node-"].iter().any(|start| row.name.starts_with(start));
             let has_field = row.effect.is_some() && !is_read_by_name;
             assert_eq!(settings_differ, has_field, "{}", row.name);
         }

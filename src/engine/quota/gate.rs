@@ -1,6 +1,8 @@
 //! [`Gate`]: applies the rule of the quota to one request, near a limit.
 
-use super::{OUT_OF_MEMORY, Quota, SERVER_COSTS, ScriptQuota, entry_bytes_with, request_bytes, write_class};
+use super::{
+    ENTRY_TOO_LARGE, OUT_OF_MEMORY, Quota, SERVER_COSTS, ScriptQuota, entry_bytes_with, request_bytes, write_class,
+};
 use crate::command::cost::{CostContext, cost_of};
 use crate::command::{CommandError, CommandResult, Flags, keys_with_access};
 use crate::config::Config;
@@ -106,7 +108,7 @@ impl Gate<'_> {
             return Ok(());
         }
         if bytes > ENTRY_BYTES_MAX {
-            return Err(CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal"));
+            return Err(ENTRY_TOO_LARGE);
         }
         let cost = if may_grow { Cost::GROWTH } else { self.cost(request) };
         if self.adds_data(cost) {

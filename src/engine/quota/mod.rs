@@ -18,6 +18,7 @@ use super::transaction::{for_each_request, queued_requests, selected_db};
 use crate::command::cost::DeclaredCost;
 use crate::command::{CommandError, CommandResult, Flags, Group, data_bytes};
 use crate::journal::{Effects, Full, WriteClass};
+use crate::limits::ENTRY_BYTES_MAX;
 use crate::limits::{KEPT_BYTES_MAX, SMALL_WRITE_BYTES, TRANSACTION_BYTES_MAX};
 use crate::lock::request::LockRequest;
 use crate::quota::{Allowance, LARGE_ENTRY_BYTES, Level, Levels, RunId};
@@ -29,10 +30,12 @@ use gate::Gate;
 use memory::MemoryMeter;
 
 /// The costs that server commands declare.
-const SERVER_COSTS: &[DeclaredCost] = super::lock::COSTS;
+const SERVER_COSTS: &[&[DeclaredCost]] = &[super::lock::COSTS, super::blocking_stream::COSTS];
 
 pub(super) const OUT_OF_MEMORY: CommandError =
     CommandError::Text("OOM command not allowed when used memory > 'maxmemory'.");
+
+const ENTRY_TOO_LARGE: CommandError = CommandError::Text("ERR The changes exceed 2 GB, the limit of the journal");
 
 /// The state of the quota.
 #[derive(Debug)]
@@ -245,6 +248,9 @@ impl Engine {
     /// Whether the journal can take and compact `bytes` of new data, besides the changes that its next entry has.
     pub(super) fn check_new_data(&self, bytes: usize) -> CommandResult {
         let bytes = bytes + entry_bytes_with(&self.replica, &[]);
+        if bytes > ENTRY_BYTES_MAX {
+            return Err(ENTRY_TOO_LARGE);
+        }
         if bytes >= LARGE_ENTRY_BYTES {
             self.journal.check_growth(bytes + self.replica.recorder.unlogged_bytes)?;
         }

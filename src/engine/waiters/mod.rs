@@ -111,7 +111,8 @@ pub(super) struct HandedWait {
 pub(crate) struct Wait {
     pub(crate) keys: Vec<Box<[u8]>>,
     pub(crate) attempt: Option<Attempt>,
-    /// The type that a key must have, as [`Value::type_name`](crate::value::Value::type_name) returns it.
+    /// The type that a key must have, as [`Value::type_name`](crate::value::Value::type_name) returns it, or
+    /// [`ANY_STATE`].
     pub(crate) wanted_type: &'static str,
     /// `None` for no timeout.
     pub(crate) ttl_ms: Option<i64>,
@@ -314,5 +315,13 @@ mod tests {
         stage.play("H: LOCK k h SESSION\nH~ :\nA: LOCK k a PX 1000 BLOCK 100\nB: LOCK k b PX 1000 BLOCK 0");
         stage.play("advance 150\nA= nil\nA: LOCK k a PX 1000 BLOCK 100");
         assert!(stage.engine.local.waiters.export().iter().map(|wait| wait.client).eq([2, 3]));
+    }
+
+    #[test]
+    fn a_read_of_new_stream_entries_is_handed_over_with_the_last_id_that_it_saw() {
+        let mut stage = Stage::new();
+        stage.play("A: XADD s 7 a 1\nA= \"7-0\"\nB: XREAD BLOCK 0 STREAMS s missing $ $\nA: XSETID s 9\nA= +OK");
+        let waits = stage.engine.local.waiters.export();
+        assert_eq!(waits[0].request.argv().join(&b' '), b"XREAD BLOCK 0 STREAMS s missing 7-0 0-0");
     }
 }

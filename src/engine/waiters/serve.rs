@@ -55,7 +55,8 @@ impl ServerContext<'_> {
         self.wait(Wait { keys, attempt: None, wanted_type: "", ttl_ms, on_timeout: Reply::Nil });
     }
 
-    fn wait(&mut self, wait: Wait) -> WaitId {
+    /// Blocks the client. Each attempt, and the next leader after a handover, gets `self.args` as the request.
+    pub(in crate::engine) fn wait(&mut self, wait: Wait) -> WaitId {
         self.client.session.set_blocked(crate::engine::quota::request_bytes(self.args), &wait.keys);
         let local = &mut self.engine.local;
         let deadline = wait.ttl_ms.and_then(|ttl_ms| self.engine.replica.now.checked_add(ttl_ms));
@@ -125,21 +126,16 @@ impl Engine {
         }
     }
 
-    /// Serves the clients that wait for `key`, oldest first: those that wait for any change, and then the others as
-    /// long as it exists and has the type that they wait for.
+    /// Serves the clients that wait for `key`, oldest first: those that wait for any change, and those that wait for
+    /// the type that it has.
     fn serve_queue(&mut self, db: usize, key: &[u8]) {
         let mut after = 0;
         // Deletes the key if it has expired.
         self.replica.db_handle(db).exists(key);
-        while let Some((order, id)) = self.local.waiters.next_waiting(db, key, ANY_STATE, after) {
-            self.serve(id, db, key);
-            after = order;
-        }
-        after = 0;
         loop {
-            let database = self.replica.db_handle(db);
-            let Some(kind) = database.peek(key).map(Value::type_name) else { return };
-            let Some((order, id)) = self.local.waiters.next_waiting(db, key, kind, after) else { return };
+            let kinds = self.replica.db_handle(db).peek(key).map(Value::type_name).into_iter().chain([ANY_STATE]);
+            let waiting = kinds.filter_map(|kind| self.local.waiters.next_waiting(db, key, kind, after));
+            let Some((order, id)) = waiting.min() else { return };
             if self.journal.check_space(WriteClass::Release).is_err() {
                 self.local.waiters.signal(db, key);
                 return;

@@ -122,7 +122,6 @@ fn errors_name_unsupported_data() {
     assert_eq!(refused(b"+OK\r\n"), "one: invalid data after 0 commands");
     let databases = "one: there are keys in database 4, and only 4 databases here: raise `databases`";
     assert_eq!(refused(&request("SELECT 4")), databases);
-    assert_eq!(refused(b"REDIS0010\x0f\x01k"), "one: a stream (key 'k') is not supported (near byte 12)");
     for (manifest, text) in [
         ("", "a.aof.manifest: names no file"),
         ("file ../x seq 1 type i\n", "a.aof.manifest: line 1: a file name with a path"),

@@ -316,7 +316,5 @@ fn duplicate_or_incomplete_elements_are_refused() {
 
 #[test]
 fn unsupported_types_are_named_in_the_error() {
-    for (kind, what) in [(STREAM2, "a stream is not supported"), (6, "the type AAAAAAAAA is not supported")] {
-        assert_eq!(read(&[kind, 0]).expect_err("no place").to_string(), what);
-    }
+    assert_eq!(read(&[6, 0]).expect_err("no place").to_string(), "the type AAAAAAAAA is not supported");
 }

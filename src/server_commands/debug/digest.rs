@@ -7,7 +7,8 @@
 //! of this file.
 
 use crate::keyspace::{DbHandle, ScriptSource, State};
-use crate::value::{Scalar, Value};
+use crate::value::stream::{Counters, Pending};
+use crate::value::{Scalar, Stream, Value};
 use sha1_smol::Sha1;
 
 type Sum = [u8; 20];
@@ -76,8 +77,29 @@ fn of_value(value: &Value, volatile: bool) -> Sum {
                 mix(&mut sum, &hash(&[member, &(score + 0.0).to_bits().to_le_bytes()]));
             }
         }
+        Value::Stream(stream) => sum = of_stream(stream),
     }
     hash(&[value.type_name().as_bytes(), &[u8::from(volatile)], &sum])
+}
+
+/// Without the times at which consumers were seen, which differ between nodes.
+fn of_stream(stream: &Stream) -> Sum {
+    let Counters { last_id, added, max_deleted } = stream.entries().counters;
+    let mut sum = hash(&[&last_id.text(), &added.to_le_bytes(), &max_deleted.text()]);
+    for entry in stream.entries().iter() {
+        let add_word = |sum: Sum, word: Scalar<'_>| hash(&[&sum, &word.to_vec()]);
+        mix(&mut sum, &entry.words().fold(hash(&[b"entry", &entry.id.text()]), add_word));
+    }
+    for (name, group) in stream.groups() {
+        let entries_read = group.entries_read.unwrap_or(-1).to_le_bytes();
+        mix(&mut sum, &hash(&[b"group", name, &group.last_delivered.text(), &entries_read]));
+        group.consumers().for_each(|consumer| mix(&mut sum, &hash(&[b"consumer", name, &consumer.name])));
+        for (id, Pending { consumer, delivery }) in group.pending().iter() {
+            let (unix_ms, count) = (delivery.unix_ms.to_le_bytes(), delivery.count.to_le_bytes());
+            mix(&mut sum, &hash(&[b"pending", name, &id.text(), consumer, &unix_ms, &count]));
+        }
+    }
+    sum
 }
 
 /// Hashes the length of each part too, so that different lists of parts have different hashes.
