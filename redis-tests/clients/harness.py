@@ -33,7 +33,6 @@ EXCEPTIONS = HERE / "exceptions.txt"
 BUILDERS = ("pip==25.3", "setuptools==80.9.0", "wheel==0.45.1", "hatchling==1.28.0")
 # Commands that holdfast does not have. If a test fails because one of them is unknown, it counts as skipped.
 ABSENT = {
-    "streams": r"x\w+",
     "modules": r"module|\w+\.\w+",
     "moving data between servers": r"migrate|failover|psync|restore-asking",
 }

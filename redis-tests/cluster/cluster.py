@@ -19,6 +19,7 @@ from cluster_mode import cluster_mode
 from disturbances import LEASE_MS, cut_off, kill_or_stop, show
 from history import History
 from hung_disk import hung_disk, import_to_hung_disk
+from jobs import bullmq, rq, stream_readers
 from lock_set import lock_set
 from mixed import mixed
 from names import names
@@ -339,6 +340,7 @@ PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SE
          "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
          "rotation": rotation, "sentinel": sentinel, "redisson": redisson, "names": names,
+         "bullmq": bullmq, "rq": rq, "stream-readers": stream_readers,
          "client-settings": client_settings, "reconnects": reconnects, "cluster-mode": cluster_mode,
          "queue-order": queue_order}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.

@@ -70,7 +70,8 @@ class Generator:
 
     def manage(self, key, group, consumer):
         random = self.random
-        position = [random.choice(["$", 0, self.id()]), *maybe(random, "ENTRIESREAD", random.randint(-2, 9), chance=0.2)]
+        position = [random.choice(["$", 0, self.id()])]
+        position += maybe(random, "ENTRIESREAD", random.randint(-2, 9), chance=0.2)
         counters = maybe(random, "ENTRIESADDED", random.randint(-1, 60)), maybe(random, "MAXDELETEDID", self.id())
         return random.choice(
             [
