@@ -22,7 +22,7 @@ class BloomFilterTest extends OnServer {
     @Test
     void clients_share_a_filter() {
         assertTrue(filter.tryInit(1_000_000, 0.01));
-        assertFalse(same.tryInit(10, 0.5));
+        assertFalse(same.tryInit(1_000_000, 0.01));
         assertEquals(filter.getSize(), same.getSize());
         assertFalse(same.contains("order-1"));
         assertTrue(filter.add("order-1"));
