@@ -11,8 +11,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "clients"))
 
-from harness import Client  # noqa: E402 (it is in another directory)
-from nodes import Cluster  # noqa: E402 (harness must be found first)
+from harness import Client
+from nodes import Cluster
 
 JOBS = 1000
 # The leader is killed when the queue has acknowledged these jobs.
