@@ -1,6 +1,7 @@
-//! Tasks that run without a request: expiry and time-outs, a check of all connections once a second, and sending
-//! replies that the journal has committed.
+//! Tasks that run without a request: expiry and time-outs, a check of all connections once a second, sending
+//! replies that the journal has committed, and starting the link to a source.
 
+use super::following::start_links;
 use crate::cluster::Cluster;
 use crate::config::OutputLimits;
 use crate::engine::Engine;
@@ -13,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// Expiry unlocks the engine after this time, so that requests can run.
 const EXPIRE_SLICE_US: i64 = 1000;
@@ -33,7 +35,7 @@ const IDLE_BUFFER_MS: i64 = 2000;
 const STANDSTILL_MS: i64 = 200;
 
 /// Starts the tasks on the current tokio runtime.
-pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>) -> io::Result<()> {
+pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>, link_requests: Arc<Notify>) -> io::Result<()> {
     let watch = shared.timer.watch()?;
     let timed = Arc::clone(shared);
     tokio::spawn(async move {
@@ -50,6 +52,7 @@ pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>) -> io::
     });
     tokio::spawn(check_connections(Arc::clone(shared), cluster.clone()));
     tokio::spawn(follow_journal(Arc::clone(shared), cluster));
+    tokio::spawn(start_links(Arc::clone(shared), link_requests));
     Ok(())
 }
 

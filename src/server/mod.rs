@@ -100,8 +100,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let first = &runtimes[0];
     let signals = {
         let _context = first.enter();
-        housekeeping::start(&shared, cluster.clone())?;
-        tokio::spawn(following::start_links(Arc::clone(&shared), Arc::clone(&process.link_requests)));
+        housekeeping::start(&shared, cluster.clone(), Arc::clone(&process.link_requests))?;
         abort::report_on_signal(&shared)?;
         let signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
         let engine = shared.lock();
