@@ -116,5 +116,6 @@ pub(super) fn log_fields(
 
 /// Whether LOCK holds the key. Its fields are owners then, and a deadline would end their hold before its lease.
 pub(super) fn is_held_by_lock(keys: &DbHandle<'_>, key: &[u8]) -> bool {
-    keys.recorder.mode == RecorderMode::Executing && keys.state.token(keys.db, key).is_some()
+    keys.recorder.mode == RecorderMode::Executing
+        && (keys.state.token(keys.db, key).is_some() || keys.state.shared_holds(keys.db, key).next().is_some())
 }

@@ -36,7 +36,9 @@ fn find_hold_key(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> HoldKey {
 
 /// The holds of a lock that exists, and that `owner` has not taken exclusively with LOCK.
 pub(super) fn occupancy(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> Occupancy {
-    let Some(hash) = keys.peek(key).and_then(as_shared) else { return Occupancy::Exclusive };
+    // The deadline of a field could end a hold before its lease.
+    let shared = keys.peek(key).and_then(as_shared).filter(|hash| !hash.has_deadlines());
+    let Some(hash) = shared else { return Occupancy::Exclusive };
     let has_field = hash.contains(owner);
     if has_field && find_hold_key(keys, key, owner) == HoldKey::Ours {
         Occupancy::Own { is_shared: true }

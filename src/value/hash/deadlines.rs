@@ -186,8 +186,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn deadlines_behave_like_a_map(steps in prop::collection::vec((0..6, 0u8..12, 1i64..40, any::<bool>()), 0..200)) {
-            let (mut hash, limits) = (Hash::new(), EncodingLimits { hash_max_listpack_entries: 8, ..Default::default() });
+        fn deadlines_behave_like_a_map(
+            steps in prop::collection::vec((0..6, 0u8..12, 1i64..40, any::<bool>()), 0..200),
+        ) {
+            let limits = EncodingLimits { hash_max_listpack_entries: 8, ..Default::default() };
+            let mut hash = Hash::new();
             let mut twin: BTreeMap<Vec<u8>, Option<FieldDeadline>> = BTreeMap::new();
             for (step, field, at_ms, is_unix) in steps {
                 let (field, deadline) = (vec![field], FieldDeadline::new(at_ms, is_unix));
@@ -207,8 +210,8 @@ mod tests {
                         prop_assert_eq!(hash.set_deadline(&field, deadline), found.is_some());
                     }
                 }
-                let all: BTreeMap<_, _> = hash.iter().map(|(field, _)| (field.to_vec(), hash.deadline(field))).collect();
-                prop_assert_eq!(&all, &twin);
+                let all = hash.iter().map(|(field, _)| (field.to_vec(), hash.deadline(field)));
+                prop_assert_eq!(&all.collect::<BTreeMap<_, _>>(), &twin);
                 prop_assert_eq!(hash.has_deadlines(), twin.values().any(Option::is_some));
                 let first = twin.values().flatten().filter(|it| it.is_unix() == is_unix).min();
                 prop_assert_eq!(hash.first_deadline(is_unix), first.copied());

@@ -231,6 +231,20 @@ fn no_deadline_of_a_field_shortens_a_hold() {
         A= [:1]
         A: LOCK h owner PX 1000
         A= nil
+        A: LOCK shared reader PX 1000 SHARED
+        A~ :
+        A: HPEXPIRE shared 0 FIELDS 2 reader mode
+        A= [:0, :0]
+        A: HGETDEL shared FIELDS 1 reader
+        A= ["1"]
+        A: HSET r mode read 8743c9c0-0795-4907-87fd-6c719a6b4586:1 1
+        A= :2
+        A: PEXPIRE r 1000
+        A= :1
+        A: HPEXPIRE r 5 FIELDS 1 mode
+        A= [:1]
+        A: LOCK r reader PX 1000 SHARED
+        A= nil
         "#,
     );
 }
