@@ -43,7 +43,7 @@
 //! - [`config`]: settings from redis.conf, the command line and CONFIG SET. **Invariant:** it only reads and checks
 //!   values; others apply them.
 //! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
-//! - [`value`]: the data types. **Invariant:** no keys, no deadlines, no replies; encodings stay private.
+//! - [`value`]: the data types. **Invariant:** no keys, no clock, no replies; encodings stay private.
 //! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
 //!   **Invariant:** events go in and decisions come out; no engine, no keyspace, no sockets.
 //! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
@@ -176,6 +176,8 @@
 //! - The timer wheel has eleven levels, which cover 63 bits of milliseconds: every deadline that Redis can express.
 //! - Deadlines that were given as Unix time have a second wheel, which runs in wall time. With one wheel, a step of the
 //!   wall clock would have to move millions of timers while clients wait.
+//! - A hash whose fields have deadlines has an encoding of its own, and its timers are outside of its item
+//!   (`keyspace/field_expiry.rs`). So these deadlines cost a lock no memory.
 //! - The hash index is extendible hashing ordered by hash. The cursor of SCAN is a hash, so SCAN keeps its guarantee
 //!   when the table grows or shrinks, and growth never moves more than one segment.
 
@@ -215,7 +217,9 @@ pub mod wheel;
 /// The Redis version that holdfast announces everywhere, error texts included. Behaviour is that of 7.0.15.
 pub const REDIS_VERSION: &str = "7.2.4";
 
-// Of tests only: random commands replayed, a simulated cluster, and transcripts on a bare engine.
+// Of tests only: mutated input, random commands replayed, a simulated cluster, and transcripts on a bare engine.
+#[cfg(test)]
+mod fuzz;
 #[cfg(test)]
 mod replay;
 #[cfg(test)]

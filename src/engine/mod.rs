@@ -106,6 +106,8 @@ pub use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;
 pub(crate) use persistence::Purpose;
+#[cfg(test)]
+pub(crate) use quota::limit_allocator;
 pub(crate) use quota::request_bytes;
 #[cfg(test)]
 pub(crate) use rights::catalog;

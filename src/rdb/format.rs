@@ -5,7 +5,7 @@ use crate::value::Value;
 
 /// A version of the format, as in the header of an image and at the end of a payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Format(pub(super) u16);
+pub(crate) struct Format(pub(crate) u16);
 
 impl Format {
     /// The first one with a checksum at the end of an image.

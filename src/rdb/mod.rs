@@ -24,6 +24,8 @@ pub(crate) use image::read_any_image;
 pub use image::{ImageError, ImageOptions, ImageWriter, Item, read_image};
 pub(crate) use object::is_basic_type;
 pub use object::{push_value, read_value, value_type};
+#[cfg(test)]
+pub(crate) use payload::seal_as;
 pub(crate) use payload::{Payload, foreign_type};
 pub use payload::{dump, read_libraries, seal, unseal};
 pub use read::{Error, Reader};

@@ -19,7 +19,7 @@ pub fn seal(payload: Vec<u8>) -> Vec<u8> {
     seal_as(Format::REDIS_7_0, payload)
 }
 
-pub(super) fn seal_as(format: Format, mut payload: Vec<u8>) -> Vec<u8> {
+pub(crate) fn seal_as(format: Format, mut payload: Vec<u8>) -> Vec<u8> {
     payload.extend_from_slice(&format.0.to_le_bytes());
     let checksum = CHECKSUM.checksum(&payload);
     payload.extend_from_slice(&checksum.to_le_bytes());

@@ -20,6 +20,12 @@ use std::alloc::System as Allocator;
 #[global_allocator]
 static ALLOCATOR: Cap<Allocator> = Cap::new(Allocator, usize::MAX);
 
+/// From now on, the process aborts if it allocates more than this in total.
+#[cfg(test)]
+pub(crate) fn limit_allocator(bytes: usize) {
+    ALLOCATOR.set_limit(bytes).expect("less is allocated");
+}
+
 /// Measures the used memory, and remembers its peak.
 #[derive(Debug)]
 pub(super) struct MemoryMeter {

@@ -9,6 +9,8 @@ mod memory;
 
 use crate::limits::SHORT_TOKEN_BYTES;
 pub(super) use gate::Request;
+#[cfg(test)]
+pub(crate) use memory::limit_allocator;
 pub(crate) use memory::request_bytes;
 
 use super::Engine;
