@@ -1,5 +1,5 @@
 """Copies random data between redis-server and holdfast, with DUMP and RESTORE and with files. Needs only the standard
-library.
+library. versions.py starts these tests.
 
 Each round builds random data on redis-server, in compact and in full encodings. Then it copies the data in every
 supported way, and compares each key: type, content, order, deadline.
@@ -11,7 +11,6 @@ import shutil
 import socket
 import struct
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -19,6 +18,9 @@ from pathlib import Path
 
 ROUNDS = 12
 COMMANDS = 400
+# In the year 2100. The deadlines of keys are multiples of the step after it.
+FUTURE_MS = 4_102_444_800_123
+STEP_MS = 100_000
 REDIS = os.environ.get("REDIS_SERVER", "redis-server")
 HOLDFAST = os.environ["HOLDFAST_BIN"]
 
@@ -69,7 +71,7 @@ class Server:
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             self.port = probe.getsockname()[1]
-        self.directory = Path(directory)
+        self.binary, self.directory = binary, Path(directory)
         # The server ends with this process, even if this process is killed.
         self.process = subprocess.Popen(
             ["setpriv", "--pdeathsig", "KILL", binary, "--port", str(self.port), "--dir", str(directory), *options],
@@ -101,8 +103,8 @@ class Server:
 class Data:
     """Makes random commands for all types."""
 
-    def __init__(self, seed):
-        self.random = random.Random(seed)
+    def __init__(self, seed, has_field_deadlines=False):
+        self.random, self.has_field_deadlines = random.Random(seed), has_field_deadlines
 
     def text(self):
         pick = self.random.random()
@@ -127,8 +129,28 @@ class Data:
         count = self.random.choice([1, 1, 2, 5, 150, 600] if self.random.random() < 0.3 else [1, 2, 3])
         return [make() for _ in range(count) for make in makers]
 
+    def deadline(self):
+        return FUTURE_MS + self.random.randrange(1000) * STEP_MS
+
+    def stream_command(self):
+        key, group = f"stream:{self.random.randrange(2)}", self.random.choice(["g", "h"])
+        consumer = self.random.choice(["one", "two"])
+        return self.random.choice([
+            *[["XADD", key, "*", *self.many(self.text, self.text)]] * 2,
+            *[["XADD", key, "MAXLEN", "~", 200, "*", "same", self.text()]] * 3,
+            *[["XGROUP", "CREATE", key, group, 0, "MKSTREAM"]] * 2,
+            *[["XREADGROUP", "GROUP", group, consumer, "COUNT", 2, "STREAMS", key, ">"]] * 3,
+            ["XAUTOCLAIM", key, group, consumer, 0, 0, "COUNT", 1],
+        ])
+
+    def field_command(self):
+        key, fields = f"fields:{self.random.randrange(3)}", [f"f{self.random.randrange(6)}" for _ in range(3)]
+        if not self.has_field_deadlines or self.random.random() < 0.5:
+            return ["HSET", key, *(word for field in fields[:2] for word in (field, self.text()))]
+        return ["HPEXPIREAT", key, self.deadline() + self.random.randrange(99), "FIELDS", 3, *fields]
+
     def command(self):
-        kind = self.random.randrange(12)
+        kind = self.random.randrange(20)
         key = b"%d:%d" % (kind, self.random.randrange(6))
         return [
             lambda: ["SET", key, self.text()],
@@ -140,10 +162,44 @@ class Data:
             lambda: ["APPEND", b"0:%d" % self.random.randrange(6), self.text()],
             lambda: ["LPUSH", b"1:%d" % self.random.randrange(6), *self.many(self.text)],
             lambda: ["SPOP", b"3:%d" % self.random.randrange(6), self.random.randrange(4)],
-            lambda: ["PEXPIRE", b"%d:%d" % (self.random.randrange(6), self.random.randrange(6)), 10**7],
+            lambda: ["PEXPIREAT", b"%d:%d" % (self.random.randrange(6), self.random.randrange(6)), self.deadline()],
             lambda: ["LTRIM", b"1:%d" % self.random.randrange(6), 1, -2],
             lambda: ["SELECT", self.random.randrange(3)],
+            lambda: ["SETBIT", key, self.random.randrange(5000), 1],
+            lambda: ["PFADD", key, *self.many(self.text, self.number, self.score)],
+            lambda: ["GEOADD", key, self.random.uniform(-180, 180), self.random.uniform(-85, 85), self.text()],
+            *[self.stream_command] * 3,
+            *[self.field_command] * 2,
         ][kind]()
+
+
+def is_error(reply):
+    return isinstance(reply, bytes) and reply.startswith(b"-")
+
+
+def deadline_of(client, key):
+    deadline = client.ask("PEXPIRETIME", key)
+    if not is_error(deadline):
+        return deadline
+    # Redis 6.2
+    ttl = client.ask("PTTL", key)
+    return ttl if ttl < 0 else FUTURE_MS + round((time.time() * 1000 + ttl - FUTURE_MS) / STEP_MS) * STEP_MS
+
+
+def hash_content(client, key):
+    pairs = sorted(zip(*[iter(client.ask("HGETALL", key))] * 2))
+    deadlines = client.ask("HPEXPIRETIME", key, "FIELDS", len(pairs), *(field for field, _ in pairs))
+    return pairs, [-1] * len(pairs) if is_error(deadlines) else deadlines
+
+
+def stream_content(client, key):
+    """Returns the entries, and for each group its position and its pending entries without their idle times."""
+    groups = {}
+    for words in client.ask("XINFO", "GROUPS", key):
+        group = dict(zip(words[::2], words[1::2]))
+        pending = client.ask("XPENDING", key, group[b"name"], "-", "+", 10**6)
+        groups[group[b"name"]] = group[b"last-delivered-id"], [(*entry[:2], entry[3]) for entry in pending]
+    return client.ask("XRANGE", key, "-", "+"), groups
 
 
 def content(server):
@@ -157,10 +213,14 @@ def content(server):
                 b"+string": lambda: client.ask("GET", key),
                 b"+list": lambda: client.ask("LRANGE", key, 0, -1),
                 b"+set": lambda: sorted(client.ask("SMEMBERS", key)),
-                b"+hash": lambda: sorted(zip(*[iter(client.ask("HGETALL", key))] * 2)),
-                b"+zset": lambda: client.ask("ZRANGE", key, 0, -1, "WITHSCORES"),
+                b"+hash": lambda: hash_content(client, key),
+                b"+zset": lambda: [
+                    float(word) if at % 2 else word
+                    for at, word in enumerate(client.ask("ZRANGE", key, 0, -1, "WITHSCORES"))
+                ],
+                b"+stream": lambda: stream_content(client, key),
             }[kind]()
-            all_keys[db, key] = (kind, value, client.ask("PEXPIRETIME", key))
+            all_keys[db, key] = (kind, value, deadline_of(client, key))
     return all_keys
 
 
@@ -171,7 +231,7 @@ def carry(source, target):
     for db in range(3):
         one.ask("SELECT", db), other.ask("SELECT", db)
         for key in one.ask("KEYS", "*"):
-            deadline = max(one.ask("PEXPIRETIME", key), 0)
+            deadline = max(deadline_of(one, key), 0)
             answer = other.ask("RESTORE", key, deadline, one.ask("DUMP", key), "ABSTTL")
             if answer != b"+OK":
                 raise AssertionError(f"RESTORE of {key}: {answer}")
@@ -241,7 +301,7 @@ def one_round(seed, redis, holdfast):
     client.ask("FLUSHALL")
     for _ in range(COMMANDS):
         answer = client.ask(*data.command())
-        if isinstance(answer, bytes) and answer.startswith(b"-") and not answer.startswith(b"-WRONGTYPE"):
+        if is_error(answer) and not answer.startswith((b"-WRONGTYPE", b"-BUSYGROUP", b"-NOGROUP")):
             raise AssertionError(f"redis-server refused: {answer}")
     expected = content(redis)
     carry(redis, holdfast)
@@ -346,17 +406,11 @@ def old_values(redis, holdfast):
     compare("values of old servers", content(redis), content(holdfast))
 
 
-def main():
-    first = int(sys.argv[1]) if len(sys.argv) > 1 else 1
+def run(first):
+    """Runs all tests of this file; `first` is the first seed."""
     with tempfile.TemporaryDirectory() as one, tempfile.TemporaryDirectory() as other:
         with Server(REDIS, one, "--save", "") as redis, Server(HOLDFAST, other) as holdfast:
             old_values(redis, holdfast)
             save_under_load()
             for seed in range(first, first + ROUNDS):
                 one_round(seed, redis, holdfast)
-    print(f"{passed} passed, {failed} failed")
-    return failed > 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
