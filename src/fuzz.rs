@@ -1,9 +1,9 @@
 //! Feeds mutated copies of sound input to each parser of foreign bytes. No input may cause a panic, or an allocation
 //! that its length does not justify.
 //!
-//! Each parser has two tests. `survives_mutations` runs a few fixed cases. The ignored one, `fuzz`, runs new cases for
-//! `FUZZ_SECONDS`, with a limit on the memory of the process. It writes each case to a file first: after an abort or
-//! a hang, that file has the cause, and `FUZZ_INPUT=FILE` runs it again.
+//! The test of a parser runs a few fixed cases. With `FUZZ_SECONDS`, it runs new cases for that long instead, with a
+//! limit on the memory of the process. It writes each case to a file first: after an abort or a hang, that file has the
+//! cause, and `FUZZ_INPUT=FILE` runs it again.
 
 mod parsers;
 
@@ -12,6 +12,7 @@ use crate::time::Clock;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::{env, fs};
@@ -99,14 +100,18 @@ impl Target {
         assert!(0 < accepted && accepted < FIXED_CASES, "{accepted} cases are accepted");
     }
 
-    #[expect(clippy::print_stdout, reason = "the result of a run")]
-    fn fuzz(mut self, name: &str) {
-        limit_allocator(MEMORY_BYTES_MAX);
+    fn test(mut self, name: &str) {
         if let Some(path) = env::var_os("FUZZ_INPUT") {
             self.run(&fs::read(path).expect("FUZZ_INPUT names a file"));
-            return;
+        } else if let Ok(seconds) = env::var("FUZZ_SECONDS") {
+            self.fuzz(name, seconds.parse().expect("FUZZ_SECONDS is a number"));
+        } else {
+            self.run_fixed_cases();
         }
-        let seconds: i64 = env::var("FUZZ_SECONDS").map_or(600, |text| text.parse().expect("a number of seconds"));
+    }
+
+    fn fuzz(mut self, name: &str, seconds: i64) {
+        limit_allocator(MEMORY_BYTES_MAX);
         let path = env::temp_dir().join(format!("holdfast-fuzz-{name}-{}", std::process::id()));
         let (file, clock) = (fs::File::create(&path).expect("a file for the input"), Clock::system());
         let (mut random, end_us) =
@@ -119,23 +124,15 @@ impl Target {
             cases += 1;
         }
         fs::remove_file(path).expect("it was created above");
-        println!("{name}: {cases} cases in {seconds} s, {accepted} accepted");
+        writeln!(io::stdout(), "{name}: {cases} cases in {seconds} s, {accepted} accepted").expect("an open output");
     }
 }
 
 macro_rules! tests_of {
     ($($name:ident),*) => {$(
-        mod $name {
-            #[test]
-            fn survives_mutations() {
-                super::parsers::$name().run_fixed_cases();
-            }
-
-            #[test]
-            #[ignore = "runs for ten minutes"]
-            fn fuzz() {
-                super::parsers::$name().fuzz(stringify!($name));
-            }
+        #[test]
+        fn $name() {
+            parsers::$name().test(stringify!($name));
         }
     )*};
 }

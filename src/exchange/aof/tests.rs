@@ -1,7 +1,7 @@
 //! Loads append-only directories in the format of redis-server, and those that holdfast exports.
 
 use super::*;
-use crate::exchange::{KeyCount, export_aof, load_rdb};
+use crate::exchange::{ImageFile, KeyCount, export_aof, load_rdb};
 use crate::time::ClockAnchor;
 use crate::transcript::Scratch;
 
@@ -181,6 +181,14 @@ fn deadlines_of_fields_are_exported_as_commands() {
     let mut back = State::new(4, NOW);
     assert_eq!(dir.load(&mut back, false), Ok(Some(Loaded { files: 2, commands: 2, torn: false })));
     assert_eq!(back, state);
+}
+
+#[test]
+fn image_for_redis_7_0_refuses_deadlines_of_fields() {
+    let state = state_of(&[(0, "HSETEX h PXAT 1700000005000 FIELDS 1 f v")]);
+    let hash = state.value(0, b"h").expect("a hash");
+    let error = ImageFile::in_memory(0).key(0, b"h", hash, None, None).expect_err("an old format");
+    assert_eq!(error.to_string(), "key 'h' needs a later version of RDB");
 }
 
 #[test]
