@@ -28,7 +28,7 @@ PHONE = {"viewport": {"width": 360, "height": 740}, "device_scale_factor": 2, "h
 
 # Each text on the page whose contrast with its background is below 4.5, the minimum of WCAG 2.
 PALE_TEXTS = r"""() => {
-  const channels = colour => colour.match(/[\d.]+/g).map(Number);
+  const channels = colour => colour.match(/[\d.]+/g).map(one => one * (colour.startsWith("color(") ? 255 : 1));
   const lightness = colour => {
     const [r, g, b] = channels(colour).map(one => one / 255)
       .map(one => one <= 0.04045 ? one / 12.92 : ((one + 0.055) / 1.055) ** 2.4);
@@ -56,6 +56,8 @@ MEASURE_STALLS = """() => {
     last = now;
   }, 10);
 }"""
+# In one step, because each refresh replaces the bars.
+BAR_STARTS = "[...document.querySelectorAll('.track i:not(.wait)')].map(bar => bar.offsetLeft)"
 TESTS = []
 # The paths of downloaded files.
 FILES = {}
@@ -173,8 +175,8 @@ def waiting_threads(lock, count):
     done = threading.Event()
 
     def wait():
-        own = lock()
-        while not done.is_set() and not own.acquire(blocking_timeout=1):
+        own, token = lock(), uuid.uuid4().hex
+        while not done.is_set() and not own.acquire(blocking_timeout=1, token=token):
             pass
 
     threads = [threading.Thread(target=wait, daemon=True) for _ in range(count)]
@@ -221,15 +223,15 @@ def the_default_lock_of_redis_py_never_expires_and_can_be_released(browser):
         window.answer("Release lock")
         window.sees("Released lock:no-timeout.")
         window.select("History")
-        window.row("lock:no-timeout").filter(has_text="forced").filter(has_text="by default (holdfast-page, ").wait_for()
+        window.row("lock:no-timeout").filter(has_text="forced").filter(has_text="default (http-release, ").wait_for()
 
 
 @test
 def a_deadlock_of_redisson_is_named_and_all_its_waits_are_shown(browser):
     with open_page(browser) as window:
         java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", FILES["redisson"], HERE / "Stuck.java"]
-        with subprocess.Popen([*java, str(window.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
-            assert b"started\n" in program.stdout
+        with subprocess.Popen([*java, str(window.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as jvm:
+            assert b"started\n" in jvm.stdout
             window.sees("Probable deadlock")
             steps = sorted(window.page.locator(".cycle li").all_inner_texts(), key=lambda step: "(shipping, " in step)
             assert "(billing, 127.0.0.1:" in steps[0] and "for account:2, held by" in steps[0], steps
@@ -278,10 +280,10 @@ def a_lock_shows_its_holders_its_queue_and_its_timeline(browser):
             details = window.open_details("orders:42")
             details.get_by_text("worker-6 (shipping, ").wait_for()
             holds = details.locator(".holds li").all_inner_texts()
-            for hold, owner, end in zip(holds, (3, 2, 1), ("forced by default (on-call, ", "expired", "released"),
+            for hold, owner, end in zip(holds, (3, 2, 1), ("forced by the user default (on-call", "expired", "released"),
                                         strict=False):
                 assert f"worker-{owner}" in hold and end in hold, holds
-            starts = [bar.bounding_box()["x"] for bar in details.locator(".track i:not(.wait)").all()]
+            starts = window.page.evaluate(BAR_STARTS)
             assert len(starts) == 3 and starts[0] > starts[1] > starts[2], starts
             window.assert_readable(f"details {name}")
             window.select("History")
@@ -305,13 +307,15 @@ def one_holder_of_a_shared_lock_is_released(browser):
 
 
 @test
-def each_node_of_a_cluster_shows_the_totals_of_the_leader(browser):
+def each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browser):
     with ExitStack() as stack:
         ports = [[harness.free_port() for _ in ("client", "cluster", "http")] for _ in range(3)]
         nodes = ",".join(f"127.0.0.1:{port}@{cluster}" for port, cluster, _ in ports)
-        for port, cluster, http in ports:
+        sentinels = [harness.free_port() for _ in ports]
+        for (port, cluster, http), sentinel in zip(ports, sentinels, strict=True):
             options = ["--dir", stack.enter_context(tempfile.TemporaryDirectory()), "--cluster-nodes", nodes,
-                       "--port", port, "--cluster-port", cluster, "--http-port", http, "--logfile", "log"]
+                       "--port", port, "--cluster-port", cluster, "--http-port", http, "--sentinel-port", sentinel,
+                       "--logfile", "log"]
             stack.callback(harness.stop, subprocess.Popen([harness.BINARY, *map(str, options)]))
         page = stack.enter_context(browser.new_context()).new_page()
         page.set_default_timeout(LIMIT_MS)
@@ -325,6 +329,11 @@ def each_node_of_a_cluster_shows_the_totals_of_the_leader(browser):
         for _, _, http in ports:
             page.goto(f"http://127.0.0.1:{http}")
             window.sees("2 locks held, 1 owner waiting")
+        window.ask("SET", "blocklist:10.0.0.9", 1, "EX", 900)
+        Connection(sentinels[0]).ask("FAILOVER")
+        # Only a new leader does not know the client.
+        window.row("lock:job").filter(has_text="unknown").filter(has_text="never expires").wait_for()
+        window.sees("2 locks held, 1 owner waiting")
 
 
 @test

@@ -237,8 +237,10 @@ impl Db {
             self.wheel.len() + self.wall_wheel.as_ref().map_or(0, |wheel| wheel.len()) <= self.volatile,
             "each linked timer belongs to a key with a deadline"
         );
-        let lease = self.items[handle].lease;
-        debug_assert!(!lease.has_begun() || lease.origin() == Origin::Nx, "other holds need a deadline");
+        debug_assert!(
+            !self.items[handle].lease.has_begun() || self.items[handle].lease.origin() == Origin::Nx,
+            "other holds need a deadline"
+        );
         true
     }
 

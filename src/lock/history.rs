@@ -1,5 +1,5 @@
-//! [`Ring`]: the newest holds that have ended, in bounded memory. Each release of a lock adds one, so that needs neither
-//! an allocation nor a lookup.
+//! [`Ring`]: the newest holds that have ended, in bounded memory. Each release of a lock adds one, so that needs
+//! neither an allocation nor a lookup.
 
 use crate::limits::{HISTORY_HOLDS_MAX, HISTORY_NAME_BYTES_MAX, NAME_BYTES_MAX};
 use crate::request::ClientId;

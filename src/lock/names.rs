@@ -20,8 +20,8 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    /// The word in images, and after the value in the effect SET; `None` for a key without a mark. `PLAIN` needs feature
-    /// level 2.
+    /// The word in images, and after the value in the effect SET; `None` for a key without a mark. `PLAIN` needs
+    /// feature level 2.
     pub(crate) fn word(self) -> Option<&'static [u8]> {
         match self {
             Self::Unknown => None,

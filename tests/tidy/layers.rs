@@ -29,7 +29,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("tracking", &["shrink", "reply", "request"]),
     ("journal", &["time"]),
     ("replication", &["time", "journal"]),
-    ("keyspace", &["event", "time", "request", "wheel", "value", "lock", "journal", "replication"]),
+    ("keyspace", &["event", "shrink", "time", "request", "wheel", "value", "lock", "journal", "replication"]),
     // `journal` declares `Entry`, which `apply` runs as commands.
     (
         "command",

@@ -97,8 +97,8 @@ impl DbHandle<'_> {
 }
 
 impl State {
-    /// Notes that an owner waits for `key`, or that its holder has waited for `waited_ms`. A string that `SET .. NX` or a
-    /// registry took is a lock from now on, until [`State::demote_lock`].
+    /// Notes that an owner waits for `key`, or that its holder has waited for `waited_ms`. A string that `SET .. NX` or
+    /// a registry took is a lock from now on, until [`State::demote_lock`].
     pub(crate) fn note_contention(&mut self, db: usize, key: &[u8], waited_ms: Option<i64>) {
         let (hash, db) = (self.hash(key), &mut self.dbs[db]);
         let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun()) else { return };

@@ -247,7 +247,7 @@ async fn log_in(
 
 /// The request HELLO, with the name and password of the HTTP request if it has some.
 fn hello(headers: &HeaderMap) -> Result<Vec<Vec<u8>>, CallError> {
-    let mut hello = vec![b"HELLO".to_vec(), b"3".to_vec(), b"SETNAME".to_vec(), PAGE_CLIENT_NAME.to_vec()];
+    let mut hello = vec![b"HELLO".to_vec(), b"3".to_vec()];
     if let Some(value) = headers.get(header::AUTHORIZATION) {
         let only_basic = "WRONGPASS the server supports only Basic authentication";
         let (user, password) = credentials(value).ok_or_else(|| CallError::Refused(only_basic.to_owned()))?;
@@ -301,6 +301,8 @@ async fn release(request: Request<Incoming>, client: &mut CommandClient) -> Resu
     let body: Value = serde_json::from_slice(&body.to_bytes()).map_err(|_| invalid())?;
     let field = |name: &str| body[name].as_str().and_then(to_bytes).ok_or_else(invalid);
     let db = body["db"].as_u64().ok_or_else(invalid)?;
+    // Unlike CLIENT SETNAME, this needs no right.
+    client.call(&[b"HELLO", b"3", b"SETNAME", PAGE_CLIENT_NAME]).await?;
     client.call(&[b"SELECT", db.to_string().as_bytes()]).await?;
     Ok(client.call(&[b"UNLOCK", &field("key")?, &field("owner")?]).await?)
 }

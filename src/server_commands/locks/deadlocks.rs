@@ -1,8 +1,8 @@
 //! LOCKS DEADLOCKS, and the log lines and numbers for what the [search](crate::lock::deadlock) has found.
 
 use super::clients::{ClientLabel, ClientLabels};
+use super::fields::{client_fields, text};
 use super::monitor::LockMonitor;
-use super::report::{client_fields, text};
 use super::waits::LockView;
 use super::{ADMIN, DEFAULT_COUNT, count};
 use crate::command::args::is;

@@ -16,8 +16,8 @@ use crate::lock::redisson::is_redisson_owner;
 use crate::session::ip_of;
 use crate::time::Millis;
 
-/// The name of the connections on which the HTTP port runs commands. Each release on such a connection is forced.
-pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"holdfast-page";
+/// The name of the connections on which the page releases locks. Each release on such a connection is forced.
+pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"http-release";
 
 /// A hold that has just ended.
 pub(super) struct Ending<'a> {
@@ -98,7 +98,8 @@ impl LockMonitor {
         self.history.add(engine, NewEntry { key, owner, hold, note, outcome }, &self.clients);
     }
 
-    /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on purpose.
+    /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
+    /// purpose.
     fn note_slow_ending(&mut self, engine: &Engine, ending: &Ending<'_>) {
         let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.locks.slow_ms);
         let is_lock = matches!(stored, Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::String);

@@ -2,7 +2,7 @@
 //! replace rare ones. The recorder has the ring of the fast holds without waiters.
 
 use super::clients::{ClientLabel, ClientLabels};
-use super::report::{client_fields, map, text};
+use super::fields::{client_fields, map, text};
 use crate::engine::Engine;
 use crate::limits::LONG_HOLD_MS_MIN;
 use crate::lock::history::{EndedHold, HoldNote, Outcome, Remembered, Ring};

@@ -1,7 +1,7 @@
 //! The values that the server exports to Prometheus.
 
+use super::fields::map;
 use super::monitor::LockMonitor;
-use super::report::map;
 use super::waits::LockView;
 use super::with_monitor;
 use crate::engine::Engine;

@@ -5,6 +5,7 @@ mod clients;
 mod deadlocks;
 mod digest;
 mod endings;
+mod fields;
 mod history;
 mod list;
 mod metrics;
@@ -60,8 +61,8 @@ const LOCKS: ServerCommand = Command {
         ServerCommand::engine(
             Spec {
                 since: "7.0.0",
-                summary: "Lists the locks that are held longest, or that have the most waiters. WITHNX adds all strings \
-                          that SET NX created, and WITHTOTALS the numbers of all locks and waiters.",
+                summary: "Lists the locks that are held longest, or that have the most waiters. WITHNX adds all \
+                          strings that SET NX created, and WITHTOTALS the numbers of all locks and waiters.",
                 complexity: "O(N) where N is the number of keys. The server serves other clients meanwhile.",
                 syntax: "[MATCH pattern] [BY order=<AGE | WAITERS>] [COUNT count] [WITHNX] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],

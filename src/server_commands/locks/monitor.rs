@@ -259,7 +259,10 @@ impl LockView<'_> {
 
 impl Observer for LockMonitor {
     fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
-        let mut details = std::mem::take(&mut engine.replica.recorder.ended_holds.details).into_iter();
+        let details = std::mem::take(&mut engine.replica.recorder.ended_holds.details);
+        // Further details belong to events that this observer has missed, because it caused them.
+        let missed = details.len() - events.iter().filter(|event| matches!(event, LockEvent::Ended { .. })).count();
+        let mut details = details.into_iter().skip(missed);
         for event in events {
             match event {
                 LockEvent::Refused { db, key, owner } => {

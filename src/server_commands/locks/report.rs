@@ -1,6 +1,6 @@
 //! Describes one key for LOCKS LIST and LOCKS GET: who holds it, and who waits for it.
 
-use super::clients::ClientLabel;
+use super::fields::{client_fields, map, text};
 use super::waits::{LockView, Waiter};
 use crate::keyspace::HeldLock;
 use crate::lock::channels::Awaited;
@@ -9,24 +9,6 @@ use crate::lock::{self, LockKind, redisson};
 use crate::reply::Reply;
 use crate::time::Millis;
 use crate::value::Value;
-
-pub(super) fn text(text: &str) -> Reply {
-    Reply::Bulk(text.as_bytes().to_vec())
-}
-
-pub(super) fn map(pairs: Vec<(&str, Reply)>) -> Reply {
-    Reply::Map(pairs.into_iter().map(|(name, value)| (text(name), value)).collect())
-}
-
-/// The three fields that describe a client: 0 and empty strings if it is unknown.
-pub(super) fn client_fields(client: Option<ClientLabel>) -> [(&'static str, Reply); 3] {
-    let client = client.unwrap_or_default();
-    [
-        ("client-id", Reply::Int(client.id as i64)),
-        ("client-addr", text(&client.addr)),
-        ("client-name", Reply::Bulk(client.name)),
-    ]
-}
 
 /// A key that has holders.
 struct Held<'a> {

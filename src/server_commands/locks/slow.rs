@@ -3,7 +3,7 @@
 
 use super::clients::ClientLabel;
 use super::digest::digest;
-use super::report::{client_fields, text};
+use super::fields::{client_fields, text};
 use crate::limits::SLOW_LOCKS_MAX;
 use crate::lock::attempts::FailedAttempts;
 use crate::lock::quoted;

@@ -109,8 +109,8 @@ impl<'a> LockView<'a> {
         })
     }
 
-    /// [`LockView::count_waiters`] without the subscribers, which is faster. Does not read the queue of a fair lock, and
-    /// assumes that the owners which try again and again are in it. O(number of these owners).
+    /// [`LockView::count_waiters`] without the subscribers, which is faster. Does not read the queue of a fair lock,
+    /// and assumes that the owners which try again and again are in it. O(number of these owners).
     pub(super) fn count_named_waiters(self, db: usize, key: &[u8]) -> usize {
         self.engine.local.waiters.locks().owner_count(db, key) + self.count_unqueued(db, key)
     }

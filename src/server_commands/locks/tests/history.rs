@@ -47,7 +47,7 @@ fn a_release_is_forced_if_it_comes_from_another_program() {
     for (take, introduction, release, end) in [
         (lock, "PING", "UNLOCK lock a", "released"),
         (lock, "CLIENT SETNAME worker", "UNLOCK lock a", "released"),
-        (lock, "CLIENT SETNAME holdfast-page", "UNLOCK lock a", "forced"),
+        (lock, "CLIENT SETNAME http-release", "UNLOCK lock a", "forced"),
         (lock, "CLIENT SETINFO LIB-NAME other", "UNLOCK lock a", "forced"),
         (lock, "AUTH admin x", "UNLOCK lock a", "forced"),
         (lock, "PING", "DEL lock", "forced"),
