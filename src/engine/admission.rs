@@ -14,6 +14,7 @@ use super::{Engine, ServerContext};
 use crate::acl::{DEFAULT, Denied, Origin, Reason, Record, Users};
 use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::journal::WriteClass;
+use crate::lock::shared::is_hold_key;
 use crate::reply::{Sink, quoting};
 use crate::request::Argv;
 use crate::session::{Client, SessionFlags};
@@ -177,10 +178,21 @@ impl Engine {
         if self.local.rights.is_unrestricted(client) {
             return Ok(());
         }
-        rights::check(&self.local.rights.users, client, row, argv).inspect_err(|denied| {
+        let allowed = rights::check(&self.local.rights.users, client, row, argv);
+        allowed.and_then(|()| self.check_rights_for_hold_keys(client, row, argv)).inspect_err(|denied| {
             let denial = Denial::new(*denied, origin, client, row, argv);
             self.log_denial(denial, Some((client, argv)));
         })
+    }
+
+    /// A change of a hold key changes its shared lock, so a request needs the same rights on the key of that lock.
+    fn check_rights_for_hold_keys(&self, client: &Client, row: &Row, argv: Argv<'_>) -> Result<(), Denied> {
+        if !self.replica.state.has_shared_holds || !argv.iter().any(|arg| is_hold_key(arg)) {
+            return Ok(());
+        }
+        let locks: Vec<_> = argv.iter().map(|arg| self.replica.state.lock_of_hold_key(client.db, arg)).collect();
+        let argv: Vec<_> = argv.iter().zip(&locks).map(|(arg, lock)| lock.as_deref().unwrap_or(arg)).collect();
+        rights::check(&self.local.rights.users, client, row, &argv)
     }
 
     /// Records a refused request in ACL LOG and counts it. `own` is the client whose request runs, and that request.

@@ -71,17 +71,7 @@ impl Engine {
             let call = Call { client, row, argv, context };
             self.notify(|observer, engine| observer.script_starts(engine, call));
         }
-        // PFCOUNT is a read, although it may replicate.
-        let may_write = row.is(Flags::WRITE | Flags::MAY_REPLICATE) && !row.is(Flags::READONLY);
-        self.replica.recorder.expired_keys = if may_write {
-            ExpiredKeys::Delete
-        } else if self.defers_expiry() {
-            ExpiredKeys::Keep
-        } else if row.is(Flags::READONLY) {
-            ExpiredKeys::DeleteFew
-        } else {
-            ExpiredKeys::Delete
-        };
+        self.replica.recorder.expired_keys = self.expired_keys_for(row);
         self.replica.recorder.elapsed_ms = self.elapsed_ms(context);
         let result = match row.function {
             Function::Data(run) => self.run_data(client, (row, run), argv, context, out).map(|()| Flow::Next),
@@ -124,6 +114,21 @@ impl Engine {
                 out.error(&text);
                 Flow::Next
             }
+        }
+    }
+
+    /// What a command does with the expired keys that it finds.
+    #[inline(always)]
+    fn expired_keys_for(&self, row: &Row) -> ExpiredKeys {
+        // PFCOUNT is a read, although it may replicate.
+        if row.is(Flags::WRITE | Flags::MAY_REPLICATE) && !row.is(Flags::READONLY) {
+            ExpiredKeys::Delete
+        } else if self.defers_expiry() {
+            ExpiredKeys::Keep
+        } else if row.is(Flags::READONLY) {
+            ExpiredKeys::DeleteFew
+        } else {
+            ExpiredKeys::Delete
         }
     }
 

@@ -162,7 +162,7 @@ fn end_of_other_holds(keys: &DbHandle<'_>, key: &[u8]) -> Option<Millis> {
 /// Whether the key has the lease of a hold of LOCK .. SHARED. Only LOCK changes that lease: Redisson's watchdog would
 /// shorten it, or keep the hold of a dead owner.
 pub(crate) fn is_shared_hold_key(keys: &DbHandle<'_>, key: &[u8]) -> bool {
-    is_hold_key(key) && keys.state.token(keys.db, key).is_some() && matches!(keys.peek(key), Some(Value::String(_)))
+    is_hold_key(key) && keys.state.lock_of_hold_key(keys.db, key).is_some()
 }
 
 /// The deadline that EXPIRE gives to a key instead of `wanted`, so that it changes no shared hold; `None` if it must

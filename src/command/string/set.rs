@@ -4,6 +4,7 @@
 use super::{WRITE, WRITE_FAST, event, has_digest, write_string};
 use crate::command::args::{self, TimeUnit, is};
 use crate::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
+use crate::command::lock::is_shared_hold_key;
 use crate::command::lock::log_session_lease;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
@@ -417,6 +418,7 @@ fn getex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let until = lifetime.map(|(unit, time)| deadline(&cx.keys, unit, time, "getex")).transpose()?;
     write_string(cx.keys.peek_as(key)?, out);
     match until {
+        _ if is_shared_hold_key(&cx.keys, key) => {}
         // Redis 7.0 checks only Unix times; a relative time cannot have passed.
         Some(until) if until.is_too_late(cx.keys.now) => {
             cx.keys.delete(key);

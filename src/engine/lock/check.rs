@@ -67,7 +67,8 @@ fn held_token(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Option<Optio
     if kind == Some(LockKind::Write) && hash.contains(&[owner, WRITER_SUFFIX].concat()) {
         return Some(None);
     }
-    hash.contains(owner).then_some(())?;
+    // The fields of a group of `getMultiLock` are many locks, not owners.
+    (hash.contains(owner) && kind != Some(LockKind::Multi)).then_some(())?;
     if as_shared(value).is_some() {
         let hold_key = hold_key(key, owner);
         return keys.exists(&hold_key).then(|| token_of(keys, &hold_key));

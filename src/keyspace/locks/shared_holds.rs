@@ -2,7 +2,7 @@
 //!
 //! A hold of LOCK .. SHARED needs both its field in the hash and its hold key. Any command can remove one of them, so
 //! the keyspace reports that, and [`repair_holds`](crate::command::lock::repair_holds) removes the other in the same
-//! entry. Only items with a token count: without one, as after SWAPDB, a hold is like one of Redisson.
+//! entry. A hold without a token, as after SWAPDB, is like one of Redisson until its owner renews it.
 
 use crate::keyspace::{DbHandle, RecorderMode, State};
 use crate::lock::shared::{as_shared, hold_key, is_hold_key, owner_of_hold_key, owners};
@@ -48,6 +48,14 @@ impl State {
         Some(SharedHold { token, deadline: self.deadline(db, handle)? })
     }
 
+    /// The key of the lock of which `name` is a hold key of LOCK .. SHARED; `None` for other keys.
+    pub(crate) fn lock_of_hold_key(&self, db: usize, name: &[u8]) -> Option<Vec<u8>> {
+        match self.token(db, name).filter(|_| is_hold_key(name)).and_then(|_| self.value(db, name))? {
+            Value::String(key) => Some(key.to_vec()),
+            _ => None,
+        }
+    }
+
     /// The deadline of a key, without any side effect. It may have passed.
     pub(crate) fn deadline_of(&self, db: usize, key: &[u8]) -> Option<Deadline> {
         self.deadline(db, self.dbs[db].find(self.hash(key), key)?)
@@ -81,18 +89,17 @@ impl DbHandle<'_> {
     #[inline(never)]
     fn report_broken_holds(&mut self, handle: u32) {
         let (db, database) = (self.db, &self.state.dbs[self.db]);
-        if database.tokens.get(handle).is_none() {
-            return;
-        }
+        let has_token = || database.tokens.get(handle).is_some();
         let (name, value) = (database.items[handle].key.as_bytes(), &database.items[handle].value);
         match value {
-            Value::String(key) if is_hold_key(name) => {
+            // The value of Redisson's hold keys is 1, which can be the key of a lock, too.
+            Value::String(key) if is_hold_key(name) && (key.as_int() != Some(1) || has_token()) => {
                 let key = key.to_vec();
                 let owner = owner_of_hold_key(name, &key);
                 let broken = owner.map(|owner| BrokenHold::new(db, Name::from(&*key), owner, HoldPart::HoldKey));
                 self.recorder.broken_holds.extend(broken);
             }
-            Value::Hash(hash) => {
+            Value::Hash(hash) if has_token() => {
                 let shared = owners(hash).filter(|(owner, _)| Holder::of(value, owner) != Some(Holder::Owner));
                 let mut key = None;
                 for (owner, _) in shared {

@@ -236,9 +236,10 @@ impl WaitGraph {
         Reduction::of(self, Rule::Promised).cycles().first().map(|needs| self.edges(needs))
     }
 
-    /// At most `count` cycles that have a wait without a promise.
+    /// At most `count` cycles that are not certain: they depend on a wait without a promise.
     pub(crate) fn probable_cycles(&self, count: usize) -> Vec<Cycle> {
-        let is_probable = |needs: &Vec<usize>| !needs.iter().all(|need| self.wait_of(*need).wait.is_promised);
+        let certain = Reduction::of(self, Rule::Promised);
+        let is_probable = |needs: &Vec<usize>| !needs.iter().all(|need| certain.is_unmet(&self.needs[*need]));
         let cycles = Reduction::of(self, Rule::All).cycles().into_iter();
         cycles.filter(is_probable).take(count).map(|needs| self.edges(&needs)).collect()
     }

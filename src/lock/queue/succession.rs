@@ -158,10 +158,8 @@ impl Queues {
     }
 
     pub(crate) fn export(&self) -> Vec<HandedClaim> {
-        let export = |(order, Place { claim, client, .. }): (Order, &Place)| HandedClaim {
-            db: claim.db,
-            client: *client,
-            effect: claim.log(order, |effect| Owned::new(effect)),
+        let export = |(order, Place { claim, client, .. }): (Order, &Place)| {
+            claim.log(order, |effect| HandedClaim { db: claim.db, client: *client, effect: Owned::new(effect) })
         };
         self.handed_places().map(export).collect()
     }

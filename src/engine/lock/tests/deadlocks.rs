@@ -100,6 +100,12 @@ fn a_cycle_through_a_semaphore_is_a_deadlock_only_if_all_its_holders_are_stuck()
         B! nothing
         C: LOCKS DEADLOCKS
         C= []
+        C: LOCK y c PX 60000 BLOCK 5000
+        advance 3000
+        D: LOCKS DEADLOCKS
+        D~ [["certain", :0.*
+        advance 2000
+        C= nil
         C: LOCK y c PX 60000 BLOCK 0 NODEADLOCK
         advance 2100
         B~ -DEADLOCK

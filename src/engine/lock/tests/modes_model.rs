@@ -44,9 +44,9 @@ fn step() -> impl Strategy<Value = Step> {
     let keys = prop::collection::btree_set(0..KEYS, 1..=2);
     let limit = prop_oneof![Just(None), Just(Some(OWNERS)), (1..3_usize).prop_map(Some)];
     let wait_ms = prop_oneof![Just(None), Just(Some(0)), (1..20_i64).prop_map(Some)];
+    let request = |(owner, keys, limit, lease_ms, wait_ms)| Request { owner, keys, limit, lease_ms, wait_ms };
     prop_oneof![
-        20 => (0..OWNERS, keys, limit, 1..100_i64, wait_ms)
-            .prop_map(|(owner, keys, limit, lease_ms, wait_ms)| Step::Lock(Request { owner, keys, limit, lease_ms, wait_ms })),
+        20 => (0..OWNERS, keys, limit, 1..100_i64, wait_ms).prop_map(request).prop_map(Step::Lock),
         6 => (0..OWNERS).prop_map(Step::Repeat),
         12 => (0..OWNERS, 0..KEYS).prop_map(|(owner, key)| Step::Unlock(owner, key)),
         1 => (0..KEYS).prop_map(Step::Delete),

@@ -197,6 +197,10 @@ fn redisson_neither_shortens_nor_extends_a_hold() {
         R= :0
         R: PERSIST {{k}}:a:rwlock_timeout:1
         R= :0
+        R: GETEX {{k}}:a:rwlock_timeout:1 PX 1
+        R= "k"
+        R: PTTL {{k}}:a:rwlock_timeout:1
+        R= :60000
         R: PTTL k
         R= :60000
         A: UNLOCK k {READER}
@@ -257,7 +261,14 @@ fn holds_without_tokens_still_exclude_writers_and_get_new_tokens() {
         A= :1
         A: LOCK k w PX 1000
         A= nil
-        A: UNLOCK k a
+        A: LOCK k b PX 9000 SHARED LIMIT 2
+        A~ :
+        advance 5001
+        A: LOCK k c PX 1000 SHARED LIMIT 2
+        A~ :
+        A: UNLOCK k b
+        A= :1
+        A: UNLOCK k c
         A= :1
         A: DBSIZE
         A= :0
@@ -266,7 +277,7 @@ fn holds_without_tokens_still_exclude_writers_and_get_new_tokens() {
 }
 
 #[test]
-fn rights_on_the_key_of_a_lock_are_enough() {
+fn rights_on_the_key_of_a_lock_govern_its_hold_keys() {
     check(
         r#"
         A: ACL SETUSER app on nopass ~orders:* +@all
@@ -275,6 +286,12 @@ fn rights_on_the_key_of_a_lock_are_enough() {
         A= +OK
         A: LOCK orders:1 a PX 1000 SHARED
         A~ :
+        B: ACL SETUSER braces on nopass ~{orders* +@all
+        B= +OK
+        B: AUTH braces x
+        B= +OK
+        B: DEL {orders:1}:a:rwlock_timeout:1
+        B~ -NOPERM
         A: LOCK other a PX 1000 SHARED
         A~ -NOPERM
         A: MLOCK 2 orders:2 other a PX 1000
