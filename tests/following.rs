@@ -214,3 +214,40 @@ fn next_leader_continues_where_the_committed_data_end() {
     assert_eq!([client.ask("INCR n"), client.ask("REPLICAOF NO ONE")], [READONLY, "+OK"]);
     assert_eq!([client.ask("INCR n"), client.ask("SET lock b NX PX 100")], [":3", "nil"]);
 }
+
+#[test]
+fn one_shard_of_several_is_not_followed() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    follow(&mut client, listener.local_addr().expect("an address").port());
+    let (socket, _) = listener.accept().expect("the server connects");
+    let mut link = Connection::through(Box::new(socket.try_clone().expect("a descriptor")), socket);
+    assert_eq!(link.reply(), r#"["TIME"]"#);
+    link.send_raw(b"*2\r\n$4\r\n1000\r\n$1\r\n0\r\n");
+    assert_eq!(link.reply(), r#"["CLUSTER", "INFO"]"#);
+    let text = "cluster_state:ok\r\ncluster_size:3\r\n";
+    link.send_raw(format!("${}\r\n{text}\r\n", text.len()).as_bytes());
+    wait_for_error(&mut client, "source_state:stopped");
+    assert!(info(&mut client, "source_error").starts_with("the source is one of 3 shards"));
+    assert!(client.ask("REPLICAOF NO ONE").starts_with("-ERR This server lacks changes of the source"));
+}
+
+#[test]
+fn old_data_stay_until_the_image_of_a_new_full_sync_begins() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    follow(&mut client, listener.local_addr().expect("an address").port());
+    let (mut link, _) = accept_link(&listener);
+    link.send_raw(&[format!("+FULLRESYNC first 500\r\n${}\r\n", IMAGE.len()).as_bytes(), IMAGE].concat());
+    wait_for_ack(&mut link, 500);
+    drop(link);
+
+    let (mut link, _) = accept_link(&listener);
+    link.send_raw(b"+FULLRESYNC second 900\r\n");
+    wait_for_error(&mut client, "source_state:loading");
+    assert!(client.ask("REPLICAOF NO ONE").starts_with("-ERR This server lacks changes of the source"));
+    drop(link);
+    assert_eq!([client.ask("REPLICAOF NO ONE FORCE"), client.ask("DBSIZE")], ["+OK", ":1"]);
+}

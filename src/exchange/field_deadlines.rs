@@ -2,7 +2,8 @@
 
 use super::translate::UnixClock;
 use crate::keyspace::State;
-use crate::value::{FieldDeadline, Hash, Value};
+use crate::rdb::{Format, Payload};
+use crate::value::{EncodingLimits, FieldDeadline, Hash, Value};
 use std::io::{self, Write};
 
 /// The name of the note before a hash that has deadlines in server time. It has one byte for each field, in the order
@@ -32,6 +33,20 @@ pub(super) fn convert_to_server_time(value: &mut Value, clock: UnixClock) {
     for (field, unix_ms) in deadlines {
         hash.set_deadline(&field, FieldDeadline::new(clock.deadline(unix_ms).at.0, false));
     }
+}
+
+/// The commands that set the deadlines of the fields in a payload of RESTORE again, in the same Unix time.
+pub(super) fn commands_for_payload(key: &[u8], payload: &[u8]) -> Vec<Vec<Vec<u8>>> {
+    let payload = Payload::open(payload).filter(|payload| payload.format > Format::REDIS_7_2);
+    let value = payload.and_then(|payload| payload.value(false, &EncodingLimits::default()).ok());
+    let Some(Value::Hash(hash)) = &value else { return Vec::new() };
+    let mut commands = Vec::new();
+    for (field, deadline) in hash.deadlines() {
+        let at = deadline.at_ms().to_string();
+        let words: [&[u8]; 6] = [b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", b"1", field];
+        commands.push(Vec::from(words.map(<[u8]>::to_vec)));
+    }
+    commands
 }
 
 /// Writes all deadlines of fields as commands of an append-only file. Redis and Valkey share these commands, but no

@@ -11,6 +11,8 @@ pub(crate) struct SourceChanges {
     pub(crate) messages: Vec<SourceMessage>,
     /// Whether the quota must treat the effects as growth.
     pub(crate) adds_data: bool,
+    /// Whether the effects may name keys that were skipped, because this server lacks their type.
+    pub(crate) skips_keys: bool,
 }
 
 /// A message of PUBLISH or SPUBLISH.

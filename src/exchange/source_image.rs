@@ -93,7 +93,7 @@ impl<F: FnMut(SourceBatch) -> bool> Batches<F> {
 }
 
 fn send(effects: Effects, store: &mut impl FnMut(SourceBatch) -> bool) -> Result<(), SourceImageError> {
-    let changes = SourceChanges { adds_data: !effects.is_empty(), effects, messages: Vec::new() };
+    let changes = SourceChanges { adds_data: !effects.is_empty(), effects, ..SourceChanges::default() };
     let is_stored = store(SourceBatch { changes, progress: SourceProgress::Loading });
     if is_stored { Ok(()) } else { Err(SourceImageError::Interrupted("it is cancelled".to_owned())) }
 }

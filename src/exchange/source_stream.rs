@@ -76,6 +76,7 @@ impl StreamDecoder {
     pub(crate) fn take_batch(&mut self) -> Option<SourceBatch> {
         let (offset, db) = self.end.take()?;
         let progress = SourceProgress::At(StreamPosition { id: self.position.id.clone(), offset, db });
+        self.changes.skips_keys = self.unsupported.skips_keys;
         Some(SourceBatch { changes: std::mem::take(&mut self.changes), progress })
     }
 

@@ -5,6 +5,7 @@
 //! true.
 
 use super::Unsupported;
+use super::field_deadlines::commands_for_payload;
 use super::libraries::push_function;
 use crate::journal::Effects;
 use crate::number::parse_int;
@@ -61,6 +62,12 @@ pub(crate) fn push_command(
         b"PING" | b"SCRIPT" | b"PUBLISH" | b"SPUBLISH" | b"XCFGSET" | b"XIDMPRECORD" => {}
         b"FUNCTION" => push_function(effects, &argv)?,
         b"MSETEX" => as_sets(&argv).ok_or("MSETEX with a wrong number of keys")?.for_each(push),
+        // The payload has the deadlines of fields in the time of another clock.
+        b"RESTORE" | b"RESTORE-ASKING" if !clock.is_own && argv.len() > 3 => {
+            let deadlines = commands_for_payload(&argv[1], &argv[3]);
+            argv[0] = b"RESTORE".to_vec();
+            std::iter::once(argv).chain(deadlines).for_each(push);
+        }
         _ => {
             match name.as_slice() {
                 b"RESTORE-ASKING" => argv[0] = b"RESTORE".to_vec(),
@@ -185,6 +192,19 @@ mod tests {
             assert_eq!(translated(from).as_deref(), Ok(to));
         }
         translated("MSETEX 2 a 1").expect_err("too few words");
+    }
+
+    #[test]
+    fn deadlines_in_a_payload_of_another_clock_are_converted() {
+        // A hash of Valkey in its format 80, whose only field expires at the Unix time 5000.
+        let mut payload = b"\x16\x01\x01f\x01v\x88\x13\0\0\0\0\0\0\x50\0".to_vec();
+        let checksum = crc::Crc::<u64>::new(&crc::CRC_64_REDIS).checksum(&payload);
+        payload.extend(checksum.to_le_bytes());
+        let argv = vec![b"RESTORE".to_vec(), b"h".to_vec(), b"0".to_vec(), payload];
+        let (mut effects, clock) = (Effects::default(), UnixClock { offset_ms: 1000, is_own: false });
+        assert_eq!(push_command(&mut effects, 0, argv, clock, &mut Unsupported::default()), Ok(()));
+        let later: Vec<_> = effects.iter().skip(1).map(|effect| effect.argv.join(&b' ')).collect();
+        assert_eq!(later, [b"HPEXPIREAT h 4000 FIELDS 1 f".to_vec()]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ const LOGGED_KEYS_MAX: usize = 20;
 #[derive(Debug, Default)]
 pub(crate) struct Unsupported {
     /// The setting `import-skip-unsupported`.
-    skips_keys: bool,
+    pub(super) skips_keys: bool,
     logged_keys: BTreeSet<Vec<u8>>,
     logged_modules: BTreeSet<String>,
 }
@@ -51,15 +51,20 @@ impl Unsupported {
         Ok(())
     }
 
-    /// Turns a command that renames or copies a skipped key into the deletion of its target. The source server logs
-    /// only commands that have succeeded, so a source key that `state` lacks was skipped.
+    /// Turns a command that renames or copies a skipped key into the deletion of its target.
     pub(crate) fn adapt(&self, state: &State, db: usize, argv: &mut Vec<Vec<u8>>) {
-        let [name, source, _, options @ ..] = &argv[..] else { return };
-        let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-        let replaces = is(name, "RENAME") || is(name, "RENAMENX") || is(name, "COPY");
-        let stays_in_db = || !options.iter().any(|word| is(word, "DB"));
-        if self.skips_keys && replaces && stays_in_db() && state.value(db, source).is_none() {
+        if self.skips_keys && Self::copies_skipped_key(state, db, argv.as_slice()) {
             *argv = vec![b"DEL".to_vec(), argv.swap_remove(2)];
         }
+    }
+
+    /// Whether a command renames or copies a skipped key to the key in its third word. The source server logs only
+    /// commands that have succeeded, so a source key that `state` lacks was skipped.
+    pub(crate) fn copies_skipped_key<W: AsRef<[u8]>>(state: &State, db: usize, argv: &[W]) -> bool {
+        let [name, source, _, options @ ..] = argv else { return false };
+        let is = |word: &W, name: &str| word.as_ref().eq_ignore_ascii_case(name.as_bytes());
+        let replaces = is(name, "RENAME") || is(name, "RENAMENX") || is(name, "COPY");
+        let stays_in_db = || !options.iter().any(|word| is(word, "DB"));
+        replaces && stays_in_db() && db < state.databases() && state.value(db, source.as_ref()).is_none()
     }
 }

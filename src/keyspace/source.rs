@@ -23,6 +23,8 @@ pub(crate) enum SourceProgress {
     Loading,
     /// All data as of this position.
     At(StreamPosition),
+    /// All data as of a position from which the source cannot continue. The image of the full sync has not begun.
+    Outdated,
     /// The data are incomplete, because the source has sent something that this server cannot apply.
     Stopped { why: String },
 }
@@ -45,6 +47,7 @@ impl Source {
         let mut words = vec![host.clone(), port.to_string()];
         match progress {
             SourceProgress::Loading => words.push("LOADING".to_owned()),
+            SourceProgress::Outdated => words.push("OUTDATED".to_owned()),
             SourceProgress::At(StreamPosition { id, offset, db }) => {
                 words.extend(["AT".to_owned(), id.clone(), offset.to_string()]);
                 words.extend(db.map(|db| db.to_string()));
@@ -59,6 +62,7 @@ impl Source {
         let [host, port, progress @ ..] = &words[..] else { return None };
         let progress = match *progress {
             ["LOADING"] => SourceProgress::Loading,
+            ["OUTDATED"] => SourceProgress::Outdated,
             ["AT", id, offset, ref db @ ..] => {
                 let db = db.first().map(|db| db.parse()).transpose().ok()?;
                 SourceProgress::At(StreamPosition { id: id.to_owned(), offset: offset.parse().ok()?, db })
@@ -73,7 +77,7 @@ impl Source {
     pub(crate) fn position(&self) -> Option<&StreamPosition> {
         match &self.progress {
             SourceProgress::At(position) => Some(position),
-            SourceProgress::Loading | SourceProgress::Stopped { .. } => None,
+            SourceProgress::Loading | SourceProgress::Outdated | SourceProgress::Stopped { .. } => None,
         }
     }
 }

@@ -15,7 +15,7 @@ mod tests;
 
 use super::{Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec};
 use crate::event::EventClasses;
-use crate::keyspace::{DbHandle, Event, NewDeadline};
+use crate::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
 use crate::limits::SPARSE_HYPERLOGLOG_BYTES_MAX;
 use crate::reply::Sink;
 use crate::value::{Scalar, StringValue, Value};
@@ -57,7 +57,11 @@ fn modify(
     key: &[u8],
     change: impl FnOnce(&mut Sketch<&mut Vec<u8>>, usize) -> Result<u64, Corrupt>,
 ) -> Result<u64, CommandError> {
-    let sparse_bytes_max = cx.keys.recorder.sparse_hyperloglog_bytes_max.min(SPARSE_HYPERLOGLOG_BYTES_MAX);
+    let sparse_bytes_max = if cx.keys.recorder.mode == RecorderMode::Applying {
+        SPARSE_HYPERLOGLOG_BYTES_MAX
+    } else {
+        cx.keys.recorder.sparse_hyperloglog_bytes_max.min(SPARSE_HYPERLOGLOG_BYTES_MAX)
+    };
     let mut created = None;
     let (old_len, value) = match cx.keys.write_as::<StringValue>(key)? {
         Some(value) => (value.len(), value),

@@ -5,7 +5,7 @@ use crate::command::{CommandResult, apply_effects, clip_word};
 use crate::engine::Engine;
 use crate::engine::quota::OUT_OF_MEMORY;
 use crate::engine::scripts::functions::Libraries;
-use crate::exchange::{SourceBatch, SourceChanges, SourceMessage};
+use crate::exchange::{SourceBatch, SourceChanges, SourceMessage, Unsupported};
 use crate::journal::WriteClass;
 use crate::keyspace::{LibraryChange, RecorderMode, Source, SourceProgress};
 use crate::pubsub::Kind;
@@ -82,27 +82,32 @@ impl Engine {
         (recorder.has_listeners, recorder.listened_keys, recorder.author) = (has_listeners, listened_keys, 0);
         // The time of the entry, from which a follower counts the relative TTLs of Redis 6.
         let at = (*now).max(*newest_entry);
-        let mut begun = 0;
-        let effects = changes.effects.borrowed().inspect(|_| begun += 1);
-        recorder.mode = RecorderMode::Applying;
-        let applied = apply_effects(state, recorder, effects, at, limits, |garbage| self.local.env.discard(garbage));
-        recorder.mode = RecorderMode::Executing;
-        recorder.flushed_all = false;
-
-        let mut effects = changes.effects.borrowed();
         let mut changes_libraries = false;
-        for (db, argv) in effects.by_ref().take(begun - usize::from(applied.is_err())) {
+        // One at a time, because the effects before decide whether a key exists.
+        let applied = changes.effects.borrowed().try_for_each(|(db, mut argv)| -> Result<(), String> {
+            if changes.skips_keys && Unsupported::copies_skipped_key(state, db, &argv[..]) {
+                argv[0] = b"DEL".as_slice();
+                argv.remove(1);
+                argv.truncate(2);
+            }
+            let effect = std::iter::once((db, argv.clone()));
+            recorder.mode = RecorderMode::Applying;
+            let applied = apply_effects(state, recorder, effect, at, limits, |garbage| self.local.env.discard(garbage));
+            recorder.mode = RecorderMode::Executing;
+            recorder.flushed_all = false;
+            applied.map_err(|why| match argv.get(1).copied() {
+                Some(key) => format!("{why} (key '{}')", clip_word(key).escape_ascii()),
+                None => why,
+            })?;
             changes_libraries |= LibraryChange::from_effect(&argv).is_some();
             recorder.log(db, &argv);
-        }
+            Ok(())
+        });
         if changes_libraries {
             Libraries::of(self).reload();
         }
         self.notify_of_changes(None);
-        applied.map_err(|why| match effects.next().and_then(|(_, argv)| argv.get(1).copied()) {
-            Some(key) => format!("{why} (key '{}')", clip_word(key).escape_ascii()),
-            None => why,
-        })?;
+        applied?;
         for SourceMessage { is_sharded, channel, text } in &changes.messages {
             match is_sharded {
                 true => self.local.clients.publish_without_patterns(Kind::Shard, channel, text),

@@ -62,7 +62,7 @@ impl Engine {
             SourceProgress::At(position) => {
                 tracing::info!("This server takes over from {source} at offset {}", position.offset);
             }
-            SourceProgress::Stopped { .. } => {
+            SourceProgress::Outdated | SourceProgress::Stopped { .. } => {
                 tracing::warn!("This server takes over from {source} with incomplete data")
             }
         }
@@ -81,9 +81,10 @@ impl Engine {
                      leaves this server empty",
                 ));
             }
-            (SourceProgress::Stopped { why }, _) => why,
+            (SourceProgress::Outdated, _) => "it needs a new full sync",
+            (SourceProgress::Stopped { why }, _) => why.as_str(),
             // A batch waits for space.
-            (SourceProgress::At(_), Some(why)) if status.last_batch.is_some() => why,
+            (SourceProgress::At(_), Some(why)) if status.last_batch.is_some() => why.as_str(),
             (SourceProgress::At(_), _) => return Ok(()),
         };
         Err(CommandError::Owned(format!(

@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::config::Config;
-use crate::exchange::{SourceBatch, StreamDecoder, Unsupported};
+use crate::exchange::{SourceBatch, StreamDecoder};
 use crate::journal::{Flaky, Memory, WriteClass};
 use crate::keyspace::StreamPosition;
 use crate::reply::Sink;
 use crate::resp::Encoder;
-use crate::transcript::{BEGINNING, Stage, check, split};
+use crate::transcript::{BEGINNING, Stage, check, config_of, split};
 
 /// The clock of the source is an hour behind.
 const CLOCK_OFFSET_MS: i64 = -3_600_000;
@@ -48,7 +48,7 @@ fn feed(stage: &mut Stage, link: &LinkId, commands: &[&str]) -> Stored {
         Encoder::new(&mut bytes, false).request(&argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
     }
     let known = stage.engine.replica.state.source.as_ref().and_then(Source::position).cloned();
-    let mut decoder = StreamDecoder::new(known.unwrap_or_else(start), Unsupported::default());
+    let mut decoder = StreamDecoder::new(known.unwrap_or_else(start), stage.engine.unsupported_data());
     decoder.decode(&bytes, CLOCK_OFFSET_MS).expect("known commands");
     stage.engine.store_from_source(link, &decoder.take_batch().expect("a batch"))
 }
@@ -227,4 +227,33 @@ fn cluster_needs_the_feature_level() {
     stage.lead_cluster();
     stage.play("A: REPLICAOF source.invalid 6379\nA~ -ERR 'replicaof' needs feature level 2");
     stage.play("A: REPLICAOF NO ONE\nA= +OK");
+}
+
+#[test]
+fn skipped_key_that_is_renamed_or_copied_deletes_the_target() {
+    let mut stage = Stage::with_journal(config_of(&["--import-skip-unsupported", "yes"]), Box::new(Memory::keeping()));
+    let link = follow(&mut stage);
+    let commands = ["MSET a 1 b 2 c 3", "VADD tmp VALUES 1 1 e", "COPY tmp a REPLACE", "RENAME tmp b", "RENAME c d"];
+    assert_eq!(feed(&mut stage, &link, &commands), Stored::Done);
+    stage.play("A: KEYS *\nA= [\"d\"]");
+    stage.assert_replays();
+}
+
+#[test]
+fn hyperloglog_of_the_source_replays_to_the_same_bytes() {
+    let mut stage = Stage::with_journal(config_of(&["--hll-sparse-max-bytes", "0"]), Box::new(Memory::keeping()));
+    let link = follow(&mut stage);
+    assert_eq!(feed(&mut stage, &link, &["PFADD h a b c"]), Stored::Done);
+    stage.assert_replays();
+}
+
+#[test]
+fn outdated_data_survive_a_restart_and_a_forced_takeover() {
+    let (mut stage, link) = following();
+    feed(&mut stage, &link, &["SET k v"]);
+    assert_eq!(stage.engine.store_from_source(&link, &SourceBatch::of(SourceProgress::Outdated)), Stored::Done);
+    stage.assert_replays();
+    stage.assert_reloads();
+    stage.play("A: REPLICAOF NO ONE\nA~ -ERR This server lacks changes of the source: it needs a new full sync");
+    stage.play("A: REPLICAOF NO ONE FORCE\nA= +OK\nA: GET k\nA= \"v\"");
 }

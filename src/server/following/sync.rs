@@ -20,6 +20,8 @@ const ACK_INTERVAL_MS: i64 = 1000;
 const COMMIT_WAIT: Duration = Duration::from_millis(1);
 /// The newest version of Valkey whose images this server reads. Valkey chooses the format by it.
 const VALKEY_VERSION: &[u8] = b"9.1.0";
+/// More than the reply to CLUSTER INFO has.
+const CLUSTER_INFO_BYTES_MAX: usize = 64 << 10;
 
 /// Follows the source on one connection, until something interrupts that.
 pub(super) fn follow(target: &Target) -> Result<Infallible, Interruption> {
@@ -32,6 +34,7 @@ pub(super) fn follow(target: &Target) -> Result<Infallible, Interruption> {
     let mut connection = Connection::open(&route)?;
     let clock = SourceClock::start(&mut connection, route, Arc::clone(&target.shared.clock))?;
     let mut session = Session { target, connection, clock, last_ack: None };
+    session.check_shards()?;
     session.introduce(own_port)?;
     let position = session.synchronize(&source)?;
     session.store(&SourceBatch::of(SourceProgress::At(position.clone())))?;
@@ -48,6 +51,28 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
+    /// Refuses one shard of several: after the takeover, the locks of the others would be free. A source that refuses
+    /// CLUSTER INFO counts as a single server.
+    fn check_shards(&mut self) -> Result<(), Interruption> {
+        self.connection.send(&[b"CLUSTER", b"INFO"])?;
+        let header = self.connection.line()?;
+        let Some(length) = header.strip_prefix('$') else { return Ok(()) };
+        let Some(length) = length.parse::<usize>().ok().filter(|length| *length <= CLUSTER_INFO_BYTES_MAX) else {
+            return Err(Interruption::Failed(format!("the reply to CLUSTER INFO is invalid: {header}")));
+        };
+        let mut info = vec![0; length + "\r\n".len()];
+        self.connection.read_exact(&mut info)?;
+        let info = String::from_utf8_lossy(&info);
+        let shards = info.lines().find_map(|line| line.strip_prefix("cluster_size:")?.parse::<u32>().ok());
+        match shards {
+            Some(shards @ 2..) => Err(Interruption::Unusable(format!(
+                "the source is one of {shards} shards of a cluster, so it lacks the locks of the others. Move all \
+                 slots to one master first"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Describes this server. A source that lacks an option refuses it, which does no harm.
     fn introduce(&mut self, own_port: u16) -> io::Result<()> {
         self.connection.ask(&[b"REPLCONF", b"listening-port", own_port.to_string().as_bytes()])?;
@@ -72,7 +97,9 @@ impl Session<'_> {
             (["+FULLRESYNC", id, offset], _) => {
                 let offset = offset.parse::<i64>().ok().and_then(|it| u64::try_from(it).ok()).ok_or_else(invalid)?;
                 tracing::info!("Beginning a full sync from the source {source}");
-                self.target.store(&SourceBatch::reset(), || ())?;
+                if source.position().is_some() {
+                    self.target.store(&SourceBatch::of(SourceProgress::Outdated), || ())?;
+                }
                 self.read_image()?;
                 Ok(StreamPosition { id: (*id).to_owned(), offset, db: None })
             }
@@ -88,6 +115,8 @@ impl Session<'_> {
         let length =
             if mark.is_some() { Some(u64::MAX) } else { header.strip_prefix('$').and_then(|it| it.parse().ok()) };
         let length = length.ok_or_else(|| Interruption::Failed(format!("the source sends no image: {header}")))?;
+        // Not earlier: if the source fails while it prepares the image, the old data may be the only copy.
+        self.target.store(&SourceBatch::reset(), || ())?;
         let mut image = (&mut self.connection).take(length);
         let store = |batch| self.target.store(&batch, || ()).is_ok();
         read_source_image(&mut image, self.clock.offset_ms(), unsupported, store).map_err(|error| match error {

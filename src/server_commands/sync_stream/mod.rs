@@ -1,10 +1,13 @@
 //! SYNC: sends all data as an RDB image, and after it every effect and message, as to a replica of Redis 7.0.
 //!
-//! It is for tools that read a replication stream (`redis-cli --rdb`, `redis-cli --replica`, change data capture). A
-//! Redis server cannot replicate from holdfast: there is no PSYNC, and REPLCONF only chooses what SYNC leaves out.
+//! It is for tools that read a replication stream (`redis-cli --rdb`, `redis-cli --replica`, change data capture), and
+//! for a move back to Redis. There is no PSYNC, so a replica falls back to SYNC: it has no offsets, and loads all data
+//! again after each cut. REPLCONF only chooses what SYNC leaves out.
 //!
 //! The stream has the format of Redis: SELECT where the database changes, MULTI and EXEC around several effects of one
 //! command, script or transaction, but not around deletions of expired keys. Deadlines are Unix times.
+
+mod hsetex;
 
 use crate::command::{CommandError, Flags, Group, Spec, own_effect_level};
 use crate::engine::persistence::SnapshotStream;
@@ -262,8 +265,10 @@ impl Observer for SyncStreams {
         if !self.wants_entries() {
             return;
         }
-        let wall_offset_ms = engine.replica.state.wall_offset_ms();
-        let transaction = transaction || messages.peek().is_some();
+        let state = &engine.replica.state;
+        let wall_offset_ms = state.wall_offset_ms();
+        let is_split = entry.is_some_and(|entry| entry.effects.borrowed().any(|(_, argv)| argv[0] == b"HSETEX"));
+        let transaction = transaction || is_split || messages.peek().is_some();
         let mut logged = entry.iter().flat_map(|entry| entry.effects.iter()).enumerate().peekable();
         // One at a time, because they take several times as much memory as in the entry.
         let next_effect = || {
@@ -273,7 +278,8 @@ impl Observer for SyncStreams {
                 None => logged.next().map(|(_, effect)| as_request(effect, wall_offset_ms)),
             }
         };
-        let mut effects = std::iter::from_fn(next_effect).flatten().peekable();
+        let requests = std::iter::from_fn(next_effect).flatten();
+        let mut effects = requests.flat_map(|request| hsetex::split(request, state)).peekable();
         let Some(first) = effects.next() else { return };
         let transaction = transaction && effects.peek().is_some();
         let pending = engine.local.clients.messages_mut();

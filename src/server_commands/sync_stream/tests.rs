@@ -327,3 +327,15 @@ fn image_marks_session_locks() {
     let items = image(&start_sync(&mut stage));
     assert!(items.iter().any(|item| matches!(item, Item::Note { name, .. } if name == b"holdfast-session-lock")));
 }
+
+#[test]
+fn hsetex_is_sent_as_commands_of_redis_7_4() {
+    let mut stage = Stage::new();
+    start_sync(&mut stage);
+    stage.play("A: HSETEX h PX 500 FIELDS 1 f 1\nA= :1\nA: HINCRBYFLOAT h f 0.5\nA= \"1.5\"");
+    assert_eq!(
+        next_requests(&mut stage),
+        "SELECT 0\nMULTI\nHSET h f 1\nHPEXPIREAT h 1700000000500 FIELDS 1 f\nEXEC\n\
+         MULTI\nHSET h f 1.5\nHPEXPIREAT h 1700000000500 FIELDS 1 f\nEXEC\n"
+    );
+}
