@@ -57,7 +57,7 @@ impl Attempts {
 
 type Owners = IndexMap<Box<[u8]>, Attempts, ahash::RandomState>;
 
-/// The failed attempts by key, and then by owner in the order of the first attempts.
+/// The failed attempts by key, and then by owner.
 #[derive(Default)]
 pub(crate) struct FailedAttempts {
     by_key: AHashMap<Box<[u8]>, Owners>,
@@ -99,7 +99,7 @@ impl FailedAttempts {
     pub(crate) fn remove(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Option<Attempts> {
         let owners = self.by_key.get_mut(key)?;
         let found = owners.get(owner).copied().filter(|found| found.db == db)?;
-        owners.shift_remove(owner);
+        owners.swap_remove(owner);
         owners.shrink_if_sparse();
         if owners.is_empty() {
             self.by_key.remove(key);
@@ -109,7 +109,7 @@ impl FailedAttempts {
         Some(found)
     }
 
-    /// The owners that tried to take a lock, in the order of their first attempts.
+    /// The owners that tried to take a lock, in no defined order.
     pub(crate) fn of(&self, db: usize, key: &[u8]) -> impl Iterator<Item = (&[u8], &Attempts)> {
         let owners = self.by_key.get(key).into_iter().flatten();
         owners.filter(move |(_, attempts)| attempts.db == db).map(|(owner, attempts)| (&**owner, attempts))

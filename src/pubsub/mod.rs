@@ -5,8 +5,8 @@
 
 mod subscribers;
 
-use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ahash::AHashMap as HashMap;
@@ -54,6 +54,8 @@ pub struct PubSub<S> {
     next_id: SubscriptionId,
     /// How many channels and shard channels are named as Redisson names those of locks.
     lock_channels: usize,
+    /// The names of these, and of those of Redisson's semaphores and latches.
+    redisson_channels: BTreeSet<Name>,
 }
 
 /// Patterns in the order of their first subscription.
@@ -98,7 +100,7 @@ impl<S> Default for PubSub<S> {
     fn default() -> Self {
         let patterns = Patterns { ordered: BTreeMap::new(), ids: HashMap::new() };
         let (channels, shards, clients) = (HashMap::new(), HashMap::new(), HashMap::new());
-        Self { channels, shards, patterns, clients, next_id: 0, lock_channels: 0 }
+        Self { channels, shards, patterns, clients, next_id: 0, lock_channels: 0, redisson_channels: BTreeSet::new() }
     }
 }
 
@@ -130,8 +132,9 @@ impl<S> PubSub<S> {
             Kind::Pattern => self.patterns.subscribers_mut(name, id),
         };
         subscribers.insert(id, subscriber);
-        if subscribers.len() == 1 && names_lock(kind, &name) {
-            self.lock_channels += 1;
+        if subscribers.len() == 1 && is_of_redisson(kind, &name) {
+            self.lock_channels += usize::from(names_lock(kind, &name));
+            self.redisson_channels.insert(Arc::clone(&name));
         }
         subscriptions.insert(name, id);
         true
@@ -277,14 +280,21 @@ impl<S> PubSub<S> {
             Kind::Shard => remove_from(&mut self.shards, name, id),
             Kind::Pattern => self.patterns.remove(name, id),
         }
-        if names_lock(kind, name) && self.receiver_count(kind, name) == 0 {
-            self.lock_channels -= 1;
+        if is_of_redisson(kind, name) && self.receiver_count(kind, name) == 0 {
+            self.lock_channels -= usize::from(names_lock(kind, name));
+            if !self.channels.contains_key(name) && !self.shards.contains_key(name) {
+                self.redisson_channels.remove(name);
+            }
         }
     }
 
-    /// All channels and shard channels with their subscribers, in no defined order.
-    pub(crate) fn all_channels(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = &S>)> {
-        self.channels.iter().chain(&self.shards).map(|(name, subscribers)| (&**name, subscribers.iter()))
+    /// The channels and shard channels on which clients of Redisson may wait for a lock, a semaphore or a latch, with
+    /// their subscribers. Other channels cost nothing.
+    pub(crate) fn redisson_channels(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = &S>)> {
+        self.redisson_channels.iter().map(move |name| {
+            let name: &[u8] = name;
+            (name, self.channels.get(name).into_iter().chain(self.shards.get(name)).flat_map(Subscribers::iter))
+        })
     }
 
     /// Whether a client of Redisson may wait for a lock.
@@ -295,9 +305,12 @@ impl<S> PubSub<S> {
 
     /// The channels and shard channels on which clients of Redisson may wait for a lock.
     pub fn lock_channels(&self) -> impl Iterator<Item = &[u8]> {
-        let names = self.has_lock_channels().then(|| self.channels.keys().chain(self.shards.keys()));
-        names.into_iter().flatten().map(|name| &**name).filter(|name| names_lock(Kind::Channel, name))
+        self.redisson_channels.iter().map(|name| &**name).filter(|name| names_lock(Kind::Channel, name))
     }
+}
+
+fn is_of_redisson(kind: Kind, name: &[u8]) -> bool {
+    Awaited::of_subscription(name, kind == Kind::Pattern).is_some_and(|(awaited, _)| awaited != Awaited::Registry)
 }
 
 fn names_lock(kind: Kind, name: &[u8]) -> bool {

@@ -1,6 +1,7 @@
 //! LOCKS LIST: the locks that are held longest, or that have the most waiters. It scans all locks in slices, and the
 //! engine serves other clients between them.
 
+use super::metrics::with_totals;
 use super::monitor::{LockMonitor, scan_slice};
 use super::readable::ReadableKeys;
 use super::top_locks::TopLocks;
@@ -28,8 +29,9 @@ pub(super) enum ListOrder {
 pub(super) struct ListOptions {
     pub(super) order: ListOrder,
     pub(super) pattern: Option<Vec<u8>>,
-    /// With WITHNX: which of the strings that `SET .. NX` created and that are no locks the reply may contain.
-    pub(super) nx_keys: Option<ReadableKeys>,
+    pub(super) readable: ReadableKeys,
+    /// Adds the readable strings that `SET .. NX` created and that are no locks.
+    pub(super) with_nx: bool,
     pub(super) with_totals: bool,
 }
 
@@ -59,7 +61,7 @@ impl ListRequest {
         let Self { options, cursor, found, .. } = self;
         scan_slice(engine, |engine, count| {
             let view = LockView { engine, monitor };
-            let may_read = options.nx_keys.as_ref().map(|keys| keys.filter(engine));
+            let may_read = options.with_nx.then(|| options.readable.filter(engine));
             // One match can take milliseconds.
             let count = if options.pattern.is_some() { count.min(MATCH_HANDLES_PER_CLOCK_READ) } else { count };
             engine.replica.state.scan_holds(cursor, count, may_read.is_some(), |lock| {
@@ -80,7 +82,9 @@ impl ListRequest {
     pub(super) fn into_reply(self, engine: &Engine, monitor: &LockMonitor) -> Reply {
         let (view, mut top) = (LockView { engine, monitor }, TopLocks::new(self.found.count()));
         let mut ranks: IndexMap<_, _, ahash::RandomState> = self.found.into_ranked().collect();
-        for (name, waiters) in view.awaited().filter(|((_, key), _)| self.options.matches(key)) {
+        let awaited: Vec<_> = view.awaited().collect();
+        let all_waiters: usize = awaited.iter().map(|(_, waiters)| *waiters).sum();
+        for (name, waiters) in awaited.into_iter().filter(|((_, key), _)| self.options.matches(key)) {
             match self.options.order {
                 ListOrder::Waiters => drop(ranks.insert(name, waiters as i64)),
                 ListOrder::Age if engine.replica.state.lock(name.0, &name.1).is_none() => {
@@ -90,8 +94,10 @@ impl ListRequest {
             }
         }
         ranks.iter().for_each(|((db, key), rank)| top.offer(*rank, *db, key));
-        let found = Reply::Array(top.into_names().filter_map(|(db, key)| view.report(db, &key, false)).collect());
-        if self.options.with_totals { monitor.with_totals(engine, found) } else { found }
+        let shows_value = self.options.readable.value_filter(engine);
+        let reports = top.into_names().filter_map(|(db, key)| view.report(db, &key, false, &shows_value));
+        let found = Reply::Array(reports.collect());
+        if self.options.with_totals { with_totals(engine, all_waiters, found) } else { found }
     }
 }
 

@@ -65,17 +65,17 @@ pub fn lock_metrics(engine: &mut Engine) -> LockMetrics {
 }
 
 impl LockMonitor {
-    fn count_waiters(&self, engine: &Engine) -> usize {
+    pub(super) fn count_waiters(&self, engine: &Engine) -> usize {
         LockView { engine, monitor: self }.awaited().map(|(_, waiters)| waiters).sum()
     }
+}
 
-    /// The reply of a subcommand with the option WITHTOTALS.
-    pub(super) fn with_totals(&self, engine: &Engine, found: Reply) -> Reply {
-        map(vec![
-            ("locks", Reply::Int(engine.replica.state.lock_count() as i64)),
-            ("waiters", Reply::Int(self.count_waiters(engine) as i64)),
-            ("slow-ms", engine.local.config.lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
-            ("found", found),
-        ])
-    }
+/// The reply of a subcommand with the option WITHTOTALS.
+pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Reply {
+    map(vec![
+        ("locks", Reply::Int(engine.replica.state.lock_count() as i64)),
+        ("waiters", Reply::Int(waiters as i64)),
+        ("slow-ms", engine.local.config.lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
+        ("found", found),
+    ])
 }

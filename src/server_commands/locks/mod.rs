@@ -28,6 +28,7 @@ use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec}
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::limits::LOCKS_COUNT_MAX;
 use crate::reply::{Reply, Sink};
+use crate::value::{StringValue, Value};
 use crate::{glob, number};
 use list::{ListOptions, ListOrder, ListRequest};
 use readable::ReadableKeys;
@@ -127,7 +128,8 @@ fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &LockMonit
 }
 
 fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (mut options, mut max_count) = (ListOptions::default(), DEFAULT_COUNT);
+    let mut options = ListOptions { readable: ReadableKeys::new(cx, "locks|list"), ..ListOptions::default() };
+    let mut max_count = DEFAULT_COUNT;
     let mut words = cx.args[2..].iter().copied();
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or(CommandError::Syntax);
@@ -139,7 +141,7 @@ fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
                 _ => return Err(CommandError::Syntax),
             },
             _ if is(word, "count") => max_count = count(value()?)?,
-            _ if is(word, "withnx") => options.nx_keys = Some(ReadableKeys::new(cx, "locks|list")),
+            _ if is(word, "withnx") => options.with_nx = true,
             _ if is(word, "withtotals") => options.with_totals = true,
             _ => return Err(CommandError::Syntax),
         }
@@ -164,7 +166,9 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (db, key, now) = (cx.client.db, cx.args[2], cx.engine.replica.now);
     // Deletes the key if it has expired, and makes the reply wait for the last change of the key.
     cx.engine.replica.state.db_handle(&mut cx.engine.replica.recorder, db, now).exists(key);
-    let report = with_monitor(cx.engine, |engine, monitor| LockView { engine, monitor }.report(db, key, true));
+    // The key is an argument, so the user may read it.
+    let report =
+        with_monitor(cx.engine, |engine, monitor| LockView { engine, monitor }.report(db, key, true, |_, _| true));
     report.unwrap_or(Reply::Nil).replay(out);
     Ok(Flow::Next)
 }
@@ -181,9 +185,12 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         }
     }
     cx.engine.replica.recorder.touch_all();
+    let readable = ReadableKeys::new(cx, "locks|slow");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        let found = monitor.slow.reply(max_count, redacts, engine.replica.now, &monitor.attempts);
-        if with_totals { monitor.with_totals(engine, found) } else { found }
+        let may_see = readable.value_filter(engine);
+        let shows_value = |key: &[u8], value: &[u8]| !redacts && may_see(key, &Value::String(StringValue::new(value)));
+        let found = monitor.slow.reply(max_count, shows_value, engine.replica.now, &monitor.attempts);
+        if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
     });
     reply.replay(out);
     Ok(Flow::Next)

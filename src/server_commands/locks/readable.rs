@@ -3,9 +3,12 @@
 use super::GET_SPEC;
 use crate::acl::AclRequest;
 use crate::engine::{Engine, ServerContext};
+use crate::lock;
+use crate::value::Value;
 use std::sync::Arc;
 
-/// The user of a request, and its subcommand.
+/// The user of a request, and its subcommand. The default may read no key.
+#[derive(Default)]
 pub(super) struct ReadableKeys {
     user: Option<Arc<[u8]>>,
     subcommand: &'static str,
@@ -25,5 +28,12 @@ impl ReadableKeys {
             user.zip(id)
                 .is_some_and(|(user, id)| user.check(&AclRequest::new(id, &GET_SPEC, &[b"locks", b"", key])).is_ok())
         }
+    }
+
+    /// Returns whether the user may see the value of a string. It may be data, unless its name makes the key a lock:
+    /// any client can make a key look awaited.
+    pub(super) fn value_filter<'a>(&self, engine: &'a Engine) -> impl Fn(&[u8], &Value) -> bool + use<'a> {
+        let (may_read, names) = (self.filter(engine), &engine.replica.recorder.locks.names);
+        move |key: &[u8], value: &Value| lock::is_lock(key, value, names) || may_read(key)
     }
 }

@@ -1,5 +1,6 @@
 //! Describes one key for LOCKS LIST and LOCKS GET: who holds it, and who waits for it.
 
+use super::digest::digest;
 use super::fields::{client_fields, map, text};
 use super::waits::{LockView, Waiter};
 use crate::keyspace::HeldLock;
@@ -20,19 +21,30 @@ struct Held<'a> {
 
 impl<'a> Held<'a> {
     /// The value of another string may be data, so it is not shown as an owner.
-    fn of(lock: HeldLock<'a>) -> Option<Self> {
-        let is_data = matches!(lock.value, Value::String(_)) && !lock.lease.is_lock() && !lock.is_nx();
-        let (kind, owners) = lock::owners_of(lock.value).filter(|(_, owners)| !is_data && !owners.is_empty())?;
+    fn of(lock: HeldLock<'a>, shows_value: impl Fn(&[u8], &Value) -> bool) -> Option<Self> {
+        let is_string = matches!(lock.value, Value::String(_));
+        let is_data = is_string && !lock.lease.is_lock() && !lock.is_nx();
+        let (kind, mut owners) = lock::owners_of(lock.value).filter(|(_, owners)| !is_data && !owners.is_empty())?;
+        if is_string && !shows_value(lock.key, lock.value) {
+            owners[0].0 = digest(&owners[0].0).into_bytes();
+        }
         Some(Self { lock, kind, owners })
     }
 }
 
 impl LockView<'_> {
     /// The description of a lock, of a string that `SET .. NX` created, or of any key for which owners wait; `None` for
-    /// other keys. Includes all waiters and holders if `is_detailed`, and only their numbers otherwise.
-    pub(super) fn report(self, db: usize, key: &[u8], is_detailed: bool) -> Option<Reply> {
+    /// other keys. Includes all waiters and holders if `is_detailed`, and only their numbers otherwise. The owner of
+    /// a string is a digest unless `shows_value`.
+    pub(super) fn report(
+        self,
+        db: usize,
+        key: &[u8],
+        is_detailed: bool,
+        shows_value: impl Fn(&[u8], &Value) -> bool,
+    ) -> Option<Reply> {
         let (now, item) = (self.engine.replica.now, self.engine.replica.state.key_as_lock(db, key));
-        let held = item.and_then(Held::of);
+        let held = item.and_then(|lock| Held::of(lock, shows_value));
         let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
         let waiters =
             if is_detailed { waiting.len() + self.unread_waiters(db, key) } else { self.count_waiters(db, key) };

@@ -127,14 +127,22 @@ impl SlowLockLog {
     }
 
     /// The reply of LOCKS SLOW: at most `count` entries. First come those that have not ended: the holds for which
-    /// others wait, then the waits, then other holds, which may last long on purpose.
-    pub(super) fn reply(&self, count: usize, redacts: bool, now: Millis, attempts: &FailedAttempts) -> Reply {
+    /// others wait, then the waits, then other holds, which may last long on purpose. `shows_value` gets a key and
+    /// an owner that is its value.
+    pub(super) fn reply(
+        &self,
+        count: usize,
+        shows_value: impl Fn(&[u8], &[u8]) -> bool,
+        now: Millis,
+        attempts: &FailedAttempts,
+    ) -> Reply {
         let mut ongoing: Vec<_> = self.ongoing.iter().collect();
         ongoing.sort_by_key(|slow| match slow.kind {
             SlowKind::Hold if attempts.of(slow.db, &slow.key).next().is_some() => 0,
             SlowKind::Wait => 1,
             SlowKind::Hold => 2,
         });
-        Reply::Array(ongoing.into_iter().chain(&self.ended).take(count).map(|slow| slow.reply(now, redacts)).collect())
+        let entries = ongoing.into_iter().chain(&self.ended).take(count);
+        Reply::Array(entries.map(|slow| slow.reply(now, !shows_value(&slow.key, &slow.owner.name))).collect())
     }
 }

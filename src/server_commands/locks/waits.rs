@@ -40,7 +40,7 @@ impl<'a> LockView<'a> {
         self.engine.replica.state.value(db, key)
     }
 
-    /// The keys for which owners wait, each with their number. O(number of channels and of waiters).
+    /// The keys for which owners wait, each with their number. O(number of waiters).
     pub(super) fn awaited(self) -> impl Iterator<Item = (LockName, usize)> {
         let tried = self.monitor.attempts.iter().map(|(key, _, attempts)| (attempts.db, key));
         let names: IndexSet<_, ahash::RandomState> =
@@ -54,7 +54,7 @@ impl<'a> LockView<'a> {
 
     /// The database and the key for which each subscriber of a channel of Redisson waits.
     fn subscribed_keys(self) -> impl Iterator<Item = (usize, &'a [u8])> {
-        let channels = self.engine.local.clients.pubsub().all_channels();
+        let channels = self.engine.local.clients.pubsub().redisson_channels();
         let known = channels.filter_map(|(channel, all)| Some((Awaited::of_subscription(channel, false)?, all)));
         known.filter(|((_, name), _)| name.len() <= NAME_BYTES_MAX).flat_map(move |((awaited, name), subscribers)| {
             let dbs = subscribers.map(|session| session.activity.activity().db);
@@ -160,7 +160,9 @@ impl<'a> LockView<'a> {
             let known = monitor.attempts.get(db, key, &owner).map(seen);
             owners.entry(owner).or_insert(known);
         }
-        for (owner, attempts) in self.trying_owners(db, key) {
+        let mut trying: Vec<_> = self.trying_owners(db, key).collect();
+        trying.sort_by_key(|(_, attempts)| attempts.first);
+        for (owner, attempts) in trying {
             owners.entry(owner.to_vec()).or_insert_with(|| Some(seen(attempts)));
         }
         owners

@@ -134,3 +134,20 @@ fn only_readable_keys_are_added_to_the_list() {
     send(&mut stage, "A", &["SETNX mine 1", "SETNX secret 2", "ACL SETUSER u on nopass %R~mine +locks", "AUTH u x"]);
     assert_eq!(listed(&mut stage, "LOCKS LIST WITHNX"), ["mine"]);
 }
+
+#[test]
+fn value_of_an_awaited_string_needs_the_right_to_read_it() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["SET session:1 secret1 NX", "SET cache:1 secret2 NX", "SET my:lock holder NX"]);
+    stage.play("S: SUBSCRIBE redisson_lock__channel:{session:1}");
+    for _ in 0..30 {
+        send(&mut stage, "B", &["SET cache:1 secret3 NX"]);
+        stage.advance(500);
+    }
+    send(&mut stage, "U", &["ACL SETUSER u on nopass +locks", "AUTH u x"]);
+    for request in ["LOCKS LIST", "LOCKS LIST WITHNX", "LOCKS SLOW"] {
+        let reply = ask(&mut stage, "U", request);
+        assert!(!reply.contains("secret") && reply.contains("digest:") && reply.contains("holder"), "{reply}");
+        assert!(ask(&mut stage, "A", request).contains("secret2"), "{request}");
+    }
+}

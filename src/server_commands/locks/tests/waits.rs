@@ -105,3 +105,33 @@ fn a_lock_of_a_registry_is_shown_while_a_client_waits() {
         "#
     ));
 }
+
+#[test]
+fn polling_owners_keep_their_order_after_a_grant() {
+    let mut stage = Stage::new();
+    stage.play("H: SET lock h NX\nH= +OK");
+    for owner in ["a", "b", "c", "d"] {
+        assert_eq!(ask(&mut stage, "B", &format!("SET lock {owner} NX")), "nil");
+        stage.advance(10);
+    }
+    stage.play(
+        r#"
+        H: DEL lock
+        H= :1
+        B: SET lock a NX
+        B= +OK
+        A: LOCKS GET lock
+        A~ .*"waiting", [["owner", "b", .*["owner", "c", .*["owner", "d", .*
+        "#,
+    );
+}
+
+#[test]
+fn a_channel_counts_until_its_last_subscriber_of_either_kind_leaves() {
+    let mut stage = Stage::new();
+    stage.play("B: SUBSCRIBE redisson_sc:{permits} news\nC: SSUBSCRIBE redisson_sc:{permits}\nB.close");
+    assert_eq!(listed(&mut stage, "LOCKS LIST"), ["permits"]);
+    assert_eq!(stage.engine.local.clients.pubsub().redisson_channels().count(), 1);
+    stage.play("C.close");
+    assert_eq!(stage.engine.local.clients.pubsub().redisson_channels().count(), 0);
+}
