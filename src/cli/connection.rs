@@ -54,7 +54,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Connects, logs in, and selects the database. `tls` is needed if the address uses TLS.
+    /// Connects, logs in, selects the database, and names this program. `tls` is needed if the address uses TLS.
     pub(super) async fn open(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
         let stream = connect(&address.socket, tls).await.map_err(Failure::unreachable)?;
         let mut connection = Self { stream, input: Vec::new() };
@@ -70,6 +70,11 @@ impl Connection {
         }
         if address.db != 0 {
             connection.call(&[b"SELECT".to_vec(), address.db.to_string().into()]).await?;
+        }
+        // The server tells a forced release from that of the holder by this name. The user may lack the right.
+        match connection.call(&["CLIENT", "SETINFO", "lib-name", "holdfast"].map(Vec::<u8>::from)).await {
+            Err(Failure::Refused(error)) if !refuses_connection(&error) => {}
+            reply => drop(reply?),
         }
         Ok(connection)
     }
@@ -101,6 +106,11 @@ impl Connection {
             }
         }
     }
+}
+
+/// Whether the server sends this error to a new connection, whatever its request, and then closes it.
+fn refuses_connection(error: &str) -> bool {
+    error.starts_with("DENIED") || error.starts_with("ERR max number of clients")
 }
 
 async fn connect(socket: &Socket, tls: Option<&Connector>) -> io::Result<Box<dyn Stream>> {

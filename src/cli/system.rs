@@ -28,10 +28,11 @@ pub(super) fn host_name() -> Option<String> {
     Some(std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?.trim().to_owned())
 }
 
-/// The program of this process, even if an upgrade has replaced its file.
+/// The program of this process, even if an upgrade has replaced its file. It has another name, so that
+/// `pkill -f 'holdfast lock'` spares the guard, which must end the command then.
 pub(super) fn this_program() -> Command {
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("holdfast");
+    command.arg0("holdfast-guard");
     command
 }
 

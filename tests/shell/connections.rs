@@ -78,8 +78,10 @@ fn redirection_is_followed() {
     let (port, moved) = (other.local_addr().expect("an address").port(), format!("-MOVED 7 :{}\r\n", server.port));
     let redirects = std::thread::spawn(move || {
         let (mut socket, _) = other.accept().expect("a client");
-        assert!(socket.read(&mut [0; 1024]).expect("a request") > 0);
-        socket.write_all(moved.as_bytes()).expect("it reads");
+        for reply in ["-ERR unknown subcommand 'SETINFO'\r\n", moved.as_str()] {
+            assert!(socket.read(&mut [0; 1024]).expect("a request") > 0);
+            socket.write_all(reply.as_bytes()).expect("it reads");
+        }
     });
     let (wrapper, _) = Running::holding(port, "k", WAITS);
     assert!(is_held(&server, "k"));

@@ -102,3 +102,22 @@ fn failed_release_is_only_a_warning() {
     assert_eq!(server.connect().ask("ACL SETUSER default -unlock"), "+OK");
     wrapper.finish().assert_failure(0, "warning: the lock stays until its lease ends: NOPERM");
 }
+
+#[test]
+fn pattern_for_the_wrapper_does_not_match_the_guard() {
+    let server = Server::start(&[]);
+    let (_wrapper, command) = Running::holding(server.port, "k", WAITS);
+    let words = std::fs::read_to_string(format!("/proc/{}/cmdline", parent(command))).expect("the guard runs");
+    let line = words.replace('\0', " ");
+    assert!(line.contains("lock-guard") && !line.contains("holdfast lock"), "{line}");
+}
+
+#[test]
+fn release_by_an_operator_is_forced() {
+    let server = Server::start(&[]);
+    let (mut wrapper, _) = Running::holding(server.port, "k", "echo $$; echo $HOLDFAST_OWNER; read line");
+    let mut operator = server.connect();
+    assert_eq!(operator.ask(&format!("UNLOCK k {}", wrapper.line())), ":1");
+    let history = operator.ask("LOCKS HISTORY");
+    assert!(history.contains("forced"), "{history}");
+}
