@@ -55,7 +55,7 @@ class Moment {
 export async function acquire(client, key, { ttlMs = 30_000, signal, options = [] } = {}) {
     const owner = randomUUID();
     const request = ['LOCK', key, owner, 'PX', String(ttlMs), ...options];
-    const unlock = () => ask(client, ['UNLOCK', key, owner], AbortSignal.timeout(UNLOCK_MS)).catch(() => {});
+    const unlock = () => sendUnlock(client, key, owner);
     try {
         for (;;) {
             const sent = new Moment();
@@ -78,13 +78,15 @@ export async function acquire(client, key, { ttlMs = 30_000, signal, options = [
  * @param {number} ttlMs
  * @param {Moment} confirmed When the last request that got the token was sent.
  * @param {() => Promise<boolean>} renew
- * @param {() => Promise<unknown>} unlock
+ * @param {() => Promise<boolean>} unlock
  * @returns {Pick<Lock, 'signal' | 'release'>}
  */
 function keep(key, ttlMs, confirmed, renew, unlock) {
     const lost = new AbortController();
     let isHeld = true;
     let isRenewing = false;
+    /** @type {Promise<boolean> | undefined} */
+    let unlocked;
     // In short steps, because a timer does not count a suspension.
     const timer = setInterval(step, Math.min(RETRY_MS, ttlMs / 50)).unref();
 
@@ -106,19 +108,40 @@ function keep(key, ttlMs, confirmed, renew, unlock) {
         try {
             if (await renew()) confirmed = sent;
             else end(true);
-        } catch {
-            // An error is no loss: the lock outlasts a connection, and a leader.
+        } catch (error) {
+            // Other errors are no loss: the lock outlasts a connection, and a leader.
+            if (isReplaced(error)) end(true);
         }
         isRenewing = false;
     }
 
     async function release() {
         end(isLate());
-        await unlock();
+        unlocked ??= unlock();
+        const wasLost = await unlocked;
         lost.signal.throwIfAborted();
+        if (wasLost) throw new LockLost(key);
     }
 
     return { signal: lost.signal, release };
+}
+
+/**
+ * Returns whether the server says that the owner did not hold the lock.
+ * @param {Client} client
+ * @param {string} key
+ * @param {string} owner
+ * @returns {Promise<boolean>}
+ */
+async function sendUnlock(client, key, owner) {
+    let isRepeated = false; // then the first request may have released the lock
+    const onRepeat = () => { isRepeated = true; };
+    try {
+        const released = await ask(client, ['UNLOCK', key, owner], AbortSignal.timeout(UNLOCK_MS), onRepeat);
+        return released === 0 && !isRepeated;
+    } catch (error) {
+        return isReplaced(error);
+    }
 }
 
 /**
@@ -126,9 +149,10 @@ function keep(key, ttlMs, confirmed, renew, unlock) {
  * @param {Client} client
  * @param {string[]} request
  * @param {AbortSignal} [signal]
+ * @param {() => void} [onRepeat]
  * @returns {Promise<unknown>}
  */
-async function ask(client, request, signal) {
+async function ask(client, request, signal, onRepeat) {
     for (;;) {
         signal?.throwIfAborted();
         try {
@@ -140,9 +164,18 @@ async function ask(client, request, signal) {
             });
         } catch (error) {
             if (signal?.aborted || !client.isOpen || !isTemporary(error)) throw error;
+            onRepeat?.();
             await sleep(RETRY_MS);
         }
     }
+}
+
+/**
+ * Whether the key holds data instead of a lock.
+ * @param {unknown} error
+ */
+function isReplaced(error) {
+    return error instanceof Error && error.message.startsWith('WRONGTYPE');
 }
 
 /** @param {unknown} error */

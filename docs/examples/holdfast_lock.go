@@ -13,6 +13,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,8 @@ type Lock struct {
 	confirmed atomic.Pointer[time.Time]
 	held      context.Context
 	end       context.CancelCauseFunc
+	released  sync.Once
+	wasLost   bool
 }
 
 // Acquire waits for the lock until ctx ends. After that, ctx has no effect on the lock. The lease is ttl. The options
@@ -76,12 +79,14 @@ func (lock *Lock) Context() context.Context {
 
 // Release releases the lock. It returns ErrLost if the lock was lost. If no server answers, the lease ends the lock.
 func (lock *Lock) Release() error {
-	if lock.timeLeft() <= 0 {
-		lock.end(ErrLost)
-	}
-	lock.end(nil)
-	lock.unlock()
-	if context.Cause(lock.held) == ErrLost {
+	lock.released.Do(func() {
+		if lock.timeLeft() <= 0 {
+			lock.end(ErrLost)
+		}
+		lock.end(nil)
+		lock.wasLost = lock.unlock() || context.Cause(lock.held) == ErrLost
+	})
+	if lock.wasLost {
 		return ErrLost
 	}
 	return nil
@@ -90,10 +95,10 @@ func (lock *Lock) Release() error {
 func (lock *Lock) renew() {
 	for sleep(lock.held, max(retry, lock.ttl/3-elapsed(*lock.confirmed.Load()))) {
 		sent := time.Now()
-		// An error is no loss: the lock outlasts a connection, and a leader.
+		// Most errors are no loss: the lock outlasts a connection, and a leader.
 		if token, err := lock.send(lock.held, slices.Concat(lock.request, []any{"XX"})); token == lock.Token {
 			lock.confirmed.Store(&sent)
-		} else if err == nil {
+		} else if err == nil || isReplaced(err) {
 			lock.end(ErrLost)
 		}
 	}
@@ -114,10 +119,20 @@ func (lock *Lock) watchDeadline() {
 	lock.end(ErrLost)
 }
 
-func (lock *Lock) unlock() {
+// unlock returns whether the server says that the owner did not hold the lock.
+func (lock *Lock) unlock() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), unlockTime)
 	defer cancel()
-	_, _ = lock.ask(ctx, []any{"UNLOCK", lock.Key, lock.Owner})
+	request := []any{"UNLOCK", lock.Key, lock.Owner}
+	released, err := lock.send(ctx, request)
+	if err == nil {
+		return released == 0
+	}
+	if isTemporary(err) {
+		// The first request may have released the lock, so 0 is no loss now.
+		_, err = lock.ask(ctx, request)
+	}
+	return isReplaced(err)
 }
 
 // ask sends a request, again after each temporary error, until ctx ends.
@@ -146,6 +161,11 @@ func (lock *Lock) send(ctx context.Context, request []any) (int64, error) {
 		}
 		return reply.Int64()
 	}
+}
+
+// isReplaced returns whether the key holds data instead of a lock.
+func isReplaced(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "WRONGTYPE")
 }
 
 func isTemporary(err error) bool {

@@ -5,7 +5,6 @@
             work_a_little(lock.token)
 """
 
-import contextlib
 import math
 import threading
 import time
@@ -45,6 +44,11 @@ def _is_temporary(error: Exception) -> bool:
     return isinstance(error, redis.ConnectionError | redis.TimeoutError | redis.ReadOnlyError | ClusterDownError)
 
 
+def _is_replaced(error: Exception) -> bool:
+    """Whether the key holds data instead of a lock."""
+    return str(error).startswith("WRONGTYPE")
+
+
 class Lock:
     """A held lock. `token` is its fencing token. Stop the work when the event `lost` is set."""
 
@@ -71,8 +75,7 @@ class Lock:
             return
         is_lost = self.lost.is_set() or self._time_left() <= 0
         self._released.set()
-        self._unlock()
-        if is_lost:
+        if self._unlock() or is_lost:
             raise LockLost(self.key)
 
     def __enter__(self) -> Self:
@@ -109,12 +112,16 @@ class Lock:
             if self.lost.is_set():
                 return
             sent = _Moment()
-            # An error is no loss: the lock outlasts a connection, and a leader.
-            with contextlib.suppress(redis.RedisError):
-                if self._lock("XX") == self.token:
-                    self._confirmed = sent
-                elif not self._released.is_set():
-                    self.lost.set()
+            try:
+                token = self._lock("XX")
+            except redis.RedisError as error:
+                if not _is_replaced(error):
+                    continue  # no loss: the lock outlasts a connection, and a leader
+                token = None
+            if token == self.token:
+                self._confirmed = sent
+            elif not self._released.is_set():
+                self.lost.set()
 
     def _time_left(self) -> float:
         """The lease began after the request was sent. The last tenth is for stopping the work, and for clock drift."""
@@ -127,19 +134,26 @@ class Lock:
                 return
         self.lost.set()
 
-    def _unlock(self) -> None:
-        end = time.monotonic() + UNLOCK_S
+    def _unlock(self) -> bool:
+        """Returns whether the server says that the owner did not hold the lock."""
+        end, was_lost = time.monotonic() + UNLOCK_S, threading.Event()
 
         def send() -> None:
+            is_repeated = False  # then the first request may have released the lock
             while time.monotonic() < end:
                 try:
-                    self._client.execute_command("UNLOCK", self.key, self.owner)
+                    if self._client.execute_command("UNLOCK", self.key, self.owner) == 0 and not is_repeated:
+                        was_lost.set()
                     return
                 except redis.RedisError as error:
+                    if _is_replaced(error):
+                        was_lost.set()
                     if not _is_temporary(error):
                         return
+                    is_repeated = True
                     time.sleep(RETRY_S)
 
         sender = threading.Thread(target=send, daemon=True)
         sender.start()
         sender.join(UNLOCK_S)
+        return was_lost.is_set()

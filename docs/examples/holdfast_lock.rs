@@ -17,7 +17,7 @@
 //!
 //! Give each lock its own connection: while one request waits in the server, all others on its connection wait too.
 
-use redis::{Cmd, RedisResult};
+use redis::{Cmd, RedisError, RedisResult};
 use std::hash::{BuildHasher, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -110,9 +110,9 @@ impl Lock {
     pub async fn release(mut self) -> Result<(), Lost> {
         let is_lost = self.confirmed.has_changed().is_err() || self.confirmed.borrow().time_left(self.ttl).is_zero();
         self.renewals.abort();
-        self.claim.unlock().await;
+        let was_lost = self.claim.unlock().await;
         self.claim.is_released = true;
-        if is_lost { Err(Lost) } else { Ok(()) }
+        if is_lost || was_lost { Err(Lost) } else { Ok(()) }
     }
 }
 
@@ -131,10 +131,20 @@ struct Claim {
 }
 
 impl Claim {
-    fn unlock(&self) -> impl Future<Output = ()> + use<> {
+    /// Returns whether the server says that the owner did not hold the lock.
+    fn unlock(&self) -> impl Future<Output = bool> + use<> {
         let (send, mut request) = (Arc::clone(&self.send), redis::cmd("UNLOCK"));
         request.arg(&self.key).arg(&self.owner);
-        async move { drop(timeout(UNLOCK_TIME, ask(&send, &request)).await) }
+        let was_lost = async move {
+            let first = send(request.clone()).await;
+            match first {
+                Ok(released) => released == Some(0),
+                // The first request may have released the lock, so 0 is no loss now.
+                Err(error) if is_temporary(&error) => ask(&send, &request).await.is_err_and(|it| is_replaced(&it)),
+                Err(error) => is_replaced(&error),
+            }
+        };
+        async move { timeout(UNLOCK_TIME, was_lost).await.unwrap_or(false) }
     }
 }
 
@@ -174,7 +184,8 @@ async fn renew(send: &Sender, request: &Cmd, token: u64, ttl: Duration, confirme
         match send(request.clone()).await {
             Ok(reply) if reply == Some(token) => confirmed.send_modify(|moment| *moment = sent),
             Ok(_) => return,
-            // An error is no loss: the lock outlasts a connection, and a leader.
+            Err(error) if is_replaced(&error) => return,
+            // Other errors are no loss: the lock outlasts a connection, and a leader.
             Err(_) => {}
         }
     }
@@ -192,10 +203,18 @@ async fn reach_deadline(ttl: Duration, confirmed: &watch::Sender<Moment>) {
 async fn ask(send: &Sender, request: &Cmd) -> Reply {
     loop {
         match send(request.clone()).await {
-            Err(error) if error.is_io_error() => {}
-            Err(error) if matches!(error.code(), Some("READONLY" | "CLUSTERDOWN" | "LOADING")) => {}
+            Err(error) if is_temporary(&error) => {}
             reply => return reply,
         }
         sleep(RETRY).await;
     }
+}
+
+fn is_temporary(error: &RedisError) -> bool {
+    error.is_io_error() || matches!(error.code(), Some("READONLY" | "CLUSTERDOWN" | "LOADING"))
+}
+
+/// Whether the key holds data instead of a lock.
+fn is_replaced(error: &RedisError) -> bool {
+    error.code() == Some("WRONGTYPE")
 }
