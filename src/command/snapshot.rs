@@ -33,6 +33,8 @@ pub struct Packer {
     effects: Effects,
     /// They are copied last, because that may take time, and the engine waits for [`Packer::begin`].
     scripts: Vec<StoredScript>,
+    /// See [`Packer::up_to`].
+    level: FeatureLevel,
 }
 
 impl Packer {
@@ -52,12 +54,17 @@ impl Packer {
         if let Some(source) = &state.source {
             Source::log(Some(source), |effect| effects.push(0, effect));
         }
-        Self { at, effects, scripts: state.scripts.all() }
+        Self { at, effects, scripts: state.scripts.all(), level: FeatureLevel::SUPPORTED }
+    }
+
+    /// Omits the marks of keys that need a higher level. They are no data.
+    pub(crate) fn up_to(self, level: FeatureLevel) -> Self {
+        Self { level, ..self }
     }
 
     /// A packer for keys that belong to no State. Its entries have no time.
     pub(crate) fn for_keys() -> Self {
-        Self { at: Millis::default(), effects: Effects::default(), scripts: Vec::new() }
+        Self { at: Millis::default(), effects: Effects::default(), scripts: Vec::new(), level: FeatureLevel::SUPPORTED }
     }
 
     /// The size of the effects that are in no entry yet.
@@ -87,6 +94,7 @@ impl Packer {
         token: Option<Token>,
         mut take: impl FnMut(Entry),
     ) {
+        let origin = if origin == Origin::Plain && self.level < FeatureLevel::TWO { Origin::Unknown } else { origin };
         let mut push = |words: &[&[u8]]| {
             self.effects.push(db, words);
             if self.effects.as_bytes().len() >= ENTRY_BYTES {
@@ -104,7 +112,7 @@ impl Packer {
 
     /// Returns the last entries. The only one may be empty.
     pub fn finish(self) -> impl Iterator<Item = Entry> {
-        let Self { at, mut effects, scripts } = self;
+        let Self { at, mut effects, scripts, .. } = self;
         let mut scripts = scripts.into_iter();
         let mut is_finished = false;
         std::iter::from_fn(move || {
@@ -186,6 +194,17 @@ pub(super) fn push_elements<const N: usize>(
 mod tests {
     use super::*;
     use crate::transcript::Stage;
+
+    #[test]
+    fn mark_of_a_plain_set_needs_its_level() {
+        let value = Value::String(crate::value::StringValue::new(b"x"));
+        for (level, words) in [(FeatureLevel::ZERO, 3), (FeatureLevel::TWO, 4)] {
+            let mut packer = Packer::for_keys().up_to(level);
+            packer.add_of_origin((0, &b"blocklist"[..], Origin::Plain), &value, None, None, drop);
+            let entry = packer.finish().next().expect("an entry");
+            assert!(entry.effects.borrowed().map(|(_, argv)| argv.len()).eq([words]));
+        }
+    }
 
     /// Otherwise a compaction and a start would need several copies of the value.
     #[test]

@@ -414,7 +414,8 @@ const CLUSTER: &[Row] = &[
         .about("The node accepts other nodes with and without TLS, while you change `tls-cluster`. Only in holdfast."),
     int("cluster-feature-level-max", "-1", -1, 65535).immutable().effect(|_, _| ()).about(
         "Keeps the cluster at this feature level, so that you can return to the old version after an upgrade; -1: no \
-         limit. Only in holdfast.",
+         limit. A single server logs nothing of a higher level unless a client asks for it. \
+         Only in holdfast.",
     ),
 ];
 

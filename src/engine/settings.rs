@@ -6,6 +6,7 @@ use crate::config::Config;
 use crate::event::EventClasses;
 use crate::lock::LockNames;
 use crate::replica::Replica;
+use crate::replication::LevelSupport;
 use crate::value::EncodingLimits;
 use crate::value::stream::BlockLimits;
 use std::ops::Deref;
@@ -37,6 +38,7 @@ impl Local {
     pub(super) fn copy_settings(&mut self, replica: &mut Replica) {
         let config = &*self.config;
         replica.recorder.events = published_events(config);
+        replica.recorder.level_max = LevelSupport::up_to(config.feature_level_max()).allowed;
         replica.recorder.locks.names = LockNames::new(&config.lock_names);
         replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
         replica.recorder.shares_tokens = setting(config, b"lock-shared-tokens") == "yes";

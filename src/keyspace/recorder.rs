@@ -11,6 +11,7 @@ use crate::limits::{REPORTED_BYTES_MAX, SPARSE_HYPERLOGLOG_BYTES_MAX};
 use crate::lock::activity::{EndedHolds, Histogram, LockActivity};
 use crate::lock::attempts::Refusals;
 use crate::lock::token_sharing::MixedTokens;
+use crate::replication::FeatureLevel;
 use crate::time::Millis;
 use crate::value::stream::BlockLimits;
 use smallvec::SmallVec;
@@ -176,6 +177,8 @@ pub struct Recorder {
     pub(super) refusals: Refusals,
     /// Whether other nodes apply the effects, so that these must fit the feature level of State.
     pub(crate) is_replicated: bool,
+    /// Otherwise: the highest level of the effects that no client has asked for.
+    pub(crate) level_max: FeatureLevel,
     /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
     pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
     /// The shared holds of which the running command has removed a part.
@@ -242,6 +245,7 @@ impl Recorder {
             ended_holds: EndedHolds::default(),
             refusals: Refusals::default(),
             is_replicated: false,
+            level_max: FeatureLevel::SUPPORTED,
             freed_registry_locks: Vec::new(),
             broken_holds: Vec::new(),
             is_scripted: false,

@@ -2,11 +2,15 @@
 
 use crate::engine::Engine;
 use crate::replica::Replica;
-use crate::replication::FeatureLevel;
+use crate::replication::{FeatureLevel, LevelSupport};
 
 impl Engine {
     fn is_queue_durable(&self) -> bool {
-        self.local.config.is_lock_queue_durable() && self.levels().check("", FeatureLevel::TWO).is_ok()
+        let level = match self.replica.term() {
+            0 => LevelSupport::up_to(self.local.config.feature_level_max()).allowed,
+            _ => self.replica.state.feature_level,
+        };
+        self.local.config.is_lock_queue_durable() && level >= FeatureLevel::TWO
     }
 
     /// Adds the changes of durable places to the next entry. So the end of a place is in the entry of its grant.

@@ -93,9 +93,10 @@ impl Storage<'_> {
         let now = self.replica.clock.now();
         let (sender, batches) = sync_channel(WAITING_BATCHES_MAX);
         let (result, outcome) = channel();
+        let level = self.replica.recorder.level_max.max(self.replica.state.feature_level);
         let stream = SnapshotStream::new(
             batches,
-            Packer::begin(&self.replica.state, self.replica.snapshot_time()),
+            Packer::begin(&self.replica.state, self.replica.snapshot_time()).up_to(level),
             &self.replica.state,
         );
         self.env.run_in_background(Box::new(move || {

@@ -34,15 +34,11 @@ impl DbHandle<'_> {
     /// says whether it had that value.
     #[inline]
     pub(in crate::keyspace) fn next_origin(&self, key: &[u8], old: Origin, by: Origin, is_same: bool) -> Origin {
-        let may_log = || !self.recorder.is_replicated || self.state.feature_level >= FeatureLevel::TWO;
+        let level = || if self.recorder.is_replicated { self.state.feature_level } else { self.recorder.level_max };
         match by {
             Origin::Nx => Origin::Nx,
-            Origin::Plain if !(old == Origin::Nx && is_same) && may_log() => {
-                if has_default_name(key) {
-                    Origin::Plain
-                } else {
-                    Origin::Unknown
-                }
+            Origin::Plain if !(old == Origin::Nx && is_same) && level() >= FeatureLevel::TWO => {
+                if has_default_name(key) { Origin::Plain } else { Origin::Unknown }
             }
             _ => old,
         }
