@@ -95,6 +95,11 @@ impl State {
         self.source.is_some()
     }
 
+    /// Whether a full sync from the source is due or running.
+    pub(crate) fn is_loading_source(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.progress == SourceProgress::Loading)
+    }
+
     /// Applies an effect of [`Source::log`]. Returns false for any other effect.
     pub(crate) fn apply_source(&mut self, effect: &[&[u8]]) -> bool {
         self.source = match effect {

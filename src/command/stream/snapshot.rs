@@ -51,6 +51,7 @@ pub(in crate::command) fn snapshot_bytes(stream: &Stream) -> usize {
 pub(super) const XLOAD: DataCommand = Command::new(spec("xload", 5, Flags::WRITE), |cx, _| {
     let (last_id, added, max_deleted) = (ids::id(cx.args[2])?, args::int(cx.args[3])?, ids::id(cx.args[4])?);
     cx.keys.write_or_create::<Stream>(cx.args[1])?.entries_mut().counters = Counters { last_id, added, max_deleted };
+    cx.keys.changed_by(cx.args[1], None, 1);
     Ok(())
 });
 
@@ -91,5 +92,9 @@ fn load_records<const N: usize>(
     load: impl Fn(&mut Stream, [&[u8]; N]) -> CommandResult,
 ) -> CommandResult {
     let stream = cx.keys.write_as::<Stream>(cx.args[1])?.ok_or(CommandError::NoSuchKey)?;
-    cx.args[2..].chunks(N).try_for_each(|record| load(stream, record.try_into().map_err(|_| CommandError::Syntax)?))
+    for record in cx.args[2..].chunks(N) {
+        load(stream, record.try_into().map_err(|_| CommandError::Syntax)?)?;
+    }
+    cx.keys.changed_by(cx.args[1], None, 1);
+    Ok(())
 }

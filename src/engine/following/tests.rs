@@ -257,3 +257,20 @@ fn outdated_data_survive_a_restart_and_a_forced_takeover() {
     stage.play("A: REPLICAOF NO ONE\nA~ -ERR This server lacks changes of the source: it needs a new full sync");
     stage.play("A: REPLICAOF NO ONE FORCE\nA= +OK\nA: GET k\nA= \"v\"");
 }
+
+#[test]
+fn stream_of_a_full_sync_serves_a_blocked_reader() {
+    let mut source = Stage::new();
+    source.play("A: XADD s 1-1 f v\nA= \"1-1\"");
+    let keys = source.engine.replica.db_handle(0);
+    let stream = keys.peek_as::<crate::value::Stream>(b"s").ok().flatten().expect("a stream");
+    let (base, listpack) = stream.entries().blocks().map(crate::rdb::stream::write_node).next().expect("a node");
+    let mut batch = SourceBatch::of(SourceProgress::At(start()));
+    batch.changes.effects.push(0, &[b"XLOAD", b"s", b"1-1", b"1", b"0-0"]);
+    batch.changes.effects.push(0, &[b"XLOADNODES", b"s", &base.text(), &listpack]);
+
+    let (mut stage, link) = following();
+    stage.play("B: XREAD BLOCK 0 STREAMS s 0\nB! nothing");
+    assert_eq!(stage.engine.store_from_source(&link, &batch), Stored::Done);
+    stage.play(r#"B= [["s", [["1-1", ["f", "v"]]]]]"#);
+}

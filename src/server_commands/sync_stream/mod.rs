@@ -107,6 +107,9 @@ fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
     if session.has(SessionFlags::SYNC_STREAM) {
         return Ok(Flow::Next);
     }
+    if cx.engine.replica.state.is_loading_source() {
+        return Err(CommandError::Text("ERR The full sync from the source is not complete. Send SYNC after it"));
+    }
     session.set_flags(SessionFlags::SYNC_STREAM);
     let may_run = |name| cx.engine.local.busy_handler.check_right(cx.client, name).is_ok();
     let has_settings = cx.engine.replica.term() > 0 && may_run("acl|list") && may_run("config|get");
@@ -168,6 +171,22 @@ impl SyncStreams {
             self.sessions.append(&mut started.sessions);
         }
         self.sessions.drain(..).for_each(|session| close_stream(engine, &session));
+    }
+
+    /// During a full sync of REPLICAOF, closes all connections that need more than an image that has begun: its
+    /// effects are those of a snapshot, which Redis does not know.
+    fn close_during_full_sync(&mut self, engine: &mut Engine) {
+        if !engine.replica.state.is_loading_source() {
+            return;
+        }
+        if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
+            self.sessions.append(&mut started.sessions);
+        }
+        for session in self.sessions.drain(..).chain(self.waiting.drain(..).map(|(session, _)| session)) {
+            tracing::warn!(limited = true, "Closing SYNC client {}: a full sync replaces all data", session.id);
+            session.interrupt();
+            engine.wake(&session);
+        }
     }
 
     /// Applies [`SYNC_UNREAD_BYTES_MAX`]: each stream has its own copy of the changes. Keeps the oldest streams.
@@ -234,6 +253,7 @@ impl Observer for SyncStreams {
                 }
             }
         }
+        self.close_during_full_sync(engine);
         if self.started.is_none() {
             self.start_image(engine);
         }
@@ -257,6 +277,7 @@ impl Observer for SyncStreams {
     /// Sends the effects of an entry, and the messages that the same command published, to all streams. Several of them
     /// become one transaction.
     fn entry_appended(&mut self, engine: &mut Engine, entry: Option<&Entry>, transaction: bool) {
+        self.close_during_full_sync(engine);
         let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
         let effect_bytes = entry.map_or(0, |entry| entry.effects.as_bytes().len());
         if std::mem::take(&mut self.message_bytes) + effect_bytes > SYNC_COMMAND_BYTES_MAX {

@@ -339,3 +339,13 @@ fn hsetex_is_sent_as_commands_of_redis_7_4() {
          MULTI\nHSET h f 1.5\nHPEXPIREAT h 1700000000500 FIELDS 1 f\nEXEC\n"
     );
 }
+
+#[test]
+fn full_sync_from_a_source_closes_and_refuses_streams() {
+    let mut stage = Stage::new();
+    start_sync(&mut stage);
+    assert_eq!(super::SyncStreams::replicas(&mut stage.engine).len(), 1);
+    stage.play("A: REPLICAOF source.invalid 6379\nA= +OK");
+    assert!(super::SyncStreams::replicas(&mut stage.engine).is_empty());
+    stage.play("G: SYNC\nG~ -ERR The full sync from the source is not complete");
+}
