@@ -1,14 +1,17 @@
 //! XREAD and XREADGROUP. `command/stream/read.rs` reads the streams; this file blocks the client if they have nothing.
 
+use super::Engine;
 use super::blocking::{owned_keys, timeout_ms};
 use super::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
+use super::quota::Request;
 use super::waiters::{ANY_STATE, Attempt, Wait};
 use crate::command::cost::DeclaredCost;
 use crate::command::spec::{Begin, Find};
 use crate::command::stream::read::{self, Read};
 use crate::command::stream::spec;
-use crate::command::{Access, CommandError, Flags, KeySpec, Spec};
+use crate::command::{Access, CommandError, CommandResult, Flags, KeySpec, Spec};
 use crate::reply::{Reply, Sink};
+use crate::request::Argv;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[XREAD, XREADGROUP];
 
@@ -78,4 +81,18 @@ fn read_or_wait(cx: &mut ServerContext<'_>, has_group: bool, out: &mut dyn Sink)
     let wait = Wait { keys, attempt: Some(attempt), wanted_type, ttl_ms, on_timeout: Reply::NilArray };
     ServerContext { engine: cx.engine, client: cx.client, args: &request, context }.wait(wait);
     Ok(Flow::Blocked)
+}
+
+impl Engine {
+    /// If the blocked request is XREADGROUP, checks that the journal can take what it would deliver from `key` now.
+    pub(super) fn check_deliveries(&mut self, db: usize, argv: Argv<'_>, key: &[u8]) -> CommandResult {
+        let Some(row) = self.lookup(argv).ok().filter(|row| row.spec.name == XREADGROUP.spec.name) else {
+            return Ok(());
+        };
+        if !self.replica.recorder.is_recording() {
+            return Ok(());
+        }
+        let bytes = Read::parse(argv, true, |_| Ok(()))?.waiting_effect_bytes(&self.replica.db_handle(db), key);
+        if bytes == 0 { Ok(()) } else { self.check_served_write(Request::of_client(db, row, argv), bytes) }
+    }
 }

@@ -164,6 +164,17 @@ impl<'a> Read<'a> {
         bytes.fold(0, usize::saturating_add)
     }
 
+    /// The size of the effects of [`Read::serve_waiting`], at most; 0 if it delivers nothing.
+    pub(crate) fn waiting_effect_bytes(&self, keys: &DbHandle<'_>, key: &[u8]) -> usize {
+        let Some((group, consumer)) = self.member else { return 0 };
+        let Ok(Some(stream)) = keys.peek_as::<Stream>(key) else { return 0 };
+        let count = if self.is_noack { 1 } else { self.count.unwrap_or(STREAM_BLOCKED_COUNT_DEFAULT) };
+        // A consumer waits only if each of its ids is `>`.
+        let after = stream.group(group).map(|it| it.last_delivered).filter(|id| *id < stream.entries().top_id());
+        let deliveries = after.map_or(0, |id| stream.entries().iter_after(id).take(count).count());
+        Recipient { key, group, consumer }.effect_bytes(deliveries)
+    }
+
     fn start(&self, stream: Option<&Stream>, key: &[u8], id: &[u8]) -> Result<Start, CommandError> {
         const ONLY_WITH_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
                                        <group> <consumer> option.";

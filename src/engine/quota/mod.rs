@@ -229,6 +229,11 @@ impl Engine {
     /// than all data need. After a loss of entries, the journal refuses such commands for some time.
     pub(super) fn check_data_size(&mut self, db: usize, row: &Row, argv: Argv<'_>) -> CommandResult {
         self.journal.check_unknown_size()?;
+        // The effects of a claim repeat its names for each entry, so they can be larger than all data.
+        if row.spec.group == Group::Stream && self.replica.recorder.is_recording() {
+            let logged_bytes = self.gate().cost(Request::of_client(db, row, argv)).logged_bytes.unwrap_or(0);
+            return self.check_new_data(logged_bytes);
+        }
         let all_bytes = self.used_memory() as usize;
         self.check_entry_size(all_bytes).or_else(|_| {
             let logged_bytes = self.gate().cost(Request::of_client(db, row, argv)).logged_bytes.unwrap_or(0);
@@ -245,6 +250,16 @@ impl Engine {
             self.journal.check_growth(argv[2].len())?;
         }
         Ok(())
+    }
+
+    /// Applies the level of the disk to a blocked request that is about to be served, and checks its `bytes` of
+    /// effects. It gets an entry of its own, whatever the request that woke it has changed.
+    pub(super) fn check_served_write(&mut self, request: Request<'_>, bytes: usize) -> CommandResult {
+        if self.check_journal(WriteClass::Growth).is_err() {
+            let class = self.gate().write_class(request);
+            self.check_journal(class)?;
+        }
+        self.check_new_data(bytes)
     }
 
     /// Whether the journal can take and compact `bytes` of new data, besides the changes that its next entry has.

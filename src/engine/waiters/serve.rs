@@ -156,8 +156,10 @@ impl Engine {
         let mut out = Encoder::new(&mut reply, blocked.resp3);
         // Moved out, because the attempt borrows the engine.
         let request = std::mem::take(&mut blocked.request);
-        let fits =
-            self.check_entry_size(request.memory_usage()).and_then(|()| self.check_destination(db, &request.argv()));
+        let fits = self
+            .check_entry_size(request.memory_usage())
+            .and_then(|()| self.check_destination(db, &request.argv()))
+            .and_then(|()| self.check_deliveries(db, &request.argv(), key));
         let outcome = fits.and_then(|()| self.attempt(db, &request.argv(), attempt, key, &mut out));
         match outcome {
             Ok(false) => {
