@@ -279,6 +279,13 @@ impl DbHandle<'_> {
         self.find(key).1.is_some()
     }
 
+    /// Like [`DbHandle::exists`], but returns the value, and whether the key has a deadline.
+    pub(crate) fn find_value(&mut self, key: &[u8]) -> Option<(&Value, bool)> {
+        let handle = self.find(key).1?;
+        let item = &self.state.dbs[self.db].items[handle];
+        Some((&item.value, item.has_deadline()))
+    }
+
     /// The value without any side effect; `None` if the key is expired. For commands that need several values at once:
     /// they first call [`DbHandle::read`] for each.
     pub fn peek(&self, key: &[u8]) -> Option<&Value> {

@@ -18,8 +18,8 @@ pub struct Token {
 impl Token {
     /// Calls `log` with the effect that gives `key` this token.
     pub fn log(self, key: &[u8], log: impl FnOnce(&[&[u8]])) {
-        let number = self.number.to_string();
-        let words: &[&[u8]] = &[b"TOKEN", key, number.as_bytes(), b"SESSION"];
+        let mut number = itoa::Buffer::new();
+        let words: &[&[u8]] = &[b"TOKEN", key, number.format(self.number).as_bytes(), b"SESSION"];
         log(&words[..words.len() - usize::from(!self.session)]);
     }
 }

@@ -31,11 +31,8 @@ pub(crate) struct Terms<'a> {
 
 /// Compares the holder of the lock `key` with `owner`. Deletes the key if it has expired.
 fn holder(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<Holder, CommandError> {
-    let Some(deadline) = keys.deadline(key) else { return Ok(Holder::None) };
-    keys.peek(key)
-        .filter(|_| deadline.is_some())
-        .and_then(|value| Holder::of(value, owner))
-        .ok_or(CommandError::WrongType)
+    let Some((value, has_deadline)) = keys.find_value(key) else { return Ok(Holder::None) };
+    has_deadline.then(|| Holder::of(value, owner)).flatten().ok_or(CommandError::WrongType)
 }
 
 #[inline]
@@ -131,7 +128,9 @@ fn set_lease(keys: &mut DbHandle<'_>, lease_key: &[u8], key: &[u8], terms: &Term
 fn set_deadline(keys: &mut DbHandle<'_>, key: &[u8], deadline: Deadline) {
     keys.set_deadline(key, deadline);
     keys.changed(key, Event::new(EventClasses::GENERIC, "expire"));
-    log_words(&[b"PEXPIREAT", key], deadline, |words| keys.log(words));
+    if keys.recorder.is_recording() {
+        log_words(&[b"PEXPIREAT", key], deadline, |words| keys.log(words));
+    }
 }
 
 fn add_to_session(keys: &mut DbHandle<'_>, key: &[u8], client: ClientId) {

@@ -1,52 +1,15 @@
-//! LOCKS DEADLOCKS, and the log lines and numbers for what the [search](crate::lock::deadlock) has found.
+//! [`DeadlockLog`]: what the [search](crate::lock::deadlock) has found, for LOCKS DEADLOCKS, the log and the metrics.
 
 use super::clients::{ClientLabel, ClientLabels};
 use super::fields::{client_fields, text};
-use super::monitor::LockMonitor;
-use super::waits::LockView;
-use super::{ADMIN, DEFAULT_COUNT, count};
-use crate::command::args::is;
-use crate::command::{CommandError, Group, Spec};
-use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
+use crate::engine::Engine;
 use crate::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
 use crate::lock::attempts::FailedAttempts;
-use crate::lock::claim::Claim;
 use crate::lock::deadlock::{Cycle, Edge, Wait, describe};
-use crate::lock::request::Mode;
 use crate::lock::shorten_owner;
-use crate::reply::{Reply, Sink};
+use crate::reply::Reply;
 use crate::time::Millis;
 use std::collections::VecDeque;
-
-pub(super) const DEADLOCKS: ServerCommand = ServerCommand::engine(
-    Spec {
-        since: "7.2.4",
-        summary: "Lists the cycles of owners that wait for each other, and those that NODEADLOCK has just ended.",
-        complexity: "O(N) where N is the number of waits returned",
-        syntax: "[COUNT count]",
-        tips: &["nondeterministic_output", "request_policy:all_shards"],
-        ..Spec::new("deadlocks", -2, Group::Server, ADMIN).needs_level(2)
-    },
-    list,
-);
-
-fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let max_count = match cx.args[2..] {
-        [] => DEFAULT_COUNT,
-        [word, value] if is(word, "count") => count(value)?,
-        _ => return Err(CommandError::Syntax),
-    };
-    cx.engine.replica.recorder.touch_all();
-    let (now, users) = (cx.engine.replica.now, std::sync::Arc::clone(&cx.engine.local.rights.users));
-    let may_read = |key: &[u8]| users.of(cx.client.user.as_deref()).is_some_and(|user| user.may_read(key));
-    let log = &cx.engine.local.observer::<LockMonitor>().deadlocks;
-    let refused = log.refused.iter().take_while(|found| now.since(found.at) <= REFUSED_DEADLOCK_KEPT_MS);
-    let all = log.probable.iter().map(|found| (found, false)).chain(refused.map(|found| (found, true)));
-    let readable = all.filter(|(found, _)| found.cycle.iter().any(|edge| may_read(&edge.key)));
-    let replies = readable.take(max_count).map(|(found, is_certain)| found.reply(is_certain, now, may_read));
-    Reply::Array(replies.collect()).replay(out);
-    Ok(Flow::Next)
-}
 
 /// A cycle, with the client of each of its first [`LOCK_OWNERS_MAX`] waits.
 struct Deadlock {
@@ -135,6 +98,20 @@ impl DeadlockLog {
         self.refused.push_front(Deadlock::new(cycle, engine, clients));
     }
 
+    /// The reply of LOCKS DEADLOCKS: at most `count` of the cycles that have a key which the caller may read.
+    pub(super) fn reply(&self, count: usize, now: Millis, may_read: impl Fn(&[u8]) -> bool) -> Reply {
+        let refused = self.refused.iter().take_while(|found| now.since(found.at) <= REFUSED_DEADLOCK_KEPT_MS);
+        let all = self.probable.iter().map(|found| (found, false)).chain(refused.map(|found| (found, true)));
+        let readable = all.filter(|(found, _)| found.cycle.iter().any(|edge| may_read(&edge.key)));
+        Reply::Array(readable.take(count).map(|(found, is_certain)| found.reply(is_certain, now, &may_read)).collect())
+    }
+
+    /// On a follower, no deadlock lasts.
+    pub(super) fn counts(&self, leads: bool) -> DeadlockCounts {
+        let lasting = self.probable.iter().filter(|found| leads && found.is_logged).count();
+        DeadlockCounts { lasting, found: self.total }
+    }
+
     /// The waits of these cycles have ended with an earlier leadership.
     pub(super) fn forget_probable(&mut self) {
         self.probable.clear();
@@ -147,28 +124,4 @@ pub(crate) struct DeadlockCounts {
     pub(crate) lasting: usize,
     /// Since the server started.
     pub(crate) found: u64,
-}
-
-pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {
-    let leads = engine.leads();
-    let log = &engine.local.observer::<LockMonitor>().deadlocks;
-    DeadlockCounts { lasting: log.probable.iter().filter(|found| leads && found.is_logged).count(), found: log.total }
-}
-
-impl LockView<'_> {
-    /// The owners without a place that try again and again. The value of a string names no owner: many clients may use
-    /// the same one.
-    pub(super) fn polling_waits(self) -> Vec<Wait> {
-        let now = self.engine.replica.now;
-        let polling = self.monitor.attempts.iter().filter(|(key, owner, attempts)| {
-            let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
-            may_wait && (attempts.is_trying(now, false) || self.has_subscribers(key, None))
-        });
-        let waits = polling.map(|(key, owner, attempts)| {
-            let (keys, owner) = ([key.into()].into(), owner.into());
-            let claim = Claim { db: attempts.db, keys, owner, mode: Mode::Exclusive, since: attempts.first };
-            Wait { claim, client: attempts.client, asked: attempts.last, order: None, is_promised: false }
-        });
-        waits.collect()
-    }
 }

@@ -1,5 +1,6 @@
 //! The values that the server exports to Prometheus.
 
+use super::deadlocks::DeadlockCounts;
 use super::fields::map;
 use super::monitor::LockMonitor;
 use super::waits::LockView;
@@ -78,4 +79,9 @@ pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Repl
         ("slow-ms", engine.local.config.lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
         ("found", found),
     ])
+}
+
+pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {
+    let leads = engine.leads();
+    engine.local.observer::<LockMonitor>().deadlocks.counts(leads)
 }

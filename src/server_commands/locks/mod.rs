@@ -18,8 +18,9 @@ mod tests;
 mod top_locks;
 mod waits;
 
-pub(crate) use deadlocks::{DeadlockCounts, deadlock_counts};
+pub(crate) use deadlocks::DeadlockCounts;
 pub(crate) use endings::PAGE_CLIENT_NAME;
+pub(crate) use metrics::deadlock_counts;
 pub use metrics::{LockMetrics, lock_metrics};
 pub(super) use monitor::LockMonitor;
 
@@ -95,7 +96,17 @@ const LOCKS: ServerCommand = Command {
             },
             slow,
         ),
-        deadlocks::DEADLOCKS,
+        ServerCommand::engine(
+            Spec {
+                since: "7.2.4",
+                summary: "Lists the cycles of owners that wait for each other, also those that NODEADLOCK has ended.",
+                complexity: "O(N) where N is the number of waits returned",
+                syntax: "[COUNT count]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("deadlocks", -2, Group::Server, ADMIN).needs_level(2)
+            },
+            deadlocks,
+        ),
         ServerCommand::engine(
             Spec {
                 since: "7.0.0",
@@ -213,5 +224,18 @@ fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         monitor.history.reply(engine, &monitor.clients, max_count, is_shown)
     });
     reply.replay(out);
+    Ok(Flow::Next)
+}
+
+fn deadlocks(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let max_count = match cx.args[2..] {
+        [] => DEFAULT_COUNT,
+        [word, value] if is(word, "count") => count(value)?,
+        _ => return Err(CommandError::Syntax),
+    };
+    cx.engine.replica.recorder.touch_all();
+    let (now, users) = (cx.engine.replica.now, std::sync::Arc::clone(&cx.engine.local.rights.users));
+    let may_read = |key: &[u8]| users.of(cx.client.user.as_deref()).is_some_and(|user| user.may_read(key));
+    cx.engine.local.observer::<LockMonitor>().deadlocks.reply(max_count, now, may_read).replay(out);
     Ok(Flow::Next)
 }

@@ -8,7 +8,10 @@ use crate::engine::Engine;
 use crate::limits::{LOCK_OWNERS_MAX, REMEMBERED_CLIENTS_MAX};
 use crate::lock::attempts::Attempts;
 use crate::lock::channels::Awaited;
+use crate::lock::claim::Claim;
+use crate::lock::deadlock::Wait;
 use crate::lock::registry::registries_of;
+use crate::lock::request::Mode;
 use crate::lock::{self, LockName, NAME_BYTES_MAX, redisson};
 use crate::pubsub::Kind;
 use crate::request::ClientId;
@@ -166,5 +169,21 @@ impl<'a> LockView<'a> {
             owners.entry(owner.to_vec()).or_insert_with(|| Some(seen(attempts)));
         }
         owners
+    }
+
+    /// The owners without a place that try again and again. The value of a string names no owner: many clients may use
+    /// the same one.
+    pub(super) fn polling_waits(self) -> Vec<Wait> {
+        let now = self.engine.replica.now;
+        let polling = self.monitor.attempts.iter().filter(|(key, owner, attempts)| {
+            let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
+            may_wait && (attempts.is_trying(now, false) || self.has_subscribers(key, None))
+        });
+        let waits = polling.map(|(key, owner, attempts)| {
+            let (keys, owner) = ([key.into()].into(), owner.into());
+            let claim = Claim { db: attempts.db, keys, owner, mode: Mode::Exclusive, since: attempts.first };
+            Wait { claim, client: attempts.client, asked: attempts.last, order: None, is_promised: false }
+        });
+        waits.collect()
     }
 }
