@@ -15,13 +15,13 @@ pub(crate) struct MovingConnection {
 }
 
 impl Stage {
-    /// The encoded handover, and the greatest id of a client.
+    /// The greatest id of a client, and the handover, which must be the end of its message.
     pub(crate) fn export_clients(&mut self) -> Option<Vec<u8>> {
-        Some(borsh::to_vec(&(self.engine.export_clients()?, self.connections.next_id)).expect("in memory"))
+        Some(borsh::to_vec(&(self.connections.next_id, self.engine.export_clients()?)).expect("in memory"))
     }
 
     pub(crate) fn expect_clients(&mut self, bytes: &[u8]) {
-        let (handover, id) = borsh::from_slice(bytes).expect("a handover");
+        let (id, handover) = borsh::from_slice(bytes).expect("a handover");
         self.engine.expect_clients(handover);
         self.connections.next_id = self.connections.next_id.max(id);
     }
