@@ -114,7 +114,8 @@ pub(crate) fn measure_search(server: &Server, count: usize, length: Duration) ->
     let mut table =
         format!("\n| {SEARCH}, {count} owners | p99 | longest | deadlock reported |\n|---|---:|---:|---|\n");
     for (name, awaited) in SHAPES {
-        let server = server.fresh()?;
+        // Otherwise the kernel sends a keepalive probe to all waiters at once, and answers each on the server's core.
+        let server = server.fresh_with(&["--lock-session-timeout", "600"])?;
         let mut talk = server.talk()?;
         talk.ask_all(count + 1, |index, out| {
             request(out, &[b"LOCK", &held_lock(index), &owner(index), b"EX", b"600"])

@@ -23,7 +23,8 @@ pub(crate) fn reply_length(bytes: &[u8]) -> io::Result<Option<usize>> {
     let mut at = 0;
     let mut open = 1_u64;
     while open > 0 {
-        let Some(end) = bytes[at..].windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
+        let rest = bytes.get(at..).unwrap_or_default();
+        let Some(end) = rest.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
         let line = &bytes[at..at + end];
         at += end + 2;
         open -= 1;

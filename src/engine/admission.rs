@@ -168,6 +168,7 @@ impl Engine {
     }
 
     /// Whether `client` may run this request. Logs a refusal.
+    #[inline(always)]
     pub(crate) fn check_rights(
         &mut self,
         client: &Client,
@@ -175,9 +176,12 @@ impl Engine {
         argv: Argv<'_>,
         origin: Origin,
     ) -> Result<(), Denied> {
-        if self.local.rights.is_unrestricted(client) {
-            return Ok(());
-        }
+        if self.local.rights.is_unrestricted(client) { Ok(()) } else { self.check_rules(client, row, argv, origin) }
+    }
+
+    /// [`Engine::check_rights`] for a user with restrictions.
+    #[inline(never)]
+    fn check_rules(&mut self, client: &Client, row: &Row, argv: Argv<'_>, origin: Origin) -> Result<(), Denied> {
         let allowed = rights::check(&self.local.rights.users, client, row, argv);
         allowed.and_then(|()| self.check_rights_for_hold_keys(client, row, argv)).inspect_err(|denied| {
             let denial = Denial::new(*denied, origin, client, row, argv);

@@ -58,8 +58,13 @@ pub(super) fn without_owner(name: &[u8]) -> Option<&[u8]> {
 
 /// The key in which `RFencedLock` counts the fencing tokens of the lock `key`.
 pub(crate) fn token_counter(key: &[u8]) -> SmallVec<[u8; 128]> {
-    let mut counter = SmallVec::new();
-    redisson_name_parts(TOKEN_COUNTER_PREFIX, key).iter().for_each(|part| counter.extend_from_slice(part));
+    let parts = redisson_name_parts(TOKEN_COUNTER_PREFIX, key);
+    let mut counter = SmallVec::from_elem(0, parts.iter().map(|part| part.len()).sum());
+    parts.iter().fold(&mut counter[..], |rest, part| {
+        let (target, rest) = rest.split_at_mut(part.len());
+        target.copy_from_slice(part);
+        rest
+    });
     counter
 }
 

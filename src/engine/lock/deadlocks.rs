@@ -18,7 +18,7 @@ use crate::time::Millis;
 /// request is not between two calls at each search.
 const PAUSE_MS: i64 = DEADLOCK_WAIT_MS_MIN + 9;
 /// The [steps](WaitGraph::steps) of one slice. They take about half a millisecond.
-const SLICE_STEPS: usize = 2000;
+const SLICE_STEPS: usize = 1000;
 /// A grant or a refusal takes about as long as so many steps.
 const REPLY_STEPS: usize = 20;
 

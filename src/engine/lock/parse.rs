@@ -22,7 +22,7 @@ pub(super) enum Form {
 
 impl Form {
     /// The keys, the owner and the options.
-    #[inline]
+    #[inline(always)]
     fn split(self, argv: Argv<'_>) -> Result<(Argv<'_>, &[u8], Argv<'_>), CommandError> {
         let (count, rest) = match self {
             Self::OneKey => (1, &argv[1..]),

@@ -1,5 +1,8 @@
 //! A segment of the table: an array of cells, ordered by hash.
 
+/// A table with at most this many cells does not shrink.
+const TINY_TABLE_CELLS: usize = 8;
+
 /// The handle of an empty cell.
 pub(super) const EMPTY: u32 = u32::MAX;
 
@@ -151,7 +154,12 @@ impl Segment {
     /// Whether less than 70 % of the cells are used and a smaller array is sufficient.
     pub(super) fn is_sparse(&self) -> bool {
         let cells = self.cells.len();
-        self.len() * 10 < cells * 7 && self.len <= self.sparse_len_max && capacity_for(self.len()) < cells
+        // Otherwise a database that has one lock at a time would build its table twice for each lock.
+        let is_tiny_table = self.depth == 0 && cells <= TINY_TABLE_CELLS;
+        self.len() * 10 < cells * 7
+            && !is_tiny_table
+            && self.len <= self.sparse_len_max
+            && capacity_for(self.len()) < cells
     }
 
     /// The index of the cell where the search for a hash begins.
