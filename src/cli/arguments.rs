@@ -2,7 +2,7 @@
 
 use super::outcome::{Exit, Outcome};
 use crate::limits::LOCKS_COUNT_MAX;
-use clap::{Args, CommandFactory, Parser, ValueEnum, value_parser};
+use clap::{ArgAction, Args, CommandFactory, Parser, ValueEnum, value_parser};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,7 +22,7 @@ Example:
 #[command(name = "holdfast", disable_help_subcommand = true)]
 pub(super) enum Subcommand {
     /// Run a command while holding a lock, and stop the command if the lock is lost
-    #[command(after_help = EXIT_CODES)]
+    #[command(after_help = EXIT_CODES, disable_help_flag = true)]
     Lock(LockArguments),
     /// List the locks of a server, one line for each
     Locks(LocksArguments),
@@ -69,6 +69,10 @@ pub(super) struct LockArguments {
     /// The start of the owner, before the process id and a random part [default: the host name]
     #[arg(long, value_name = "TEXT")]
     pub(super) owner_prefix: Option<String>,
+    // No `-h`: a job with `-h HOST`, as for redis-cli, would succeed without running.
+    /// Print help
+    #[arg(long, action = ArgAction::Help)]
+    help: Option<bool>,
     #[command(flatten)]
     pub(super) servers: Servers,
 }
@@ -78,6 +82,9 @@ pub(super) struct LocksArguments {
     /// Only keys that match this pattern, such as 'orders:*'
     #[arg(long = "match", value_name = "PATTERN")]
     pub(super) pattern: Option<OsString>,
+    /// Also list each string that SET NX has taken, whatever its name
+    #[arg(long)]
+    pub(super) with_nx: bool,
     /// Which locks come first
     #[arg(long, alias = "by", value_enum, ignore_case = true, default_value_t = Order::Age)]
     pub(super) order: Order,
@@ -166,6 +173,13 @@ fn seconds(text: &str) -> Result<Duration, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_host_flag_of_redis_cli_is_a_usage_error() {
+        let args = ["lock", "-h", "127.0.0.1", "job", "--", "true"].map(OsString::from);
+        let outcome = Subcommand::parse(&args).expect("a subcommand").expect_err("no such flag");
+        assert!(outcome.output.is_empty() && outcome.errors.contains("'-h'"));
+    }
 
     #[test]
     fn no_flag_of_a_subcommand_is_a_setting_of_the_server() {

@@ -65,6 +65,7 @@ fn request(arguments: &LocksArguments) -> Request {
     if let Some(pattern) = &arguments.pattern {
         request.extend([b"MATCH".into(), pattern.as_bytes().into()]);
     }
+    request.extend(arguments.with_nx.then(|| b"WITHNX".into()));
     request
 }
 

@@ -36,7 +36,7 @@ impl Form {
 }
 
 fn key_count(arg: &[u8]) -> Result<usize, CommandError> {
-    let count = usize::try_from(args::int(arg)?).ok().filter(|count| (1..=MLOCK_KEYS_MAX).contains(count));
+    let count = args::count(arg).ok().filter(|count| (1..=MLOCK_KEYS_MAX).contains(count));
     count.ok_or_else(|| CommandError::Owned(format!("ERR numkeys must be between 1 and {MLOCK_KEYS_MAX}")))
 }
 

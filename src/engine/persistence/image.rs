@@ -246,9 +246,7 @@ impl Storage<'_> {
         let guard = self.own.directory_locks.lock(&self.config.dir)?;
         guard.lock_files()?;
         let (config, offset_ms) = (self.config, self.replica.state.wall_offset_ms());
-        if config.saves_implicitly() {
-            keep_foreign_image(&image_path(config))?;
-        }
+        keep_foreign_image(&image_path(config))?;
         let temporary = config.dir.join(unfinished_image());
         let format = image_format(&self.replica.state);
         let mut image = ImageFile::create_as(format, &image_path(config), temporary, image_options(config), offset_ms)?;
@@ -279,11 +277,8 @@ impl Storage<'_> {
         let (is_cancelled, offset_ms) = (Arc::clone(&saves.is_cancelled), self.replica.state.wall_offset_ms());
         let (mut delay, clock, anchor) =
             (SaveDelay::new(self.config), Arc::clone(&self.replica.clock), self.replica.clock_anchor());
-        let is_implicit = config.saves_implicitly();
         let write = move |stream: SnapshotStream| {
-            if is_implicit {
-                keep_foreign_image(&path)?;
-            }
+            keep_foreign_image(&path)?;
             // Created on this thread, because the disk may hang.
             let mut image = ImageFile::create_as(stream.format, &path, temporary, options, offset_ms)?;
             // After this check, `image_cancelled` removes the file. So the thread cannot rename it over a newer image.

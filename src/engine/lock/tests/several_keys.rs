@@ -90,7 +90,7 @@ fn wrong_requests_get_an_error_and_change_nothing() {
         A: MLOCK 129 x a PX 10
         A= -ERR numkeys must be between 1 and 128
         A: MLOCK x x a PX 10
-        A= -ERR value is not an integer or out of range
+        A= -ERR numkeys must be between 1 and 128
         A: MLOCK 4 x a PX 10
         A~ -ERR numkeys is greater than
         A: MLOCK 2 x a PX 10
