@@ -148,6 +148,16 @@ fn a_loaded_dump_is_saved_again_and_that_of_redis_is_kept() {
 }
 
 #[test]
+fn a_dump_of_redis_that_was_not_loaded_is_kept() {
+    let dir = with_dump_of_redis("ignored-dump");
+    let server = Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--save", "3600 1"]);
+    assert_eq!(server.connect().ask("DBSIZE"), ":0");
+    terminate(server);
+    let copy = files(&dir).into_iter().find(|name| name.starts_with("dump.rdb.redis-")).expect("a copy");
+    assert_eq!(std::fs::read(dir.path().join(copy)).expect("readable"), DUMP_OF_REDIS);
+}
+
+#[test]
 fn failed_implicit_saves_stop_neither_writes_nor_a_shutdown() {
     let dir = with_dump_of_redis("implicit-failure");
     let server = Server::start(&["--dir", dir.text()]);
