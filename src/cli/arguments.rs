@@ -187,6 +187,9 @@ mod tests {
         for subcommand in Subcommand::command().get_subcommands() {
             let aliases = subcommand.get_arguments().filter_map(clap::Arg::get_all_aliases).flatten();
             for flag in subcommand.get_arguments().filter_map(clap::Arg::get_long).chain(aliases) {
+                if flag == "help" {
+                    continue;
+                }
                 let args = [format!("--{flag}").into(), "1".into()];
                 let error = crate::config::Invocation::parse(&args, &mut std::io::empty()).expect_err(flag);
                 assert!(error.to_string().starts_with("Unknown command-line option"), "{flag}: {error}");

@@ -128,10 +128,15 @@ impl Argument {
     }
 
     fn pure_token(word: &str) -> Self {
-        if word == EMPTY {
-            return Self { token: Some(String::new()), ..Self::new("empty_string".to_owned(), Kind::PureToken) };
-        }
-        Self { token: Some(word.to_owned()), ..Self::new(word.to_ascii_lowercase(), Kind::PureToken) }
+        let (token, name) = match word {
+            EMPTY => ("", "empty_string"),
+            "=" => (word, "equal"),
+            "~" => (word, "approximately"),
+            "*" => (word, "auto_id"),
+            "$" => (word, "new_id"),
+            _ => (word, word),
+        };
+        Self { token: Some(token.to_owned()), ..Self::new(name.to_ascii_lowercase(), Kind::PureToken) }
     }
 
     fn several(kind: Kind, parts: Vec<Self>) -> Self {

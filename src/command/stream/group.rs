@@ -35,7 +35,7 @@ const CREATE: DataCommand = Command::new(
         keys: &key(2, INSERT),
         summary: "Creates a consumer group that reads the entries after an id.",
         syntax: "key groupname id=<id | $> [MKSTREAM] [ENTRIESREAD entries_read=integer]",
-        history: &[("7.0.0", "Accepts `ENTRIESREAD`.")],
+        history: &[("7.0.0", "Accepts ENTRIESREAD.")],
         ..spec("create", -5, Flags::WRITE.union(Flags::DENYOOM))
     },
     create,
@@ -63,7 +63,7 @@ const SETID: DataCommand = Command::new(
         keys: &key(2, UPDATE),
         summary: "Sets the id after which a consumer group continues to read.",
         syntax: "key groupname id=<id | $> [ENTRIESREAD entries_read=integer]",
-        history: &[("7.0.0", "Accepts `ENTRIESREAD`.")],
+        history: &[("7.0.0", "Accepts ENTRIESREAD.")],
         ..spec("setid", -5, Flags::WRITE)
     },
     |cx, out| {
