@@ -107,7 +107,10 @@ pub(super) enum Order {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection (the password is in REDISCLI_AUTH)")]
 pub(super) struct Servers {
-    /// redis://[USER@]HOST[:PORT][/DB], rediss://.. for TLS, or unix://PATH. Repeat it for each node of a cluster
+    #[arg(
+        help = "redis://[USER@]HOST[:PORT][/DB], rediss://.. for TLS, or unix://PATH. Repeat it for each node of a \
+                  cluster"
+    )]
     #[arg(long = "url", value_name = "URL", env = "HOLDFAST_URL", hide_env_values = true, value_delimiter = ',')]
     #[arg(default_value = "redis://127.0.0.1:6379")]
     pub(super) urls: Vec<String>,
