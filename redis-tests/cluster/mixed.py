@@ -86,7 +86,7 @@ def fill_in(request, prefix, chance):
         "unix_s": lambda: now_ms // 1000 + chance.randrange(-1, 600),
         "field": lambda: f"f{chance.randrange(4)}",
     }
-    return re.sub(r"{(\w+)}", lambda kind: str(kinds[kind[1]]()), request)
+    return re.sub(r"{(\w+)}(?!\S)", lambda kind: str(kinds[kind[1]]()), request)
 
 
 def wait_for_equal_data(cluster, sent):
