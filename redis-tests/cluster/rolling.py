@@ -149,7 +149,7 @@ def refuse_old_node(cluster, old, new):
     restart(cluster, last, [], new)
     cluster.wait_for_followers()
     start_empty(cluster, last, [], old)
-    wait_until("the old node logs why it waits", lambda: "version 2 of the cluster protocol" in last.log())
+    wait_until("the old node logs why it waits", lambda: "version 3 of the cluster protocol" in last.log())
     error = error_of(first.connect_to_sentinel(), "CLUSTER", "MEET", last.host, last.port)
     assert "supports only feature level 0" in error, error
     restart(cluster, last, [], new)
