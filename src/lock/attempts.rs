@@ -7,7 +7,6 @@ use crate::limits::{
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::Millis;
-use ahash::AHashMap;
 use indexmap::IndexMap;
 
 /// The failed attempts of one owner to take one lock.
@@ -60,7 +59,9 @@ type Owners = IndexMap<Box<[u8]>, Attempts, ahash::RandomState>;
 /// The failed attempts by key, and then by owner.
 #[derive(Default)]
 pub(crate) struct FailedAttempts {
-    by_key: AHashMap<Box<[u8]>, Owners>,
+    by_key: IndexMap<Box<[u8]>, Owners, ahash::RandomState>,
+    /// The number of keys at the start of `by_key` that [`FailedAttempts::remove_old`] has yet to visit.
+    unvisited: usize,
     len: usize,
     /// The sizes of all owners, each with its key.
     bytes: usize,
@@ -102,7 +103,7 @@ impl FailedAttempts {
         owners.swap_remove(owner);
         owners.shrink_if_sparse();
         if owners.is_empty() {
-            self.by_key.remove(key);
+            self.by_key.swap_remove(key);
         }
         (self.len, self.bytes) = (self.len - 1, self.bytes - key.len() - owner.len());
         debug_assert!(self.len > 0 || self.by_key.is_empty(), "`len` counts the owners of all keys");
@@ -130,15 +131,31 @@ impl FailedAttempts {
         self.by_key.iter().flat_map(|(key, owners)| owners.iter().map(|(owner, found)| (&**key, &**owner, found)))
     }
 
-    /// Removes the owners that have given up. `is_queued` returns whether an owner is in the queue of LOCK.
-    pub(crate) fn remove_old(&mut self, now: Millis, is_queued: impl Fn(usize, &[u8], &[u8]) -> bool) {
-        self.by_key.retain(|key, owners| {
-            owners.retain(|owner, attempts| attempts.is_trying(now, true) || is_queued(attempts.db, key, owner));
+    /// Removes the owners that have given up, from about a thousand at a time. Returns true after the last key; the
+    /// next call begins again. `is_queued` returns whether an owner is in the queue of LOCK.
+    pub(crate) fn remove_old(&mut self, now: Millis, is_queued: impl Fn(usize, &[u8], &[u8]) -> bool) -> bool {
+        const OWNERS_AT_ONCE: usize = 1000;
+        let (key_count, mut visited) = (self.by_key.len(), 0);
+        self.unvisited = if self.unvisited == 0 { key_count } else { self.unvisited.min(key_count) };
+        // From the end, so that a removal moves no key that was not visited.
+        while self.unvisited > 0 && visited < OWNERS_AT_ONCE {
+            self.unvisited -= 1;
+            let (key, owners) = self.by_key.get_index_mut(self.unvisited).expect("an index below the length");
+            visited += owners.len();
+            owners.retain(|owner, attempts| {
+                let waits = attempts.is_trying(now, true) || is_queued(attempts.db, key, owner);
+                if !waits {
+                    (self.len, self.bytes) = (self.len - 1, self.bytes - key.len() - owner.len());
+                }
+                waits
+            });
             owners.shrink_if_sparse();
-            !owners.is_empty()
-        });
-        self.len = self.by_key.values().map(IndexMap::len).sum();
-        self.bytes = self.iter().map(|(key, owner, _)| key.len() + owner.len()).sum();
+            if owners.is_empty() {
+                self.by_key.swap_remove_index(self.unvisited);
+            }
+        }
+        self.by_key.shrink_if_sparse();
+        self.unvisited == 0
     }
 }
 
@@ -182,9 +199,9 @@ mod tests {
         let (_, found) = attempts.of(0, b"k").next().expect("a waits");
         assert_eq!((found.first, found.is_trying(Millis(3000), false)), (Millis(0), true));
         assert_eq!((found.is_trying(Millis(3001), false), found.is_trying(Millis(33_000), true)), (false, true));
-        attempts.remove_old(Millis(33_001), |db, key, owner| (db, key, owner) == (0, b"k", b"a"));
+        while !attempts.remove_old(Millis(33_001), |db, key, owner| (db, key, owner) == (0, b"k", b"a")) {}
         assert!(!attempts.is_empty());
-        attempts.remove_old(Millis(33_001), |_, _, _| false);
+        while !attempts.remove_old(Millis(33_001), |_, _, _| false) {}
         assert!(attempts.is_empty());
     }
 
@@ -196,7 +213,7 @@ mod tests {
         assert_eq!((attempts.iter().count(), attempts.len), (REMEMBERED_CLIENTS_MAX, REMEMBERED_CLIENTS_MAX));
         assert!(attempts.remove(0, b"k1", b"1").is_some() && attempts.remove(0, b"k1", b"1").is_none());
         assert_eq!(attempts.len, REMEMBERED_CLIENTS_MAX - 1);
-        attempts.remove_old(Millis(100_000), |_, _, owner| owner == b"0");
+        while !attempts.remove_old(Millis(100_000), |_, _, owner| owner == b"0") {}
         assert!(attempts.by_key[&b"k0"[..]].capacity() < 100);
     }
 
@@ -206,7 +223,7 @@ mod tests {
         let long = "k".repeat(REMEMBERED_OWNER_BYTES_MAX / 4);
         (0..9).for_each(|n| try_at(&mut attempts, 0, &format!("{long}{n}"), "a"));
         assert_eq!(attempts.iter().count(), 3);
-        attempts.remove_old(Millis(100_000), |_, _, _| false);
+        while !attempts.remove_old(Millis(100_000), |_, _, _| false) {}
         assert_eq!(attempts.bytes, 0);
     }
 }

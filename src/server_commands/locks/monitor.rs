@@ -121,7 +121,10 @@ impl LockMonitor {
     /// Forgets the owners that have given up. A string that only they made a lock is none any more.
     fn sweep(&mut self, engine: &mut Engine) {
         let (now, queues) = (engine.replica.now, engine.local.waiters.locks());
-        self.attempts.remove_old(now, |db, key, owner| queues.has_place(db, key, owner));
+        if !self.attempts.remove_old(now, |db, key, owner| queues.has_place(db, key, owner)) {
+            self.next_sweep = Some(Millis(now.0 + PAUSE_MS));
+            return;
+        }
         engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
         let (view, mut unwanted, mut is_wanted) = (LockView { engine, monitor: self }, Vec::new(), false);
         for (db, key) in engine.replica.state.promoted_locks() {
