@@ -4,19 +4,20 @@
 
 # Options of the server: make run ARGS="--port 7777"
 run:
-	cargo run --release -- $(ARGS)
+	cargo run --profile quick -- $(ARGS)
 
 # Three nodes on this machine, with their data in target/cluster. Kill one: it starts again after a second. Ctrl-C stops
 # all.
 cluster:
-	cargo build --release
+	cargo build --profile quick
 	@echo 'Connect to any node: redis-cli -p 7001, 7002 or 7003. The log says which one leads.'
 	@trap 'kill 0' INT; \
 	for port in 7001 7002 7003; do \
 		mkdir -p target/cluster/$$port; \
 		while true; do \
-			target/release/holdfast --port $$port --dir target/cluster/$$port $(ARGS) \
-				--cluster-nodes 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 2>&1 | sed -u "s/^/$$port: /"; \
+			target/quick/holdfast --port $$port --dir target/cluster/$$port $(ARGS) \
+				--cluster-nodes 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 2>&1 | \
+				while IFS= read -r line; do printf '%s: %s\n' $$port "$$line"; done; \
 			sleep 1; \
 		done & \
 	done; \
