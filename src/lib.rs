@@ -36,6 +36,7 @@
 //! - `limits`: the fixed limits that a user can meet, each with its reason. Every module may use them.
 //! - [`number`]: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
 //! - [`event`]: classes of keyspace events. [`glob`]: pattern matching. [`shrink`]: frees unused capacity.
+//! - `platform`: the calls that differ between Linux and macOS. **Invariant:** no other module depends on the system.
 //! - [`time`]: points in time, and the clock. **Invariant:** no other module reads a clock.
 //! - [`reply`]: the parts of a reply. **Invariant:** no bytes, no protocol version, no client.
 //! - [`request`]: the arguments of a request, borrowed or owned.
@@ -196,6 +197,7 @@ mod limits;
 pub mod lock;
 mod net;
 pub mod number;
+mod platform;
 pub mod pubsub;
 mod quota;
 pub mod rdb;

@@ -8,6 +8,7 @@
 //! The monotonic clock stops while the machine is suspended. Leases then stop too, like a client on the same machine
 //! that renews them.
 
+use crate::platform::clock::{WITHOUT_SUSPENSION, boot_id};
 use nix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -113,7 +114,7 @@ impl Machine {
 
     fn monotonic_us(&self) -> i64 {
         match self {
-            Self::Real => read_us(ClockId::CLOCK_MONOTONIC),
+            Self::Real => read_us(WITHOUT_SUSPENSION),
             Self::Manual(clocks) => clocks.monotonic_us.load(Ordering::Relaxed),
         }
     }
@@ -240,22 +241,6 @@ pub(crate) fn read_us(clock: ClockId) -> i64 {
     now.tv_sec() * 1_000_000 + now.tv_nsec() / 1000
 }
 
-/// Identifies the boot of this machine and the time namespace of this process, because a namespace can have its own
-/// monotonic clock. `None` if `/proc` does not contain it.
-fn boot_id() -> Option<u128> {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    let id = u128::from_str_radix(&id.trim().replace('-', ""), 16).ok()?;
-    // Not the number of the namespace: the kernel gives it to a later one again.
-    let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
-    Some(id ^ monotonic_offset(&offsets))
-}
-
-/// A number for the offset of the monotonic clock in `/proc/self/timens_offsets`: seconds and nanoseconds.
-fn monotonic_offset(offsets: &str) -> u128 {
-    let parts = offsets.split_whitespace().skip(1).take(2).filter_map(|part| part.parse::<i64>().ok());
-    parts.fold(0, |offset, part| offset << 64 | u128::from(part.cast_unsigned()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -309,8 +294,6 @@ mod tests {
         assert_eq!(Clock::resume(machine, LoggedTime { last: Some(Millis(5)), anchor }).now(), Millis(5));
         // The real machine has the same boot id in each call.
         assert_eq!(boot_id(), boot_id());
-        let offset = |seconds: i64| monotonic_offset(&format!("monotonic {seconds:11} 0\nboottime 0 0\n"));
-        assert_eq!((offset(0), offset(1), offset(-1)), (0, 1 << 64, (1 << 64) * u128::from(u64::MAX)));
         let far = Some(Millis(i64::from(u32::MAX) * 10_000));
         assert!(Some(Clock::resume(Machine::Real, LoggedTime { last: far, anchor: None }).now()) >= far);
     }

@@ -1,7 +1,6 @@
 //! A server with a full disk: it releases locks, restarts, and recovers when there is space.
 
 use crate::harness::{Connection, Scratch, Server, free_port, info, send_signal, wait_for};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
@@ -16,6 +15,40 @@ pub(crate) const UNLOCK: &str = "\
     else redis.call('del', KEYS[1]) redis.call('publish', 'channel', 0) end \
     redis.call('set', KEYS[2], 1, 'px', 5000) return 1";
 
+#[cfg(target_os = "linux")]
+mod mounts {
+    use nix::mount::{MntFlags, MsFlags, mount, umount2};
+    use std::path::Path;
+
+    pub(super) fn mount_tmpfs(path: &Path, options: &str) -> nix::Result<()> {
+        mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), Some(options))
+    }
+
+    pub(super) fn remount(path: &Path, options: &str) -> nix::Result<()> {
+        mount(None::<&str>, path, None::<&str>, MsFlags::MS_REMOUNT, Some(options))
+    }
+
+    pub(super) fn unmount(path: &Path) -> nix::Result<()> {
+        umount2(path, MntFlags::MNT_DETACH)
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+mod mounts {
+    use nix::errno::Errno;
+    use std::path::Path;
+
+    pub(super) use mount_tmpfs as remount;
+
+    pub(super) fn mount_tmpfs(_: &Path, _: &str) -> nix::Result<()> {
+        Err(Errno::ENOTSUP)
+    }
+
+    pub(super) fn unmount(_: &Path) -> nix::Result<()> {
+        Err(Errno::ENOTSUP)
+    }
+}
+
 /// A file system of 80 MB in memory. Dropping it unmounts it.
 pub(crate) struct SmallDisk(pub(crate) Scratch);
 
@@ -23,11 +56,12 @@ impl SmallDisk {
     /// `None` if this user cannot mount file systems. The test is then skipped.
     pub(crate) fn new(name: &str) -> Option<Self> {
         let place = Scratch::new(name);
-        match mount(Some("tmpfs"), place.path(), Some("tmpfs"), MsFlags::empty(), Some("size=80m")) {
+        match mounts::mount_tmpfs(place.path(), "size=80m") {
             Ok(()) => Some(Self(place)),
             Err(error) => {
                 // Not with a macro, because the test harness shows its output only if the test fails.
-                let _ = writeln!(std::io::stderr(), "SKIPPED: a small disk can only be mounted by root: {error}");
+                let _ =
+                    writeln!(std::io::stderr(), "SKIPPED: a small disk can only be mounted by root on Linux: {error}");
                 None
             }
         }
@@ -47,7 +81,7 @@ impl SmallDisk {
 
     /// Changes the `options` of a file system in memory, such as its size. Fails if its files would no longer fit.
     pub(crate) fn remount(&self, options: &str) -> nix::Result<()> {
-        mount(None::<&str>, self.0.path(), None::<&str>, MsFlags::MS_REMOUNT, Some(options))
+        mounts::remount(self.0.path(), options)
     }
 
     /// Runs a shell script in the top directory.
@@ -72,7 +106,7 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // After an error it stays mounted.
-        let _ = umount2(self.0.path(), MntFlags::MNT_DETACH);
+        let _ = mounts::unmount(self.0.path());
     }
 }
 

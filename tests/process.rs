@@ -6,8 +6,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{Pid, getsid, mkfifo};
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -269,11 +268,14 @@ fn systemd_is_notified_of_start_and_stop() {
     let dir = Scratch::new("notify");
     let path = dir.path().join("socket");
     let name = format!("holdfast-test-{}", std::process::id());
-    let abstract_address = SocketAddr::from_abstract_name(&name).expect("a short name");
-    let sockets = [
-        (path.display().to_string(), UnixDatagram::bind(&path)),
-        (format!("@{name}"), UnixDatagram::bind_addr(&abstract_address)),
-    ];
+    let abstract_socket = || {
+        let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::DGRAM, None)?;
+        socket.bind(&socket2::SockAddr::unix(format!("\0{name}"))?).map(|()| UnixDatagram::from(socket))
+    };
+    let mut sockets = vec![(path.display().to_string(), UnixDatagram::bind(&path))];
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        sockets.push((format!("@{name}"), abstract_socket()));
+    }
     for (address, socket) in sockets {
         let (socket, port) = (socket.expect("a free address"), free_port());
         // Under a service manager the server must ignore `daemonize`.

@@ -9,10 +9,10 @@ use crate::journal::NodeId;
 use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_SILENCE_MAX};
 use crate::net::peer_stream::{PeerStream, Transport};
 use crate::net::tls::PeerTls;
+use crate::platform::sockets::close_after_silence;
 use crate::replication::LevelSupport;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -119,10 +119,7 @@ pub(super) fn is_own(error: &io::Error) -> bool {
 
 fn set_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let socket = SockRef::from(stream);
-    let second = Duration::from_secs(1);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(second).with_interval(second))?;
-    socket.set_tcp_user_timeout(Some(PEER_SILENCE_MAX))
+    close_after_silence(stream, Duration::from_secs(1), PEER_SILENCE_MAX)
 }
 
 /// Sends a message of the handshake.

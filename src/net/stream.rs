@@ -5,7 +5,7 @@ use super::frames::FrameWriter;
 use super::peer_stream::PeerStream;
 use super::tcp_io;
 use super::tls::{self, ServerConfig, TlsReader, TlsWriter};
-use socket2::{SockRef, TcpKeepalive};
+use crate::platform::sockets;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
@@ -104,9 +104,7 @@ pub(crate) fn close_after_silence(socket: &impl AsFd, timeout: Duration) -> io::
     // The kernel refuses other values.
     let probe = (timeout / 3).clamp(Duration::from_secs(1), Duration::from_secs(i16::MAX as u64));
     let timeout = timeout.min(Duration::from_millis(i32::MAX as u64));
-    let socket = SockRef::from(socket);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(probe).with_interval(probe))?;
-    socket.set_tcp_user_timeout(Some(timeout))
+    sockets::close_after_silence(socket, probe, timeout)
 }
 
 /// Whether a client has left if its connection ends with `error`. False after invalid TLS data, and after silence.

@@ -3,7 +3,8 @@
 //! These functions bypass the C library, whose `recv` and `send` each take two atomic operations to support the
 //! cancellation of threads.
 
-use rustix::net::{RecvFlags, SendFlags, recv, send};
+use crate::platform::sockets::SEND_FLAGS;
+use rustix::net::{RecvFlags, recv, send};
 use std::io;
 use std::task::{Context, Poll, ready};
 use tokio::io::Interest;
@@ -34,5 +35,5 @@ pub(crate) fn poll_read(socket: &TcpStream, cx: &mut Context<'_>, buffer: &mut [
 /// Writes as much as the socket accepts without waiting.
 #[inline]
 pub(crate) fn try_write(socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
-    socket.try_io(Interest::WRITABLE, || Ok(send(socket, bytes, SendFlags::NOSIGNAL)?))
+    socket.try_io(Interest::WRITABLE, || Ok(send(socket, bytes, SEND_FLAGS)?))
 }

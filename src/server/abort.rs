@@ -4,18 +4,15 @@
 //! for no lock without a time limit.
 
 use crate::net::Shared;
+use crate::platform::process::describe_threads;
 use crate::server_commands;
 use std::backtrace::Backtrace;
-use std::fmt::Write;
-use std::fs::{read_dir, read_to_string};
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The number is the same on all architectures of Linux.
-const SIGABRT: i32 = 6;
+const SIGABRT: i32 = nix::libc::SIGABRT;
 
 /// Starts the thread that waits for the signal.
 pub(super) fn report_on_signal(shared: &Arc<Shared>) -> io::Result<()> {
@@ -38,23 +35,10 @@ pub(super) fn report_on_signal(shared: &Arc<Shared>) -> io::Result<()> {
 fn report(shared: &Shared) {
     let trace = Backtrace::force_capture();
     tracing::error!("holdfast crashed by signal: {SIGABRT}\n------ STACK TRACE ------\n{trace}");
-    tracing::error!("------ THREADS ------\n{}", threads());
+    tracing::error!("------ THREADS ------\n{}", describe_threads());
     let report = shared.lock_for_report().map(|mut engine| server_commands::report(&mut engine));
     match report {
         Some(text) => tracing::error!("------ INFO OUTPUT AND CLIENT LIST ------\n{text}"),
         None => tracing::error!("The engine is locked: a command or script does not end"),
     }
-}
-
-/// The name and state of each thread, and the kernel function in which it waits.
-fn threads() -> String {
-    let mut text = String::new();
-    for task in read_dir("/proc/self/task").into_iter().flatten().flatten() {
-        let read = |name: &str| read_to_string(Path::join(&task.path(), name)).unwrap_or_default();
-        let status = read("status");
-        let state = status.lines().find_map(|line| line.strip_prefix("State:")).unwrap_or_default();
-        // Writing into a String cannot fail.
-        let _ = writeln!(text, "{}: {}, {}", read("comm").trim(), state.trim(), read("wchan"));
-    }
-    text
 }

@@ -21,6 +21,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::runtime::Handle;
@@ -70,8 +71,31 @@ const ACCEPTED_PER_ROUND: u64 = 16;
 /// A round with a slow command counts as several rounds, but at most as this many.
 const SLOW_ROUND_WEIGHT_MAX: i64 = 8;
 
+/// A listening socket that any thread can close at once, without waiting for the task that accepts its connections.
+/// `shutdown` does that only on Linux.
+#[derive(Clone)]
+pub(super) struct ClosableListener(Arc<Mutex<Option<TcpListener>>>);
+
+impl ClosableListener {
+    /// A task of `thread` must accept the connections.
+    pub(super) fn new(listener: std::net::TcpListener, thread: &Handle) -> io::Result<Self> {
+        let _context = thread.enter();
+        listener.set_nonblocking(true)?;
+        Ok(Self(Arc::new(Mutex::new(Some(TcpListener::from_std(listener)?)))))
+    }
+
+    pub(super) fn close(&self) {
+        *self.0.lock() = None;
+    }
+
+    /// Never returns if the socket is closed.
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        std::future::poll_fn(|cx| self.0.lock().as_ref().map_or(Poll::Pending, |socket| socket.poll_accept(cx))).await
+    }
+}
+
 pub(super) enum ListeningSocket {
-    Tcp(TcpListener, Protocol),
+    Tcp(ClosableListener, Protocol),
     Unix(UnixListener, PathBuf),
 }
 
@@ -213,7 +237,7 @@ impl Acceptor {
         Ok(())
     }
 
-    async fn accept_http(self: &Arc<Self>, socket: &TcpListener) -> io::Result<()> {
+    async fn accept_http(self: &Arc<Self>, socket: &ClosableListener) -> io::Result<()> {
         let (stream, peer) = socket.accept().await?;
         if self.is_protected_from(peer) {
             self.dispatcher.count_refusal(&peer, "protected-mode is on, and the default user has no password");

@@ -5,7 +5,7 @@
 
 use super::acceptor::{Protocol, send_refusal};
 use crate::net::dispatcher::MAXCLIENTS_REACHED;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use crate::platform::sockets::has_peer_closed;
 use socket2::{SockAddr, Socket};
 use std::io;
 use std::sync::Arc;
@@ -95,16 +95,10 @@ impl Queue {
 /// Removes the clients that have closed at least their sending side. Their requests do not run, as in Redis. Otherwise
 /// a client that has repeated a request after each timeout would release a reentrant lock several times.
 fn remove_closed(clients: &mut Vec<EarlyClient>) {
-    clients.extract_if(.., |client| client.has_closed()).for_each(|client| client.refuse(LOADING));
+    clients.extract_if(.., |client| has_peer_closed(&client.socket)).for_each(|client| client.refuse(LOADING));
 }
 
 impl EarlyClient {
-    /// Whether the client has closed at least its sending side, even if some of its input is not read yet.
-    fn has_closed(&self) -> bool {
-        let socket = PollFd::new(&self.socket, PollFlags::RDHUP);
-        poll(&mut [socket], Some(&Timespec::default())).is_ok_and(|count| count > 0)
-    }
-
     /// Closes the connection. Sends the error first, unless the client would need a TLS handshake for that.
     fn refuse(self, error: &[u8]) {
         if self.protocol == Protocol::Plain {

@@ -1,7 +1,7 @@
 //! Listening sockets. They are bound before anything else starts, so that a server whose port is in use ends with one
 //! clear error.
 
-use super::acceptor::{Acceptor, ListeningSocket, Protocol};
+use super::acceptor::{Acceptor, ClosableListener, ListeningSocket, Protocol};
 use super::early_clients::EarlyClients;
 use super::process::StartError;
 use crate::cluster::Cluster;
@@ -17,7 +17,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::UnixListener;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
@@ -40,8 +40,7 @@ struct ListenAddress {
 /// Accepts connections on one port.
 struct Listener {
     address: ListenAddress,
-    /// Duplicates of the sockets that the tasks own. They allow closing a socket without waiting for its task.
-    sockets: Vec<std::net::TcpListener>,
+    sockets: Vec<ClosableListener>,
     tasks: Vec<AbortHandle>,
 }
 
@@ -172,20 +171,14 @@ impl Listener {
             acceptor.start_http()?;
         }
         for listener in listeners {
-            listener.set_nonblocking(true)?;
-            self.sockets.push(listener.try_clone()?);
-            let task_acceptor = Arc::clone(acceptor);
             let thread = match (&acceptor.cluster, protocol) {
                 (Some(cluster), Protocol::Cluster) => cluster.runtime(),
                 (Some(cluster), Protocol::Sentinel { .. }) => cluster.sentinel_runtime(),
                 _ => acceptor.accepting_thread(),
             };
-            let task = thread.spawn(async move {
-                match TcpListener::from_std(listener) {
-                    Ok(listener) => ListeningSocket::Tcp(listener, protocol).serve(task_acceptor).await,
-                    Err(error) => tracing::warn!("Cannot accept connections: {error}"),
-                }
-            });
+            let socket = ClosableListener::new(listener, thread)?;
+            self.sockets.push(socket.clone());
+            let task = thread.spawn(ListeningSocket::Tcp(socket, protocol).serve(Arc::clone(acceptor)));
             self.tasks.push(task.abort_handle());
         }
         Ok(())
@@ -199,10 +192,7 @@ impl Listener {
 
     fn close(&mut self) {
         self.tasks.drain(..).for_each(|task| task.abort());
-        for socket in self.sockets.drain(..) {
-            // The aborted task may keep its duplicate open a little longer, and must accept nothing more.
-            let _ = SockRef::from(&socket).shutdown(std::net::Shutdown::Both);
-        }
+        self.sockets.drain(..).for_each(|socket| socket.close());
     }
 
     /// Listens on `address` instead. After an error the old address is open again.

@@ -3,11 +3,12 @@
 use super::listener::BoundListeners;
 use crate::config::{Config, Settings};
 use crate::engine::{DirectoryGuard, DirectoryLocks};
+use crate::platform::process::daemonize;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{close, daemon};
+use nix::unistd::close;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -68,8 +69,7 @@ pub fn prepare(config: &Config) -> Result<(), StartError> {
         // Tried here, because the terminal does not show errors of the background process, which does all this again.
         let locks = lock_directories(config)?;
         drop((BoundListeners::bind(config)?, locks));
-        // Keeps the directory, and connects the standard streams to /dev/null.
-        daemon(true, false).map_err(|error| StartError::Other(format!("Cannot go into the background: {error}")))?;
+        daemonize().map_err(|error| StartError::Other(format!("Cannot go into the background: {error}")))?;
         umask(BACKGROUND_UMASK);
     }
     Ok(())

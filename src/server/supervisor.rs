@@ -1,7 +1,7 @@
 //! The notification protocol of systemd (`sd_notify`): datagrams to the socket that `NOTIFY_SOCKET` names.
 
+use crate::platform::sockets::abstract_address;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
@@ -23,7 +23,7 @@ pub(super) fn notify(socket: Option<&Path>, state: &str) {
 fn send(socket: &Path, state: &str) -> io::Result<()> {
     // A leading @ marks an abstract address, which has no file.
     let address = match socket.as_os_str().as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => abstract_address(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(drop)

@@ -7,6 +7,7 @@ use super::info::client_buffers;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec, args};
 use crate::engine::Engine;
 use crate::engine::{Flow, ServerCommand, ServerContext, ServerResult};
+use crate::platform::process::resident_bytes;
 use crate::reply::Sink;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[MEMORY];
@@ -156,14 +157,6 @@ impl Figures {
     pub(super) fn fragmentation(&self) -> f64 {
         self.resident as f64 / self.used as f64
     }
-}
-
-/// Bytes of the process that are in RAM; 0 if /proc does not provide them.
-fn resident_bytes() -> u64 {
-    const PAGE_BYTES: u64 = 4096;
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse().ok());
-    pages.unwrap_or(0) * PAGE_BYTES
 }
 
 /// O(databases + clients).

@@ -5,6 +5,7 @@ mod list;
 mod losses;
 mod modes;
 mod runs;
+#[cfg(target_os = "linux")]
 mod terminal;
 
 use crate::harness::{Server, command, send_signal, wait_for};

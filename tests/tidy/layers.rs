@@ -12,7 +12,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("event", &[]),
     ("glob", &[]),
     ("shrink", &[]),
-    ("time", &[]),
+    ("platform", &[]),
+    ("time", &["platform"]),
     ("reply", &[]),
     ("request", &[]),
     ("resp", &["number", "reply"]),
@@ -27,7 +28,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("script", &["reply", "resp"]),
     ("pubsub", &["glob", "shrink", "request", "lock"]),
     ("tracking", &["shrink", "reply", "request"]),
-    ("journal", &["time"]),
+    ("journal", &["platform", "time"]),
     ("replication", &["time", "journal"]),
     ("keyspace", &["event", "shrink", "time", "request", "wheel", "value", "lock", "journal", "replication"]),
     // `journal` declares `Entry`, which `apply` runs as commands.
@@ -61,6 +62,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "event",
             "glob",
             "shrink",
+            "platform",
             "time",
             "reply",
             "request",
@@ -86,15 +88,16 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "server_commands",
         &[
-            "number", "glob", "time", "reply", "request", "resp", "config", "value", "lock", "rdb", "pubsub",
-            "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
+            "number", "glob", "platform", "time", "reply", "request", "resp", "config", "value", "lock", "rdb",
+            "pubsub", "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
         ],
     ),
-    ("net", &["time", "reply", "request", "resp", "config", "journal", "replication", "session", "engine"]),
+    ("net", &["platform", "time", "reply", "request", "resp", "config", "journal", "replication", "session", "engine"]),
     (
         "cluster",
         &[
             "glob",
+            "platform",
             "time",
             "reply",
             "request",
@@ -112,6 +115,7 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "platform",
             "time",
             "reply",
             "resp",
@@ -129,7 +133,7 @@ const MODULES: &[(&str, &[&str])] = &[
         ],
     ),
     // `net` reads certificates, and `config` has the texts of system errors.
-    ("cli", &["time", "config", "net"]),
+    ("cli", &["platform", "time", "config", "net"]),
     ("main", &["config", "server", "cli"]),
 ];
 

@@ -5,8 +5,8 @@ use super::signals;
 use super::terminal::Terminal;
 use crate::cli::arguments::Job;
 use crate::cli::outcome::{Exit, Outcome};
-use crate::cli::system;
 use crate::config::ConfigError;
+use crate::platform::process::end_with_parent;
 use nix::unistd::getpgrp;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
@@ -14,7 +14,8 @@ use std::process::Command;
 
 /// Returns only if the command cannot start.
 pub(in crate::cli) fn run(job: &Job) -> Outcome {
-    system::end_with_parent();
+    // It matters only if the wrapper and the guard are killed together.
+    end_with_parent();
     if job.foreground
         && let Some(terminal) = Terminal::open()
     {

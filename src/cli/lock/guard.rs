@@ -6,7 +6,8 @@ use super::schedule::Schedule;
 use super::signals;
 use crate::cli::arguments::Job;
 use crate::cli::outcome::{Exit, Outcome};
-use crate::cli::system::{self, now, sleep_until};
+use crate::cli::system::{now, sleep_until};
+use crate::platform::process::adopt_orphans;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
@@ -25,7 +26,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 pub(in crate::cli) async fn run(job: Job) -> Result<Outcome, Outcome> {
     // A service manager sends its SIGTERM to all processes of the service.
     signals::block();
-    system::adopt_orphans();
+    // Without it, the guard only waits longer.
+    adopt_orphans();
     let unlinked = |_| Exit::Usage.because("only `holdfast lock` can start the guard");
     let (reports, mut orders, stdin) = link::accept().map_err(unlinked)?;
     let Some(Order::Start { deadline, kill_after }) = orders.next().await else { return Ok(Outcome::default()) };

@@ -4,8 +4,9 @@ use crate::cli::arguments::LockArguments;
 use crate::cli::client::{Answer, Client, ClientError, Timing};
 use crate::cli::connection::Request;
 use crate::cli::outcome::{Exit, Outcome};
-use crate::cli::system::{self, Uptime, now, sleep_until};
+use crate::cli::system::{Uptime, now, sleep_until};
 use crate::limits::{CLI_SERVER_TIMEOUT, CLI_TTL_MIN};
+use crate::platform::process::host_name;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use redis_protocol::resp2::types::OwnedFrame;
@@ -116,7 +117,7 @@ impl Hold {
             Some(limit) => vec!["SHARED".to_owned(), "LIMIT".to_owned(), limit.to_string()],
             None => Vec::from_iter(arguments.shared.then(|| "SHARED".to_owned())),
         };
-        let prefix = arguments.owner_prefix.clone().or_else(system::host_name).unwrap_or_default();
+        let prefix = arguments.owner_prefix.clone().unwrap_or_else(host_name);
         let owner = format!("{prefix}:{}:{:016x}", std::process::id(), SmallRng::from_os_rng().random::<u64>());
         let client = Client::new(&arguments.servers)?;
         Ok(Self {

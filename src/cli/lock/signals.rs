@@ -1,7 +1,7 @@
 //! The signals of the wrapper. It blocks them and waits for them, instead of handling them: safe Rust cannot remove a
 //! handler, but the wrapper must be able to let SIGTSTP suspend it, and the command must inherit what is ignored.
 
-use crate::cli::system;
+use crate::platform::process::receives_ignored;
 use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2};
 use nix::sys::signal::{SigSet, raise};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -32,7 +32,7 @@ impl Signals {
     /// Receives the signals that are passed on, unless the process ignores them. No other thread may exist yet.
     pub(super) fn listen() -> Self {
         block();
-        let awaited: SigSet = PASSED_ON.into_iter().filter(|signal| !system::is_ignored(*signal)).collect();
+        let awaited: SigSet = PASSED_ON.into_iter().filter(|signal| !receives_ignored(*signal)).collect();
         let (sender, receiver) = unbounded_channel();
         std::thread::spawn(move || while awaited.wait().is_ok_and(|signal| sender.send(signal).is_ok()) {});
         Self(receiver)

@@ -12,6 +12,7 @@
 use super::Storage;
 use crate::config::Config;
 use crate::engine::Environment;
+use crate::platform::process::host_name;
 use parking_lot::Mutex;
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
 use std::io::{self, Read};
@@ -220,8 +221,7 @@ fn is_same(a: io::Result<Metadata>, b: io::Result<Metadata>) -> bool {
 /// Writes this process's id and host into the lock file. Only the error message of another server uses the text, so a
 /// failure is ignored.
 fn write_owner(file: &File) {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let text = format!("pid {} on host {}\n", std::process::id(), host.trim());
+    let text = format!("pid {} on host {}\n", std::process::id(), host_name());
     // Overwriting the text of the previous owner works even on a full disk.
     let _ = file.write_all_at(text.as_bytes(), 0).and_then(|()| file.set_len(text.len() as u64));
 }

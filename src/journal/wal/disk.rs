@@ -4,14 +4,12 @@
 mod btrfs;
 
 use super::manifest::MANIFEST;
-use btrfs::{is_on_btrfs, split_allocation};
+use crate::platform::files;
+use btrfs::split_allocation;
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
 use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::statfs::{XFS_SUPER_MAGIC, fstatfs};
-use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
-use rustix::fs::{CWD, IFlags, RenameFlags, ioctl_getflags, ioctl_setflags, renameat_with};
+use rustix::fs::{CWD, RenameFlags, fstatvfs, renameat_with};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -30,9 +28,7 @@ pub(super) const SYNC_INTERVAL_BYTES: u64 = 8 << 20;
 pub(super) type PreparedSegment = (Box<dyn DiskFile>, u64);
 
 /// Whether this process may use the blocks that a file system reserves for root.
-static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(|| {
-    nix::unistd::geteuid().is_root() && fs::read_to_string("/proc/self/uid_map").map_or(true, |map| maps_root(&map))
-});
+static MAY_USE_RESERVED_BLOCKS: LazyLock<bool> = LazyLock::new(files::may_use_reserved_blocks);
 
 /// A directory. Written data are durable after [`DiskFile::sync`]; created, renamed and removed files after
 /// [`Disk::sync_directory`].
@@ -144,7 +140,7 @@ impl Directory {
     /// XFS keeps up to 336 bytes of names in the inode of a directory, and needs a new block for more. So a renaming
     /// could fail on a full disk. With these empty files, the directory always has that block. Ignores errors.
     fn reserve_directory_block(&self) {
-        if fstatfs(&self.handle).is_ok_and(|found| found.filesystem_type() == XFS_SUPER_MAGIC) {
+        if files::is_on_xfs(&self.handle) {
             for nth in 1..=6 {
                 let name = format!("holdfast.placeholder{nth}-for-the-directory-block-of-xfs");
                 let _ = self.path(&name).and_then(File::create_new);
@@ -222,10 +218,7 @@ impl Disk for Directory {
     }
 
     fn drop_cache(&self, name: &str) -> io::Result<()> {
-        let file = File::open(self.path(name)?)?;
-        // Only what is on the disk leaves the memory.
-        file.sync_data()?;
-        Ok(posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?)
+        files::match_cache_and_disk(&self.path(name)?)
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
@@ -258,7 +251,7 @@ impl Disk for Directory {
     }
 
     fn overwrites_in_place(&self) -> bool {
-        !is_on_btrfs(&self.handle)
+        files::overwrites_in_place(&self.handle)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -273,7 +266,7 @@ impl Disk for Directory {
     fn free_bytes(&self) -> Option<u64> {
         let system = fstatvfs(&self.handle).ok()?;
         // The log needs a new file for more space.
-        if system.files() > 0 && system.files_free() == 0 { Some(0) } else { self.free_block_bytes() }
+        if system.f_files > 0 && system.f_ffree == 0 { Some(0) } else { self.free_block_bytes() }
     }
 
     fn free_block_bytes(&self) -> Option<u64> {
@@ -294,10 +287,8 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
     if is_known_to_lack(file, len) {
         return Err(Errno::ENOSPC.into());
     }
-    // Without this flag, btrfs needs new space for each write to a block, also to a reserved one. Other file systems
-    // refuse the flag or ignore it.
-    let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
-    Ok(split_allocation(file, 0, len).try_for_each(|(offset, len)| posix_fallocate(file, offset, len))?)
+    files::disable_copy_on_write(file);
+    split_allocation(file, 0, len).try_for_each(|(offset, len)| files::extend(file, offset, len))
 }
 
 /// Whether the file system of `file` reports less than `bytes` free bytes. Checked before space is reserved, because
@@ -310,23 +301,17 @@ fn is_known_to_lack(file: &File, bytes: u64) -> bool {
 fn free_bytes(file: &File) -> Option<u64> {
     let system = fstatvfs(file).ok()?;
     // ext4 keeps 2% of its blocks, up to 4,096, even from root.
-    let root_blocks = system.blocks_free().saturating_sub((system.blocks() / 50).min(4096));
+    let root_blocks = system.f_bfree.saturating_sub((system.f_blocks / 50).min(4096));
     // On btrfs these blocks are for metadata, so no file can get them.
-    let has_root_blocks = *MAY_USE_RESERVED_BLOCKS && !is_on_btrfs(file);
-    let blocks = system.blocks_available().max(if has_root_blocks { root_blocks } else { 0 });
-    (system.blocks() > 0).then(|| bytes_of_free_blocks(blocks, system.fragment_size()))
+    let has_root_blocks = *MAY_USE_RESERVED_BLOCKS && !files::is_on_btrfs(file);
+    let blocks = system.f_bavail.max(if has_root_blocks { root_blocks } else { 0 });
+    (system.f_blocks > 0).then(|| bytes_of_free_blocks(blocks, system.f_frsize))
 }
 
 /// A full XFS reports a negative number of `blocks` while another program asks for space.
 fn bytes_of_free_blocks(blocks: u64, block_bytes: u64) -> u64 {
     // Callers add the lengths of files to the result.
     if blocks.cast_signed() < 0 { 0 } else { blocks.saturating_mul(block_bytes).min(u64::MAX / 2) }
-}
-
-/// Whether the `uid_map` of a user namespace says that its root is the root of the machine. In a rootless container it
-/// is another user.
-fn maps_root(uid_map: &str) -> bool {
-    uid_map.lines().any(|line| line.split_whitespace().take(2).eq(["0", "0"]))
 }
 
 /// The offset at which writes of this process fail (`ulimit -f`), even in a file that is longer.
@@ -375,8 +360,7 @@ impl DiskFile for File {
     }
 
     fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()> {
-        let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-        Ok(fallocate(self, flags, offset.cast_signed(), len.cast_signed())?)
+        files::punch_hole(self, offset, len)
     }
 
     fn allocate(&mut self, len_min: u64) -> io::Result<()> {
@@ -387,12 +371,10 @@ impl DiskFile for File {
         match len.saturating_sub(found.blocks() * 512) {
             0 if len == found.len() => Ok(()),
             missing if is_known_to_lack(self, missing) => Err(Errno::ENOSPC.into()),
-            _ => match split_allocation(self, start, len)
-                .try_for_each(|(at, len)| fallocate(&*self, FallocateFlags::empty(), at, len))
-            {
+            _ => match split_allocation(self, start, len).try_for_each(|(at, len)| files::allocate(self, at, len)) {
                 // Such a file system cannot fill holes. A longer file would only have another one.
-                Err(Errno::EOPNOTSUPP) if len == found.len() => Ok(()),
-                filled => Ok(filled?),
+                Err(error) if error.raw_os_error() == Some(Errno::EOPNOTSUPP as i32) && len == found.len() => Ok(()),
+                filled => filled,
             },
         }
     }
@@ -426,12 +408,6 @@ mod tests {
     #[test]
     fn negative_number_of_free_blocks_means_a_full_disk() {
         assert_eq!([-32, 0, 2].map(|blocks: i64| bytes_of_free_blocks(blocks.cast_unsigned(), 4096)), [0, 0, 8192]);
-    }
-
-    #[test]
-    fn root_of_a_rootless_container_is_another_user() {
-        assert!(maps_root("         0          0 4294967295\n"));
-        assert!(!maps_root("         0       1000          1\n         1     100000      65536\n"));
     }
 
     /// Otherwise clients that occupy all file descriptors end the server when the log begins a new segment.

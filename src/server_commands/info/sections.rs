@@ -5,12 +5,12 @@ use crate::REDIS_VERSION;
 use crate::config::Config;
 use crate::engine::{Engine, Purpose, ScriptMemory};
 use crate::keyspace::Source;
+use crate::platform::process::{kernel_name, machine_memory_bytes};
 use crate::server_commands::memory::memory_figures;
 use crate::server_commands::replicaof;
 use crate::server_commands::sync_stream::SyncStreams;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use nix::sys::time::TimeVal;
-use std::fs::read_to_string;
 use std::sync::OnceLock;
 
 const HOLDFAST_VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -77,10 +77,7 @@ fn path_text(path: Option<std::path::PathBuf>) -> String {
 
 fn operating_system() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
-    NAME.get_or_init(|| {
-        let kernel = |file: &str| read_to_string(format!("/proc/sys/kernel/{file}")).unwrap_or_default();
-        format!("{} {} {}", kernel("ostype").trim(), kernel("osrelease").trim(), std::env::consts::ARCH)
-    })
+    NAME.get_or_init(|| format!("{} {}", kernel_name(), std::env::consts::ARCH))
 }
 
 pub(super) fn clients(engine: &mut Engine, page: &mut Page) {
@@ -168,11 +165,7 @@ fn percent(part: u64, whole: u64) -> String {
 
 fn total_system_memory() -> u64 {
     static TOTAL: OnceLock<u64> = OnceLock::new();
-    *TOTAL.get_or_init(|| {
-        let meminfo = read_to_string("/proc/meminfo").unwrap_or_default();
-        let kib = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"));
-        kib.and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) * 1024
-    })
+    *TOTAL.get_or_init(machine_memory_bytes)
 }
 
 pub(super) fn persistence(engine: &mut Engine, page: &mut Page) {

@@ -3,9 +3,8 @@
 use super::{Directory, Disk};
 use crate::journal::wal::files::trim_zeros;
 use crate::journal::wal::log_warning;
-use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
-use rustix::fs::{IFlags, ioctl_getflags};
-use std::fs::{self, File};
+use crate::platform::files::{btrfs_copies_on_write, is_on_btrfs, sync_volume, unwritten_btrfs_bytes};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,7 +19,7 @@ impl Directory {
     /// See [`Disk::disable_copy_on_write`].
     pub(super) fn replace_if_copied_on_write(&self, name: &str) -> io::Result<()> {
         const COPY: &str = "holdfast.copy.part";
-        let Some(source) = File::open(self.path(name)?).ok().filter(copies_on_write) else { return Ok(()) };
+        let Some(source) = File::open(self.path(name)?).ok().filter(btrfs_copies_on_write) else { return Ok(()) };
         if let Err(error) = self.copy_file(&source, COPY).and_then(|()| self.rename(COPY, name)) {
             log_warning(&format!("Cannot turn off copy-on-write for {name}, so a full disk stops renewals: {error}"));
             // If this fails too, the next start removes the file.
@@ -38,7 +37,7 @@ impl Directory {
         let len = found.len();
         let (mut copy, mut buffer) = (self.create(name, len)?, vec![0; BTRFS_PIECE_BYTES]);
         let created = File::open(self.path(name)?)?;
-        if copies_on_write(&created) {
+        if btrfs_copies_on_write(&created) {
             return Err(io::Error::other("btrfs refuses the flag NOCOW, for example in a compressed directory"));
         }
         // After a start by root, the usual user must still be able to write the file.
@@ -78,7 +77,7 @@ impl Directory {
             self.changed_bytes.store(0, Relaxed);
             let (sender, receiver) = mpsc::channel();
             // The log's own syncs still get each error that concerns its files.
-            let sync = move || _ = sender.send(nix::unistd::syncfs(handle));
+            let sync = move || _ = sender.send(sync_volume(&handle));
             let thread = thread::Builder::new().name("btrfs sync".to_owned()).spawn(sync);
             *slow_sync = thread.ok().filter(|_| receiver.recv_timeout(WAIT_MAX).is_err());
         }
@@ -87,25 +86,7 @@ impl Directory {
 
 /// The offset and the length of each allocation from `start` to `end`. btrfs frees an allocation only as a whole, so
 /// the truncation of a file with a single one would free no space.
-pub(super) fn split_allocation(file: &File, start: u64, end: u64) -> impl Iterator<Item = (i64, i64)> {
+pub(super) fn split_allocation(file: &File, start: u64, end: u64) -> impl Iterator<Item = (u64, u64)> {
     let piece_bytes = if is_on_btrfs(file) { BTRFS_PIECE_BYTES } else { usize::MAX };
-    (start..end)
-        .step_by(piece_bytes)
-        .map(move |at| (at.cast_signed(), (end - at).min(piece_bytes as u64).cast_signed()))
-}
-
-/// Whether btrfs needs new space for each write to the file.
-fn copies_on_write(file: &File) -> bool {
-    is_on_btrfs(file) && ioctl_getflags(file).is_ok_and(|flags| !flags.contains(IFlags::NOCOW))
-}
-
-/// The data that all btrfs volumes of this machine have only in memory; 0 if this is unknown.
-fn unwritten_btrfs_bytes() -> u64 {
-    let volumes = fs::read_dir("/sys/fs/btrfs").into_iter().flatten().flatten();
-    let texts = volumes.flat_map(|volume| fs::read_to_string(volume.path().join("allocation/data/bytes_may_use")));
-    texts.flat_map(|text| text.trim().parse::<u64>()).sum()
-}
-
-pub(super) fn is_on_btrfs(file: &File) -> bool {
-    fstatfs(file).is_ok_and(|found| found.filesystem_type() == BTRFS_SUPER_MAGIC)
+    (start..end).step_by(piece_bytes).map(move |at| (at, (end - at).min(piece_bytes as u64)))
 }

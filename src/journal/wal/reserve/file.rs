@@ -330,7 +330,7 @@ pub(in crate::journal::wal) fn rename_on_full_disk(
     for piece in 1..=8 {
         let free_piece = || {
             let offset = disk.len(RESERVE)?.saturating_sub(piece * piece_bytes);
-            disk.open(RESERVE)?.punch_hole(offset, piece_bytes)
+            disk.open(RESERVE)?.punch_hole(offset, piece * piece_bytes)
         };
         if !renamed.as_ref().is_err_and(is_full) || free_piece().is_err() {
             break;

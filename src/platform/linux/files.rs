@@ -1,0 +1,96 @@
+//! The space and the cache of files, and the kinds of file systems.
+
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
+use rustix::fs::{IFlags, fstatfs, ioctl_getflags, ioctl_setflags};
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+/// Reserves space for a range that starts at the end of the file. Works on each file system.
+pub(crate) fn extend(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    Ok(posix_fallocate(file, offset.cast_signed(), len.cast_signed())?)
+}
+
+/// Reserves space for a range, which may contain data and holes, and may end after the file. Fails with
+/// `EOPNOTSUPP` on some file systems.
+pub(crate) fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::empty(), offset.cast_signed(), len.cast_signed())?)
+}
+
+/// Replaces a range by zeros that take no space. The length of the file does not change.
+pub(crate) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    Ok(fallocate(file, flags, offset.cast_signed(), len.cast_signed())?)
+}
+
+/// Has later reads return what is on the disk. After a failed sync, the cache can contain other data. No other process
+/// may write the file meanwhile.
+pub(crate) fn match_cache_and_disk(path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    // Only what is on the disk leaves the memory.
+    file.sync_data()?;
+    Ok(posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?)
+}
+
+/// False if writes to an old file on the file system of `file` can need new space.
+pub(crate) fn overwrites_in_place(file: &File) -> bool {
+    !is_on_btrfs(file)
+}
+
+pub(crate) fn is_on_btrfs(file: &File) -> bool {
+    has_file_system(file, 0x9123_683e)
+}
+
+pub(crate) fn is_on_xfs(file: &File) -> bool {
+    has_file_system(file, u32::from_be_bytes(*b"XFSB"))
+}
+
+/// `magic` is a number of statfs(2). The crates lack some of them for musl.
+fn has_file_system(file: &File, magic: u32) -> bool {
+    fstatfs(file).is_ok_and(|found| found.f_type as u32 == magic)
+}
+
+/// Without this call, btrfs needs new space for each write to a block, also to a reserved one. The file must be empty.
+pub(crate) fn disable_copy_on_write(file: &File) {
+    // Other file systems refuse the flag or ignore it.
+    let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
+}
+
+/// Whether btrfs needs new space for each write to the file.
+pub(crate) fn btrfs_copies_on_write(file: &File) -> bool {
+    is_on_btrfs(file) && ioctl_getflags(file).is_ok_and(|flags| !flags.contains(IFlags::NOCOW))
+}
+
+/// The data that all btrfs volumes of this machine have only in memory; 0 if this is unknown.
+pub(crate) fn unwritten_btrfs_bytes() -> u64 {
+    let volumes = fs::read_dir("/sys/fs/btrfs").into_iter().flatten().flatten();
+    let texts = volumes.flat_map(|volume| fs::read_to_string(volume.path().join("allocation/data/bytes_may_use")));
+    texts.flat_map(|text| text.trim().parse::<u64>()).sum()
+}
+
+/// Syncs the whole file system of `file`.
+pub(crate) fn sync_volume(file: &File) -> io::Result<()> {
+    Ok(nix::unistd::syncfs(file)?)
+}
+
+/// Whether this process may use the blocks that a file system reserves for root.
+pub(crate) fn may_use_reserved_blocks() -> bool {
+    nix::unistd::geteuid().is_root() && fs::read_to_string("/proc/self/uid_map").map_or(true, |map| maps_root(&map))
+}
+
+/// Whether the `uid_map` of a user namespace says that its root is the root of the machine. In a rootless container it
+/// is another user.
+fn maps_root(uid_map: &str) -> bool {
+    uid_map.lines().any(|line| line.split_whitespace().take(2).eq(["0", "0"]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn root_of_a_rootless_container_is_another_user() {
+        assert!(maps_root("         0          0 4294967295\n"));
+        assert!(!maps_root("         0       1000          1\n         1     100000      65536\n"));
+    }
+}

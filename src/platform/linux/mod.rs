@@ -1,0 +1,7 @@
+//! The version for Linux.
+
+pub(crate) mod clock;
+pub(crate) mod files;
+pub(crate) mod process;
+pub(crate) mod sockets;
+mod title;
