@@ -132,6 +132,37 @@ fn the_page_uses_tls_if_the_server_does() {
 }
 
 #[test]
+fn only_health_checks_work_without_a_client_certificate() {
+    let (certificates, tls_port) = (Certificates::new(), free_port());
+    let args = certificates.args(tls_port, "yes");
+    let (server, port) = start(&args.iter().map(String::as_str).collect::<Vec<_>>());
+    let status = |version, identity, line: &str| {
+        let socket = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
+        let mut stream = rustls::StreamOwned::new(certificates.session(identity, &[version]), socket);
+        write!(stream, "{line} HTTP/1.1\r\nHost: localhost\r\n\r\n").ok()?;
+        let mut start = [0; 12];
+        stream.read_exact(&mut start).ok()?;
+        String::from_utf8_lossy(&start[9..]).parse::<u16>().ok()
+    };
+    let (valid, foreign) = (certificates.issue("client"), Certificates::new().issue("client"));
+    for &version in rustls::ALL_VERSIONS {
+        for line in ["GET /healthz", "HEAD /healthz", "GET /readyz?a"] {
+            assert_eq!(status(version, None, line), Some(200), "{line}");
+        }
+        for line in ["GET /", "GET /metrics", "GET /locks", "POST /release", "POST /healthz", "GET /healthz/../locks"] {
+            assert_eq!(status(version, None, line), Some(403), "{line}");
+        }
+        assert_eq!(status(version, Some(&valid), "GET /locks"), Some(200));
+        assert_eq!(status(version, Some(&foreign), "GET /locks"), None);
+    }
+    let socket = TcpStream::connect(("127.0.0.1", tls_port)).expect("the server accepts");
+    let mut stream = rustls::StreamOwned::new(certificates.session(None, rustls::ALL_VERSIONS), socket);
+    assert!(stream.write_all(b"PING\r\n").and_then(|()| stream.read_exact(&mut [0])).is_err());
+    assert_eq!(server.connect().ask("CONFIG SET tls-auth-clients optional"), "+OK");
+    assert_eq!(status(rustls::ALL_VERSIONS[0], None, "GET /locks"), Some(200));
+}
+
+#[test]
 fn idle_connections_and_long_requests_keep_no_client_out() {
     let (server, port) = start(&["--maxclients", "20"]);
     let idle: Vec<TcpStream> =

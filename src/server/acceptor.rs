@@ -10,7 +10,7 @@ use crate::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
 use crate::net::leaving::Departure;
 use crate::net::limiter::ClientPermit;
 use crate::net::stream::NewSocket;
-use crate::net::tls::{self, ServerConfig};
+use crate::net::tls::{self, PortTls, ServerConfig};
 use crate::net::{ClusterNode, Shared};
 use crate::session::{ClientInfo, SessionFlags};
 use parking_lot::Mutex;
@@ -49,7 +49,7 @@ pub(super) struct Acceptor {
     pub(super) cluster: Option<Arc<Cluster>>,
     dispatcher: Arc<Dispatcher>,
     /// For new connections; `None` without a TLS port.
-    pub(super) tls: Mutex<Option<Arc<ServerConfig>>>,
+    pub(super) tls: Mutex<Option<PortTls>>,
     /// Started with the first port for HTTP.
     http: Mutex<Option<HttpThread>>,
     /// For TLS handshakes that only serve to send an error.
@@ -141,7 +141,7 @@ impl Acceptor {
         shared: &Arc<Shared>,
         cluster: Option<Arc<Cluster>>,
         threads: &[Handle],
-        tls: Option<Arc<ServerConfig>>,
+        tls: Option<PortTls>,
     ) -> Arc<Self> {
         let dispatcher = Arc::new(Dispatcher::new(Arc::clone(shared), threads));
         if let Some(cluster) = &cluster {
@@ -174,7 +174,7 @@ impl Acceptor {
         let is_tls = matches!(protocol, Protocol::Tls | Protocol::Sentinel { is_tls: true });
         let atomics = &self.shared.atomics;
         let loopback = peer.ip().to_canonical().is_loopback();
-        let tls = self.tls.lock().clone().filter(|_| is_tls);
+        let tls = self.tls.lock().as_ref().filter(|_| is_tls).map(|tls| Arc::clone(&tls.resp));
         if is_tls && tls.is_none() {
             return tracing::debug!("Dropped a new connection: its port was closed");
         }

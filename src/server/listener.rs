@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::engine::ListenError;
 use crate::net::Shared;
-use crate::net::tls::{PeerTls, ServerConfig, server_config};
+use crate::net::tls::{PeerTls, PortTls};
 use parking_lot::Mutex;
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use std::io;
@@ -24,7 +24,7 @@ use tokio::task::AbortHandle;
 /// Sockets that are bound while the server loads its data.
 pub(super) struct BoundListeners {
     tcp: Vec<(ListenAddress, Vec<std::net::TcpListener>)>,
-    tls: Option<Arc<ServerConfig>>,
+    tls: Option<PortTls>,
     unix: Option<(std::os::unix::net::UnixListener, PathBuf)>,
 }
 
@@ -119,8 +119,8 @@ impl BoundListeners {
 }
 
 /// `None` without a TLS port.
-fn tls_config(config: &Config) -> Result<Option<Arc<ServerConfig>>, String> {
-    if config.tls.port == 0 { Ok(None) } else { server_config(&config.tls).map(Some) }
+fn tls_config(config: &Config) -> Result<Option<PortTls>, String> {
+    if config.tls.port == 0 { Ok(None) } else { PortTls::new(&config.tls).map(Some) }
 }
 
 impl ListenAddress {

@@ -1,16 +1,18 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
 //! between two nodes of a cluster, `connector` one of a subcommand, `source` one to the source of REPLICAOF.
-//! `pacing` lets other tasks run between handshakes.
+//! `https` accepts clients of the HTTP port. `pacing` lets other tasks run between handshakes.
 
 mod certificates;
 mod connector;
+mod https;
 mod pacing;
 mod peers;
 mod socket;
 mod source;
 
-pub(crate) use certificates::server_config;
+use certificates::server_config;
 pub(crate) use connector::Connector;
+pub(crate) use https::PortTls;
 use pacing::YieldingReader;
 pub(crate) use pacing::pace;
 pub(crate) use peers::{PeerTls, session_key};

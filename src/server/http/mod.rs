@@ -14,7 +14,7 @@ use crate::limits::{
     HTTP_CLIENT_TIMEOUT, HTTP_CONNECTION_AGE_MAX, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX, TLS_HANDSHAKE_TIMEOUT,
 };
 use crate::net::threads::run_thread;
-use crate::net::tls::{self, ServerConfig};
+use crate::net::tls::PortTls;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -50,7 +50,7 @@ impl HttpThread {
         &self,
         stream: TcpStream,
         peer: SocketAddr,
-        tls: Option<Arc<ServerConfig>>,
+        tls: Option<PortTls>,
         acceptor: Arc<Acceptor>,
     ) -> Option<JoinHandle<()>> {
         let stream = stream.into_std().ok()?;
@@ -76,16 +76,16 @@ impl HttpThread {
 async fn serve_stream(
     stream: std::net::TcpStream,
     peer: SocketAddr,
-    tls: Option<Arc<ServerConfig>>,
+    tls: Option<PortTls>,
     acceptor: Arc<Acceptor>,
 ) -> io::Result<()> {
     let stream = TcpStream::from_std(stream)?;
     stream.set_nodelay(true)?;
     match tls {
-        None => serve_requests(stream, peer, acceptor).await,
+        None => serve_requests(stream, peer, false, acceptor).await,
         Some(tls) => {
-            let stream = timeout(TLS_HANDSHAKE_TIMEOUT, tls::accept(stream, tls)).await??;
-            serve_requests(stream, peer, acceptor).await
+            let (stream, lacks_certificate) = timeout(TLS_HANDSHAKE_TIMEOUT, tls.accept_https(stream)).await??;
+            serve_requests(stream, peer, lacks_certificate, acceptor).await
         }
     }
 }
@@ -93,9 +93,10 @@ async fn serve_stream(
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     peer: SocketAddr,
+    lacks_certificate: bool,
     acceptor: Arc<Acceptor>,
 ) -> io::Result<()> {
-    let service = service_fn(move |request| routes::respond(request, peer, Arc::clone(&acceptor)));
+    let service = service_fn(move |request| routes::respond(request, peer, lacks_certificate, Arc::clone(&acceptor)));
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HTTP_CLIENT_TIMEOUT).max_buf_size(HTTP_REQUEST_BYTES_MAX);
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));

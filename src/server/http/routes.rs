@@ -76,12 +76,17 @@ impl From<CallError> for HttpResponse {
     }
 }
 
-/// Returns the response to a request.
+/// Returns the response to a request. A client that `lacks_certificate` gets only the health checks.
 pub(super) async fn respond(
     request: Request<Incoming>,
     peer: SocketAddr,
+    lacks_certificate: bool,
     acceptor: Arc<Acceptor>,
 ) -> Result<HttpResponse, Infallible> {
+    let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+    if lacks_certificate && !(reads && matches!(request.uri().path(), "/healthz" | "/readyz")) {
+        return Ok(plain(StatusCode::FORBIDDEN, "Only the health checks work without a client certificate"));
+    }
     let result = tokio::time::timeout(HTTP_COMMAND_TIMEOUT, route(request, peer, &acceptor)).await;
     let mut response = match result {
         Ok(Ok(response) | Err(response)) => response,

@@ -1,0 +1,44 @@
+//! TLS of the HTTP port. Health checks have no client certificate, so the handshake demands none, and the caller must
+//! refuse all other requests of such a client.
+
+use super::{ServerConfig, YieldingReader, pace, server_config};
+use crate::config::{ClientCerts, Tls};
+use std::io;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite, join};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+
+/// The TLS configurations of the ports for clients.
+#[derive(Clone)]
+pub(crate) struct PortTls {
+    /// For the Redis protocol.
+    pub(crate) resp: Arc<ServerConfig>,
+    /// It has its own cache of sessions, so no other port resumes a session that began without a certificate.
+    https: Arc<ServerConfig>,
+    needs_certificate: bool,
+}
+
+impl PortTls {
+    /// # Errors
+    /// As [`server_config`].
+    pub(crate) fn new(tls: &Tls) -> Result<Self, String> {
+        let resp = server_config(tls)?;
+        let needs_certificate = tls.auth_clients == ClientCerts::Required;
+        let https = if needs_certificate {
+            server_config(&Tls { auth_clients: ClientCerts::Optional, ..tls.clone() })?
+        } else {
+            Arc::clone(&resp)
+        };
+        Ok(Self { resp, https, needs_certificate })
+    }
+
+    /// Does the handshake. Also returns whether the client lacks a certificate that `tls-auth-clients` demands. An
+    /// invalid certificate is an error.
+    pub(crate) async fn accept_https(self, stream: TcpStream) -> io::Result<(impl AsyncRead + AsyncWrite, bool)> {
+        let (reader, writer) = stream.into_split();
+        let stream = pace(TlsAcceptor::from(self.https).accept(join(YieldingReader::new(reader), writer))).await?;
+        let has_certificate = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
+        Ok((stream, self.needs_certificate && !has_certificate))
+    }
+}
