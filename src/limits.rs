@@ -428,6 +428,9 @@ limits! {
         const INCLUDE_DEPTH_MAX: usize = 16;
         /// The invalid lines of config files that holdfast lists. A file with more is probably no config file.
         const CONFIG_ERRORS_MAX: usize = 100;
+        /// A file with a secret, such as `requirepass-file`. With a larger one, the server does not start: it is
+        /// probably another file.
+        const SECRET_FILE_BYTES_MAX: usize = 16 * KB;
         /// A lower `maxmemory-clients` counts as this, as in Redis, because no client could change it again.
         const MAXMEMORY_CLIENTS_BYTES_MIN: u64 = 128 * KB as u64;
         /// The arguments of an entry of `SLOWLOG`, as in Redis. The entry says how many it omits.

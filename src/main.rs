@@ -20,6 +20,8 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   CONFIG_FILE       settings in the format of redis.conf
   --NAME VALUE      any setting of redis.conf, such as --port 6380, --bind 127.0.0.1, --unixsocket /tmp/holdfast.sock,
                     --requirepass secret, --notify-keyspace-events Egx. --NAME=VALUE is the same
+  --requirepass-file PATH, --masterauth-file PATH, ...
+                    read a secret from a file
   -                 read settings from standard input
   --check-config    check the settings and the ACL file, print all errors, and exit. Nothing is changed
   --repair          start although the journal is damaged. Everything after the damage is lost: the rest of the damaged
@@ -35,6 +37,9 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
 
   -h, --help        print this and exit
   -v, --version     print the version and exit
+
+Each setting can also come from a variable HOLDFAST_NAME, such as HOLDFAST_HTTP_PORT or HOLDFAST_REQUIREPASS_FILE.
+Variables override the config file, and options override both.
 
 Examples:
   holdfast
@@ -129,10 +134,14 @@ fn log_start(config: &Config) {
         env!("CARGO_PKG_VERSION"),
         usize::BITS
     );
-    if std::env::args_os().len() > 1 {
+    let variables = config.variables_line();
+    if std::env::args_os().len() > 1 || variables.is_some() {
         tracing::info!("Configuration loaded");
     } else {
         tracing::warn!("No config file specified, using the default config.");
+    }
+    if let Some(line) = variables {
+        tracing::info!("{line}");
     }
     tracing::info!("Running mode={}, port={}. PID: {pid}", config.mode(), config.main_port());
     for warning in server::config_warnings(config) {

@@ -78,3 +78,31 @@ fn files_of_other_editors_keep_their_passwords_after_a_rewrite() {
         }
     }
 }
+
+#[test]
+fn secret_file_decides_the_password_after_a_rewrite_and_beside_users() {
+    for users in ["user default on nopass ~* +@all", "aclfile users.acl"] {
+        let dir = Scratch::new("secret-file");
+        write(&dir, "users.acl", "user app on >a");
+        let file = write(&dir, "a.conf", &format!("{users}\nlogfile log\n"));
+        for (password, other) in [("hunter2", "hunter3"), ("hunter3", "hunter2")] {
+            let (port, secret) = (free_port(), write(&dir, "secret", &format!("{password}\n")));
+            let variables = [("PORT", &*port.to_string()), ("DIR", dir.text()), ("REQUIREPASS_FILE", &secret)]
+                .map(|(name, value)| (format!("HOLDFAST_{name}"), value.to_owned()));
+            let server = Server::spawn(port, command().arg(&file).envs(variables));
+            let mut client = server.connect();
+            assert_eq!(client.ask(&format!("AUTH {password}")), "+OK");
+            if users.starts_with("aclfile") {
+                assert_eq!(client.ask("ACL LOAD"), "+OK");
+            }
+            assert_eq!(client.ask("CONFIG REWRITE"), "+OK");
+            assert_eq!(server.connect().ask("GET k"), "-NOAUTH Authentication required.");
+            assert!(server.connect().ask(&format!("AUTH {other}")).starts_with("-WRONGPASS"));
+        }
+        for name in ["a.conf", "log"] {
+            let text = std::fs::read_to_string(dir.path().join(name)).expect("a file");
+            assert!(!text.contains("hunter") && (name == "log" || !text.contains(" #")), "{text}");
+        }
+    }
+    assert!(refusal(&["--requirepass-file", "missing"]).contains("Can't read `requirepass` from"));
+}

@@ -1,5 +1,5 @@
 //! Reads the command line: a config file, options in the names of redis.conf, and `-` for standard input, as
-//! redis-server 7.0.15 does; also `--name=value`. Options become lines after those of the file and of standard input.
+//! redis-server 7.0.15 does; also `--name=value`. Options override the file, standard input and the variables.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use super::error::reason;
 use super::source::{Loader, Source, in_quotes, split_words};
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, Variable};
 
 /// Finds the errors that this module cannot, because it does not know the commands.
 pub(crate) type Check = fn(&Config) -> Vec<String>;
@@ -29,15 +29,20 @@ pub enum Invocation {
 
 impl Invocation {
     /// Parses the arguments after the program's name, and reads the config files. Reads standard input only if `-` is
-    /// the first or the last argument.
+    /// the first or the last argument. Reads no environment variables.
     pub fn parse(args: &[OsString], stdin: &mut dyn Read) -> Result<Self, ConfigError> {
-        Self::parse_with(args, stdin, |_| Vec::new())
+        Self::parse_with(args, stdin, &[], |_| Vec::new())
     }
 
-    /// Like [`Invocation::parse`]; the error also lists those that `check` finds.
-    pub(crate) fn parse_with(args: &[OsString], stdin: &mut dyn Read, check: Check) -> Result<Self, ConfigError> {
+    /// Like [`Invocation::parse`], with the settings in `variables`; the error also lists those that `check` finds.
+    pub(crate) fn parse_with(
+        args: &[OsString],
+        stdin: &mut dyn Read,
+        variables: &[Variable],
+        check: Check,
+    ) -> Result<Self, ConfigError> {
         let mut settings = |args| {
-            let config = Config::read(args, stdin, check)?;
+            let config = Config::read(args, stdin, variables, check)?;
             config.check_logfile(true).map(|()| Box::new(config))
         };
         match args.first().map(|arg| arg.as_bytes()) {
@@ -68,7 +73,12 @@ impl Config {
     ///
     /// # Errors
     /// All errors in the settings, and those that `check` finds in the valid lines.
-    pub(crate) fn read(args: &[OsString], stdin: &mut dyn Read, check: Check) -> Result<Self, ConfigError> {
+    pub(crate) fn read(
+        args: &[OsString],
+        stdin: &mut dyn Read,
+        variables: &[Variable],
+        check: Check,
+    ) -> Result<Self, ConfigError> {
         let mut config = Self::default();
         let mut args = args.to_vec();
         for (name, value) in
@@ -94,8 +104,9 @@ impl Config {
             read.map_err(|error| ConfigError::Other(format!("Can't read standard input: {}", reason(&error))))?;
             loader.load(&Source::StandardInput, &text);
         }
+        loader.load_variables(variables, &options.lines);
         loader.load(&Source::CommandLine, &options.lines);
-        let mut errors = loader.into_errors();
+        let mut errors = loader.finish();
         errors.extend(config.check_logfile(false).err());
         errors.extend(config.complete_cluster().err());
         errors.extend(check(&config).into_iter().map(ConfigError::Other));

@@ -35,7 +35,7 @@ const NETWORK: &[Row] = &[
     ),
     int("http-port", "0", 0, 65535).effect(|s, v| s.http_port = v.int() as u16).about(
         "The port for the page, the metrics and the health checks; 0: none. If `tls-port` is set, it uses HTTPS with \
-         the same certificates, and `tls-auth-clients` applies. Only in holdfast.",
+         the same certificates, and `tls-auth-clients` applies, except to the health checks. Only in holdfast.",
     ),
     row("http-bind", "127.0.0.1 -::1", Kind::Bind).effect(|s, v| s.http_bind = addresses(v)).about(
         "The addresses for `http-port`, as in `bind`. `0.0.0.0` opens the port to other machines. Only in holdfast.",
@@ -420,7 +420,7 @@ const CLUSTER: &[Row] = &[
 ];
 
 const LOCKS: &[Row] = &[
-    int("lock-session-timeout", "10", 1, U32)
+    row("lock-session-timeout", "10", Kind::Seconds)
         .replicated()
         .effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000)
         .about(

@@ -1,13 +1,15 @@
-//! Settings with the names and values of redis.conf. They come from files, the command line and CONFIG SET.
+//! Settings with the names and values of redis.conf. They come from files, variables, options and CONFIG SET.
 //!
 //! In reading order: `table` declares what a setting is, `effective` and `inert` list all settings, `other_versions`
 //! those that Redis 7.0 lacks, `value` parses and formats values, `settings` has the typed fields, `cluster` those of a
 //! node of a cluster, `replicated` selects and adopts the settings that all nodes share, `text` finds the lines of a
-//! file, `source` reads files, `command_line` reads arguments, `rewrite` writes files, `title` makes the title of the
-//! process. In tests, `reference` generates the reference of the manual.
+//! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `command_line` reads
+//! arguments, `rewrite` writes files, `title` makes the title of the process. In tests, `reference` generates the
+//! reference of the manual.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
-//! the ACL file, to check the directory `dir`, and to check at the end of a load that the log file can be opened.
+//! the ACL file, to read secrets, to check the directory `dir`, and to check at the end of a load that the log file can
+//! be opened.
 
 mod cluster;
 mod command_line;
@@ -22,6 +24,7 @@ mod other_versions;
 mod reference;
 mod replicated;
 mod rewrite;
+mod secrets;
 mod settings;
 mod source;
 mod table;
@@ -31,6 +34,7 @@ mod text;
 mod title;
 mod transition;
 mod value;
+mod variables;
 
 use crate::reply::{before_nul, quoting};
 use std::collections::BTreeSet;
@@ -50,6 +54,8 @@ pub use settings::{
 };
 use table::Row;
 use value::{Kind, LIMIT_CLASSES, Reason, Value};
+pub(crate) use variables::Variable;
+use variables::VariableReport;
 
 /// All settings. Dereferences to the typed fields. **Invariant:** the fields agree with the values of CONFIG GET; only
 /// `assign` changes either.
@@ -60,6 +66,9 @@ pub struct Config {
     values: Vec<Value>,
     /// The indexes of the settings that CONFIG SET has set.
     set_at_run_time: BTreeSet<usize>,
+    /// The indexes of the settings that a variable or a secret file has given their values at the start.
+    external: BTreeSet<usize>,
+    variables: VariableReport,
     save_origin: SaveOrigin,
     /// The settings of other versions that were given, and have no effect.
     ignored: BTreeSet<&'static str>,
@@ -94,6 +103,8 @@ impl Default for Config {
             settings: settings_of(&values),
             values,
             set_at_run_time: BTreeSet::new(),
+            external: BTreeSet::new(),
+            variables: VariableReport::default(),
             save_origin: SaveOrigin::Default,
             ignored: BTreeSet::new(),
             renames: Vec::new(),

@@ -3,7 +3,7 @@
 //! As in Redis 7.0, a changed setting replaces its line, and a setting without a line is appended if it differs from
 //! its default. Lines that are no settings (`include`, `rename-command`) stay. A line whose value has not changed keeps
 //! its spelling (`1gb`). An included file must not undo CONFIG SET, so such a setting gets a line after the last
-//! `include`.
+//! `include`. Settings from variables and secret files are never written, and their lines stay.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -63,6 +63,12 @@ impl Config {
         replace_file(path, &with_line_ends_of(&old, new)).map_err(|error| reason(&error))
     }
 
+    /// The settings that CONFIG SET has set, but that the next start takes from a variable or a secret file.
+    pub(crate) fn unwritten_changes(&self) -> Vec<&'static str> {
+        let is_unwritten = |index: &usize| self.external.contains(index) && self.set_at_run_time.contains(index);
+        table::rows().filter(|(index, _)| is_unwritten(index)).map(|(_, row)| row.name).collect()
+    }
+
     /// `old` with the current settings; its lines must end with LF. With `all`, settings that have their
     /// default value are added too.
     pub(super) fn rewritten(&self, old: &[u8], all: bool, users: &[Vec<u8>]) -> Vec<u8> {
@@ -73,7 +79,8 @@ impl Config {
         let mut has_signature = false;
         // Then users go to the end, where they replace those of the included files.
         let has_includes = old.split(|&b| b == b'\n').any(|line| is_directive(line, b"include"));
-        let mut users = users.iter().filter(|_| self.aclfile.is_none()).map(|user| quote_user(user)).peekable();
+        let users = users.iter().filter(|_| self.aclfile.is_none());
+        let mut users = users.map(|user| user_line(user, self.has_external_password())).peekable();
         for line in old.strip_suffix(b"\n").unwrap_or(old).split(|&b| b == b'\n').filter(|_| !old.is_empty()) {
             has_signature |= trim(line) == SIGNATURE;
             if is_directive(line, b"user") {
@@ -83,7 +90,8 @@ impl Config {
             if is_directive(line, b"include") {
                 is_final.fill(false);
             }
-            let Some((index, row, words)) = setting_of(line) else {
+            let Some((index, row, words)) = setting_of(line).filter(|(index, ..)| !self.external.contains(index))
+            else {
                 push_line(&mut new, line);
                 continue;
             };
@@ -98,7 +106,7 @@ impl Config {
                 self.push_setting(&mut new, index, row, has_includes);
             }
         }
-        for (index, row) in table::rows().filter(|(index, _)| !is_final[*index]) {
+        for (index, row) in table::rows().filter(|(index, _)| !is_final[*index] && !self.external.contains(index)) {
             // No value of `replicaof` in a file means "no master".
             let write_default = all && row.name != "replicaof";
             let is_default = match row.kind {
@@ -226,8 +234,11 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     written
 }
 
-/// A line of ACL LIST as a line of the config file, where quotes have a meaning.
-fn quote_user(line: &[u8]) -> Vec<u8> {
+/// A line of ACL LIST as a line of the config file, where quotes have a meaning. With `has_external_password`, the user
+/// `default` gets no password in the file. So it cannot log in if a later start lacks the variable.
+fn user_line(line: &[u8], has_external_password: bool) -> Vec<u8> {
+    let omits_passwords = has_external_password && line.starts_with(b"user default ");
+    let is_kept = |word: &&[u8]| !(omits_passwords && (word.starts_with(b"#") || *word == b"nopass"));
     let quote = |word: &[u8]| if word.contains(&b'"') || word.contains(&b'\'') { quoted(word) } else { word.to_vec() };
-    line.split(|byte| *byte == b' ').map(quote).collect::<Vec<_>>().join(&b' ')
+    line.split(|byte| *byte == b' ').filter(is_kept).map(quote).collect::<Vec<_>>().join(&b' ')
 }

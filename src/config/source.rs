@@ -1,5 +1,6 @@
 //! Reads settings in the syntax of redis.conf, from files, standard input and converted command lines.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -8,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use nix::unistd::{AccessFlags, access};
 
 use super::error::{SourceLine, reason};
+use super::secrets::{self, SecretFile};
 use super::settings::{Rename, UserLine};
 use super::value::{Kind, Reason, Value};
 use super::{Config, ConfigError, other_versions, table, text};
@@ -16,11 +18,13 @@ use crate::resp::{quote, split_quoted};
 
 /// Loads text into a config. It skips invalid lines, and collects their errors.
 pub(super) struct Loader<'a> {
-    config: &'a mut Config,
+    pub(super) config: &'a mut Config,
     /// The first `save` replaces the default, later ones add to it, as in Redis 7.0.
-    save_seen: bool,
+    pub(super) save_seen: bool,
     /// The last line `cluster-nodes`. Another one in the same source adds to it.
     nodes_line: Option<SourceLine>,
+    /// By the index of their setting.
+    pub(super) secret_files: BTreeMap<usize, SecretFile>,
     depth: usize,
     errors: Vec<ConfigError>,
     /// After too many errors, or includes without an end, the loader reads no further line.
@@ -71,11 +75,20 @@ impl From<&'static str> for LineError {
 
 impl<'a> Loader<'a> {
     pub(super) fn new(config: &'a mut Config) -> Self {
-        Self { config, save_seen: false, nodes_line: None, depth: 0, errors: Vec::new(), has_stopped: false }
+        Self {
+            config,
+            save_seen: false,
+            nodes_line: None,
+            secret_files: BTreeMap::new(),
+            depth: 0,
+            errors: Vec::new(),
+            has_stopped: false,
+        }
     }
 
-    /// The errors so far, in the order of their lines.
-    pub(super) fn into_errors(self) -> Vec<ConfigError> {
+    /// Reads the secret files, and returns all errors in the order of their lines.
+    pub(super) fn finish(mut self) -> Vec<ConfigError> {
+        self.load_secret_files();
         self.errors
     }
 
@@ -111,7 +124,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    fn refuse(&mut self, error: ConfigError) {
+    pub(super) fn refuse(&mut self, error: ConfigError) {
         if self.has_stopped {
             return;
         }
@@ -124,7 +137,12 @@ impl<'a> Loader<'a> {
             return Ok(());
         };
         if let Some((index, row, _)) = table::find(name) {
-            return self.load_setting(index, row, args, line);
+            return self.load_setting(index, row, args, line).map_err(LineError::Invalid);
+        }
+        if let Some((index, row)) = secrets::of_file_option(name) {
+            let [path] = args else { return Err("wrong number of arguments".into()) };
+            self.note_secret_file(index, row, path, line.place.clone());
+            return Ok(());
         }
         let lower = name.to_ascii_lowercase();
         if let Some(checked) = other_versions::check(&lower, args) {
@@ -154,13 +172,15 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    fn load_setting(
+    pub(super) fn load_setting(
         &mut self,
         index: usize,
         row: &'static table::Row,
         args: &[Vec<u8>],
         line: &SourceLine,
-    ) -> Result<(), LineError> {
+    ) -> Result<(), Reason> {
+        self.secret_files.remove(&index);
+        self.config.external.remove(&index);
         let mut words: Vec<&[u8]> = match args {
             [alone] if row.kind.is_multi() => row.kind.words(alone),
             _ => args.iter().map(Vec::as_slice).collect(),
@@ -176,7 +196,7 @@ impl<'a> Loader<'a> {
             listed = self.config.cluster.nodes.join(",");
             words.insert(0, listed.as_bytes());
         }
-        self.config.assign(index, row, &words).map_err(LineError::Invalid)
+        self.config.assign(index, row, &words)
     }
 
     /// Loads a config file. A path with wildcards loads all matching files, possibly none. Relative paths start at

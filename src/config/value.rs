@@ -40,6 +40,8 @@ pub(super) enum Kind {
         min: i64,
         max: i64,
     },
+    /// A positive number of seconds, with or without `s` after it.
+    Seconds,
     /// An integer. Values outside of 1..=500 become the nearest limit.
     Hz,
     Octal {
@@ -111,6 +113,10 @@ impl Kind {
             Kind::YesNo if word.eq_ignore_ascii_case(b"no") => Ok(Value::Bool(false)),
             Kind::YesNo => Err("argument must be 'yes' or 'no'".into()),
             Kind::Int { min, max } => in_range(integer(word)?, min, max),
+            Kind::Seconds => match integer(word.strip_suffix(b"s").unwrap_or(word)) {
+                Ok(seconds) => in_range(seconds, 1, u32::MAX.into()),
+                Err(why) => Err(format!("{why}. The unit is seconds").into()),
+            },
             Kind::Hz => match in_range(integer(word)?, 0, i32::MAX.into())? {
                 Value::Int(hz) => Ok(Value::Int(hz.clamp(1, 500))),
                 other => Ok(other),

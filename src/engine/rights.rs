@@ -173,7 +173,15 @@ const TWO_SOURCES: &str = "Configuring Redis with users defined in redis.conf an
 /// The complete text for the client, which lists all errors in the file.
 pub(crate) fn read_acl_file(config: &Config, users: &Users) -> Result<Users, Vec<u8>> {
     let (path, text) = config.read_acl_file().map_err(String::into_bytes)?;
-    users.loaded(&path, &text, config.acl_pubsub_default_all_channels)
+    let users = users.loaded(&path, &text, config.acl_pubsub_default_all_channels)?;
+    Ok(with_external_password(users, config))
+}
+
+fn with_external_password(mut users: Users, config: &Config) -> Users {
+    if let Some(password) = config.external_password() {
+        users.set_default_password(password);
+    }
+    users
 }
 
 /// The users at the start of the server: those of the ACL file if one is set, otherwise those of the config file.
@@ -198,7 +206,7 @@ pub(super) fn initial_users(commands: &Commands, config: &Config) -> Result<User
         }
         declared.insert(&user.name[..]);
     }
-    if errors.is_empty() { Ok(users) } else { Err(errors.join("\n")) }
+    if errors.is_empty() { Ok(with_external_password(users, config)) } else { Err(errors.join("\n")) }
 }
 
 /// Names and categories of all commands, in the order of their ids.

@@ -161,7 +161,9 @@ pub(super) fn config_file() -> Target {
           unixsocketperm 700\nproc-title-template \"{title} {port}\"\nhide-user-data-from-log yes\nMAXCLIENTS 10\n",
     ];
     Target::new(samples.map(<[u8]>::to_vec).to_vec(), |mut input| {
-        Config::read(&["-".into()], &mut input, |_| Vec::new()).inspect_err(|error| drop(error.to_string())).is_ok()
+        Config::read(&["-".into()], &mut input, &[], |_| Vec::new())
+            .inspect_err(|error| drop(error.to_string()))
+            .is_ok()
     })
 }
 

@@ -1,6 +1,6 @@
 //! Checks all settings before the server starts, and for `--check-config`.
 
-use crate::config::{Config, ConfigError, Invocation};
+use crate::config::{Config, ConfigError, Invocation, Variable};
 use crate::engine;
 use crate::server_commands::FAMILIES;
 use std::ffi::OsString;
@@ -8,13 +8,20 @@ use std::io::Read;
 
 const ALONE: &str = "`cluster-enabled yes` without `cluster-nodes`: this server has all slots, and shares no locks \
                      with other servers. To form a cluster, set `cluster-nodes`";
+/// From this `lock-session-timeout` on, the administrator has probably meant milliseconds.
+const LONG_SESSION_TIMEOUT_S: i64 = 1000;
 
-/// Like [`Invocation::parse`], but also checks `rename-command`, the users and the ACL file.
+/// Like [`Invocation::parse`], but also reads the variables `HOLDFAST_*`, and checks `rename-command`, the users and
+/// the ACL file.
 ///
 /// # Errors
 /// All errors in the settings, one in each line.
 pub fn read_command_line(args: &[OsString], stdin: &mut dyn Read) -> Result<Invocation, ConfigError> {
-    Invocation::parse_with(args, stdin, |config| engine::config_errors(config, FAMILIES))
+    Invocation::parse_with(args, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))
+}
+
+fn variables() -> Vec<Variable> {
+    std::env::vars_os().collect()
 }
 
 /// `--check-config`: the report on valid settings, or all their errors. It changes no file and opens no port. `None` if
@@ -22,8 +29,8 @@ pub fn read_command_line(args: &[OsString], stdin: &mut dyn Read) -> Result<Invo
 pub fn check_config(args: &[OsString], stdin: &mut dyn Read) -> Option<Result<String, ConfigError>> {
     let others: Vec<_> = args.iter().filter(|arg| *arg != "--check-config").cloned().collect();
     (others.len() < args.len()).then(|| {
-        let config = Config::read(&others, stdin, |config| engine::config_errors(config, FAMILIES))?;
-        let mut lines = config_warnings(&config);
+        let config = Config::read(&others, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))?;
+        let mut lines: Vec<_> = config.variables_line().into_iter().chain(config_warnings(&config)).collect();
         lines.push("The settings are valid".to_owned());
         Ok(lines.join("\n"))
     })
@@ -35,5 +42,10 @@ pub fn config_warnings(config: &Config) -> Vec<String> {
     let ineffective =
         (!names.is_empty()).then(|| format!("These settings are accepted but have no effect: {}", names.join(", ")));
     let alone = (config.is_cluster_enabled() && !config.is_clustered()).then(|| ALONE.to_owned());
-    [ineffective, engine::password_warning(config, FAMILIES), alone].into_iter().flatten().collect()
+    let timeout_s = config.lock_session_timeout_ms / 1000;
+    let slow_release = (timeout_s >= LONG_SESSION_TIMEOUT_S).then(|| {
+        format!("`lock-session-timeout` is in seconds: a lost machine keeps its locks for {} minutes", timeout_s / 60)
+    });
+    let warnings = [ineffective, engine::password_warning(config, FAMILIES), alone, slow_release];
+    config.variable_warnings().into_iter().chain(warnings.into_iter().flatten()).collect()
 }

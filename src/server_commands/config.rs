@@ -135,6 +135,9 @@ pub(super) fn rewrite_file(cx: &mut ServerContext<'_>, all: bool) -> Result<(), 
         CommandError::Owned(format!("ERR Rewriting config file: {why}"))
     })?;
     tracing::info!("CONFIG REWRITE executed with success.");
+    for name in config.unwritten_changes() {
+        tracing::warn!("CONFIG REWRITE has not written `{name}`: change its variable or secret file, too");
+    }
     Ok(())
 }
 

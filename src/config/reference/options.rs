@@ -10,8 +10,10 @@ use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
 
 const INTRODUCTION: &str = "\
 holdfast uses the names and the file format of `redis.conf`, also `include`, `rename-command` and `user`.
-[`holdfast.conf`](../../src/config/holdfast.conf) is a sample. Options on the [command line](#command-line) override the
-file. If an option is unknown, or has a value that holdfast does not support, holdfast does not start and
+[`holdfast.conf`](../../src/config/holdfast.conf) is a sample. [Variables](../operating/config.md#variables) such as
+`HOLDFAST_HTTP_PORT` override the file, and options on the [command line](#command-line) override both. Each secret can
+come [from a file](../operating/config.md#secrets), as with `requirepass-file`.
+If an option is unknown, or has a value that holdfast does not support, holdfast does not start and
 [lists all errors](../operating/config.md). A size is a number of bytes, or has a unit such as `kb`, `mb` or `gb`.
 
 `CONFIG SET` changes a setting while the server runs, and `CONFIG REWRITE` writes the settings back to the file. The
@@ -95,6 +97,7 @@ fn values(kind: Kind) -> String {
         Kind::Int { min, .. } if min < -I32 => "integer",
         Kind::Int { min, max } if max >= I32 => &format!("{min} or more"),
         Kind::Int { min, max } => &format!("{min} to {max}"),
+        Kind::Seconds => "seconds, such as `10` or `10s`",
         Kind::Octal { max } => &format!("octal, up to {max:o}"),
         Kind::Memory { min: 0, .. } => "size",
         Kind::Memory { min, .. } => &format!("size, `{}` or more", size(min)),

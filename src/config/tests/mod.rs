@@ -7,6 +7,7 @@ mod files;
 mod other_versions;
 mod rewrite;
 mod spelling;
+mod variables;
 
 use std::ffi::OsString;
 
@@ -172,7 +173,7 @@ mod table_rows {
             }
             (Kind::Text(_), _) if row.name == "proc-title-template" => "{port} a".to_owned(),
             (Kind::Text(_), _) => "other".to_owned(),
-            (Kind::Hz, _) => "100".to_owned(),
+            (Kind::Hz | Kind::Seconds, _) => "100".to_owned(),
             (Kind::MemoryOrPercent, _) => "5%".to_owned(),
             (Kind::ShutdownOptions, _) => "save now force".to_owned(),
             (Kind::Bind, _) => "127.0.0.2 -::1".to_owned(),

@@ -18,7 +18,7 @@ const LINES: &[(&str, &[&str])] = &[
 ];
 
 fn from_bytes(text: &[u8]) -> Result<Config, ConfigError> {
-    Config::read(&["-".into()], &mut &*text, |_| Vec::new())
+    Config::read(&["-".into()], &mut &*text, &[], |_| Vec::new())
 }
 
 /// A line as Redis writes it, and the same line as it may be typed and saved.

@@ -1,0 +1,90 @@
+//! Secrets in files of their own: `requirepass-file PATH` gives `requirepass` the content of that file. Each sensitive
+//! setting has such an option. No error shows any part of a secret.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use super::error::reason;
+use super::source::Loader;
+use super::table::{self, Row};
+use super::{Config, ConfigError, text};
+use crate::limits::SECRET_FILE_BYTES_MAX;
+
+const SUFFIX: &str = "-file";
+
+/// A file that the loader reads at its end, when `dir` is known.
+pub(super) struct SecretFile {
+    row: &'static Row,
+    path: PathBuf,
+    /// The line or the variable that names the file.
+    place: String,
+}
+
+/// The name of the option for the file of a sensitive setting.
+pub(super) fn file_option(row: &Row) -> String {
+    format!("{}{SUFFIX}", row.name)
+}
+
+/// The opposite of [`file_option`], in any case.
+pub(super) fn of_file_option(name: &[u8]) -> Option<(usize, &'static Row)> {
+    let (index, row, _) = table::find(name.to_ascii_lowercase().strip_suffix(SUFFIX.as_bytes())?)?;
+    row.sensitive.then_some((index, row))
+}
+
+/// The secret in the text of a file or a variable: its only line.
+///
+/// # Errors
+/// There is none, or it is not clear which bytes belong to it.
+pub(super) fn parse(text: &[u8]) -> Result<Vec<u8>, &'static str> {
+    let text = text::normalize(text)?;
+    let mut lines = text.split(|b| *b == b'\n').filter(|line| !line.trim_ascii().is_empty());
+    match (lines.next(), lines.next()) {
+        (None, _) => Err("it is empty"),
+        (_, Some(_)) => Err("it has several lines. It must contain only the secret"),
+        (Some(line), _) if line.trim_ascii() != line => Err("a space or tab is before or after the secret. Remove it"),
+        (Some(line), _) => Ok(line.to_vec()),
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let mut text = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(SECRET_FILE_BYTES_MAX as u64 + 1).read_to_end(&mut text));
+    if read.map_err(|error| reason(&error))? > SECRET_FILE_BYTES_MAX {
+        return Err(format!("it has more than {SECRET_FILE_BYTES_MAX} bytes"));
+    }
+    Ok(parse(&text)?)
+}
+
+impl Loader<'_> {
+    /// The setting gets its value from this file, unless a later line gives it another one.
+    pub(super) fn note_secret_file(&mut self, index: usize, row: &'static Row, path: &[u8], place: String) {
+        self.secret_files.insert(index, SecretFile { row, path: OsStr::from_bytes(path).into(), place });
+    }
+
+    /// Reads the noted files. Relative paths start at `dir`, as those of certificates do.
+    pub(super) fn load_secret_files(&mut self) {
+        for (index, SecretFile { row, path, place }) in std::mem::take(&mut self.secret_files) {
+            let path = self.config.dir.join(path);
+            self.config.external.insert(index);
+            if let Err(why) = read(&path).and_then(|secret| Ok(self.config.assign(index, row, &[&secret])?)) {
+                let (name, path) = (row.name, path.display());
+                self.refuse(ConfigError::Other(format!("{place}: Can't read `{name}` from '{path}': {why}")));
+            }
+        }
+    }
+}
+
+impl Config {
+    /// `requirepass` if it comes from a variable or a secret file. It then replaces the passwords that the config file
+    /// or the ACL file gives the user `default`. Otherwise a line of an earlier CONFIG REWRITE would disable it.
+    pub(crate) fn external_password(&self) -> Option<&[u8]> {
+        Some(&self.requirepass[..]).filter(|password| self.has_external_password() && !password.is_empty())
+    }
+
+    pub(super) fn has_external_password(&self) -> bool {
+        table::find(b"requirepass").is_some_and(|(index, ..)| self.external.contains(&index))
+    }
+}
