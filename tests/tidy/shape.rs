@@ -14,6 +14,7 @@ const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
 const TOP: &[&str] = &[
     ".cargo",
     ".ci",
+    ".dockerignore",
     ".gitignore",
     "Cargo.lock",
     "Cargo.toml",

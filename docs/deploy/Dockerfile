@@ -1,0 +1,33 @@
+# The image of holdfast. Build it in the top directory of the repository:
+#
+#     docker build -f docs/deploy/Dockerfile -t holdfast:local .
+
+FROM rust:1-bookworm AS build
+WORKDIR /build
+COPY . .
+RUN cargo build --release --locked && strip --strip-debug target/release/holdfast
+
+FROM debian:bookworm-slim
+# curl runs the health check, and redis-cli is for the operator. Debian removes old versions, so none is pinned.
+# hadolint ignore=DL3008
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends curl redis-tools \
+    && rm -rf /var/lib/apt/lists/*
+RUN install -d -o 10001 -g 10001 /data
+COPY --from=build /build/target/release/holdfast /usr/local/bin/holdfast
+
+# A number, because Kubernetes cannot check `runAsNonRoot` for a name.
+USER 10001:10001
+WORKDIR /data
+VOLUME /data
+ENV HOLDFAST_DIR=/data \
+    HOLDFAST_APPENDONLY=yes \
+    HOLDFAST_HTTP_PORT=9121 \
+    HOLDFAST_HTTP_BIND="* -::*"
+# Clients, HTTP, other nodes, and clients of Redis Sentinel.
+EXPOSE 6379 9121 16379 26379
+
+# With `tls-port`, the HTTP port uses HTTPS.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=5m \
+    CMD ["sh", "-c", "url=127.0.0.1:$HOLDFAST_HTTP_PORT/healthz; curl -fs http://$url || curl -fsSk https://$url"]
+ENTRYPOINT ["holdfast"]

@@ -1,0 +1,189 @@
+"""Imitates a container engine. A container has its own namespaces for the network, mounts and processes, no
+capabilities, and a read-only root with the /usr of this machine. The base images and their packages are not used."""
+
+import ctypes
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import tempfile
+from pathlib import Path
+
+from names import wait_until
+from nodes import ip
+
+NEW_MOUNTS, NEW_NETWORK = 0x20000, 0x40000000
+NETWORK = "10.78.0"
+PATH = "/usr/local/bin:/usr/bin:/bin"
+
+
+def output(*command, **options):
+    """Runs a command that must succeed."""
+    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, check=False, **options)
+    assert done.returncode == 0, f"status {done.returncode}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+class Image:
+    """What a Dockerfile says. `binary` stands for the result of its build stage."""
+
+    def __init__(self, path, binary):
+        self.path, self.binary, self.top = path, binary, path.parents[2]
+        text = re.sub(r"^#.*\n", "", path.read_text(), flags=re.MULTILINE).replace("\\\n", " ")
+        self.build_stage, self.stage = (
+            [line.split(None, 1) for line in stage.splitlines()[1:] if line]
+            for stage in re.split(r"^FROM ", text, flags=re.MULTILINE)[1:])
+        last = dict(self.stage)
+        self.user = tuple(map(int, last["USER"].split(":")))
+        self.directory, self.volume = last["WORKDIR"], last["VOLUME"]
+        self.environment = {"PATH": PATH, **dict(word.split("=", 1) for word in shlex.split(last["ENV"]))}
+        self.entrypoint = json.loads(last["ENTRYPOINT"])
+        self.health_check = json.loads(last["HEALTHCHECK"].split("CMD", 1)[1])
+        _, self.built, self.program = last["COPY"].split()
+
+    def copy_context(self, folder):
+        """Copies the files that the build stage gets. The entries of .dockerignore must be plain names."""
+        assert dict(self.build_stage)["COPY"] == ". ."
+        ignored = [line for line in (self.top / ".dockerignore").read_text().splitlines() if line[:1] != "#"]
+        assert all(re.fullmatch(r"[\w.-]+", name) for name in ignored), ignored
+        top = str(self.top)
+        shutil.copytree(top, folder, dirs_exist_ok=True, ignore=lambda at, _: ignored if at == top else [])
+        return folder
+
+    def build(self, context):
+        stage = dict(self.build_stage)
+        output("sh", "-c", stage["RUN"], cwd=context)
+        self.binary = context / Path(self.built).relative_to(stage["WORKDIR"])
+        output(self.binary, "--version")
+
+    def fill_volume(self, folder):
+        """Docker gives a new volume the owner that its directory has in the image."""
+        command = next(words for name, words in self.stage if name == "RUN" and words.endswith(f" {self.volume}"))
+        output("sh", "-c", command.removesuffix(self.volume) + str(folder))
+        return folder
+
+
+class Machine:
+    """Moves this process into a network of its own, to which the containers connect. One hosts file is their DNS, and
+    that of this process. At the end of `with`, all containers end."""
+
+    def __init__(self, folder, image):
+        self.folder, self.image, self.containers = folder, image, []
+        self.addresses = (f"{NETWORK}.{number}" for number in range(10, 255))
+        if ctypes.CDLL(None, use_errno=True).unshare(NEW_MOUNTS | NEW_NETWORK) != 0:
+            raise OSError(ctypes.get_errno(), "no namespaces")
+        self.hosts = folder / "hosts"
+        self.hosts.touch(0o644)
+        self.publish({})
+        (folder / "nsswitch.conf").write_text("hosts: files\n")
+        os.makedirs("/run/netns", exist_ok=True)
+        output("mount", "--make-rprivate", "/")
+        output("mount", "-t", "tmpfs", "none", "/run/netns")
+        for name in ("hosts", "nsswitch.conf"):
+            output("mount", "--bind", folder / name, f"/etc/{name}")
+        for command in ("link set lo up", "link add bridge0 address 02:00:00:00:00:01 type bridge",
+                        f"addr add {NETWORK}.1/24 dev bridge0", "link set bridge0 up"):
+            ip(command)
+
+    def publish(self, addresses):
+        """Replaces all names. The file stays mounted, and is never empty."""
+        text = "127.0.0.1 localhost\n" + "".join(f"{address} {name}\n" for name, address in addresses.items())
+        with self.hosts.open("r+") as file:
+            file.write(text.ljust(2000, "\n"))
+
+    def new_folder(self):
+        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        folder.chmod(0o755)
+        return folder
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        while self.containers:
+            self.containers.pop().remove()
+        self.publish({})
+
+
+class Container:
+    """A running container with a new IP address, unless `address` is given. `mounts` are (path on this machine, path
+    inside, is read-only)."""
+
+    def __init__(self, machine, environment, mounts, arguments=(), user=None, group=None, address=None):
+        image = machine.image
+        self.address = address or next(machine.addresses)
+        self.environment = {**image.environment, **environment}
+        self.user, self.group = user or image.user, group
+        number = int(self.address.rpartition(".")[2])
+        self.network = f"net{number}"
+        for command in ("netns add {0}", "link add {0} type veth peer name eth0 address {2} netns {0}",
+                        "link set {0} master bridge0 up", "-n {0} link set lo up", "-n {0} addr add {1}/24 dev eth0",
+                        "-n {0} link set eth0 up"):
+            ip(command.format(self.network, self.address, f"02:00:00:00:00:{number:02x}"))
+        root, programs = machine.new_folder(), machine.new_folder()
+        for name in ("bin", "lib", "lib64"):
+            (root / name).symlink_to(f"usr/{name}")
+        (root / "proc").mkdir()
+        (programs / Path(image.program).name).touch()
+        mounts = [("/usr", "/usr", True), (programs, str(Path(image.program).parent), True),
+                  (image.binary, image.program, True), ("/dev/null", "/dev/null", False),
+                  ("/etc/hosts", "/etc/hosts", True), ("/etc/nsswitch.conf", "/etc/nsswitch.conf", True), *mounts]
+        for source, target, _ in mounts:
+            point = root / target.lstrip("/")
+            point.parent.mkdir(parents=True, exist_ok=True)
+            point.mkdir(exist_ok=True) if Path(source).is_dir() else point.touch()
+        # Only the container has these mounts, so the removal of its root deletes no other file.
+        script = [["mount", "--bind", "-o", "ro" if is_read_only else "rw", str(source), f"{root}{target}"]
+                  for source, target, is_read_only in [(root, "", True), *mounts]]
+        script.append(["exec", "unshare", "--pid", "--kill-child", f"--root={root}", f"--wd={image.directory}",
+                       "--mount-proc", *self.as_user([*image.entrypoint, *arguments])])
+        self.log_file = machine.new_folder() / "log"
+        with self.log_file.open("wb") as log:
+            self.process = subprocess.Popen(
+                ["setpriv", "--pdeathsig", "KILL", "nsenter", f"--net=/run/netns/{self.network}", "unshare", "--mount",
+                 "sh", "-ec", "\n".join(map(shlex.join, script))], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        machine.containers.append(self)
+
+    def as_user(self, command):
+        groups = "--clear-groups" if self.group is None else f"--groups={self.group}"
+        variables = [f"{name}={value}" for name, value in self.environment.items()]
+        return ["/usr/bin/setpriv", f"--reuid={self.user[0]}", f"--regid={self.user[1]}", groups, "--no-new-privs",
+                "--bounding-set=-all", "--pdeathsig=KILL", "/usr/bin/env", "-i", *variables, *command]
+
+    @property
+    def pid(self):
+        """The process that has the id 1 in the container."""
+        wait_until(lambda: "just started" in self.log() or not self.runs(), "the server does not start")
+        assert self.runs(), self.log()
+        return int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text())
+
+    def runs(self):
+        return self.process.poll() is None
+
+    def log(self):
+        return self.log_file.read_text(errors="replace")
+
+    def execute(self, command):
+        """Like `docker exec`."""
+        enter = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--root", "--wd"]
+        return subprocess.run([*enter, *self.as_user(command)], capture_output=True, text=True, timeout=60, check=False)
+
+    def stop(self, grace_s):
+        """Like `docker stop`, but the server must end by itself."""
+        os.kill(self.pid, signal.SIGTERM)
+        assert self.process.wait(grace_s) == 0, self.log()
+        self.remove()
+
+    def remove(self):
+        """As if the machine had failed: the address disappears before the process."""
+        if self.network:
+            ip(f"link del {self.network}")
+            if self.runs():
+                pid = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text()
+                os.kill(int(pid or self.process.pid), signal.SIGKILL)
+            self.process.wait()
+            ip(f"netns del {self.network}")
+            self.network = None
