@@ -206,7 +206,8 @@ impl Engine {
         if reason == Reason::Auth {
             // Quoted, because a line end in the name would let the client write its own line into the log.
             let name = String::from_utf8_lossy(clip_word(&username));
-            tracing::warn!(limited = true, "Failed login as {name:?} from {}", session.info.lock().addr);
+            let name = name.escape_debug();
+            tracing::warn!(limited = true, "Failed login as \"{name}\" from {}", session.info.lock().addr);
         }
         let mut client_info = self.describe_session(&session, own);
         client_info.pop();

@@ -101,12 +101,13 @@ impl Engine {
     }
 
     fn recover(&mut self) -> Result<(), String> {
-        let Progress::Lost { after } = self.journal.progress() else { return Ok(()) };
+        let Progress::Lost { .. } = self.journal.progress() else { return Ok(()) };
         if !self.replica.leads() {
             // A snapshot of the leader has replaced the entries that this server has applied.
             return self.rebuild();
         }
-        tracing::warn!("The journal lost everything after {after:?}: closing all connections and rebuilding");
+        let why = if self.replica.term() > 0 { "This node no longer leads" } else { "A write did not fit on the disk" };
+        tracing::warn!("{why}: closing all connections and loading the data again. No acknowledged change is lost");
         self.replica.read_clock();
         let start = self.replica.now;
         self.notify(|observer, engine| observer.journal_lost(engine));

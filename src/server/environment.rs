@@ -76,7 +76,8 @@ impl Environment for ServerProcess {
             drop(running);
         }));
         if ended.recv_timeout(DISK_WAIT_MAX) == Err(RecvTimeoutError::Timeout) {
-            tracing::warn!(limited = true, "The disk has not answered within {DISK_WAIT_MAX:?}; the server continues");
+            let waited_ms = DISK_WAIT_MAX.as_millis();
+            tracing::warn!(limited = true, "The disk has not answered within {waited_ms} ms; the server continues");
         }
     }
 

@@ -55,6 +55,21 @@ pub(crate) const RULES: &[Rule] = &[
         good: &[&[("src/a.rs", "const WORD: &str = \"TODO\"; // todo is Spanish for all")]],
     },
     Rule {
+        name: "No log line and no error contains the debug output of Rust",
+        why: "operators read these texts, and do not know the types of the code",
+        check: debug_output,
+        bad: &[
+            &[("src/lib.rs", "fn f() { warn!(\"after {after:?}\") }")],
+            &[("src/lib.rs", "fn f() {\n    format!(\n\"ERR {:#?}\",\n x)\n}")],
+            &[("src/lib.rs", "fn f() { warn!(?after, \"lost\") }")],
+            &[("src/lib.rs", "fn f() { warn!(at = ?after, \"lost\") }")],
+        ],
+        good: &[&[(
+            "src/lib.rs",
+            "fn f() { unreachable!(\"{x:?}\"); g(h()?, i) }\n#[cfg(test)]\nfn t() {\n    format!(\"{x:?}\");\n}",
+        )]],
+    },
+    Rule {
         name: "A function is named by its verb and noun, without `get_` or `do_`",
         why: "`value()` reads better than `get_value()`, and `do_` adds nothing",
         check: empty_verbs,
@@ -99,6 +114,28 @@ fn banned(tree: &Tree) -> Vec<String> {
             let hits = file.prose.match_indices(word);
             violations
                 .extend(hits.map(|(at, _)| format!("{}:{}: {word}: {instead}", file.path, line_of(&file.prose, at))));
+        }
+    }
+    violations
+}
+
+fn debug_output(tree: &Tree) -> Vec<String> {
+    // `tracing` passes the finished message to the first file as a `Debug`. The second one implements that trait.
+    const EXCEPTIONS: [&str; 2] = ["src/server/logging.rs", "src/keyspace/state.rs"];
+    let mut violations = Vec::new();
+    for file in tree.rust().filter(|file| !file.test && !EXCEPTIONS.contains(&&*file.path)) {
+        let shipped: Vec<&str> = file.shipped.lines().collect();
+        let formats = [":?}", ":#?}"].map(|sign| file.text.match_indices(sign));
+        let fields = ["(?", ", ?", "= ?"].map(|sign| file.code.match_indices(sign));
+        for (at, _) in formats.into_iter().chain(fields).flatten() {
+            let statement = file.code[..at].rsplit([';', '{']).next().unwrap_or_default();
+            let is_panic = ["panic!", "unreachable!", "assert"].iter().any(|word| statement.contains(word));
+            let is_comment = file.prose[at..].starts_with(':');
+            // The lines of tests are empty there.
+            let line = line_of(&file.text, at);
+            if !is_panic && !is_comment && shipped.get(line - 1).is_some_and(|code| !code.is_empty()) {
+                violations.push(format!("{}:{line}", file.path));
+            }
         }
     }
     violations
