@@ -48,6 +48,7 @@
 //! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
 //!   **Invariant:** events go in and decisions come out; no engine, no keyspace, no sockets.
 //! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
+//! - `status`: the nodes of a cluster as one of them sees them, as text and JSON. **Invariant:** it measures nothing.
 //! - [`script`]: Lua 5.1 as EVAL offers it. **Invariant:** it knows the server only as [`script::Host`]; `unsafe` is
 //!   allowed here only.
 //! - [`rdb`]: values in the format of DUMP and dump.rdb. **Invariant:** no keyspace, no clock; invalid bytes are
@@ -73,7 +74,7 @@
 //! - `cluster`: one node: connections to other nodes, founding, forwarding, Sentinel, operations. **Invariant:** no
 //!   Raft decision; `net` knows it only through one trait.
 //! - [`server`]: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
-//! - [`cli`]: the subcommands `holdfast lock` and `holdfast locks`. **Invariant:** they are clients, and know a server
+//! - [`cli`]: the subcommands `holdfast lock`, `locks` and `status`. **Invariant:** they are clients, and know a server
 //!   only by its replies.
 //! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints and exits.
 //!
@@ -211,6 +212,7 @@ pub mod server;
 pub mod server_commands;
 pub mod session;
 pub mod shrink;
+mod status;
 pub mod time;
 pub mod tracking;
 pub mod value;

@@ -347,6 +347,11 @@ limits! {
         /// A request waits this long for a leader. Then it gets `READONLY`, and the connection closes. An election is
         /// shorter, and most clients wait longer for a reply: ioredis one second, Jedis two, Redisson three.
         const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
+        /// Before that error, the node waits this long for the first request over TLS, because it answers `INFO nodes`.
+        const STATUS_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+        /// A node that lacks more entries is `lagging`, and its cluster is `degraded`. The leader does not hand over
+        /// to such a node.
+        const NODE_LAG_ENTRIES_MAX: u64 = 1000;
         /// `FAILOVER` without `TIMEOUT` waits this long for a slow script, or for a node that has all entries. Then it
         /// fails, and the old leader continues.
         const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -412,9 +417,9 @@ limits! {
         const HTTP_CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
     }
 
-    "holdfast lock and holdfast locks" {
-        /// The time in which a server must answer `holdfast lock`, which otherwise exits with 69. It is longer than an
-        /// election. An owner that is already in the queue waits longer by `--ttl`.
+    "holdfast lock, locks and status" {
+        /// The time in which a server must answer `holdfast lock` or `holdfast status`, which otherwise exits with 69.
+        /// It is longer than an election. An owner that is already in the queue waits longer by `--ttl`.
         const CLI_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
         /// The same for `holdfast locks`, whose request makes the server read all keys.
         const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);

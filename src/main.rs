@@ -15,6 +15,7 @@ holdfast: a lock server that speaks the Redis protocol
 Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--restore-users] [-]
        holdfast lock [OPTIONS] KEY [KEY ...] -- COMMAND [ARG ...]
        holdfast locks [OPTIONS]
+       holdfast status [OPTIONS]
        holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...]
 
   CONFIG_FILE       settings in the format of redis.conf
@@ -32,6 +33,8 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   lock              run COMMAND while holding a lock of a server, as flock(1) does on one machine. For its options, run
                     holdfast lock --help
   locks             list the locks of a server, one line for each. For its options, run holdfast locks --help
+  status            show each node of a cluster with its role, version and lag. For its options and exit codes, run
+                    holdfast status --help
   export-aof DIR    write the data of a server with these settings into the directory DIR, as an append-only file for
                     redis-server 7. DIR must not contain one yet. Nothing else is changed
 

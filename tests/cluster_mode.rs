@@ -37,7 +37,8 @@ fn each_node_describes_one_shard_and_follows_its_leader() {
 
     cluster.kill(new);
     let last = cluster.ports[3 - old - new].0;
-    assert_eq!(Connection::to(last).ask("CLUSTER SLOTS"), "-CLUSTERDOWN The cluster is down");
+    let error = Connection::to(last).ask("CLUSTER SLOTS");
+    assert_eq!(error, "-CLUSTERDOWN The cluster is down (no leader: 1 of 3 nodes reachable)");
 }
 
 #[test]

@@ -75,6 +75,23 @@ fn metrics_and_info_show_the_levels_of_the_quota() {
 }
 
 #[test]
+fn metrics_have_the_format_that_the_client_accepts() {
+    let (server, port) = start(&["--maxclients", "50"]);
+    let mut client = server.connect();
+    assert_eq!(client.ask("CONFIG SET maxmemory 100mb"), "+OK");
+    let (open, older) =
+        (get(port, "/metrics"), request(port, "GET /metrics", "Host: localhost\r\nAccept: text/plain\r\n"));
+    assert!(open.contains("application/openmetrics-text") && open.ends_with("# EOF\n"), "{open}");
+    assert!(
+        older.contains("text/plain; version=0.0.4") && older.contains("# TYPE holdfast_journal_syncs_total counter")
+    );
+    for line in ["has_leader 1", "voters_reachable 1", "clients_max 50", "memory_max_bytes 104857600"] {
+        assert!(older.contains(&format!("\nholdfast_{line}\n")), "{line} in {older}");
+    }
+    crate::harness::wait_for("one client", || get(port, "/metrics").contains("\nholdfast_clients 1\n"));
+}
+
+#[test]
 fn the_users_of_the_server_apply() {
     let (server, port) = start(&["--requirepass", "secret"]);
     let mut control = server.connect();
@@ -102,7 +119,7 @@ fn the_users_of_the_server_apply() {
 #[test]
 fn without_a_password_a_foreign_host_name_is_refused() {
     let (_server, port) = start(&[]);
-    for path in ["/", "/locks", "/metrics"] {
+    for path in ["/", "/locks", "/metrics", "/nodes"] {
         // A user without a password accepts any password.
         for login in ["", "Authorization: Basic Ong=\r\n"] {
             let response = request(port, &format!("GET {path}"), &format!("Host: evil.example\r\n{login}"));

@@ -33,6 +33,7 @@ mod recipes;
 mod reference;
 mod saving;
 mod shell;
+mod status;
 #[path = "../src/transcript/text.rs"]
 mod text;
 mod tls;

@@ -3,14 +3,17 @@
 #[path = "../src/config/reference/page.rs"]
 mod page;
 
-use crate::harness::{Server, free_port, wait_for, wait_for_listener};
+use crate::cluster::Cluster;
+use crate::harness::{free_port, wait_for, wait_for_listener};
 use crate::http::request;
 use page::{Page, code_list};
 use std::collections::BTreeMap;
 
 const INTRODUCTION: &str = "\
-With the [option](options.md#network) `http-port`, holdfast serves these metrics at `/metrics`, in the OpenMetrics text
-format that Prometheus reads. A histogram consists of the series `_bucket`, `_sum` and `_count`.";
+With the [option](options.md#network) `http-port`, holdfast serves these metrics at `/metrics`, in
+[two text formats](http.md#format-of-the-metrics). A histogram consists of the series `_bucket`, `_sum` and `_count`.
+Each node describes itself and what it sees. A single server counts as one voter, and has no peers. The label `peer` is
+the address of another member for clients.";
 
 #[test]
 fn page_of_metrics_is_current() {
@@ -22,16 +25,20 @@ fn page_of_metrics_is_current() {
     page.assert_current("metrics.md");
 }
 
-/// The response while a hold is slow. Otherwise the metric for those has no sample.
+/// The response of a leader with one peer, while a hold is slow. Otherwise some metrics have no sample.
 fn response_with_all_labels() -> String {
-    let port = free_port();
-    let server = Server::start(&["--http-port", &port.to_string(), "--lock-log-slower-than", "1"]);
+    let (port, mut cluster) = (free_port(), Cluster::new("reference", Vec::new()));
+    cluster.ports.truncate(2);
+    cluster.start_node(1);
+    cluster.options = ["--http-port", &port.to_string(), "--lock-log-slower-than", "1"].map(str::to_owned).into();
+    cluster.start_node(0);
     wait_for_listener(port);
-    assert_eq!(server.connect().ask("SET lock a NX PX 600000"), "+OK");
+    cluster.make_leader(0);
+    assert_eq!(cluster.connect_to_leader().ask("SET lock a NX PX 600000"), "+OK");
     let mut response = String::new();
     wait_for("a slow hold", || {
         response = request(port, "GET /metrics", "Host: localhost\r\n");
-        response.contains("holdfast_slow_lock_seconds{")
+        response.contains("holdfast_slow_lock_seconds{") && response.contains("holdfast_peer_lag_entries{")
     });
     response
 }

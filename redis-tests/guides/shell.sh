@@ -76,7 +76,7 @@ start_ports() {
 
 holdfast() {
     case $* in
-    export-aof* | lock* | --help | *--check-config) "$HOLDFAST_BIN" "$@" ;;
+    export-aof* | lock* | status* | --help | *--check-config) "$HOLDFAST_BIN" "$@" ;;
     --dir*"--cluster-nodes $MACHINES"*) start_machines "$@" ;;
     *) start "$HOLDFAST_BIN" "$@" ;;
     esac

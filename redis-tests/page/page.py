@@ -8,14 +8,15 @@ import tempfile
 import threading
 import time
 import uuid
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
 HERE = Path(__file__).resolve().parent
-sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "limits")]
+sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "cluster"), str(HERE.parent / "limits")]
 
 import harness  # noqa: E402 (it is in another directory)
+from nodes import Cluster  # noqa: E402
 from wire import Connection, Server, encode  # noqa: E402
 
 PACKAGES = ("playwright==1.66.1", "redis==8.1.0")
@@ -471,6 +472,36 @@ def the_page_goes_on_after_a_restart(browser):
         window.page.get_by_text("Not up to date.").wait_for(state="hidden")
         window.lock("orders:43", "worker-1")
         window.sees("orders:43")
+
+
+@test
+def the_page_shows_the_nodes_also_without_a_majority(browser):
+    cluster, port = Cluster(), harness.free_port()
+    last, *others = cluster.nodes
+    last.options += ["--http-port", str(port)]
+    with cluster, closing(browser.new_context()) as context:
+        context.set_default_timeout(LIMIT_MS)
+        window = Window(context.new_page(), last)
+        window.lock("orders:42", "worker-1")
+        window.page.goto(f"http://127.0.0.1:{port}")
+        for text in ("healthy: 3 of 3 nodes reachable", "leader, version", "follower, lag", "orders:42"):
+            window.sees(text)
+        window.assert_readable("healthy cluster")
+        others[0].kill()
+        window.sees("degraded: 2 of 3 nodes reachable")
+        assert others[0].address in window.page.locator("#cluster .unreachable").inner_text()
+        window.assert_readable("one node lost")
+        others[1].kill()
+        window.page.reload()
+        window.sees("Not up to date. This node has no leader: 1 of 3 nodes reachable.")
+        window.page.get_by_role("heading", name="no leader: 1 of 3 nodes reachable").wait_for()
+        assert window.page.locator("#cluster .unreachable").count() == 2
+        window.assert_readable("no majority")
+        window.page.set_viewport_size(PHONE["viewport"])
+        window.page.emulate_media(color_scheme="dark")
+        window.assert_readable("no majority on a phone")
+        others[1].start(cluster.nodes)
+        window.sees("orders:42")
 
 
 def body(client):

@@ -18,6 +18,12 @@ Exit code: that of COMMAND, or 128 + the signal that ended it, or
 Example:
   holdfast lock -n nightly-backup -- ./backup.sh --full";
 
+const STATUS_CODES: &str = "\
+Exit code:
+  0  healthy                              64  wrong usage
+  1  degraded: a node is lost, or lags    69  no server answers
+  2  no leader                            77  wrong password, or no right to INFO";
+
 #[derive(Debug, Parser)]
 #[command(name = "holdfast", disable_help_subcommand = true)]
 pub(super) enum Subcommand {
@@ -26,6 +32,9 @@ pub(super) enum Subcommand {
     Lock(LockArguments),
     /// List the locks of a server, one line for each
     Locks(LocksArguments),
+    /// Show each node of a cluster with its role, version and lag, also without a leader
+    #[command(after_help = STATUS_CODES)]
+    Status(StatusArguments),
     /// A process that `holdfast lock` starts
     #[command(hide = true)]
     LockGuard(Job),
@@ -92,6 +101,15 @@ pub(super) struct LocksArguments {
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..=LOCKS_COUNT_MAX))]
     pub(super) count: Option<i64>,
     /// Print a JSON array with all fields of each lock
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) servers: Servers,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct StatusArguments {
+    /// Print a JSON object instead of the table
     #[arg(long)]
     pub(super) json: bool,
     #[command(flatten)]

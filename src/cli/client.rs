@@ -103,6 +103,11 @@ impl Client {
         Ok(Self { addresses, tls, next: 0, connection: None, failures: BTreeMap::new(), has_answer: false })
     }
 
+    /// The addresses with their logins, and what those with TLS need.
+    pub(super) fn into_parts(self) -> (Vec<Address>, Option<Connector>) {
+        (self.addresses, self.tls)
+    }
+
     pub(super) fn address_count(&self) -> usize {
         self.addresses.len()
     }
@@ -185,13 +190,18 @@ impl Client {
                     self.addresses.push(target);
                     self.addresses.len() - 1
                 });
-            } else if !TEMPORARY_ERRORS.iter().any(|start| error.starts_with(start)) {
+            } else if !is_temporary(error) {
                 result = Err(ClientError::Refused(error.clone()));
             }
         }
         self.failures.insert(index, failure);
         result
     }
+}
+
+/// Whether another node, or a later attempt, may not have this error.
+pub(super) fn is_temporary(error: &str) -> bool {
+    TEMPORARY_ERRORS.iter().any(|start| error.starts_with(start))
 }
 
 fn no_reply() -> Failure {

@@ -56,17 +56,9 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects, logs in, selects the database, and names this program. `tls` is needed if the address uses TLS.
     pub(super) async fn open(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
-        let stream = connect(&address.socket, tls).await.map_err(Failure::unreachable)?;
-        let mut connection = Self { stream, input: Vec::new() };
-        if address.user.is_some() || address.password.is_some() {
-            let mut login = vec![b"AUTH".to_vec()];
-            login.extend(address.user.clone());
-            login.push(address.password.clone().unwrap_or_default());
-            match connection.call(&login).await {
-                // The password may be set for other servers. redis-cli continues, too.
-                Err(Failure::Refused(error)) if error.contains("without any password configured") => {}
-                reply => drop(reply?),
-            }
+        let mut connection = Self::connect(address, tls).await?;
+        if let Some(login) = login(address) {
+            check_login(connection.call(&login).await)?;
         }
         if address.db != 0 {
             connection.call(&[b"SELECT".to_vec(), address.db.to_string().into()]).await?;
@@ -79,32 +71,68 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Sends the login and `request` in one write, as a node without a leader requires. Also returns the reply.
+    pub(super) async fn open_with(
+        address: &Address,
+        tls: Option<&Connector>,
+        request: &[Vec<u8>],
+    ) -> Result<(Self, OwnedFrame), Failure> {
+        let (mut connection, login) = (Self::connect(address, tls).await?, login(address));
+        connection.send(login.as_deref().into_iter().chain([request])).await?;
+        if login.is_some() {
+            check_login(connection.read().await)?;
+        }
+        let reply = connection.read().await?;
+        Ok((connection, reply))
+    }
+
+    async fn connect(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
+        Ok(Self { stream: connect(&address.socket, tls).await.map_err(Failure::unreachable)?, input: Vec::new() })
+    }
+
     /// Sends a request and reads its reply. If the future is dropped, the connection must be dropped, too.
     pub(super) async fn call(&mut self, request: &[Vec<u8>]) -> Result<OwnedFrame, Failure> {
-        let words: Vec<_> = request.iter().map(|word| BorrowedFrame::BulkString(word)).collect();
+        self.send([request]).await?;
+        self.read().await
+    }
+
+    async fn send(&mut self, requests: impl IntoIterator<Item = &[Vec<u8>]>) -> Result<(), Failure> {
         let mut bytes = BytesMut::new();
-        extend_encode_borrowed(&mut bytes, &BorrowedFrame::Array(&words), false).expect("the buffer grows");
-        self.stream.write_all(&bytes).await.map_err(Failure::of_transfer)?;
-        self.stream.flush().await.map_err(Failure::of_transfer)?;
-        match self.read().await? {
-            OwnedFrame::Error(error) => Err(Failure::Refused(error)),
-            reply => Ok(reply),
+        for request in requests {
+            let words: Vec<_> = request.iter().map(|word| BorrowedFrame::BulkString(word)).collect();
+            extend_encode_borrowed(&mut bytes, &BorrowedFrame::Array(&words), false).expect("the buffer grows");
         }
+        self.stream.write_all(&bytes).await.map_err(Failure::of_transfer)?;
+        self.stream.flush().await.map_err(Failure::of_transfer)
     }
 
     async fn read(&mut self) -> Result<OwnedFrame, Failure> {
         const READ_BYTES: usize = 64 * 1024;
         loop {
+            let foreign = |_| Failure::Unreachable("the reply is not in the Redis protocol".to_owned());
+            if let Some((reply, length)) = decode(&self.input).map_err(foreign)? {
+                self.input.drain(..length);
+                return if let OwnedFrame::Error(error) = reply { Err(Failure::Refused(error)) } else { Ok(reply) };
+            }
             self.input.reserve(READ_BYTES);
             if self.stream.read_buf(&mut self.input).await.map_err(Failure::of_transfer)? == 0 {
                 return Err(Failure::Interrupted("the server has closed the connection".to_owned()));
             }
-            let foreign = |_| Failure::Unreachable("the reply is not in the Redis protocol".to_owned());
-            if let Some((reply, length)) = decode(&self.input).map_err(foreign)? {
-                self.input.drain(..length);
-                return Ok(reply);
-            }
         }
+    }
+}
+
+/// The request AUTH, if the address has a user or a password.
+fn login(address: &Address) -> Option<Request> {
+    let words = [Some(b"AUTH".to_vec()), address.user.clone(), Some(address.password.clone().unwrap_or_default())];
+    (address.user.is_some() || address.password.is_some()).then(|| words.into_iter().flatten().collect())
+}
+
+fn check_login(reply: Result<OwnedFrame, Failure>) -> Result<(), Failure> {
+    match reply {
+        // The password may be set for other servers. redis-cli continues, too.
+        Err(Failure::Refused(error)) if error.contains("without any password configured") => Ok(()),
+        reply => reply.map(drop),
     }
 }
 

@@ -1,15 +1,17 @@
-//! The subcommands that are clients of a server: `holdfast lock` and `holdfast locks`.
+//! The subcommands that are clients of a server: `holdfast lock`, `holdfast locks` and `holdfast status`.
 //!
 //! `arguments` declares their command lines. `client` sends a request to whichever `address` answers, over a
-//! `connection`. `lock/` runs a command under a lock, and `table` lists locks. `system` has the calls that only Linux
-//! offers. Nothing here prints or exits: a subcommand returns an [`Outcome`].
+//! `connection`. `lock/` runs a command under a lock, `table` lists locks, and `status` nodes; `columns` aligns both.
+//! `system` has the calls that only Linux offers. Nothing here prints or exits: a subcommand returns an [`Outcome`].
 
 mod address;
 mod arguments;
 mod client;
+mod columns;
 mod connection;
 mod lock;
 mod outcome;
+mod status;
 mod system;
 mod table;
 
@@ -24,6 +26,7 @@ pub fn run(args: &[OsString]) -> Option<Outcome> {
     let outcome = Subcommand::parse(args)?.and_then(|subcommand| match subcommand {
         Subcommand::Lock(arguments) => block_on(lock::run(arguments)),
         Subcommand::Locks(arguments) => block_on(table::run(arguments)),
+        Subcommand::Status(arguments) => block_on(status::run(arguments)),
         Subcommand::LockGuard(job) => block_on(lock::guard::run(job)),
         Subcommand::LockExec(job) => Err(lock::exec::run(&job)),
     });

@@ -2,6 +2,7 @@
 
 use super::arguments::{LocksArguments, Order};
 use super::client::{Client, Timing};
+use super::columns::{Align, Column, table};
 use super::connection::Request;
 use super::outcome::{Exit, Outcome};
 use super::system::now;
@@ -10,27 +11,17 @@ use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::{Map, Value};
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
-use unicode_width::UnicodeWidthStr;
 
 /// Longer than most scans take, because each further attempt makes the leader scan all keys again.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The cell for a value that a lock does not have.
-const NONE: &str = "-";
 
 /// The entry of one lock: names and values, alternating.
 #[derive(Clone, Copy)]
 struct Entry<'a>(&'a [OwnedFrame]);
 
-#[derive(Clone, Copy)]
-enum Align {
-    Left,
-    Right,
-}
+type Cell = fn(Entry<'_>) -> Option<String>;
 
-/// Title, alignment, and the text of a cell.
-type Column = (&'static str, Align, fn(Entry<'_>) -> Option<String>);
-
-const COLUMNS: &[Column] = &[
+const COLUMNS: &[Column<Cell>] = &[
     ("KEY", Align::Left, |lock| Some(lock.text("key").unwrap_or_else(|| "\"\"".to_owned()))),
     ("DB", Align::Right, |lock| Some(lock.number("db")?.to_string())),
     ("KIND", Align::Left, |lock| lock.text("kind")),
@@ -47,7 +38,7 @@ pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
     let reply = Client::new(&arguments.servers)?.ask(|| request(&arguments), timing).await?.reply;
     let locks: Option<Vec<_>> = elements(&reply).and_then(|all| all.iter().map(|it| elements(it).map(Entry)).collect());
     let locks = locks.ok_or_else(|| Exit::Unavailable.because("the reply of the server is no list of locks"))?;
-    let output = if arguments.json { json(&locks) } else { table(&locks) };
+    let output = if arguments.json { json(&locks) } else { table(COLUMNS, &locks) };
     let outcome = Outcome { output, ..Outcome::default() };
     if arguments.count.is_none() && locks.len() as i64 == LOCKS_COUNT_MAX {
         return Ok(outcome.with_message(format_args!("these are the first {LOCKS_COUNT_MAX} locks; use --match")));
@@ -140,23 +131,6 @@ fn printable(text: &str) -> String {
     text.escape_debug().to_string().replace("\\'", "'").replace("\\\"", "\"")
 }
 
-fn table(locks: &[Entry<'_>]) -> String {
-    let mut lines = vec![String::new(); 1 + locks.len()];
-    for (title, align, cell) in COLUMNS {
-        let cells = locks.iter().map(|lock| cell(*lock).unwrap_or_else(|| NONE.to_owned()));
-        let cells: Vec<String> = [(*title).to_owned()].into_iter().chain(cells).collect();
-        let width = cells.iter().map(|cell| cell.width()).max().unwrap_or(0);
-        for (line, cell) in lines.iter_mut().zip(&cells) {
-            let padding = " ".repeat(width - cell.width());
-            line.extend(match align {
-                Align::Left => [cell.as_str(), &padding, "  "],
-                Align::Right => [padding.as_str(), cell, "  "],
-            });
-        }
-    }
-    lines.iter().flat_map(|line| [line.trim_end(), "\n"]).collect()
-}
-
 /// An array with one line for each lock.
 fn json(locks: &[Entry<'_>]) -> String {
     let object = |lock: &Entry<'_>| {
@@ -200,7 +174,7 @@ KEY      DB  KIND  OWNER   TOKEN   HELD           LEFT  WAITERS  CLIENT
 a\\n\\xff   -  -     it's        -  1h01m  never expires        -  -
 \"\"        -  -     -           -      -              -        -  -
 ";
-        assert_eq!(table(&locks.each_ref().map(|lock| Entry(lock))), expected);
+        assert_eq!(table(COLUMNS, &locks.each_ref().map(|lock| Entry(lock))), expected);
         assert_eq!(duration(90_000_000), "1d01h");
     }
 

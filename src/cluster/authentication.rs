@@ -209,6 +209,7 @@ fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
         Purpose::Operation => vec![3],
         Purpose::Readiness => vec![4],
         Purpose::Announcement => vec![5],
+        Purpose::Reports => vec![7],
     }
 }
 
@@ -219,6 +220,7 @@ fn decode_purpose(bytes: &[u8]) -> Option<Purpose> {
         [3] => Some(Purpose::Operation),
         [4] => Some(Purpose::Readiness),
         [5] => Some(Purpose::Announcement),
+        [7] => Some(Purpose::Reports),
         [kind @ (2 | 6), is_tls, addresses @ ..] => {
             let (addr, laddr) = std::str::from_utf8(addresses).ok()?.split_once('\0')?;
             let (addr, laddr) = (addr.to_owned(), laddr.to_owned());
@@ -249,7 +251,7 @@ mod tests {
     #[test]
     fn two_nodes_with_the_same_secret_accept_each_other() {
         let origin = ClientOrigin { addr: "10.0.0.9:5000".to_owned(), laddr: "10.0.0.1:6379".to_owned(), is_tls: true };
-        let others = [Purpose::Messages, Purpose::Founding, Purpose::Operation, Purpose::Readiness];
+        let others = [Purpose::Messages, Purpose::Founding, Purpose::Operation, Purpose::Readiness, Purpose::Reports];
         for purpose in others.into_iter().chain([Purpose::Client(origin)]) {
             let (client, server) = greet(&greeting(1, 1), &greeting(2, 2));
             let (message, expected) = client.prove(b"secret", &purpose).expect("one cluster");

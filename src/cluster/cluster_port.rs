@@ -196,6 +196,7 @@ impl Cluster {
                 let written = stream.write_u8(self.readiness() as u8).await;
                 written.and(stream.shutdown().await)
             }
+            Purpose::Reports => self.send_reports(stream).await,
             Purpose::Operation => self.run_operation(stream, dispatcher).await,
         };
         if let Err(error) = ended {

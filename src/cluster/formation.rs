@@ -58,6 +58,8 @@ impl Cluster {
     pub(crate) fn form(self: &Arc<Self>, shared: &Arc<Shared>) {
         self.watch_removal(shared);
         self.runtime.spawn(Arc::clone(self).forget_removed_nodes());
+        self.runtime.spawn(Arc::clone(self).follow_reports());
+        self.runtime.spawn(Arc::clone(self).log_missing_leader());
         if self.restores_users {
             let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
             self.sentinel_runtime.spawn(async move { cluster.restore_users(&shared).await });

@@ -68,9 +68,6 @@ static CONNECTING_IDLE: Semaphore = Semaphore::const_new(4);
 /// How long the leader may take to say whether it has the session of a connection.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
-const NO_LEADER: &[u8] = b"-READONLY You can't write against a read only replica.\r\n";
-/// The same with `cluster-enabled yes`.
-const CLUSTER_DOWN: &[u8] = b"-CLUSTERDOWN The cluster is down\r\n";
 const TLS_REFUSED: &[u8] = b"-ERR This node does not lead, and it forwards TLS connections to the leader only if \
                              `tls-cluster` is on\r\n";
 
@@ -127,16 +124,13 @@ async fn pass_to_leader(
             return Ok(None);
         }
         Some(Leader::Peer(node, leader)) => (node, leader),
-        None => {
-            let error = if dispatcher.shared.atomics.is_cluster_enabled() { CLUSTER_DOWN } else { NO_LEADER };
-            return Box::pin(refuse(client.socket, error)).await.map(|()| None);
-        }
+        None => return Box::pin(refuse(client, None, dispatcher, cluster)).await.map(|()| None),
     };
     let silence = session_timeout(dispatcher);
     close_after_silence(&leader, silence)?;
     SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
     if client.socket.is_tls() && !leader.is_tls() {
-        return Box::pin(refuse(client.socket, TLS_REFUSED)).await.map(|()| None);
+        return Box::pin(refuse(client, Some(TLS_REFUSED), dispatcher, cluster)).await.map(|()| None);
     }
     let (mut reader, mut writer) = match client.socket {
         NewSocket::Open(reader, writer) => (reader, writer),
@@ -428,10 +422,13 @@ pub(super) async fn open(socket: NewSocket, silence: Duration) -> io::Result<Box
     })
 }
 
-/// Sends an error and closes the connection.
-async fn refuse(socket: NewSocket, error: &[u8]) -> io::Result<()> {
-    let mut stream = open(socket, CLOSE_TIMEOUT).await?;
-    stream.write_all(error).await?;
+/// Sends `error`, or that there is no leader, and closes the connection. See `leaderless.rs` for the exception.
+async fn refuse(client: NewClient, error: Option<&[u8]>, dispatcher: &Dispatcher, cluster: &Cluster) -> io::Result<()> {
+    let (is_new, shared) = (!matches!(client.socket, NewSocket::Open(..)), &dispatcher.shared);
+    let mut stream = open(client.socket, CLOSE_TIMEOUT).await?;
+    let status = if is_new { cluster.answer_status(&mut stream, &client.info.addr, shared).await } else { None };
+    let reply = status.or(error.map(Vec::from)).unwrap_or_else(|| cluster.no_leader_error(shared));
+    stream.write_all(&reply).await?;
     stream.shutdown().await?;
     discard_input(&mut stream, CLOSE_TIMEOUT).await;
     Ok(())

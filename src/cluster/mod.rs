@@ -14,6 +14,7 @@
 //!   `stopping.rs` closes the forwarded connections when the node stops.
 //! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
 //!   because its disk is full. `announcement.rs` prepares the other nodes for that.
+//! - `reports.rs` finds out the state of each member. `leaderless.rs` tells it to clients while no node leads.
 //! - `shard.rs` describes the members to clients of Redis Cluster.
 //! - `levels.rs` tells the engine which feature level the members allow.
 //! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
@@ -33,6 +34,7 @@ mod formation;
 pub(crate) mod forwarding;
 mod founding;
 mod leader_transfer;
+mod leaderless;
 mod levels;
 mod member_operations;
 mod members;
@@ -40,6 +42,7 @@ mod names;
 mod node_file;
 mod operations;
 mod peers;
+mod reports;
 mod resolver;
 mod restored_users;
 pub(crate) mod sentinel;
@@ -120,6 +123,8 @@ pub(crate) enum Purpose {
     Announcement,
     /// Like `Client`, for a connection that comes from the leader before.
     Resume(ClientOrigin),
+    /// The state of the other node, again and again (`reports.rs`).
+    Reports,
 }
 
 impl Purpose {
@@ -128,6 +133,7 @@ impl Purpose {
         match self {
             Self::Messages | Self::Founding | Self::Client(_) | Self::Operation | Self::Readiness => FeatureLevel::ZERO,
             Self::Announcement | Self::Resume(_) => FeatureLevel::ONE,
+            Self::Reports => FeatureLevel::TWO,
         }
     }
 }
@@ -170,6 +176,7 @@ pub(crate) struct Cluster {
     leadership: watch::Sender<Leadership>,
     /// For clients of the Sentinel port.
     named_leader: watch::Sender<NamedLeader>,
+    reports: reports::Reports,
     sentinel: Sentinel,
     handshakes: Handshakes,
     known_addresses: KnownAddresses,
@@ -237,6 +244,7 @@ impl Cluster {
             removal: Notify::new(),
             leadership: watch::Sender::default(),
             named_leader: watch::Sender::default(),
+            reports: reports::Reports::default(),
             sentinel: Sentinel::new(config),
             handshakes: Handshakes::default(),
             known_addresses: KnownAddresses::default(),
@@ -395,7 +403,13 @@ impl Cluster {
         if known.node == self.node && self.is_silent() {
             known = Leader::default();
         }
-        self.named_leader.send_if_modified(|named| named.follow(known));
+        self.named_leader.send_if_modified(|named| {
+            let (term, has_changed) = (named.term, named.follow(known));
+            if term != 0 && term != named.term {
+                self.reports.leader_changes.fetch_add(1, Ordering::Relaxed);
+            }
+            has_changed
+        });
         known
     }
 

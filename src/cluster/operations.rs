@@ -49,6 +49,7 @@ const OPERATIONS: &[Operation] = &[
     Operation { name: &["CLUSTER", "FORGET"], args: 1..=1, right: "cluster|forget", place: Place::Leader, run: forget },
     Operation { name: &["FORGET"], args: 1..=1, right: "cluster|forget", place: Place::Leader, run: forget },
     Operation { name: &["CLUSTER", "RESET"], args: 0..=0, right: "cluster|reset", place: Place::Here, run: reset },
+    Operation { name: &["INFO", "NODES"], args: 0..=0, right: "info", place: Place::Here, run: status },
     Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, right: "debug", place: Place::Here, run: digest },
     Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", place: Place::Here, run: shut_down },
 ];
@@ -182,6 +183,15 @@ fn shut_down(_: Request<'_>) -> Running<'_> {
     Box::pin(async {
         request_shutdown();
         Ok(OK.to_vec())
+    })
+}
+
+/// The cluster as this node sees it.
+fn status(request: Request<'_>) -> Running<'_> {
+    Box::pin(async move {
+        let mut reply = Vec::new();
+        request.cluster.write_status(&mut reply);
+        Ok(reply)
     })
 }
 

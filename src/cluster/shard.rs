@@ -3,14 +3,16 @@
 use super::Cluster;
 use crate::engine::Engine;
 use crate::replication::NodeHandle;
-use crate::server_commands::{Shard, ShardNode, describe_shard_with};
+use crate::server_commands::{Shard, ShardNode, describe_nodes_with, describe_shard_with};
 use std::sync::Arc;
 
 impl Cluster {
-    /// Lets the command CLUSTER of `engine` ask this node for the members.
+    /// Lets the commands CLUSTER and INFO of `engine` ask this node for the members.
     pub(crate) fn describe_shard_to(self: &Arc<Self>, engine: &mut Engine) {
         let cluster = Arc::clone(self);
         describe_shard_with(engine, move || cluster.shard());
+        let cluster = Arc::clone(self);
+        describe_nodes_with(engine, move || cluster.status());
     }
 
     /// The shard while this node leads; `None` if it is no member.

@@ -80,6 +80,11 @@ impl ConnectionLimiter {
         self.permits.load(Ordering::Relaxed)
     }
 
+    /// The connections that count for `maxclients`.
+    pub(crate) fn client_count(&self) -> u64 {
+        (self.permit_count() as u64).saturating_sub(self.extra_permit_count())
+    }
+
     /// Whether the client has not finished its TLS handshake, or needs a password that it has not sent.
     fn must_log_in(&self, link: &Link) -> bool {
         let needs_password = self.atomics.auth_required.load(Ordering::Relaxed);

@@ -23,6 +23,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("value", &["number", "shrink"]),
     ("lock", &["glob", "shrink", "time", "request", "value"]),
     ("quota", &[]),
+    ("status", &[]),
     ("rdb", &["number", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),
@@ -88,8 +89,8 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "server_commands",
         &[
-            "number", "glob", "platform", "time", "reply", "request", "resp", "config", "value", "lock", "rdb",
-            "pubsub", "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
+            "number", "glob", "platform", "time", "reply", "request", "resp", "config", "value", "lock", "status",
+            "rdb", "pubsub", "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
         ],
     ),
     ("net", &["platform", "time", "reply", "request", "resp", "config", "journal", "replication", "session", "engine"]),
@@ -103,6 +104,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "request",
             "resp",
             "config",
+            "status",
             "journal",
             "replication",
             "command",
@@ -121,6 +123,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "resp",
             "config",
             "quota",
+            "status",
             "journal",
             "keyspace",
             "command",
@@ -133,7 +136,7 @@ const MODULES: &[(&str, &[&str])] = &[
         ],
     ),
     // `net` reads certificates, and `config` has the texts of system errors.
-    ("cli", &["platform", "time", "config", "net"]),
+    ("cli", &["platform", "time", "config", "status", "net"]),
     ("main", &["config", "server", "cli"]),
 ];
 

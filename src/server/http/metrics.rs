@@ -5,6 +5,7 @@ use crate::keyspace::{BOUNDS_MS, Histogram};
 use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCK_SERIES_MAX};
 use crate::quota::Levels;
 use crate::server_commands::{DeadlockCounts, LockMetrics};
+use crate::status::{ClusterStatus, NodeStatus};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
@@ -15,28 +16,33 @@ use serde_json::Value;
 use std::collections::HashSet;
 use std::fmt;
 
-pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-
 type Labels = [(&'static str, String); 5];
 
-/// The values for one response.
+/// The values of this node for one response.
+#[derive(Debug, Default)]
+pub(super) struct Figures {
+    pub(super) server: LockMetrics,
+    pub(super) levels: Levels,
+    pub(super) deadlocks: DeadlockCounts,
+    pub(super) cluster: ClusterStatus,
+    pub(super) leader_changes: u64,
+    pub(super) used_bytes: u64,
+    pub(super) resident_bytes: u64,
+    pub(super) maxmemory_bytes: u64,
+    pub(super) clients: u64,
+    pub(super) maxclients: u64,
+}
+
 #[derive(Debug)]
 struct Metrics {
-    server: LockMetrics,
-    levels: Levels,
-    deadlocks: DeadlockCounts,
+    figures: Figures,
     slow: Vec<(Labels, f64)>,
 }
 
-/// The body of a response. `slow` is the reply to LOCKS SLOW.
-pub(super) fn text(server: &LockMetrics, levels: Levels, deadlocks: DeadlockCounts, slow: &Value) -> String {
+/// The body of a response, as OpenMetrics. `slow` is the reply to LOCKS SLOW.
+pub(super) fn text(figures: Figures, slow: &Value) -> String {
     let mut registry = Registry::with_prefix("holdfast");
-    registry.register_collector(Box::new(Metrics {
-        server: server.clone(),
-        levels,
-        deadlocks,
-        slow: slow_locks(slow),
-    }));
+    registry.register_collector(Box::new(Metrics { figures, slow: slow_locks(slow) }));
     let mut out = String::new();
     text::encode(&mut out, &registry).expect("a string takes all text");
     out
@@ -87,6 +93,61 @@ impl Writer<'_> {
         metric.encode(self.0.encode_descriptor(name, help, None, metric.metric_type())?)
     }
 
+    fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+        self.write(name, help, &ConstGauge::new(value as i64))
+    }
+
+    fn cluster(&mut self, Figures { server, cluster, leader_changes, .. }: &Figures) -> fmt::Result {
+        self.gauge("leader", "1 if this server is the leader, otherwise 0", server.leader.into())?;
+        self.gauge(
+            "has_leader",
+            "1 if this node leads or reaches a leader, otherwise 0",
+            cluster.leader().is_some().into(),
+        )?;
+        let help = "Changes of the leader that this node has seen, also planned ones";
+        self.write("leader_changes", help, &ConstCounter::new(*leader_changes))?;
+        self.gauge("term", "The newest Raft term that this node has seen; 0 on a single server", cluster.term)?;
+        self.gauge("voters", "Members that vote; 0 until the node belongs to a cluster", cluster.voters() as u64)?;
+        let help = "Voters that this node reaches, itself included";
+        self.gauge("voters_reachable", help, cluster.reachable_voters() as u64)?;
+        let help = "1 if the other member answers this node and the leader, otherwise 0";
+        self.peers("peer_reachable", help, cluster, |peer| Some(peer.is_reachable.into()))?;
+        let help = "Entries of the leader that the other member lacks; only on the leader";
+        self.peers("peer_lag_entries", help, cluster, |peer| peer.lag.filter(|_| server.leader))
+    }
+
+    /// A gauge with a series for each other member that has a `value`.
+    fn peers(
+        &mut self,
+        name: &str,
+        help: &str,
+        cluster: &ClusterStatus,
+        value: impl Fn(&NodeStatus) -> Option<u64>,
+    ) -> fmt::Result {
+        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for peer in cluster.nodes.iter().filter(|node| node.id != cluster.seen_by) {
+            if let (Some(address), Some(id), Some(value)) = (peer.address.as_deref(), peer.id.as_deref(), value(peer)) {
+                ConstGauge::new(value as i64).encode(family.encode_family(&[("peer", address), ("id", id)])?)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn resources(&mut self, figures: &Figures) -> fmt::Result {
+        self.gauge("memory_used_bytes", "Memory that counts for maxmemory", figures.used_bytes)?;
+        self.gauge("memory_resident_bytes", "Memory of the process that is in RAM", figures.resident_bytes)?;
+        self.gauge("memory_max_bytes", "The setting maxmemory; 0 without a limit", figures.maxmemory_bytes)?;
+        let help = "Connections that count for maxclients; the leader also counts those that followers forward";
+        self.gauge("clients", help, figures.clients)?;
+        self.gauge("clients_max", "The setting maxclients", figures.maxclients)?;
+        let help = "How short memory or disk space is: 0 normal, 1 tight (no new locks), 2 critical, 3 exhausted";
+        let mut levels = self.0.encode_descriptor("quota_level", help, None, MetricType::Gauge)?;
+        for (resource, level) in [("memory", figures.levels.memory), ("disk", figures.levels.disk)] {
+            ConstGauge::new(level as i64).encode(levels.encode_family(&[("resource", resource)])?)?;
+        }
+        Ok(())
+    }
+
     fn durations(&mut self, name: &str, help: &str, durations: &Histogram) -> fmt::Result {
         let bounds = BOUNDS_MS.iter().map(|bound| *bound as f64 / 1000.0).chain([f64::INFINITY]);
         let buckets: Vec<(f64, u64)> = bounds.zip(durations.counts).collect();
@@ -98,7 +159,7 @@ impl Writer<'_> {
 
 impl Collector for Metrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (server, mut out) = (&self.server, Writer(encoder));
+        let (Figures { server, deadlocks, .. }, mut out) = (&self.figures, Writer(encoder));
         // Followers have copies of the locks. They must not count in the sum of all nodes.
         let (locks, waiters) = if server.leader { (server.locks, server.waiters) } else { (0, 0) };
         out.write("locks", "Locks that are held; 0 on followers", &ConstGauge::new(locks as i64))?;
@@ -114,21 +175,16 @@ impl Collector for Metrics {
         let help = "Leases that ran out, of locks taken by LOCK and by Redisson";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
         let help = "Probable deadlocks that last; 0 on followers";
-        out.write("deadlocks", help, &ConstGauge::new(self.deadlocks.lasting as i64))?;
+        out.write("deadlocks", help, &ConstGauge::new(deadlocks.lasting as i64))?;
         let help = "Deadlocks that were found: probable ones, and those that ended with the error DEADLOCK";
-        out.write("deadlocks_found", help, &ConstCounter::new(self.deadlocks.found))?;
+        out.write("deadlocks_found", help, &ConstCounter::new(deadlocks.found))?;
         out.durations("expiry_lag_seconds", "Time from a deadline to the deletion of the key", &server.expiry_lag)?;
         out.write("journal_syncs", "Syncs of the journal to disk", &ConstCounter::new(server.syncs))?;
         let seconds = ConstCounter::new(server.sync_us as f64 / 1e6);
         out.write("journal_sync_seconds", "Time that syncs of the journal took", &seconds)?;
         out.write("journal_lag_entries", "Entries that are not committed yet", &ConstGauge::new(server.lag as i64))?;
-        out.write("leader", "1 if this server is the leader, otherwise 0", &ConstGauge::new(i64::from(server.leader)))?;
-        out.write("term", "The term of the newest journal entry", &ConstGauge::new(i64::from(server.term)))?;
-        let help = "How short memory or disk space is: 0 normal, 1 tight (no new locks), 2 critical, 3 exhausted";
-        let mut levels = out.0.encode_descriptor("quota_level", help, None, MetricType::Gauge)?;
-        for (resource, level) in [("memory", self.levels.memory), ("disk", self.levels.disk)] {
-            ConstGauge::new(level as i64).encode(levels.encode_family(&[("resource", resource)])?)?;
-        }
+        out.cluster(&self.figures)?;
+        out.resources(&self.figures)?;
         let help = "Holds and waits that last longer than lock-log-slower-than";
         let mut slow = out.0.encode_descriptor("slow_lock_seconds", help, None, MetricType::Gauge)?;
         for (labels, seconds) in &self.slow {
@@ -158,7 +214,7 @@ mod tests {
             slow(&format!("{long}2"), "lasts"),
             slow("b", "released")
         ]);
-        let out = super::text(&LockMetrics::default(), Levels::default(), DeadlockCounts::default(), &reply);
+        let out = super::text(Figures::default(), &reply);
         let lines: Vec<&str> = out.lines().filter(|line| line.starts_with("holdfast_slow_lock_seconds{")).collect();
         let line = |key: &str| {
             format!(
@@ -170,12 +226,11 @@ mod tests {
 
     #[test]
     fn dashboard_and_alerts_use_only_metrics_that_exist() {
-        let metrics = super::text(
-            &LockMetrics::default(),
-            Levels::default(),
-            DeadlockCounts::default(),
-            &json!([slow("a", "lasts")]),
-        );
+        let name = Some("a".to_owned());
+        let peer = NodeStatus { id: name.clone(), address: name, lag: Some(0), ..NodeStatus::default() };
+        let cluster = ClusterStatus { nodes: vec![peer], ..ClusterStatus::default() };
+        let server = LockMetrics { leader: true, ..LockMetrics::default() };
+        let metrics = super::text(Figures { server, cluster, ..Figures::default() }, &json!([slow("a", "lasts")]));
         let dashboard = include_str!("grafana-dashboard.json");
         assert!(serde_json::from_str::<Value>(dashboard).is_ok());
         for file in [dashboard, include_str!("prometheus-alerts.yml")] {

@@ -1,11 +1,12 @@
 //! HTTP: a page that lists locks, metrics for Prometheus, and health checks.
 //!
 //! Each request becomes commands that run on an internal connection (`client.rs`), as the user whom the request names.
-//! So users, rights and limits apply as they do to Redis clients. A follower runs no commands, so it returns its
-//! metrics without one. HTTP has its own thread: slow and large requests take no time from the threads that serve
-//! locks.
+//! So users, rights and limits apply as they do to Redis clients. The page, the metrics and the list of the nodes are
+//! needed most while no node runs commands, so a node can check the rights for them itself. HTTP has its own thread:
+//! slow and large requests take no time from the threads that serve locks.
 
 mod client;
+mod format;
 mod metrics;
 mod routes;
 

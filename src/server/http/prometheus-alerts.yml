@@ -1,4 +1,5 @@
-# Alert rules for locks. Add this file to `rule_files` in prometheus.yml.
+# Alert rules for locks, the cluster and its resources. Add this file to `rule_files` in prometheus.yml. The rules
+# HoldfastDown and HoldfastAllDown expect the `job_name` holdfast.
 #
 # Some locks are held for long on purpose, for example by an elected leader. Exclude their keys in the first two rules:
 # holdfast_slow_lock_seconds{what="hold", key!~"leader:.*"}
@@ -39,3 +40,100 @@ groups:
           description: >-
             Their clients crashed, paused, or work for longer than their lease. Another client may have got the lock
             while the first one was still working. The log of holdfast names the locks and their clients.
+
+  - name: holdfast-cluster
+    rules:
+      - alert: HoldfastDown
+        expr: up{job="holdfast"} == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} returns no metrics'
+          description: The server is down, or Prometheus cannot reach it or log in.
+
+      - alert: HoldfastAllDown
+        expr: max by (job) (up{job="holdfast"}) == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: No server of holdfast returns metrics
+          description: Probably no client can take or renew a lock.
+
+      - alert: HoldfastNodeUnreachable
+        expr: count by (job, peer, id) (holdfast_peer_reachable == 0)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Node {{ $labels.peer }} is unreachable for {{ $value }} of the other nodes'
+          description: >-
+            The cluster survives fewer failures. Start the node, or replace it. Stop no other node meanwhile.
+
+      - alert: HoldfastNoMajority
+        expr: holdfast_voters_reachable <= holdfast_voters / 2 and holdfast_voters > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} reaches no majority: only {{ $value }} of the voters, itself included'
+          description: Start the missing nodes, or repair the network. `holdfast status` lists them.
+
+      - alert: HoldfastNoLeader
+        expr: holdfast_has_leader == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} has no leader'
+          description: >-
+            Its clients can neither take nor renew locks. If it reaches a majority, check the disks and the logs of
+            the nodes.
+
+      - alert: HoldfastLeaderChangesOften
+        # A rolling restart of five nodes can cause five changes.
+        expr: round(increase(holdfast_leader_changes_total[15m])) > 5
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has seen {{ $value }} changes of the leader in 15 minutes'
+          description: Check for slow disks, large writes, and an overloaded machine or network.
+
+      - alert: HoldfastNodeLags
+        expr: holdfast_peer_lag_entries > 1000 and holdfast_peer_reachable == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Node {{ $labels.peer }} lacks {{ $value }} entries of the leader'
+          description: It cannot replace another node until it has caught up. Check whether its disk is slow or full.
+
+  - name: holdfast-resources
+    rules:
+      - alert: HoldfastQuotaReached
+        expr: holdfast_quota_level > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} is short of {{ $labels.resource }}'
+          description: A leader or a single server then refuses new locks. Raise maxmemory, add space, or delete keys.
+
+      - alert: HoldfastMemoryNearlyFull
+        expr: holdfast_memory_used_bytes / (holdfast_memory_max_bytes > 0) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} uses {{ humanizePercentage $value }} of maxmemory'
+          description: Above maxmemory, holdfast refuses new locks.
+
+      - alert: HoldfastClientsNearLimit
+        expr: holdfast_clients / holdfast_clients_max > 0.9
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has {{ humanizePercentage $value }} of maxclients'
+          description: At maxclients, holdfast refuses new connections. Check that clients close their connections.

@@ -1,13 +1,17 @@
 //! Converts HTTP requests to commands, and replies to responses.
 
 use super::client::{CallError, CommandClient, to_bytes};
-use super::metrics;
+use super::format::Format;
+use super::metrics::{self, Figures};
+use crate::cluster::Cluster;
 use crate::engine::{Engine, Handshake};
 use crate::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
 use crate::net::Shared;
+use crate::platform::process::resident_bytes;
 use crate::server::acceptor::Acceptor;
 use crate::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics};
 use crate::session::{Client, ClientInfo, Session};
+use crate::status::ClusterStatus;
 use base64ct::{Base64, Encoding};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -116,14 +120,16 @@ async fn route(
         (&Method::GET, "/readyz") => return ready(peer, acceptor).await,
         _ => {}
     }
-    if path == "/metrics" {
-        return metrics(request.headers(), peer, acceptor).await;
+    match (&method, &*path) {
+        (_, "/metrics") => return metrics(request.headers(), peer, acceptor).await,
+        (&Method::GET, "/") => return page(request.headers(), peer, acceptor).await,
+        (&Method::GET, "/nodes") => return nodes(request.headers(), peer, acceptor),
+        _ => {}
     }
     let mut client = log_in(request.headers(), peer, acceptor).await?;
     check_host(request.headers(), user_has_password(request.headers(), &acceptor.shared))?;
     let query = Query::of(request.uri().query().unwrap_or_default());
     let reply = match (&method, &*path) {
-        (&Method::GET, "/") => return Ok(typed(StatusCode::OK, "text/html; charset=utf-8", PAGE.to_owned())),
         (&Method::GET, "/locks") => {
             let (by, count) = (query.get("by", b"age"), query.get("count", b"100"));
             let pattern = query.get("match", b"*");
@@ -151,6 +157,34 @@ async fn route(
     Ok(typed(StatusCode::OK, "application/json", reply.to_string()))
 }
 
+/// The page. If no node runs commands, this one checks the login.
+async fn page(headers: &HeaderMap, peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpResponse, HttpResponse> {
+    if if_available(log_in(headers, peer, acceptor).await)?.is_none() {
+        log_in_here(headers, peer, &acceptor.shared)?;
+    }
+    check_host(headers, user_has_password(headers, &acceptor.shared))?;
+    Ok(typed(StatusCode::OK, "text/html; charset=utf-8", PAGE.to_owned()))
+}
+
+/// The cluster as this node sees it. The metrics say as much, so both need the same right.
+fn nodes(headers: &HeaderMap, peer: SocketAddr, acceptor: &Acceptor) -> Result<HttpResponse, HttpResponse> {
+    check_right_to_metrics(headers, peer, &acceptor.shared)?;
+    check_host(headers, user_has_password(headers, &acceptor.shared))?;
+    Ok(typed(StatusCode::OK, "application/json", status(acceptor).to_json().to_string()))
+}
+
+fn status(acceptor: &Acceptor) -> ClusterStatus {
+    acceptor.cluster.as_deref().map_or_else(ClusterStatus::of_single_server, Cluster::status)
+}
+
+/// `None` if the server runs no commands now.
+fn if_available<T>(result: Result<T, HttpResponse>) -> Result<Option<T>, HttpResponse> {
+    match result {
+        Err(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// The metrics of this node. A follower runs no commands, and metrics are needed most while there is no leader.
 async fn metrics(
     headers: &HeaderMap,
@@ -161,30 +195,58 @@ async fn metrics(
     let request: &[&[u8]] = &[b"LOCKS", b"SLOW", b"COUNT", b"500", b"REDACT"];
     let mut leads = false;
     acceptor.with_engine(|engine| leads = engine.leads());
-    let slow = if leads {
-        log_in(headers, peer, acceptor).await?.call(request).await?
-    } else {
-        check_right(&hello(headers)?, "locks|slow", &acceptor.shared)?;
-        Value::Null
-    };
+    let ask = async { Ok(log_in(headers, peer, acceptor).await?.call(request).await?) };
+    // The node may lose its leadership meanwhile.
+    let slow = if leads { if_available(ask.await)? } else { None };
+    if slow.is_none() {
+        check_right_to_metrics(headers, peer, &acceptor.shared)?;
+    }
     // Prometheus may use any host name, but a browser on this machine must not.
     if peer.ip().to_canonical().is_loopback() {
         check_host(headers, user_has_password(headers, &acceptor.shared))?;
     }
-    let (totals, levels, deadlocks) =
-        read_engine(acceptor, |engine| (lock_metrics(engine), engine.quota_levels(), deadlock_counts(engine)))?;
-    Ok(typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&totals, levels, deadlocks, &slow)))
+    let figures = Figures {
+        cluster: status(acceptor),
+        leader_changes: acceptor.cluster.as_deref().map_or(0, Cluster::leader_changes),
+        resident_bytes: resident_bytes(),
+        clients: acceptor.shared.limiter.client_count(),
+        maxclients: acceptor.shared.atomics.maxclients.load(Ordering::Relaxed),
+        ..read_engine(acceptor, figures_of_engine)?
+    };
+    let format = Format::accepted(headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or(""));
+    let text = format.convert(metrics::text(figures, &slow.unwrap_or_default()));
+    Ok(typed(StatusCode::OK, format.content_type(), text))
 }
 
-/// Checks whether the user whom HELLO names may run a command, without the engine.
-fn check_right(hello: &[Vec<u8>], command: &str, shared: &Shared) -> Result<(), CallError> {
+fn figures_of_engine(engine: &mut Engine) -> Figures {
+    Figures {
+        server: lock_metrics(engine),
+        levels: engine.quota_levels(),
+        deadlocks: deadlock_counts(engine),
+        used_bytes: engine.used_memory().saturating_sub(engine.journal.memory_bytes()),
+        maxmemory_bytes: engine.config().maxmemory_bytes,
+        ..Figures::default()
+    }
+}
+
+/// Checks whether the user of a request may run LOCKS SLOW, without the engine.
+fn check_right_to_metrics(headers: &HeaderMap, peer: SocketAddr, shared: &Shared) -> Result<(), CallError> {
+    Ok(shared.busy_handler.check_right(&log_in_here(headers, peer, shared)?, "locks|slow")?)
+}
+
+/// Checks the login of a request against the users that this node knows, without the engine.
+fn log_in_here(headers: &HeaderMap, peer: SocketAddr, shared: &Shared) -> Result<Client, CallError> {
     let session = Session::new(0, 0, shared.clock.now(), ClientInfo::default());
     let mut client = Client::new(session, !shared.atomics.auth_required.load(Ordering::Relaxed));
+    let hello = hello(headers)?;
     let argv: Vec<&[u8]> = hello.iter().map(Vec::as_slice).collect();
     let users = Arc::clone(&shared.busy_handler.users.read());
     let logged_in = Handshake::parse_hello(&argv).and_then(|handshake| handshake.apply(&mut client, &users));
-    logged_in.and_then(|()| shared.busy_handler.check_right(&client, command))?;
-    Ok(())
+    // A browser asks without a password first.
+    if let (Err(error), true) = (&logged_in, headers.contains_key(header::AUTHORIZATION)) {
+        tracing::warn!(limited = true, "Failed login from {peer}: {error}");
+    }
+    Ok(logged_in.map(|()| client)?)
 }
 
 fn read_engine<T>(acceptor: &Arc<Acceptor>, read: impl Fn(&mut Engine) -> T) -> Result<T, HttpResponse> {

@@ -14,6 +14,7 @@ pub(crate) use shard::{Shard, ShardNode};
 use crate::command::{Categories, Command, CommandError, Flags, Group, Spec};
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult, WaitId};
 use crate::reply::Sink;
+use crate::status::ClusterStatus;
 use crate::time::Millis;
 use slot_scan::SlotScan;
 use std::collections::VecDeque;
@@ -23,6 +24,8 @@ use std::collections::VecDeque;
 pub(super) struct ClusterMode {
     /// `None` on a single server.
     describe: Option<Box<dyn Fn() -> Option<Shard> + Send>>,
+    /// For `INFO nodes`; `None` on a single server.
+    status: Option<Box<dyn Fn() -> ClusterStatus + Send>>,
     /// The scans that have not finished, oldest first, each with the wait of its client.
     scans: VecDeque<(WaitId, SlotScan)>,
     next_slice: Millis,
@@ -31,6 +34,20 @@ pub(super) struct ClusterMode {
 /// Makes CLUSTER describe the shard that `describe` returns, instead of a single server.
 pub(crate) fn describe_shard_with(engine: &mut Engine, describe: impl Fn() -> Option<Shard> + Send + 'static) {
     engine.local.observer::<ClusterMode>().describe = Some(Box::new(describe));
+}
+
+/// Makes `INFO nodes` describe the cluster that `status` returns, instead of a single server.
+pub(crate) fn describe_nodes_with(engine: &mut Engine, status: impl Fn() -> ClusterStatus + Send + 'static) {
+    engine.local.observer::<ClusterMode>().status = Some(Box::new(status));
+}
+
+pub(super) fn status(engine: &mut Engine) -> ClusterStatus {
+    engine
+        .local
+        .observer::<ClusterMode>()
+        .status
+        .as_ref()
+        .map_or_else(ClusterStatus::of_single_server, |status| status())
 }
 
 /// The function of a command that works only with `cluster-enabled yes`.

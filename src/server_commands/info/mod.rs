@@ -59,6 +59,8 @@ enum Group {
     Default,
     /// `all` and `everything`.
     All,
+    /// None, because Redis has no such section.
+    Own,
 }
 
 struct Section {
@@ -86,6 +88,7 @@ const SECTIONS: &[Section] = &[
     section("Latencystats", Group::All, stats::latencystats),
     section("Cluster", Group::Default, sections::cluster),
     section("Keyspace", Group::Default, sections::keyspace),
+    section("Nodes", Group::Own, sections::nodes),
 ];
 
 /// The sections that a request selects.
@@ -104,7 +107,7 @@ impl Selection {
 
     fn includes(&self, section: &Section) -> bool {
         let named = |title: &str| self.names.iter().any(|name| name.eq_ignore_ascii_case(title));
-        self.all
+        (self.all && section.group != Group::Own)
             || (self.default && section.group == Group::Default)
             || named(section.title)
             // Redis 7.0 accepts a second name for this section.
@@ -179,6 +182,7 @@ mod tests {
         assert_eq!(titles("INFO default"), default);
         assert_eq!(titles("INFO nosuch"), "");
         assert_eq!(titles("INFO KEYSPACE nosuch server"), "Server Keyspace");
+        assert_eq!(titles("INFO nodes"), "Nodes");
         assert_eq!(titles("INFO modules"), "Modules");
         assert_eq!(titles("INFO module_list"), "Modules");
         let all = "Server Clients Memory Persistence Stats Replication CPU Modules Commandstats Errorstats \

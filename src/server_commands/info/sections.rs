@@ -1,4 +1,4 @@
-//! The sections server, clients, memory, persistence, replication, cpu and keyspace of INFO.
+//! The sections server, clients, memory, persistence, replication, cpu, keyspace and nodes of INFO.
 
 use super::{Page, client_buffers, human};
 use crate::REDIS_VERSION;
@@ -6,14 +6,14 @@ use crate::config::Config;
 use crate::engine::{Engine, Purpose, ScriptMemory};
 use crate::keyspace::Source;
 use crate::platform::process::{kernel_name, machine_memory_bytes};
+use crate::server_commands::cluster::status;
 use crate::server_commands::memory::memory_figures;
 use crate::server_commands::replicaof;
 use crate::server_commands::sync_stream::SyncStreams;
+use crate::status::VERSION;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use std::sync::OnceLock;
-
-const HOLDFAST_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) fn server(engine: &mut Engine, page: &mut Page) {
     let (local, now) = (&engine.local, engine.replica.clock.now());
@@ -25,7 +25,7 @@ pub(super) fn server(engine: &mut Engine, page: &mut Page) {
         ("redis_build_id", "0"),
         ("redis_mode", local.config.mode()),
         ("server_name", "holdfast"),
-        ("holdfast_version", HOLDFAST_VERSION),
+        ("holdfast_version", VERSION),
     ]);
     page.line("os", operating_system());
     page.line("arch_bits", usize::BITS);
@@ -302,6 +302,10 @@ pub(super) fn cluster(engine: &mut Engine, page: &mut Page) {
     if is_enabled {
         page.line("cluster_cross_slot_requests", engine.local.stats.cross_slot_requests);
     }
+}
+
+pub(super) fn nodes(engine: &mut Engine, page: &mut Page) {
+    page.put(format_args!("{}", status(engine).to_info()));
 }
 
 pub(super) fn keyspace(engine: &mut Engine, page: &mut Page) {

@@ -38,7 +38,7 @@ pub struct LockMetrics {
     pub lag: u64,
     /// Whether this server is the leader. A single server always is.
     pub leader: bool,
-    /// The term of the newest journal entry.
+    /// The term of the position of the newest journal entry. It counts recoveries, and is not the term of Raft.
     pub term: u32,
 }
 

@@ -1,0 +1,232 @@
+"""Prometheus reads the metrics of three nodes. Its alerts must fire when nodes are killed, and end when they return.
+`holdfast status` must agree, also in a cluster with nodes of the last release."""
+
+import base64
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+import urllib.parse
+import urllib.request
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "cluster")]
+
+import harness  # noqa: E402 (it is in another directory)
+import mixed  # noqa: E402
+from nodes import Cluster  # noqa: E402
+
+FILES = harness.ROOT / "src" / "server" / "http"
+RULES = FILES / "prometheus-alerts.yml"
+CONFIG = """
+global: {{ scrape_interval: 1s, evaluation_interval: 1s }}
+rule_files: [rules.yml]
+scrape_configs:
+  - job_name: holdfast
+    basic_auth: {{ username: prometheus, password: password }}
+    static_configs: [{{ targets: {targets} }}]
+"""
+# Long, because the machine may be busy.
+LIMIT_S = 60
+
+
+class WatchedCluster(Cluster):
+    """Each node has an HTTP port."""
+
+    def make_nodes(self):
+        nodes = super().make_nodes()
+        for node in nodes:
+            port = harness.free_port()
+            node.http, node.options = f"127.0.0.1:{port}", ["--http-port", str(port)]
+        return nodes
+
+
+def wait_for(expected, read):
+    """Calls `read` until it returns `expected`."""
+    deadline, found = time.monotonic() + LIMIT_S, None
+    while found != expected:
+        assert time.monotonic() < deadline, f"{found}, not {expected}"
+        time.sleep(0.2)
+        with suppress(OSError):
+            found = read()
+
+
+def fetch(address, path, **headers):
+    with urllib.request.urlopen(urllib.request.Request(f"http://{address}{path}", headers=headers), timeout=20) as page:
+        return page.headers["Content-Type"], page.read().decode()
+
+
+class Prometheus:
+    def __init__(self, port):
+        self.address = f"127.0.0.1:{port}"
+
+    def ask(self, path, **parameters):
+        return json.loads(fetch(self.address, f"/api/v1/{path}?{urllib.parse.urlencode(parameters)}")[1])["data"]
+
+    def values(self, query):
+        return [float(series["value"][1]) for series in self.ask("query", query=query)["result"]]
+
+    def firing(self):
+        """Each alert that fires, with the node that it is about. A busy machine can cause more elections."""
+        labels = [alert["labels"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"]
+        return {(one["alertname"], one.get("peer", one.get("instance"))) for one in labels
+                if one["alertname"] != "HoldfastLeaderChangesOften"}
+
+    def texts(self):
+        return " ".join(text for alert in self.ask("alerts")["alerts"] for text in alert["annotations"].values())
+
+
+@contextmanager
+def start_prometheus(client, cluster):
+    folder, port = client.folder("prometheus"), harness.free_port()
+    (folder / "prometheus.yml").write_text(CONFIG.format(targets=json.dumps([node.http for node in cluster.nodes])))
+    # The same rules, but they fire within seconds. rules.yml in this directory tests the real times.
+    (folder / "rules.yml").write_text(re.sub(r"for: \w+$", "for: 2s", RULES.read_text(), flags=re.MULTILINE))
+    with (folder / "log").open("wb") as log:
+        process = subprocess.Popen(
+            [client.debian("prometheus"), f"--config.file={folder}/prometheus.yml",
+             f"--storage.tsdb.path={folder}/data", f"--web.listen-address=127.0.0.1:{port}"], stdout=log, stderr=log)
+    try:
+        yield Prometheus(port)
+    finally:
+        harness.stop(process)
+
+
+def promtool(client, *arguments, text=None):
+    program = client.debian("prometheus").with_name("promtool")
+    done = subprocess.run([program, *arguments], input=text, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def status(*addresses):
+    """The exit code of `holdfast status`, and its summary."""
+    done = subprocess.run([harness.BINARY, "status", "--url", ",".join(addresses)], capture_output=True, text=True,
+                          check=False)
+    return done.returncode, done.stdout.partition("\n")[0]
+
+
+def check_metrics(client, cluster, prometheus):
+    login = "Basic " + base64.b64encode(b"prometheus:password").decode()
+    with client.check("promtool accepts the metrics of each node"):
+        for node in cluster.nodes:
+            kind, text = fetch(node.http, "/metrics", Accept="text/plain", Authorization=login)
+            assert kind.startswith("text/plain; version=0.0.4"), kind
+            promtool(client, "check", "metrics", text=text)
+    # The suite `clients` has the queries that need busy locks, and the schema of Grafana.
+    for panel in json.loads((FILES / "grafana-dashboard.json").read_text())["panels"]:
+        for query in (target["expr"] for target in panel["targets"]):
+            if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota)", query):
+                query = query.replace("$instance", ".*").replace("$__rate_interval", "10s")
+                with client.check(f"dashboard: {panel['title']}: {query}"):
+                    wait_for(True, lambda: bool(prometheus.values(query)))
+
+
+def check_lost_nodes(client, cluster, prometheus):
+    everywhere = [node.address for node in cluster.nodes]
+    first = cluster.leader()
+    with client.check("one node is killed"):
+        assert first.connect().ask("LOCK", "orders:42", "worker", "PX", 3_600_000)
+        first.kill()
+        one_lost = {("HoldfastDown", first.http), ("HoldfastNodeUnreachable", first.address)}
+        wait_for(one_lost, prometheus.firing)
+        wait_for((1, "degraded: 2 of 3 nodes reachable"), lambda: status(*everywhere))
+    last, second = cluster.leader(), next(node for node in cluster.followers() if node is not first)
+    with client.check("two nodes are killed"):
+        second.kill()
+        wait_for(one_lost | {("HoldfastDown", second.http), ("HoldfastNodeUnreachable", second.address),
+                             ("HoldfastNoLeader", last.http), ("HoldfastNoMajority", last.http)}, prometheus.firing)
+        assert f"{last.http} reaches no majority: only 1 of the voters" in prometheus.texts(), prometheus.texts()
+        assert status(*everywhere) == (2, "no leader: 1 of 3 nodes reachable")
+    with client.check("the log of the last node says what has happened"):
+        wait_for(True, lambda: "no leader: 1 of 3 nodes reachable" in last.log())
+        assert "No acknowledged change is lost" in last.log() and "{" not in last.log(), last.log()
+    with client.check("the alerts end when the nodes return"):
+        second.start(cluster.nodes)
+        wait_for(one_lost, prometheus.firing)
+        first.start(cluster.nodes)
+        wait_for(set(), prometheus.firing)
+        wait_for((0, "healthy: 3 of 3 nodes reachable"), lambda: status(*everywhere))
+        assert cluster.leader().connect().ask("LOCK", "orders:42", "other", "PX", 1000) is None
+
+
+def check_resources(client, cluster, prometheus):
+    with client.check("memory is short"):
+        cluster.leader().connect().ask("CONFIG", "SET", "maxmemory", 1)
+        alerts = {("HoldfastQuotaReached", cluster.leader().http), ("HoldfastMemoryNearlyFull", cluster.leader().http)}
+        wait_for(alerts, lambda: prometheus.firing() & alerts)
+        cluster.leader().connect().ask("CONFIG", "SET", "maxmemory", 0)
+        wait_for(set(), prometheus.firing)
+    with client.check("clients reach maxclients"), ExitStack() as stack:
+        leader = cluster.leader()
+        connections = [leader.connect() for _ in range(30)]
+        for connection in connections:
+            stack.callback(connection.close)
+            connection.ask("PING")
+        connections[0].ask("CONFIG", "SET", "maxclients", 32)
+        wait_for({("HoldfastClientsNearLimit", leader.http)}, prometheus.firing)
+        connections[0].ask("CONFIG", "SET", "maxclients", 1000)
+        wait_for(set(), prometheus.firing)
+    with client.check("the leader changes often"):
+        for _ in range(7):
+            cluster.wait_for_followers()
+            cluster.nodes[0].connect_to_sentinel().ask("FAILOVER")
+        wait_for(True, lambda: "changes of the leader in 15 minutes" in prometheus.texts())
+    with client.check("all nodes are killed"):
+        for node in cluster.nodes:
+            node.kill()
+        wait_for({("HoldfastAllDown", None), *(("HoldfastDown", node.http) for node in cluster.nodes)},
+                 prometheus.firing)
+        assert status(*(node.address for node in cluster.nodes)) == (69, "")
+
+
+def check_old_nodes(client):
+    earlier = os.environ.get("HOLDFAST_OLD_BIN") or mixed.build(mixed.RELEASE)
+    with WatchedCluster(binaries=[earlier, earlier]) as cluster:
+        old, other, new = cluster.nodes
+
+        def seen(node):
+            """Role, state, feature level, and whether the lag is known, as the page of the new node shows them."""
+            nodes = json.loads(fetch(new.http, "/nodes")[1])["nodes"]
+            found = next(one for one in nodes if one["address"] == node.address)
+            return found["role"], found["state"], found["feature-level"], found["lag"] is not None
+
+        for leader, version in ((old, "an old"), (new, "a new")):
+            with client.check(f"each node shows a mixed cluster with {version} leader"):
+                cluster.wait_for_followers()
+                mixed.lead(cluster, leader)
+                for address in [*(node.address for node in cluster.nodes), f"{new.host}:{new.sentinel_port}"]:
+                    wait_for((0, "healthy: 3 of 3 nodes reachable"), lambda: status(address))
+                wait_for(("follower", "online", 0, leader is new), lambda: seen(other))
+        with client.check("a new node notices an old one that hangs"):
+            other.stop()
+            wait_for("unreachable", lambda: seen(other)[1])
+            other.resume()
+            wait_for("online", lambda: seen(other)[1])
+        with client.check("no old node has got a message that it cannot read"):
+            assert all("Refused" not in Path(node.directory, "log").read_text() for node in (old, other))
+        with client.check("an old node without a leader gets the exit code for that"):
+            new.kill()
+            other.kill()
+            wait_for((2, ""), lambda: status(old.address))
+
+
+def body(client):
+    with client.check("promtool accepts the rules"):
+        promtool(client, "check", "rules", RULES)
+        promtool(client, "test", "rules", HERE / "rules.yml")
+    with WatchedCluster() as cluster, start_prometheus(client, cluster) as prometheus:
+        cluster.leader().connect().ask("ACL", "SETUSER", "prometheus", "on", ">password", "+locks|slow")
+        with client.check("a healthy cluster raises no alert"):
+            wait_for([3, 3, 3], lambda: prometheus.values("holdfast_voters_reachable"))
+            wait_for([], lambda: prometheus.ask("alerts")["alerts"])
+        check_metrics(client, cluster, prometheus)
+        check_lost_nodes(client, cluster, prometheus)
+        check_resources(client, cluster, prometheus)
+    check_old_nodes(client)
+
+
+harness.run("monitoring", "Alerts and holdfast status", body)

@@ -1,0 +1,39 @@
+# For `promtool test rules`: the alert rules with their real times.
+rule_files: [../../src/server/http/prometheus-alerts.yml]
+evaluation_interval: 15s
+tests:
+  - name: an election and a restart raise no alert
+    interval: 15s
+    input_series:
+      - { series: 'holdfast_has_leader{instance="a"}', values: 1 0 1 1 1 1 }
+      - { series: 'holdfast_peer_reachable{instance="a", peer="b", id="2"}', values: 1 0 0 0 1 1 }
+      - { series: 'up{job="holdfast", instance="a"}', values: 1 1 1 1 1 1 }
+      - { series: 'up{job="holdfast", instance="b"}', values: 1 0 0 0 1 1 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[5m])
+        eval_time: 75s
+        exp_samples: []
+
+  - name: only a node that answers counts as lagging
+    interval: 15s
+    input_series:
+      - { series: 'holdfast_peer_lag_entries{instance="a", peer="b", id="2"}', values: 5000x8 }
+      - { series: 'holdfast_peer_reachable{instance="a", peer="b", id="2"}', values: 1x8 }
+      - { series: 'holdfast_peer_lag_entries{instance="a", peer="c", id="3"}', values: 5000x8 }
+      - { series: 'holdfast_peer_reachable{instance="a", peer="c", id="3"}', values: 0x8 }
+    promql_expr_test:
+      - expr: count by (peer) (ALERTS{alertname="HoldfastNodeLags", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{peer="b"}', value: 1 }]
+
+  - name: half of four voters is no majority
+    interval: 15s
+    input_series:
+      - { series: 'holdfast_voters{instance="a"}', values: 4x8 }
+      - { series: 'holdfast_voters_reachable{instance="a"}', values: 2x8 }
+      - { series: 'holdfast_voters{instance="b"}', values: 5x8 }
+      - { series: 'holdfast_voters_reachable{instance="b"}', values: 3x8 }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="HoldfastNoMajority", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{instance="a"}', value: 1 }]

@@ -1,0 +1,197 @@
+//! What the nodes tell each other about their state, and the [`ClusterStatus`] that a node makes of it.
+//!
+//! Raft tells a follower nothing about the other followers. So each node keeps one more connection to each other node,
+//! on which that one sends a [`Report`] twice a second. A node of an older version gets the question of `founding.rs`
+//! instead, whose answer shows only that it runs. No decision of the cluster depends on a report.
+
+use super::peers::{read_frame, write_frame};
+use super::{Cluster, PeerStream, Purpose};
+use crate::journal::NodeId;
+use crate::limits::PEER_SILENCE_MAX;
+use crate::replication::{FeatureLevel, NodeHandle};
+use crate::status::{ClusterStatus, Health, NodeStatus, Role, VERSION};
+use borsh::{BorshDeserialize, BorshSerialize};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+/// The pause between two reports, and before another attempt to get them.
+const REPORT_PAUSE: Duration = Duration::from_millis(500);
+/// The pause between two searches for nodes that have connected.
+const SEARCH_PAUSE: Duration = Duration::from_millis(100);
+/// The pause between two checks whether a leader is missing. An election is shorter.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+const REPORT_BYTES_MAX: u32 = 64 << 10;
+
+/// What a node says about itself. A later version may append fields.
+#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
+struct Report {
+    version: String,
+    /// The number of its last committed entry.
+    committed: u64,
+    is_loading: bool,
+    /// Empty unless it leads.
+    followers: BTreeMap<NodeId, Follower>,
+}
+
+/// What the leader knows about another node.
+#[derive(Debug, Clone, Copy, BorshSerialize, BorshDeserialize)]
+struct Follower {
+    is_online: bool,
+    /// `None` until it has answered this leader.
+    lag: Option<u64>,
+}
+
+/// What this node has heard from another one. The last values stay when that one fails.
+#[derive(Debug, Clone, Default)]
+struct Contact {
+    answers: bool,
+    level: Option<FeatureLevel>,
+    /// `None` if its version sends none.
+    report: Option<Report>,
+}
+
+#[derive(Default)]
+pub(super) struct Reports {
+    contacts: Mutex<BTreeMap<NodeId, Contact>>,
+    /// See [`Cluster::leader_changes`].
+    pub(super) leader_changes: AtomicU64,
+}
+
+impl Cluster {
+    /// How often this node has seen a leader of a new term since its start, without the first one.
+    pub(crate) fn leader_changes(&self) -> u64 {
+        self.reports.leader_changes.load(Ordering::Relaxed)
+    }
+
+    /// The cluster as this node sees it. Waits neither for the engine nor for another node.
+    pub(crate) fn status(&self) -> ClusterStatus {
+        let seen_by = Some(format!("{:016x}", self.node));
+        let Some(log) = self.log.get() else { return ClusterStatus { seen_by, ..ClusterStatus::default() } };
+        let (members, addresses) = (log.members(), self.named_nodes());
+        let mut contacts = self.reports.contacts.lock().clone();
+        // The connection of a process that has ended closes at once.
+        contacts.iter_mut().for_each(|(node, contact)| contact.answers &= self.queues.is_connected(*node));
+        let own = Contact { answers: true, level: Some(self.levels.own.supported), report: Some(self.report()) };
+        contacts.insert(self.node, own);
+        let report_of = |node| contacts.get(&node).filter(|contact| contact.answers)?.report.as_ref();
+        self.follow_leader();
+        let named = *self.named_leader.borrow();
+        let leader =
+            Some(named.node).filter(|node| named.is_current && contacts.get(node).is_some_and(|it| it.answers));
+        let most_committed = addresses.keys().filter_map(|node| Some(report_of(*node)?.committed)).max().unwrap_or(0);
+        let nodes = addresses.iter().map(|(&node, address)| {
+            let contact = contacts.get(&node).cloned().unwrap_or_default();
+            let follower = leader.and_then(report_of).and_then(|report| report.followers.get(&node));
+            let role = if members.voters.contains_key(&node) { Role::Follower } else { Role::Learner };
+            NodeStatus {
+                id: Some(format!("{node:016x}")),
+                address: address.to_string().rsplit_once('@').map(|(address, _)| address.to_owned()),
+                role: if leader == Some(node) { Role::Leader } else { role },
+                is_reachable: node == self.node || contact.answers && follower.is_none_or(|it| it.is_online),
+                is_loading: report_of(node).is_some_and(|report| report.is_loading),
+                version: contact.report.map(|report| report.version),
+                feature_level: contact.level.map(|level| level.0),
+                lag: match leader {
+                    Some(leader) if leader == node => Some(0),
+                    Some(_) => follower.and_then(|follower| follower.lag),
+                    None => report_of(node).map(|report| most_committed - report.committed),
+                },
+            }
+        });
+        let mut nodes: Vec<_> = nodes.collect();
+        nodes.sort_by(|one, other| one.address.cmp(&other.address));
+        ClusterStatus { seen_by, term: log.leader().term, nodes }
+    }
+
+    fn report(&self) -> Report {
+        let log = self.log.get();
+        let followers = log.map(NodeHandle::peers).unwrap_or_default().into_iter().map(|peer| {
+            (peer.node, Follower { is_online: peer.is_online(), lag: peer.has_answered.then_some(peer.lag) })
+        });
+        Report {
+            version: VERSION.to_owned(),
+            committed: log.map_or(0, NodeHandle::committed),
+            is_loading: log.is_none_or(NodeHandle::is_loading),
+            followers: followers.collect(),
+        }
+    }
+
+    /// Sends reports until the other node closes the connection.
+    pub(super) async fn send_reports(&self, mut stream: PeerStream) -> io::Result<()> {
+        loop {
+            let mut frame = Vec::new();
+            write_frame(&mut frame, &borsh::to_vec(&self.report())?).await?;
+            stream.write_all(&frame).await?;
+            stream.flush().await?;
+            sleep(REPORT_PAUSE).await;
+        }
+    }
+
+    /// Follows each member to which this node has a connection for messages, until the process ends.
+    pub(super) async fn follow_reports(self: Arc<Self>) {
+        let mut tasks: BTreeMap<NodeId, JoinHandle<()>> = BTreeMap::new();
+        loop {
+            let nodes = self.known_nodes();
+            tasks.iter().filter(|(node, _)| !nodes.contains_key(node)).for_each(|(_, task)| task.abort());
+            tasks.retain(|_, task| !task.is_finished());
+            self.reports.contacts.lock().retain(|node, _| nodes.contains_key(node));
+            for node in nodes.into_keys() {
+                if let Some(support) = self.queues.support(node) {
+                    let follow = || self.runtime.spawn(Arc::clone(&self).follow_node(node, support.supported));
+                    tasks.entry(node).or_insert_with(follow);
+                }
+            }
+            sleep(SEARCH_PAUSE).await;
+        }
+    }
+
+    /// Notes what a node with this feature level says, until a connection ends.
+    async fn follow_node(self: Arc<Self>, node: NodeId, level: FeatureLevel) {
+        if level < Purpose::Reports.level() {
+            let Some(address) = self.address(node) else { return };
+            let answers = self.is_at(node, &address).await;
+            self.reports.contacts.lock().insert(node, Contact { answers, level: Some(level), report: None });
+        } else if let Err(error) = self.read_reports(node).await {
+            tracing::debug!("No reports from node {}: {error}", self.name(node));
+            self.reports.contacts.lock().entry(node).or_default().answers = false;
+        }
+        sleep(REPORT_PAUSE).await;
+    }
+
+    async fn read_reports(&self, node: NodeId) -> io::Result<()> {
+        let mut stream = self.connect(node, Purpose::Reports).await?;
+        loop {
+            let frame = timeout(PEER_SILENCE_MAX, read_frame(&mut stream, REPORT_BYTES_MAX)).await??;
+            let report = Some(Report::deserialize(&mut &frame[..])?);
+            let contact = Contact { answers: true, level: Some(stream.peer_level()), report };
+            self.reports.contacts.lock().insert(node, contact);
+        }
+    }
+
+    /// Logs when this node has had no leader for a second, when it reaches more or fewer nodes then, and when it has a
+    /// leader again.
+    pub(super) async fn log_missing_leader(self: Arc<Self>) {
+        let (mut last, mut logged) = (None, None);
+        loop {
+            sleep(CHECK_PAUSE).await;
+            let status = self.status();
+            // Until the node belongs to a cluster, `formation.rs` logs what is missing.
+            let reach = (status.health() == Health::NoLeader && status.voters() > 0).then(|| status.reach());
+            if reach != logged && (reach.is_none() || reach == last) {
+                match &reach {
+                    Some(reach) => tracing::warn!("This node serves no clients (no leader: {reach})"),
+                    None => tracing::info!("This node has a leader again: {}", status.reach()),
+                }
+                logged.clone_from(&reach);
+            }
+            last = reach;
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! [`ClusterStatus`]: the nodes of a cluster as one of them sees them. The metrics, the page, `INFO nodes`,
+//! `holdfast status` and the error without a leader all show this value.
+//!
+//! It measures nothing: `cluster/reports.rs` fills it.
+
+use crate::limits::NODE_LAG_ENTRIES_MAX;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::fmt::Write;
+
+/// The version of this program.
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Whether a cluster serves clients, and whether it has all its nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Health {
+    Healthy,
+    /// A node leads, but another one is unreachable or lags.
+    Degraded,
+    NoLeader,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Role {
+    Leader,
+    #[default]
+    Follower,
+    /// A new member that does not vote yet.
+    Learner,
+}
+
+/// One member. A field is `None` if the node that describes the cluster does not know it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct NodeStatus {
+    /// As in CLUSTER NODES. A single server has none.
+    pub(crate) id: Option<String>,
+    /// The host, and the port for clients.
+    pub(crate) address: Option<String>,
+    pub(crate) role: Role,
+    /// Whether it answers the node that describes the cluster, and the leader.
+    pub(crate) is_reachable: bool,
+    /// Whether it loads its data.
+    pub(crate) is_loading: bool,
+    pub(crate) version: Option<String>,
+    /// The highest feature level that its program supports.
+    pub(crate) feature_level: Option<u16>,
+    /// The entries of the leader that it lacks. Without a leader: those of the reachable node that has committed most.
+    pub(crate) lag: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct ClusterStatus {
+    /// The id of the node that describes the cluster; `None` on a single server.
+    pub(crate) seen_by: Option<String>,
+    /// The newest Raft term that this node has seen.
+    pub(crate) term: u64,
+    /// Empty until the node belongs to a cluster.
+    pub(crate) nodes: Vec<NodeStatus>,
+}
+
+impl Health {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::NoLeader => "no-leader",
+        }
+    }
+}
+
+impl Role {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Learner => "learner",
+        }
+    }
+}
+
+impl NodeStatus {
+    const ONLINE: &str = "online";
+    const LOADING: &str = "loading";
+    const UNREACHABLE: &str = "unreachable";
+
+    pub(crate) fn state(&self) -> &'static str {
+        match self {
+            Self { is_reachable: false, .. } => Self::UNREACHABLE,
+            Self { is_loading: true, .. } => Self::LOADING,
+            Self { lag: Some(lag), .. } if *lag > NODE_LAG_ENTRIES_MAX => "lagging",
+            _ => Self::ONLINE,
+        }
+    }
+
+    fn fields(&self) -> [(&'static str, Value); 7] {
+        [
+            ("id", json!(self.id)),
+            ("address", json!(self.address)),
+            ("role", json!(self.role.name())),
+            ("state", json!(self.state())),
+            ("version", json!(self.version)),
+            ("feature-level", json!(self.feature_level)),
+            ("lag", json!(self.lag)),
+        ]
+    }
+
+    /// Reads `name=value,..`. Unknown names are ignored, because a later version may add some.
+    fn from_info(text: &str) -> Option<Self> {
+        let fields: HashMap<&str, &str> = text.split(',').filter_map(|field| field.split_once('=')).collect();
+        let text = |name| fields.get(name).map(|value| (*value).to_owned());
+        let (role, state) = (*fields.get("role")?, *fields.get("state")?);
+        Some(Self {
+            id: text("id"),
+            address: text("address"),
+            role: [Role::Leader, Role::Follower, Role::Learner].into_iter().find(|known| known.name() == role)?,
+            is_reachable: state != Self::UNREACHABLE,
+            is_loading: state == Self::LOADING,
+            version: text("version"),
+            feature_level: fields.get("feature_level").and_then(|level| level.parse().ok()),
+            lag: fields.get("lag").and_then(|lag| lag.parse().ok()),
+        })
+    }
+}
+
+impl ClusterStatus {
+    /// A server without a cluster. It always leads.
+    pub(crate) fn of_single_server() -> Self {
+        let version = Some(VERSION.to_owned());
+        let server = NodeStatus { role: Role::Leader, is_reachable: true, version, lag: Some(0), ..Default::default() };
+        Self { nodes: vec![server], ..Self::default() }
+    }
+
+    pub(crate) fn leader(&self) -> Option<&NodeStatus> {
+        self.nodes.iter().find(|node| node.role == Role::Leader)
+    }
+
+    pub(crate) fn voters(&self) -> usize {
+        self.nodes.iter().filter(|node| node.role != Role::Learner).count()
+    }
+
+    pub(crate) fn reachable_voters(&self) -> usize {
+        self.nodes.iter().filter(|node| node.role != Role::Learner && node.is_reachable).count()
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        match self.leader() {
+            None => Health::NoLeader,
+            Some(_) if self.nodes.iter().all(|node| node.state() == NodeStatus::ONLINE) => Health::Healthy,
+            Some(_) => Health::Degraded,
+        }
+    }
+
+    /// For example `1 of 3 nodes reachable`. It counts the voters, and names no node.
+    pub(crate) fn reach(&self) -> String {
+        match self.voters() {
+            0 => "this node belongs to no cluster yet".to_owned(),
+            1 => format!("{} of 1 node reachable", self.reachable_voters()),
+            voters => format!("{} of {voters} nodes reachable", self.reachable_voters()),
+        }
+    }
+
+    /// For example `no leader: 1 of 3 nodes reachable`.
+    pub(crate) fn summary(&self) -> String {
+        let mut text = format!("{}: {}", self.health().name().replace('-', " "), self.reach());
+        let is_counted = |node: &&NodeStatus| !node.is_reachable && node.role != Role::Learner;
+        let others = self.nodes.iter().filter(|node| node.state() != NodeStatus::ONLINE && !is_counted(node));
+        for node in others {
+            let _ = write!(text, ", a {} is {}", node.role.name(), node.state());
+        }
+        text
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let nodes: Vec<Value> = self.nodes.iter().map(|node| node.fields().into_iter().collect()).collect();
+        json!({
+            "state": self.health().name(),
+            "summary": self.summary(),
+            "seen-by": self.seen_by,
+            "term": self.term,
+            "voters": self.voters(),
+            "reachable-voters": self.reachable_voters(),
+            "nodes": nodes,
+        })
+    }
+
+    /// The lines of `INFO nodes`, without the title. They omit what is unknown.
+    pub(crate) fn to_info(&self) -> String {
+        let mut text = format!("nodes_state:{}\r\nnodes_term:{}\r\n", self.health().name(), self.term);
+        if let Some(id) = &self.seen_by {
+            let _ = write!(text, "nodes_seen_by:{id}\r\n");
+        }
+        for (n, node) in self.nodes.iter().enumerate() {
+            let known = node.fields().into_iter().filter(|(_, value)| !value.is_null());
+            let fields = known.map(|(name, value)| {
+                let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                format!("{}={value}", name.replace('-', "_"))
+            });
+            let _ = write!(text, "node{n}:{}\r\n", fields.collect::<Vec<_>>().join(","));
+        }
+        text
+    }
+
+    /// Reads the reply to `INFO nodes`; `None` if the server has no such section.
+    pub(crate) fn from_info(text: &str) -> Option<Self> {
+        let nodes = (0..).map_while(|n| info_field(text, &format!("node{n}")));
+        Some(Self {
+            seen_by: info_field(text, "nodes_seen_by").map(str::to_owned),
+            term: info_field(text, "nodes_term")?.parse().ok()?,
+            nodes: nodes.map(NodeStatus::from_info).collect::<Option<_>>()?,
+        })
+    }
+}
+
+/// The value of the line `name:value` in a reply to INFO.
+pub(crate) fn info_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A cluster with a node for each `role state lag`.
+    fn cluster(nodes: &[&str]) -> ClusterStatus {
+        let node = |words: &&str| {
+            let fields = ["role", "state", "lag"].iter().zip(words.split(' '));
+            let fields: Vec<_> = fields.map(|(name, value)| format!("{name}={value}")).collect();
+            NodeStatus::from_info(&fields.join(",")).expect("a node")
+        };
+        ClusterStatus { seen_by: Some("a".to_owned()), term: 7, nodes: nodes.iter().map(node).collect() }
+    }
+
+    #[test]
+    fn summary_says_what_is_missing() {
+        let (leader, online, lost) = ("leader online 0", "follower online 1000", "follower unreachable");
+        for (nodes, summary) in [
+            (&[leader, online, online][..], "healthy: 3 of 3 nodes reachable"),
+            (&[leader, online, lost], "degraded: 2 of 3 nodes reachable"),
+            (&[leader, "follower online 1001", lost], "degraded: 2 of 3 nodes reachable, a follower is lagging"),
+            (&[leader, "follower loading"], "degraded: 2 of 2 nodes reachable, a follower is loading"),
+            (&[leader, "learner unreachable"], "degraded: 1 of 1 node reachable, a learner is unreachable"),
+            (&[online, lost, lost, "learner online"], "no leader: 1 of 3 nodes reachable"),
+            (&[], "no leader: this node belongs to no cluster yet"),
+        ] {
+            assert_eq!(cluster(nodes).summary(), summary);
+        }
+    }
+
+    #[test]
+    fn status_survives_info() {
+        let mut status = cluster(&["leader online 0", "follower unreachable", "learner loading 5"]);
+        (status.nodes[0].address, status.nodes[0].feature_level) = (Some("[::1]:7000".to_owned()), Some(2));
+        for status in [status, ClusterStatus::of_single_server(), cluster(&[])] {
+            assert_eq!(ClusterStatus::from_info(&status.to_info()), Some(status));
+        }
+        assert_eq!(ClusterStatus::from_info("# Server\r\nredis_mode:sentinel\r\n"), None);
+    }
+}
