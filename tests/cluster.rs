@@ -2,11 +2,12 @@
 
 use crate::certificates::Certificates;
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, Scratch, Server, free_port, send_signal, wait_for_listener};
+use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal, wait_for_listener};
 use crate::http::request;
 use nix::sys::signal::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -23,6 +24,8 @@ pub(crate) struct Cluster {
     nodes: Vec<Option<Server>>,
     /// Further arguments.
     pub(crate) options: Vec<String>,
+    /// The service manager of the nodes that start from now on.
+    pub(crate) notify_socket: Option<PathBuf>,
 }
 
 impl Cluster {
@@ -36,7 +39,8 @@ impl Cluster {
     pub(crate) fn new(name: &str, options: Vec<String>) -> Self {
         let ports = (0..3).map(|_| (free_port(), free_port())).collect();
         let [tls_ports, sentinel_ports] = [(); 2].map(|()| (0..3).map(|_| free_port()).collect());
-        Self { dir: Scratch::new(name), ports, tls_ports, sentinel_ports, nodes: vec![None, None, None], options }
+        let (dir, nodes) = (Scratch::new(name), vec![None, None, None]);
+        Self { dir, ports, tls_ports, sentinel_ports, nodes, options, notify_socket: None }
     }
 
     /// Prepares another node. Only nodes that start later have its address.
@@ -88,7 +92,9 @@ impl Cluster {
         if let Some(name) = options.iter().position(|option| *option == "--tls-port") {
             options[name + 1] = &tls_port;
         }
-        Server::start_at(port, &[&names[..], &["--dir", dir, "--masterauth", secret], &options].concat())
+        let mut command = command();
+        command.envs(self.notify_socket.iter().map(|path| ("NOTIFY_SOCKET", path)));
+        Server::spawn(port, command.args(names).args(["--dir", dir, "--masterauth", secret]).args(options))
     }
 
     /// Kills a node.

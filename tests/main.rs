@@ -34,6 +34,7 @@ mod reference;
 mod saving;
 mod shell;
 mod status;
+mod systemd;
 #[path = "../src/transcript/text.rs"]
 mod text;
 mod tls;

@@ -298,7 +298,8 @@ fn sample_unit_and_config_file_agree() {
     assert_eq!(value(config, "dir "), data);
     let files: u32 = value(unit, "LimitNOFILE=").parse().expect("a number");
     let clients: u32 = value(config, "maxclients ").parse().expect("a number");
-    assert!(files > clients + 100);
+    // A follower needs two files for each client.
+    assert!(files > 2 * clients + 1000);
     let dir = Scratch::new("sample");
     let path = dir.path().join("holdfast.conf");
     std::fs::write(&path, config.replace(&data, dir.text())).expect("written");

@@ -15,6 +15,7 @@
 //! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
 //!   because its disk is full. `announcement.rs` prepares the other nodes for that.
 //! - `reports.rs` finds out the state of each member. `leaderless.rs` tells it to clients while no node leads.
+//! - `catching_up.rs` finds out when this node counts for the majority again after its start.
 //! - `shard.rs` describes the members to clients of Redis Cluster.
 //! - `levels.rs` tells the engine which feature level the members allow.
 //! - `operations.rs` lists what administrators can do with the cluster, and runs it on the leader. `restored_users.rs`
@@ -28,6 +29,7 @@ mod addresses;
 mod announcement;
 mod authentication;
 mod backup;
+mod catching_up;
 mod cluster_port;
 mod connecting;
 mod formation;
@@ -49,6 +51,7 @@ pub(crate) mod sentinel;
 mod shard;
 mod stopping;
 
+pub(crate) use catching_up::StartPhase;
 pub(crate) use leader_transfer::leave_full_disks;
 pub(crate) use node_file::check_directory;
 

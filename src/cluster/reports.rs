@@ -110,6 +110,14 @@ impl Cluster {
         ClusterStatus { seen_by, term: log.leader().term, nodes }
     }
 
+    /// The number of the last committed entry of `node`: 0 if its version sends no reports, `None` if it does not
+    /// answer.
+    pub(super) fn reported_commit(&self, node: NodeId) -> Option<u64> {
+        let contacts = self.reports.contacts.lock();
+        let contact = contacts.get(&node).filter(|contact| contact.answers)?;
+        Some(contact.report.as_ref().map_or(0, |report| report.committed))
+    }
+
     fn report(&self) -> Report {
         let log = self.log.get();
         let followers = log.map(NodeHandle::peers).unwrap_or_default().into_iter().map(|peer| {

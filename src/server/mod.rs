@@ -18,6 +18,7 @@ mod log_output;
 mod logging;
 mod migrate_client;
 mod process;
+mod readiness;
 mod signals;
 mod supervisor;
 mod title;
@@ -112,7 +113,7 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
         signals
     };
     tracing::info!("Ready to accept connections");
-    supervisor::notify(manager.as_deref(), supervisor::READY);
+    readiness::report_start(manager.as_deref(), cluster.as_ref());
     let mut status = first.block_on(signals::wait_for_shutdown(Arc::clone(&shared), exit, signals));
     shared.stopping.store(true, std::sync::atomic::Ordering::Relaxed);
     if status == 0 {
