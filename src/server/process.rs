@@ -3,7 +3,7 @@
 use super::listener::BoundListeners;
 use crate::config::{Config, Settings};
 use crate::engine::{DirectoryGuard, DirectoryLocks};
-use crate::platform::process::daemonize;
+use crate::platform::process::{avoid_huge_pages, daemonize};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
@@ -62,6 +62,8 @@ const BACKGROUND_UMASK: Mode = Mode::from_bits_truncate(0o027);
 /// # Errors
 /// A missing directory, or one that another server uses. With `daemonize` also a port that cannot be opened.
 pub fn prepare(config: &Config) -> Result<(), StartError> {
+    // The allocator does this only with the options in .cargo/config.toml, which `cargo install --git` does not read.
+    avoid_huge_pages();
     BLOCKED_SIGNALS.into_iter().collect::<SigSet>().thread_block().map_err(io::Error::from)?;
     std::env::set_current_dir(&config.dir)
         .map_err(|error| StartError::Other(format!("Can't chdir to '{}': {error}", config.dir.display())))?;

@@ -86,3 +86,9 @@ pub(crate) fn adopt_orphans() {
 pub(crate) fn end_with_parent() {
     let _ = prctl::set_pdeathsig(Signal::SIGKILL);
 }
+
+/// Turns off transparent huge pages for this process, as Redis does. With them, 10 MB or more of freed memory would not
+/// return to the system. Ignores errors.
+pub(crate) fn avoid_huge_pages() {
+    let _ = prctl::set_thp_disable(true);
+}

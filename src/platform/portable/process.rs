@@ -48,3 +48,6 @@ pub(crate) fn adopt_orphans() {}
 
 /// macOS has no such call.
 pub(crate) fn end_with_parent() {}
+
+/// macOS has no transparent huge pages.
+pub(crate) fn avoid_huge_pages() {}
