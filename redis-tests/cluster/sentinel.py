@@ -52,7 +52,7 @@ def more_programs(client):
     go, module = client.home / "locks", CLIENTS / "programs" / "go"
     status, out = client.go(module, "build", "-o", go, ".")
     assert status == 0, out[-1500:]
-    rust = client.cargo(HERE / "programs" / "redis-rs", "build") / "sentinel-locks"
+    rust = client.cargo(HERE / "programs" / "redis-rs", "build", "--examples") / "examples/sentinel-locks"
     return {"Jedis": [*java, "jedis"], "Lettuce": [*java, "lettuce"], "go-redis": [go, "sentinel", "go-redis"],
             "rueidis": [go, "sentinel", "rueidis"], "redis-rs": [rust]}
 
