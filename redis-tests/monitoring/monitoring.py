@@ -16,9 +16,9 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "cluster")]
 
-import harness  # noqa: E402 (it is in another directory)
-import mixed  # noqa: E402
-from nodes import Cluster  # noqa: E402
+import harness
+import mixed
+from nodes import Cluster
 
 FILES = harness.ROOT / "src" / "server" / "http"
 RULES = FILES / "prometheus-alerts.yml"
@@ -45,14 +45,14 @@ class WatchedCluster(Cluster):
         return nodes
 
 
-def wait_for(expected, read):
-    """Calls `read` until it returns `expected`."""
+def wait_for(expected, read, *arguments):
+    """Calls `read` with `arguments` until it returns `expected`."""
     deadline, found = time.monotonic() + LIMIT_S, None
     while found != expected:
         assert time.monotonic() < deadline, f"{found}, not {expected}"
         time.sleep(0.2)
         with suppress(OSError):
-            found = read()
+            found = read(*arguments)
 
 
 def fetch(address, path, **headers):
@@ -122,7 +122,7 @@ def check_metrics(client, cluster, prometheus):
             if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota)", query):
                 query = query.replace("$instance", ".*").replace("$__rate_interval", "10s")
                 with client.check(f"dashboard: {panel['title']}: {query}"):
-                    wait_for(True, lambda: bool(prometheus.values(query)))
+                    wait_for(True, lambda text: bool(prometheus.values(text)), query)
 
 
 def check_lost_nodes(client, cluster, prometheus):
@@ -199,7 +199,7 @@ def check_old_nodes(client):
                 cluster.wait_for_followers()
                 mixed.lead(cluster, leader)
                 for address in [*(node.address for node in cluster.nodes), f"{new.host}:{new.sentinel_port}"]:
-                    wait_for((0, "healthy: 3 of 3 nodes reachable"), lambda: status(address))
+                    wait_for((0, "healthy: 3 of 3 nodes reachable"), status, address)
                 wait_for(("follower", "online", 0, leader is new), lambda: seen(other))
         with client.check("a new node notices an old one that hangs"):
             other.stop()
