@@ -50,7 +50,7 @@ fn xadd(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let id = id.text();
     if is_logging(&cx.keys) {
         let mut buffer = IntBuffer::new();
-        let mut effect: SmallVec<[&[u8]; 24]> = SmallVec::from_slice(&[b"XADD", key]);
+        let mut effect: SmallVec<[&[u8]; 24]> = SmallVec::from_slice(&[&b"XADD"[..], key]);
         if is_trimmed {
             effect.extend_from_slice(&[b"MAXLEN", b"=", buffer.format(len as i64)]);
         }
