@@ -54,6 +54,7 @@ fn burst_of_connections_does_not_exceed_maxclients() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn many_connections_are_accepted_between_slow_scripts() {
     let server = Server::start(&["--io-threads", "1"]);
     let mut slow = server.connect();
@@ -162,6 +163,7 @@ fn client_that_disconnects_during_a_slow_script_gets_no_element() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn repeated_slow_scripts_leave_no_threads() {
     let server = Server::start(&["--busy-reply-threshold", "20", "--io-threads", "2"]);
     let threads = || std::fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs").count();
@@ -307,6 +309,7 @@ fn timeout_spares_waiting_and_slow_clients() {
 
 /// A client whose connection closes loses its locks of `LOCK .. SESSION`.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn timeout_spares_clients_that_sent_requests_to_a_stopped_server() {
     let server = Server::start(&["--timeout", "1"]);
     let mut clients: Vec<_> = (0..300).map(|_| server.connect()).collect();
@@ -533,6 +536,7 @@ fn nested_coroutines_at_the_memory_limit_do_not_end_the_server() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_client_without_a_password_gets_little_output_during_a_slow_script() {
     let server = Server::start(&["--requirepass", "p", "--busy-reply-threshold", "10"]);
     let [mut client, mut other, mut stranger] = [(); 3].map(|()| server.connect());

@@ -479,6 +479,7 @@ fn connect_strangers(cluster: &Cluster, leader: usize) -> Vec<TcpStream> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_strangers_take_little_memory() {
     let cluster = Cluster::start("cluster-stranger-memory", Vec::new());
     let leader = cluster.leader();

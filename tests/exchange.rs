@@ -168,6 +168,7 @@ fn damaged_files_cause_no_panic() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_damaged_files_take_little_memory() {
     /// Far more than files of a few kilobytes need. Allocating one of the invalid lengths would exceed it.
     const MOST: usize = 1 << 30;

@@ -184,6 +184,7 @@ fn write_until_compaction_fails(client: &mut Connection) {
 }
 
 #[test]
+#[cfg_attr(feature = "portable", ignore = "needs the code for Linux")]
 fn flushall_frees_a_disk_that_has_no_space_for_a_compaction() {
     let Some(disk) = SmallDisk::new("flushall") else { return };
     let (_server, mut client) = start_with_too_much_data(&disk);
@@ -193,6 +194,7 @@ fn flushall_frees_a_disk_that_has_no_space_for_a_compaction() {
 }
 
 #[test]
+#[cfg_attr(feature = "portable", ignore = "needs the code for Linux")]
 fn failed_compaction_is_repeated_soon_after_large_values_were_deleted() {
     let Some(disk) = SmallDisk::new("compaction-retry") else { return };
     let (_server, mut client) = start_with_too_much_data(&disk);
@@ -203,6 +205,7 @@ fn failed_compaction_is_repeated_soon_after_large_values_were_deleted() {
 }
 
 #[test]
+#[cfg_attr(feature = "portable", ignore = "needs the code for Linux")]
 fn copy_of_a_log_with_holes_gets_its_reserve_again() {
     let dir = Scratch::new("holes");
     let start = || Server::start(&["--dir", dir.text(), "--appendonly", "yes"]);
@@ -500,6 +503,7 @@ fn renewals_continue_if_another_program_fills_the_disk_after_the_data_have_grown
 
 /// ext4 gives freed blocks to root until root has its 5% again.
 #[test]
+#[cfg_attr(feature = "portable", ignore = "needs the code for Linux")]
 fn renewals_of_another_user_continue_after_root_has_filled_an_ext4() {
     let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q -m 30", 700) else { return };
     let start = || {
@@ -570,6 +574,7 @@ fn reserve_has_no_hole_on_a_file_system_without_fallocate() {
 
 /// ext3 writes each block of a new file. Replies would wait for that if the log's thread created the file.
 #[test]
+#[cfg_attr(feature = "portable", ignore = "needs the code for Linux")]
 fn compaction_restores_a_large_reserve_on_a_file_system_without_fallocate() {
     for (mkfs, compacts) in [("mkfs.ext3 -q", true), ("mkfs.ext4 -q", false)] {
         let Some(disk) = SmallDisk::in_file(mkfs, 610) else { return };

@@ -201,6 +201,7 @@ fn idle_connections_and_long_requests_keep_no_client_out() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn flood_of_connections_takes_few_file_descriptors() {
     let (server, port) = start(&[]);
     let open_files = || std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").count();
@@ -276,6 +277,7 @@ fn http_requests_keep_no_client_out() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn requests_that_time_out_leave_few_file_descriptors() {
     let (server, port) = start(&["--enable-debug-command", "yes"]);
     let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").count();

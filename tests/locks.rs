@@ -53,6 +53,7 @@ fn a_session_lock_outlives_a_connection_that_sent_an_invalid_request() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_session_lock_outlives_a_connection_that_gave_up_its_renewal() {
     for is_paused in [false, true] {
         let server = Server::start(&["--lock-session-timeout", "600"]);
@@ -150,6 +151,7 @@ fn seconds_to_probe(server: &Server, connection: &Connection) -> Option<u64> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_server_soon_notices_that_the_machine_of_a_session_is_gone() {
     let server = Server::start(&["--lock-session-timeout", "6"]);
     let (mut session, mut other) = (server.connect(), server.connect());

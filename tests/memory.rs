@@ -200,6 +200,7 @@ fn memory_of_clients_is_limited_during_a_slow_script() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_unread_replies_take_limited_memory() {
     let server = Server::start(&[]);
     let [mut setter, mut reader] = [(); 2].map(|()| server.connect());
@@ -213,6 +214,7 @@ fn measured_unread_replies_take_limited_memory() {
 
 /// Each reply contains the arguments of the running function.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_replies_during_a_slow_script_wait_until_the_client_reads() {
     let server = Server::start(&["--busy-reply-threshold", "10"]);
     let [mut client, mut other, mut greedy] = [(); 3].map(|()| server.connect());

@@ -145,6 +145,7 @@ fn long_setting_is_not_sent_to_full_followers() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_full_follower_does_not_keep_new_entries_in_memory() {
     let Some((cluster, [full, other])) = with_full_followers("full-follower") else { return };
     other.remount("size=2g").expect("more space");

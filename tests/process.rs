@@ -19,6 +19,7 @@ fn title(server: &Server) -> String {
 }
 
 #[test]
+#[cfg_attr(any(not(target_os = "linux"), feature = "portable"), ignore = "needs the code for Linux")]
 fn title_follows_its_template() {
     let server = Server::start(&[]);
     let mut a = server.connect();
@@ -47,7 +48,8 @@ fn log_after_sigabrt(name: &str, before: impl FnOnce(&Server)) -> String {
 #[test]
 fn sigabrt_writes_a_report_into_the_log() {
     let log = log_after_sigabrt("abort", |server| assert_eq!(server.connect().ask("CLIENT SETNAME witness"), "+OK"));
-    for word in ["crashed by signal: 6", "STACK TRACE", "reporter: ", "connected_clients:"] {
+    let threads = if cfg!(all(target_os = "linux", not(feature = "portable"))) { "reporter: " } else { "THREADS" };
+    for word in ["crashed by signal: 6", "STACK TRACE", threads, "connected_clients:"] {
         assert!(log.contains(word), "{word} in {log}");
     }
 }
@@ -82,6 +84,7 @@ fn shutdown_nosave_ends_a_server_whose_sigterm_waits_for_a_script() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn sigterm_ends_an_endless_script_if_no_thread_can_start() {
     let mut server = Server::start(&["--busy-reply-threshold", "1000"]);
     start_endless_script(&server);
@@ -113,6 +116,7 @@ fn start_with_limits(limits: &str, args: &[&str]) -> Server {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn log_has_files_left_when_maxclients_is_reached() {
     let dir = Scratch::new("open-files");
     let args = ["--dir", dir.text(), "--appendonly", "yes", "--io-threads", "8", "--maxclients", "50"];
@@ -224,6 +228,7 @@ fn daemonize_fails_in_the_foreground_if_the_port_is_in_use() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn server_in_the_background_leaves_the_session_and_streams_of_its_parent() {
     let (dir, port) = (Scratch::new("background"), free_port());
     let args = ["--port", &port.to_string(), "--daemonize", "yes", "--dir", dir.text(), "--pidfile", "pid"];
@@ -249,6 +254,7 @@ fn server_in_the_background_leaves_the_session_and_streams_of_its_parent() {
 
 /// Otherwise the kernel blocks all threads that accept clients each time it doubles the table.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn table_of_open_files_has_its_final_size_after_the_start() {
     let server = Server::start(&["--maxclients", "3000"]);
     let size = process_status(server.pid(), "FDSize");
@@ -406,6 +412,7 @@ fn library_with_deep_calls_is_loaded_with_a_small_stack() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn lock_is_renewed_after_a_large_write_without_free_descriptors() {
     let dir = Scratch::new("no-descriptors");
     let options = ["--dir", dir.text(), "--appendonly", "yes"];

@@ -8,6 +8,8 @@
 mod guides;
 #[path = "tidy/layers.rs"]
 mod layers;
+#[path = "tidy/platform.rs"]
+mod platform;
 #[path = "tidy/shape.rs"]
 mod shape;
 #[path = "tidy/source.rs"]
@@ -34,7 +36,7 @@ struct Rule {
 }
 
 fn rules() -> impl Iterator<Item = &'static Rule> {
-    layers::RULES.iter().chain(words::RULES).chain(shape::RULES).chain(guides::RULES)
+    layers::RULES.iter().chain(platform::RULES).chain(words::RULES).chain(shape::RULES).chain(guides::RULES)
 }
 
 #[test]

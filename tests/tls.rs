@@ -124,6 +124,7 @@ fn half_closed_client_gets_pending_replies() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn key_updates_of_a_stranger_do_not_delay_a_login() {
     let certificates = Certificates::new();
     let (server, port) = start(&certificates, "no", &["--requirepass", "secret"]);

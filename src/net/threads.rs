@@ -48,6 +48,7 @@ mod tests {
     use std::path::PathBuf;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn each_runtime_has_a_spare_thread() {
         let _runtime = io_thread(77).expect("a thread");
         wait_for_two_threads("io-77\n");

@@ -8,6 +8,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn without_a_server_the_exit_code_is_69() {
     let port = free_port();
     run(&mut lock(port, "k", "echo ran")).assert_failure(69, &format!("127.0.0.1:{port}: Connection refused"));
@@ -105,6 +106,7 @@ fn holder_and_waiter_survive_a_restart_of_the_server() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn renewals_find_the_new_leader_if_the_old_one_hangs() {
     let cluster = Cluster::start("shell-cluster", Vec::new());
     let leader = cluster.leader();

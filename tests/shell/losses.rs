@@ -48,6 +48,7 @@ fn loss_after_the_last_renewal_is_reported_too() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn command_is_terminated_and_then_killed_if_the_server_hangs() {
     let server = Server::start(&[]);
     let (mut wrapper, child) = Running::holding(server.port, SHORT_LEASE, STUBBORN);
@@ -58,6 +59,7 @@ fn command_is_terminated_and_then_killed_if_the_server_hangs() {
 }
 
 #[test]
+#[cfg_attr(any(not(target_os = "linux"), feature = "portable"), ignore = "needs the code for Linux")]
 fn command_of_a_stopped_wrapper_ends_before_the_next_owner_gets_the_lock() {
     let server = Server::start(&[]);
     let (mut wrapper, child) = Running::holding(server.port, SHORT_LEASE, STUBBORN);
@@ -71,6 +73,7 @@ fn command_of_a_stopped_wrapper_ends_before_the_next_owner_gets_the_lock() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn command_of_a_killed_wrapper_is_killed_and_the_lease_stays() {
     let server = Server::start(&[]);
     let (wrapper, child) = Running::holding(server.port, "--ttl 600 k", STUBBORN);
@@ -80,6 +83,7 @@ fn command_of_a_killed_wrapper_is_killed_and_the_lease_stays() {
 }
 
 #[test]
+#[cfg_attr(any(not(target_os = "linux"), feature = "portable"), ignore = "needs the code for Linux")]
 fn command_does_not_outlive_its_guard() {
     let server = Server::start(&[]);
     let (wrapper, child) = Running::holding(server.port, "--ttl 600 a", STUBBORN);
@@ -104,6 +108,7 @@ fn failed_release_is_only_a_warning() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn pattern_for_the_wrapper_does_not_match_the_guard() {
     let server = Server::start(&[]);
     let (_wrapper, command) = Running::holding(server.port, "k", WAITS);

@@ -22,6 +22,7 @@ fn command_gets_input_and_lock_and_its_exit_code_is_returned() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn arguments_reach_the_command_unchanged_and_no_descriptor_leaks() {
     let server = Server::start(&[]);
     run(client(server.port, "lock k -- printf %s| -- --ttl $HOME *").arg("a b")).assert_is(0, "--|--ttl|$HOME|*|a b|");
@@ -102,6 +103,7 @@ fn signals_reach_the_whole_group_and_the_lock_stays() {
 }
 
 #[test]
+#[cfg_attr(all(target_os = "linux", feature = "portable"), ignore = "needs the signals of macOS")]
 fn signal_during_the_wait_ends_it_unless_it_is_ignored() {
     let server = Server::start(&[]);
     let (holder, _) = Running::holding(server.port, "k", WAITS);
@@ -120,6 +122,7 @@ fn signal_during_the_wait_ends_it_unless_it_is_ignored() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn rest_of_the_group_ends_before_the_lock_is_released() {
     let server = Server::start(&[]);
     let script = "trap '' TERM; sleep 60 & echo $!; read line";

@@ -301,6 +301,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn no_more_than_the_length_of_a_file_is_read() {
         assert_eq!(super::read("/proc/self/maps".as_ref()), Ok(Vec::new()));
     }

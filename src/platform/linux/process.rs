@@ -1,6 +1,7 @@
 //! This process and its machine: names, memory, threads, signals, children.
 
 use nix::sys::prctl;
+use nix::sys::resource::UsageWho;
 use nix::sys::signal::Signal;
 use std::fmt::Write;
 use std::fs::{read_dir, read_to_string};
@@ -8,6 +9,9 @@ use std::io;
 use std::path::PathBuf;
 
 pub(crate) use super::title::set_title;
+
+/// Asks `getrusage` about the calling thread; `None` if the system cannot answer that.
+pub(crate) const THREAD_USAGE: Option<UsageWho> = Some(UsageWho::RUSAGE_THREAD);
 
 /// The name of the machine; empty if it is unknown.
 pub(crate) fn host_name() -> String {

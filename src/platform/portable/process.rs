@@ -1,9 +1,12 @@
 //! This process and its machine: names, memory, threads, signals, children.
 
+use nix::sys::resource::UsageWho;
 use nix::sys::signal::Signal;
 use nix::sys::utsname::uname;
 use std::io;
 use std::path::PathBuf;
+
+pub(crate) const THREAD_USAGE: Option<UsageWho> = None;
 
 pub(crate) fn host_name() -> String {
     uname().map_or(String::new(), |names| names.nodename().display().to_string())

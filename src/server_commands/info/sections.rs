@@ -5,7 +5,7 @@ use crate::REDIS_VERSION;
 use crate::config::Config;
 use crate::engine::{Engine, Purpose, ScriptMemory};
 use crate::keyspace::Source;
-use crate::platform::process::{kernel_name, machine_memory_bytes};
+use crate::platform::process::{THREAD_USAGE, kernel_name, machine_memory_bytes};
 use crate::server_commands::cluster::status;
 use crate::server_commands::memory::memory_figures;
 use crate::server_commands::replicaof;
@@ -278,13 +278,9 @@ pub(super) fn replication(engine: &mut Engine, page: &mut Page) {
 }
 
 pub(super) fn cpu(_: &mut Engine, page: &mut Page) {
-    let scopes = [
-        ("", UsageWho::RUSAGE_SELF),
-        ("_children", UsageWho::RUSAGE_CHILDREN),
-        // The engine has no thread of its own: this is the I/O thread that runs INFO.
-        ("_main_thread", UsageWho::RUSAGE_THREAD),
-    ];
-    for (suffix, who) in scopes {
+    let scopes = [("", UsageWho::RUSAGE_SELF), ("_children", UsageWho::RUSAGE_CHILDREN)];
+    // The engine has no thread of its own: this is the I/O thread that runs INFO.
+    for (suffix, who) in scopes.into_iter().chain(THREAD_USAGE.map(|who| ("_main_thread", who))) {
         let usage = getrusage(who).ok();
         page.line(&format!("used_cpu_sys{suffix}"), seconds(usage.as_ref().map(Usage::system_time)));
         page.line(&format!("used_cpu_user{suffix}"), seconds(usage.as_ref().map(Usage::user_time)));
