@@ -208,7 +208,8 @@ fn dead_functions(tree: &Tree) -> Vec<String> {
         *counts.entry(word).or_default() += 1;
     }
     let mut violations = Vec::new();
-    for file in tree.rust() {
+    // The build script of a dependency calls the crate in `.cargo`.
+    for file in tree.rust().filter(|file| !file.path.starts_with(".cargo/")) {
         let mut before = "";
         for (at, line) in file.code.lines().enumerate() {
             // The compiler calls procedural macros.
