@@ -1,9 +1,9 @@
 //! Compares two clusters of three nodes, which sync each change to disk: Redisson's lock cycle and `LOCK` on holdfast,
-//! and the lock service of etcd. The clients connect to the leader.
+//! and the lock service of etcd. The clients connect to the leader; on holdfast also to a follower.
 
 use crate::load::{Batch, Crowd, Run, Script, histogram};
 use crate::report::{self, Figures, Row};
-use crate::server::{cpu_seconds, on_server_core};
+use crate::server::{cpu_seconds, holdfast_binary, on_server_core};
 use crate::wire::{Talk, request};
 use crate::workloads::{Loaded, SYNCED, owner};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use std::cell::{Cell, RefCell};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::Child;
+use std::process::{Child, Command};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::task::{JoinSet, LocalSet};
@@ -21,7 +21,9 @@ use tokio::task::{JoinSet, LocalSet};
 /// The name by which `benches/run` selects this comparison.
 pub(crate) const NAME: &str = "cycle on three nodes";
 const CONNECTIONS: usize = 50;
-const OPERATIONS: f64 = 10_000.0;
+/// The operations of a round.
+const OPERATIONS: f64 = 40_000.0;
+const ETCD_OPERATIONS: f64 = 6_000.0;
 
 /// Three nodes on the core of the servers. Dropping it ends them and deletes their files.
 pub(crate) struct Cluster {
@@ -81,7 +83,7 @@ impl Drop for Cluster {
 }
 
 pub(crate) fn start_holdfast() -> io::Result<Cluster> {
-    Cluster::start(Path::new(env!("CARGO_BIN_EXE_holdfast")), |node, ports, dir| {
+    Cluster::start(&holdfast_binary(), |node, ports, dir| {
         let [port, cluster_port, sentinel] = ports[node];
         let nodes: Vec<_> = ports.iter().map(|[port, cluster, _]| format!("127.0.0.1:{port}@{cluster}")).collect();
         let text = format!(
@@ -118,21 +120,21 @@ fn etcd_leads(address: SocketAddr) -> io::Result<bool> {
     Ok(metrics.contains("\netcd_server_is_leader 1\n"))
 }
 
-/// A client of etcd. Its requests are protobuf messages; all lengths and numbers in them are below 128, one byte.
+/// A client of etcd. Its requests are protobuf messages; lengths and ids in them are below 128, one byte.
 struct EtcdClient {
     http: SendRequest<Bytes>,
     lease: u8,
 }
 
 impl EtcdClient {
-    /// Connects, and creates a lease for the locks of this client.
+    /// Connects, and creates a lease of an hour for the locks of this client.
     async fn connect(address: SocketAddr, lease: u8) -> io::Result<Self> {
         let stream = tokio::net::TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (http, connection) = h2::client::handshake(stream).await.map_err(io::Error::other)?;
         tokio::task::spawn_local(connection);
         let mut client = Self { http, lease };
-        client.call("etcdserverpb.Lease/LeaseGrant", &[8, 120, 16, lease]).await?;
+        client.call("etcdserverpb.Lease/LeaseGrant", &[8, 0x90, 0x1c, 16, lease]).await?;
         Ok(client)
     }
 
@@ -168,10 +170,10 @@ impl EtcdClient {
 }
 
 /// Each client takes and releases its own lock, until all together have done this `operations` times.
-async fn run_etcd(clients: Vec<EtcdClient>, operations: u64) -> io::Result<(Vec<EtcdClient>, Run)> {
+async fn run_etcd(clients: &mut Vec<EtcdClient>, operations: u64) -> io::Result<Run> {
     let (begun, waits) = (Rc::new(Cell::new(0)), Rc::new(RefCell::new(histogram())));
     let (start, mut tasks) = (Instant::now(), JoinSet::new());
-    for mut client in clients {
+    for mut client in clients.drain(..) {
         let (begun, waits) = (Rc::clone(&begun), Rc::clone(&waits));
         tasks.spawn_local(async move {
             while begun.replace(begun.get() + 1) < operations {
@@ -182,8 +184,8 @@ async fn run_etcd(clients: Vec<EtcdClient>, operations: u64) -> io::Result<(Vec<
             io::Result::Ok(client)
         });
     }
-    let clients = tasks.join_all().await.into_iter().collect::<io::Result<_>>()?;
-    Ok((clients, Run { operations, took: start.elapsed(), waits: waits.replace(histogram()) }))
+    *clients = tasks.join_all().await.into_iter().collect::<io::Result<_>>()?;
+    Ok(Run { operations, took: start.elapsed(), waits: waits.replace(histogram()) })
 }
 
 fn lock_and_unlock(index: usize) -> Script {
@@ -195,17 +197,26 @@ fn lock_and_unlock(index: usize) -> Script {
     Script { batches, batches_per_wait: 2, operations_per_wait: 1 }
 }
 
-/// Measures both clusters, one after the other in each round. Returns a table.
+/// The version of etcd.
+fn etcd_version(binary: &Path) -> io::Result<String> {
+    let output = Command::new(binary).arg("--version").output()?.stdout;
+    let version = String::from_utf8_lossy(&output).split_whitespace().nth(2).map(str::to_owned);
+    version.ok_or_else(|| io::Error::other("etcd prints no version"))
+}
+
+/// Measures both clusters, one after the other in each round. Returns two tables.
 pub(crate) fn compare(etcd: &Path, rounds: usize, scale: f64) -> io::Result<String> {
-    let operations = (OPERATIONS * scale) as u64;
+    let [operations, etcd_operations] = [OPERATIONS, ETCD_OPERATIONS].map(|count| (count * scale) as u64);
     let clusters = [start_holdfast()?, start_etcd(etcd)?];
 
     let leader = clusters[0].leader(holdfast_leads)?;
+    let follower = *clusters[0].addresses.iter().find(|address| **address != leader).expect("three nodes");
     let loaded = Loaded::load(Talk::to(leader)?)?;
-    let mut crowds = [
-        Crowd::connect(leader, CONNECTIONS, |index| SYNCED[0].script(&loaded, index))?,
-        Crowd::connect(leader, CONNECTIONS, lock_and_unlock)?,
-    ];
+    let mut crowds = Vec::new();
+    for node in [leader, follower] {
+        crowds.push(Crowd::connect(node, CONNECTIONS, |index| SYNCED[0].script(&loaded, index))?);
+        crowds.push(Crowd::connect(node, CONNECTIONS, lock_and_unlock)?);
+    }
 
     let leader = clusters[1].leader(etcd_leads)?;
     let (runtime, tasks) = (tokio::runtime::Builder::new_current_thread().enable_all().build()?, LocalSet::new());
@@ -214,18 +225,14 @@ pub(crate) fn compare(etcd: &Path, rounds: usize, scale: f64) -> io::Result<Stri
         clients.push(tasks.block_on(&runtime, EtcdClient::connect(leader, lease as u8))?);
     }
 
-    let mut figures: [Figures; 3] = Default::default();
+    let mut figures: [Figures; 5] = Default::default();
     // The first round is not measured.
     for round in 0..=rounds {
         for (crowd, figures) in crowds.iter_mut().zip(&mut figures) {
-            let before = clusters[0].cpu_seconds();
-            let run = crowd.run(operations)?;
-            figures.add(&run, clusters[0].cpu_seconds() - before);
+            figures.measure(|| clusters[0].cpu_seconds(), || crowd.run(operations))?;
         }
-        let before = clusters[1].cpu_seconds();
-        let (idle, run) = tasks.block_on(&runtime, run_etcd(clients, operations))?;
-        clients = idle;
-        figures[2].add(&run, clusters[1].cpu_seconds() - before);
+        let run = || tasks.block_on(&runtime, run_etcd(&mut clients, etcd_operations));
+        figures[4].measure(|| clusters[1].cpu_seconds(), run)?;
         if round == 0 {
             figures = Default::default();
         }
@@ -234,11 +241,14 @@ pub(crate) fn compare(etcd: &Path, rounds: usize, scale: f64) -> io::Result<Stri
     let half = crowds[0].run_paced(operations, Duration::from_secs_f64(1.0 / rate))?;
     let [median, p99] = [0.5, 0.99].map(|quantile| half.waits.value_at_quantile(quantile) as f64 / 1e6);
 
-    let [redisson, lock, etcd] = figures;
-    let rows = [("cycle on three nodes", redisson), ("`LOCK` and `UNLOCK` on three nodes", lock)];
-    let rows = rows.map(|(name, ours)| Row { name, figures: vec![ours, etcd.clone()] });
-    let table = report::table(&["holdfast", "etcd"], &rows);
+    let table = |names: [&str; 2], rows: [[usize; 2]; 2]| {
+        let row = |(name, row): (_, [usize; 2])| Row { name, figures: row.map(|at| figures[at].clone()).into() };
+        let rows: Vec<_> = [NAME, "`LOCK` and `UNLOCK` on three nodes"].into_iter().zip(rows).map(row).collect();
+        report::table(&names, &rows)
+    };
     Ok(format!(
-        "\n{table}\nAt half of its rate ({rate:.0} ops/s), holdfast's cycle takes {median:.2} ms, p99 {p99:.2} ms.\n"
+        "\n{}\n{}\nAt half of its rate ({rate:.0} ops/s), holdfast's cycle takes {median:.2} ms, p99 {p99:.2} ms.\n",
+        table(["holdfast", &format!("etcd {}", etcd_version(etcd)?)], [[0, 4], [1, 4]]),
+        table(["follower", "leader"], [[2, 0], [3, 1]]),
     ))
 }

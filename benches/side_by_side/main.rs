@@ -4,10 +4,10 @@
 //!
 //!     cargo bench --bench side_by_side -- [WORD ...]      only the rows whose names contain one of the words
 //!
-//! Environment: `ROUNDS` (5), `SCALE` (1; factor for the number of operations), `RIVALS` (`name=binary`, separated by
+//! Environment: `ROUNDS` (3), `SCALE` (1; factor for the number of operations), `RIVALS` (`name=binary`, separated by
 //! spaces), `ETCD` (binary; without it there is no comparison of clusters), `RESULTS` (directory for the table and the
-//! chart), `PATIENCE` (20; seconds to wait for late events), `NEW_REDIS` (binary for the contended locks; default: the
-//! first rival).
+//! chart), `PATIENCE` (3; seconds to wait for late events), `NEW_REDIS` (binary for the contended locks; default: the
+//! first rival), `HOLDFAST_BIN` (another build of holdfast).
 //!
 //! `cargo test` runs it with few operations and with holdfast only.
 
@@ -16,6 +16,7 @@
 mod cluster;
 mod contention;
 mod failover;
+mod floor;
 mod load;
 mod moments;
 mod report;
@@ -43,20 +44,23 @@ struct Options {
 
 fn main() -> io::Result<()> {
     let mut arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments.iter().any(|argument| argument == floor::ARGUMENT) {
+        return floor::serve(&arguments);
+    }
     let little = !arguments.iter().any(|argument| argument == "--bench");
     arguments.retain(|argument| !argument.starts_with("--"));
     let options = Options {
-        rounds: if little { 1 } else { number("ROUNDS", 5.0) as usize },
+        rounds: if little { 1 } else { number("ROUNDS", 3.0) as usize },
         scale: number("SCALE", 1.0),
         words: if little { Vec::new() } else { arguments },
-        patience: Duration::from_secs_f64(number("PATIENCE", 20.0)),
+        patience: Duration::from_secs_f64(number("PATIENCE", if little { 20.0 } else { 3.0 })),
         little,
     };
     raise_file_limit()?;
     if !little {
         server::pin_load()?;
     }
-    let mut servers = vec![Server::start("holdfast", Path::new(env!("CARGO_BIN_EXE_holdfast")), &[])?];
+    let mut servers = vec![Server::start("holdfast", &server::holdfast_binary(), &[])?];
     if !little {
         for rival in std::env::var("RIVALS").unwrap_or_else(|_| "redis=redis-server".into()).split_whitespace() {
             let (name, binary) = rival.split_once('=').ok_or_else(|| io::Error::other("RIVALS: name=binary"))?;
@@ -71,6 +75,11 @@ fn main() -> io::Result<()> {
     let mut text = heading(&options, &servers);
     if !rows.is_empty() {
         text.push_str(&report::table(&names, &rows));
+    }
+    if options.wants(floor::NAME) {
+        let is_measured = |it: &&Workload| ["cycle, no pipeline", "PING, no pipeline"].contains(&it.name);
+        let measured: Vec<_> = WORKLOADS.iter().filter(is_measured).map(|it| options.fitted(it)).collect();
+        text.push_str(&floor::compare(&servers[0], &loaded[0], &measured, options.rounds)?);
     }
     text.push_str(&moments_table(&options, &servers, &loaded)?);
     text.push_str(&lock_manager_tables(&options, &servers)?);
@@ -167,9 +176,7 @@ fn workloads(options: &Options, all: &[Workload], servers: &[Server], loaded: &[
                     // Each operation must take a free lock.
                     server.talk()?.ask(&[b"FLUSHALL"])?;
                 }
-                let before = server.cpu_seconds();
-                let run = crowd.run(workload.operations)?;
-                figures.add(&run, server.cpu_seconds() - before);
+                figures.measure(|| server.cpu_seconds(), || crowd.run(workload.operations))?;
             }
         }
         let rates: Vec<_> = figures.iter().map(|figures| format!("{:.0}", median(&figures.rates))).collect();
@@ -225,8 +232,8 @@ fn moments_table(options: &Options, servers: &[Server], loaded: &[Loaded]) -> io
             Ok(format!("{p50:.2} ms / {p99:.2} ms, {}", moments.times.len()))
         })?;
     }
-    line("memory per held lock, 900,000 locks", &|server, _| {
-        Ok(format!("{:.0} bytes", moments::bytes_a_lock(server, few(900_000))?))
+    line("memory per held lock, 1,000,000 locks", &|server, _| {
+        Ok(format!("{:.0} bytes", moments::bytes_a_lock(server, few(1_000_000))?))
     })?;
     line("500,000 session locks: memory for each, and use of a core while idle", &|server, _| match server.name {
         "holdfast" => moments::session_locks(server, few(500_000), Duration::from_millis(few(30_000) as u64))

@@ -2,6 +2,7 @@
 
 use crate::load::Run;
 use std::fmt::Write;
+use std::io;
 
 /// The results of one server in all rounds of a workload.
 #[derive(Clone, Default)]
@@ -15,6 +16,16 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
+    /// Adds one round. `cpu_seconds` returns the CPU time that the server has used so far.
+    pub(crate) fn measure(
+        &mut self,
+        cpu_seconds: impl Fn() -> f64,
+        run: impl FnOnce() -> io::Result<Run>,
+    ) -> io::Result<()> {
+        let before = cpu_seconds();
+        run().map(|run| self.add(&run, cpu_seconds() - before))
+    }
+
     pub(crate) fn add(&mut self, run: &Run, cpu_seconds: f64) {
         self.rates.push(run.operations as f64 / run.took.as_secs_f64());
         self.cpu_us.push(cpu_seconds * 1e6 / run.operations as f64);

@@ -105,6 +105,11 @@ impl Drop for Server {
     }
 }
 
+/// The program in `HOLDFAST_BIN`, or the one that cargo has built with this benchmark.
+pub(crate) fn holdfast_binary() -> PathBuf {
+    std::env::var_os("HOLDFAST_BIN").map_or_else(|| env!("CARGO_BIN_EXE_holdfast").into(), PathBuf::from)
+}
+
 /// The CPU time of all threads of a process since its start, in seconds.
 pub(crate) fn cpu_seconds(process: &Child) -> f64 {
     let tasks = std::fs::read_dir(format!("/proc/{}/task", process.id())).into_iter().flatten().flatten();
