@@ -194,7 +194,7 @@ impl ExpectedProof {
     }
 }
 
-fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
+pub(super) fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
     match purpose {
         Purpose::Messages => vec![0],
         Purpose::Founding => vec![1],
@@ -210,10 +210,11 @@ fn encode_purpose(purpose: &Purpose) -> Vec<u8> {
         Purpose::Readiness => vec![4],
         Purpose::Announcement => vec![5],
         Purpose::Reports => vec![7],
+        Purpose::Channels => vec![8],
     }
 }
 
-fn decode_purpose(bytes: &[u8]) -> Option<Purpose> {
+pub(super) fn decode_purpose(bytes: &[u8]) -> Option<Purpose> {
     match bytes {
         [0] => Some(Purpose::Messages),
         [1] => Some(Purpose::Founding),
@@ -221,6 +222,7 @@ fn decode_purpose(bytes: &[u8]) -> Option<Purpose> {
         [4] => Some(Purpose::Readiness),
         [5] => Some(Purpose::Announcement),
         [7] => Some(Purpose::Reports),
+        [8] => Some(Purpose::Channels),
         [kind @ (2 | 6), is_tls, addresses @ ..] => {
             let (addr, laddr) = std::str::from_utf8(addresses).ok()?.split_once('\0')?;
             let (addr, laddr) = (addr.to_owned(), laddr.to_owned());

@@ -164,7 +164,7 @@ impl Cluster {
         ip: IpAddr,
         node: NodeId,
         purpose: Purpose,
-        dispatcher: &Dispatcher,
+        dispatcher: &Arc<Dispatcher>,
     ) {
         let ended = match purpose {
             Purpose::Messages => {
@@ -191,6 +191,7 @@ impl Cluster {
             }
             Purpose::Client(origin) => forwarding::accept(stream, node, origin, false, dispatcher, self).await,
             Purpose::Resume(origin) => forwarding::accept(stream, node, origin, true, dispatcher, self).await,
+            Purpose::Channels => self.accept_channels(stream, node, Arc::clone(dispatcher)).await,
             Purpose::Announcement => self.accept_announcement(stream, node, &dispatcher.shared).await,
             Purpose::Readiness => {
                 let written = stream.write_u8(self.readiness() as u8).await;

@@ -1,7 +1,8 @@
 //! Forwards clients of a follower to the leader, so that any client can use any node.
 //!
-//! The follower opens one connection to the leader for each client. It copies bytes in both directions and interprets
-//! none. The leader serves such a connection like one that it has accepted itself.
+//! The follower opens one connection to the leader for each client: a channel (`channels.rs`), or a socket if the
+//! leader is too old for channels. It copies bytes in both directions and interprets none. The leader serves such a
+//! connection like one that it has accepted itself.
 //!
 //! The first byte that the leader sends is [`SERVING`]: it serves clients now. The follower sends no request before
 //! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
@@ -14,9 +15,11 @@
 //! if the client has left. If the follower fails, its kernel resets the connection. A follower that stops also closes
 //! normally, to get the last replies, but tells the leader before (`stopping.rs`).
 
+mod channels;
 mod departure;
 mod relay;
 
+pub(super) use channels::Multiplexers;
 pub(super) use departure::MovingClients;
 pub(crate) use departure::route_leaving;
 
@@ -128,7 +131,7 @@ async fn pass_to_leader(
     };
     let silence = session_timeout(dispatcher);
     close_after_silence(&leader, silence)?;
-    SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
+    leader.reset_on_drop()?;
     if client.socket.is_tls() && !leader.is_tls() {
         return Box::pin(refuse(client, Some(TLS_REFUSED), dispatcher, cluster)).await.map(|()| None);
     }
@@ -203,7 +206,7 @@ async fn find_session(
             Some(Leader::Own) => resume(resumption, dispatcher, cluster).map(|client| (Leader::Own, Some(client))),
             Some(Leader::Peer(node, mut leader)) => {
                 // If this node gives up, the leader must keep the session locks.
-                SockRef::from(&leader).set_linger(Some(Duration::ZERO))?;
+                leader.reset_on_drop()?;
                 send(&mut leader, resumption).await?;
                 let answer: Result<(), ResumeError> = timeout(RESUME_TIMEOUT, receive(&mut leader)).await??;
                 answer.map(|()| (Leader::Peer(node, leader), None))
@@ -229,13 +232,13 @@ fn resume(resumption: &Resumption, dispatcher: &Dispatcher, cluster: &Cluster) -
 
 /// Connects to `node`. Returns when it serves clients.
 pub(super) async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
-    let (permit, cluster) = (CONNECTING.acquire().await, Arc::clone(cluster));
+    let (permit, multiplexers, cluster) = (CONNECTING.acquire().await, &cluster.multiplexers, Arc::clone(cluster));
     // The task keeps the permit if the client leaves, because the leader still works on the handshake. Otherwise a
     // client without a password could start any number of handshakes.
     let handshake = tokio::spawn(async move {
         let (_permit, mut leadership) = (permit, cluster.leadership());
         select! {
-            stream = timeout(LEADER_TIMEOUT, cluster.connect(node, purpose)) => stream?,
+            stream = timeout(LEADER_TIMEOUT, cluster.connect_or_open_channel(node, purpose)) => stream?,
             // The clients of the next leader need the permit.
             _ = leadership.wait_for(|leader| *leader != Leadership::Peer(node)) => {
                 Err(io::Error::other("it no longer leads"))
@@ -243,7 +246,7 @@ pub(super) async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpo
         }
     });
     let mut stream = handshake.await??;
-    match timeout(LEADER_TIMEOUT, stream.read_u8()).await?? {
+    match timeout(LEADER_TIMEOUT, stream.read_u8()).await.inspect_err(|_| multiplexers.forget_leader())?? {
         SERVING => Ok(stream),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }

@@ -73,7 +73,7 @@ use authentication::ClusterId;
 use bytes::Bytes;
 use cluster_port::{Handshakes, KnownAddresses};
 use connecting::Identity;
-use forwarding::MovingClients;
+use forwarding::{MovingClients, Multiplexers};
 use founding::Statement;
 use leader_transfer::Transfer;
 use levels::Levels;
@@ -128,6 +128,8 @@ pub(crate) enum Purpose {
     Resume(ClientOrigin),
     /// The state of the other node, again and again (`reports.rs`).
     Reports,
+    /// Any number of channels, each with the purpose `Client` or `Resume` (`forwarding/channels.rs`).
+    Channels,
 }
 
 impl Purpose {
@@ -136,7 +138,7 @@ impl Purpose {
         match self {
             Self::Messages | Self::Founding | Self::Client(_) | Self::Operation | Self::Readiness => FeatureLevel::ZERO,
             Self::Announcement | Self::Resume(_) => FeatureLevel::ONE,
-            Self::Reports => FeatureLevel::TWO,
+            Self::Reports | Self::Channels => FeatureLevel::TWO,
         }
     }
 }
@@ -187,6 +189,7 @@ pub(crate) struct Cluster {
     announcements: Announcements,
     switching_clients: SwitchingClients,
     moving_clients: MovingClients,
+    multiplexers: Multiplexers,
     /// Becomes true when clients must leave, because the process ends.
     closes_clients: watch::Sender<bool>,
     /// When each node last told this one, as the leader, that it stops.
@@ -255,6 +258,7 @@ impl Cluster {
             announcements: Announcements::default(),
             switching_clients: SwitchingClients::new(Clock::system()),
             moving_clients: MovingClients::default(),
+            multiplexers: Multiplexers::default(),
             closes_clients: watch::Sender::default(),
             announced_stops: Mutex::default(),
             runtime: start("cluster")?,

@@ -60,7 +60,8 @@ impl Cluster {
         let closes = !shared.forwards_clients() || self.announce_stop(shared).await;
         self.closes_clients.send_replace(closes);
         let all_closed = async {
-            while closes && shared.forwards_clients() || shared.sends_last_replies() {
+            while closes && shared.forwards_clients() || shared.sends_last_replies() || self.multiplexers.have_output()
+            {
                 sleep(Duration::from_millis(1)).await;
             }
         };

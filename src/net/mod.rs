@@ -4,8 +4,8 @@
 //! Each I/O thread is a tokio runtime with one worker. All of them share the engine and lock it once for each batch of
 //! requests. When a script is slow, tokio's `block_in_place` moves the other connections of its thread to a new thread.
 //!
-//! - Sockets: `stream.rs` has those of clients, `peer_stream.rs` those between nodes. `tcp_io.rs`, `tls/` and
-//!   `frames.rs` carry their bytes.
+//! - Sockets: `stream.rs` has those of clients, `peer_stream.rs` those between nodes. `tcp_io.rs`, `tls/`,
+//!   `multiplexer/` and `frames.rs` carry their bytes.
 //! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`threads.rs`,
 //!   `event_loop.rs`). `connection.rs` reads it, `link.rs` writes to it, and `leaving.rs` gives it up to a new leader.
 //! - The engine: `engine_lock.rs` locks it, `commit_watch.rs` follows its journal, and `timer.rs` wakes it.
@@ -19,6 +19,7 @@ pub(crate) mod frames;
 pub(crate) mod leaving;
 pub(crate) mod limiter;
 pub(crate) mod link;
+pub(crate) mod multiplexer;
 pub(crate) mod peer_stream;
 pub(crate) mod stream;
 mod tcp_io;

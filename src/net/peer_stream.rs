@@ -1,14 +1,19 @@
 //! The socket of a connection between two nodes. `cluster/connecting.rs` opens and authenticates it.
 
+use super::multiplexer::Channel;
 use super::stream::{Reader, Writer, split_tcp};
 use super::tls;
 use crate::replication::{FeatureLevel, LevelSupport};
+use socket2::SockRef;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio_rustls::TlsStream;
 
 /// An authenticated connection to another node.
@@ -20,9 +25,29 @@ pub(crate) struct PeerStream {
 pub(crate) enum Transport {
     Tcp(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
+    /// A part of a multiplexed connection.
+    Channel {
+        channel: Channel,
+        is_tls: bool,
+    },
+}
+
+/// What a channel inherits from its connection.
+#[derive(Clone, Copy)]
+pub(crate) struct PeerProperties {
+    support: LevelSupport,
+    is_tls: bool,
 }
 
 impl PeerStream {
+    pub(crate) fn of_channel(channel: Channel, PeerProperties { support, is_tls }: PeerProperties) -> Self {
+        Self { transport: Transport::Channel { channel, is_tls }, peer_support: support }
+    }
+
+    pub(crate) fn properties(&self) -> PeerProperties {
+        PeerProperties { support: self.peer_support, is_tls: self.is_tls() }
+    }
+
     /// The highest level that the program of the other node supports. The level of the cluster may be lower.
     pub(crate) fn peer_level(&self) -> FeatureLevel {
         self.peer_support.supported
@@ -35,15 +60,37 @@ impl PeerStream {
 
     /// Whether the connection is encrypted.
     pub(crate) fn is_tls(&self) -> bool {
-        matches!(self.transport, Transport::Tls(_))
+        matches!(self.transport, Transport::Tls(_) | Transport::Channel { is_tls: true, .. })
     }
 
-    /// A value that only the two ends of this TLS session know; zeros without TLS.
+    /// A value that only the two ends of this TLS session know; zeros without a session of its own.
     pub(crate) fn session_key(&self) -> io::Result<[u8; 32]> {
         match &self.transport {
-            Transport::Tcp(_) => Ok([0; 32]),
+            Transport::Tcp(_) | Transport::Channel { .. } => Ok([0; 32]),
             Transport::Tls(stream) => tls::session_key(stream),
         }
+    }
+
+    /// From now on the other node gets a reset, unless this one shuts the stream down. It also gets one if this process
+    /// ends.
+    pub(crate) fn reset_on_drop(&self) -> io::Result<()> {
+        let Transport::Channel { channel, .. } = &self.transport else {
+            return SockRef::from(self).set_linger(Some(Duration::ZERO));
+        };
+        channel.reset_on_drop();
+        Ok(())
+    }
+
+    /// Makes the reactor of `runtime` poll the socket.
+    pub(crate) fn register_with(&mut self, runtime: &Handle) -> io::Result<()> {
+        let socket = match &mut self.transport {
+            Transport::Tcp(stream) => stream,
+            Transport::Tls(stream) => stream.get_mut().0,
+            Transport::Channel { .. } => return Ok(()),
+        };
+        let _context = runtime.enter();
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     /// The halves that an I/O thread serves. Registers the socket with the reactor of the current tokio runtime.
@@ -58,6 +105,10 @@ impl PeerStream {
                 let (reader, writer) = tls::split_session(TcpStream::from_std(socket.into_std()?)?, session);
                 Ok((Reader::Tls(Box::new(reader)), Writer::Tls(Box::new(writer))))
             }
+            Transport::Channel { channel, .. } => {
+                let channel = Arc::new(channel);
+                Ok((Reader::Channel(Arc::clone(&channel)), Writer::Channel(channel)))
+            }
         }
     }
 }
@@ -67,6 +118,7 @@ impl AsFd for PeerStream {
         match &self.transport {
             Transport::Tcp(stream) => stream.as_fd(),
             Transport::Tls(stream) => stream.get_ref().0.as_fd(),
+            Transport::Channel { channel, .. } => channel.as_fd(),
         }
     }
 }
@@ -76,6 +128,9 @@ impl AsyncRead for PeerStream {
         match &mut self.get_mut().transport {
             Transport::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
             Transport::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
+            Transport::Channel { channel, .. } => {
+                channel.poll_read(cx, buf.initialize_unfilled()).map_ok(|count| buf.advance(count))
+            }
         }
     }
 }
@@ -85,6 +140,10 @@ impl AsyncWrite for PeerStream {
         match &mut self.get_mut().transport {
             Transport::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
             Transport::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Transport::Channel { channel, .. } => {
+                ready!(channel.poll_write_ready(cx));
+                Poll::Ready(channel.try_write(bytes))
+            }
         }
     }
 
@@ -92,6 +151,7 @@ impl AsyncWrite for PeerStream {
         match &mut self.get_mut().transport {
             Transport::Tcp(stream) => Pin::new(stream).poll_flush(cx),
             Transport::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Transport::Channel { .. } => Poll::Ready(Ok(())),
         }
     }
 
@@ -99,6 +159,10 @@ impl AsyncWrite for PeerStream {
         match &mut self.get_mut().transport {
             Transport::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             Transport::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            Transport::Channel { channel, .. } => {
+                channel.end();
+                Poll::Ready(Ok(()))
+            }
         }
     }
 }

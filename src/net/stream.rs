@@ -1,7 +1,8 @@
-//! The socket of a connection: TCP, TLS or Unix. It is open in two halves. Only the I/O thread of the connection reads;
-//! all threads can write.
+//! The socket of a connection: TCP, TLS, Unix, or a channel from another node. It is open in two halves. Only the I/O
+//! thread of the connection reads; all threads can write.
 
 use super::frames::FrameWriter;
+use super::multiplexer::Channel;
 use super::peer_stream::PeerStream;
 use super::tcp_io;
 use super::tls::{self, ServerConfig, TlsReader, TlsWriter};
@@ -21,6 +22,7 @@ pub(crate) enum Reader {
     Unix(unix::OwnedReadHalf),
     /// Boxed, so that connections without TLS take less memory.
     Tls(Box<TlsReader>),
+    Channel(Arc<Channel>),
 }
 
 /// The writing half.
@@ -28,6 +30,7 @@ pub(crate) enum Writer {
     Tcp(tcp::OwnedWriteHalf),
     Unix(unix::OwnedWriteHalf),
     Tls(Box<TlsWriter>),
+    Channel(Arc<Channel>),
     /// To a node that can move the connection to another leader.
     Frames(Box<FrameWriter>),
 }
@@ -122,9 +125,13 @@ impl Reader {
         matches!(self, Self::Unix(_))
     }
 
-    /// At most so many bytes were received and wait for the rest of their TLS message.
+    /// At most so many bytes were received and not read: a part of a TLS message, or the input of a channel.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        if let Self::Tls(reader) = self { reader.buffered_bytes } else { 0 }
+        match self {
+            Self::Tcp(_) | Self::Unix(_) => 0,
+            Self::Tls(reader) => reader.buffered_bytes,
+            Self::Channel(channel) => channel.buffered_bytes(),
+        }
     }
 
     /// Reads available bytes, at most `bytes_max` from the socket; 0 at the end of the stream. Makes no second system
@@ -142,6 +149,7 @@ impl Reader {
                 Pin::new(half).poll_read(cx, &mut part).map_ok(|()| part.filled().len())
             }
             Self::Tls(half) => half.poll_read(cx, buf, bytes_max),
+            Self::Channel(channel) => channel.poll_read(cx, &mut buf[..bytes_max]),
         }
     }
 }
@@ -153,6 +161,7 @@ impl Writer {
             Self::Tcp(half) => tcp_io::try_write(half.as_ref(), bytes),
             Self::Unix(half) => half.try_write(bytes),
             Self::Tls(half) => half.try_write(bytes),
+            Self::Channel(channel) => channel.try_write(bytes),
             Self::Frames(frames) => frames.try_write(bytes),
         }
     }
@@ -161,7 +170,7 @@ impl Writer {
     /// frames have such bytes.
     pub(crate) fn try_flush(&self) -> io::Result<()> {
         match self {
-            Self::Tcp(_) | Self::Unix(_) => Ok(()),
+            Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) => Ok(()),
             Self::Tls(half) => half.try_flush(),
             Self::Frames(frames) => frames.try_flush(),
         }
@@ -176,7 +185,7 @@ impl Writer {
     /// Whether [`Writer::try_flush`] has anything to write.
     pub(crate) fn has_output(&self) -> bool {
         match self {
-            Self::Tcp(_) | Self::Unix(_) => false,
+            Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) => false,
             Self::Tls(half) => half.has_output(),
             Self::Frames(frames) => frames.has_output(),
         }
@@ -185,7 +194,7 @@ impl Writer {
     /// Whether the TLS handshake has not finished.
     pub(crate) fn is_handshaking(&self) -> bool {
         match self {
-            Self::Tcp(_) | Self::Unix(_) | Self::Frames(_) => false,
+            Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) | Self::Frames(_) => false,
             Self::Tls(half) => half.is_handshaking(),
         }
     }
@@ -196,6 +205,7 @@ impl Writer {
             Self::Tcp(half) => half.as_ref().poll_write_ready(cx),
             Self::Unix(half) => half.as_ref().poll_write_ready(cx),
             Self::Tls(half) => half.socket().poll_write_ready(cx),
+            Self::Channel(channel) => channel.poll_write_ready(cx).map(Ok),
             Self::Frames(frames) => frames.socket.poll_write_ready(cx),
         }
     }
@@ -217,6 +227,7 @@ impl AsFd for Writer {
             Self::Tcp(half) => half.as_ref().as_fd(),
             Self::Unix(half) => half.as_ref().as_fd(),
             Self::Tls(half) => half.socket().as_fd(),
+            Self::Channel(channel) => channel.as_fd(),
             Self::Frames(frames) => frames.socket.as_fd(),
         }
     }
