@@ -4,6 +4,7 @@
 //! [`DbHandle`](super::DbHandle) writes here, and the engine processes it after each command. It is not part of
 //! `State`.
 
+use super::State;
 use super::db::Garbage;
 use crate::event::EventClasses;
 use crate::journal::{Effects, Position};
@@ -177,7 +178,7 @@ pub struct Recorder {
     pub(super) refusals: Refusals,
     /// Whether other nodes apply the effects, so that these must fit the feature level of State.
     pub(crate) is_replicated: bool,
-    /// Otherwise: the highest level of the effects that no client has asked for.
+    /// The [usable level](Recorder::usable_level) of a single server.
     pub(crate) level_max: FeatureLevel,
     /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
     pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
@@ -257,6 +258,11 @@ impl Recorder {
             written: SmallVec::new(),
             positions: recording.then(Positions::new),
         }
+    }
+
+    /// The highest level of the effects that no client has asked for.
+    pub(crate) fn usable_level(&self, state: &State) -> FeatureLevel {
+        if self.is_replicated { state.feature_level } else { self.level_max }
     }
 
     /// Whether effects and positions are recorded.

@@ -2,14 +2,11 @@
 
 use crate::engine::Engine;
 use crate::replica::Replica;
-use crate::replication::{FeatureLevel, LevelSupport};
+use crate::replication::FeatureLevel;
 
 impl Engine {
     fn is_queue_durable(&self) -> bool {
-        let level = match self.replica.term() {
-            0 => LevelSupport::up_to(self.local.config.feature_level_max()).allowed,
-            _ => self.replica.state.feature_level,
-        };
+        let level = self.replica.recorder.usable_level(&self.replica.state);
         self.local.config.is_lock_queue_durable() && level >= FeatureLevel::TWO
     }
 

@@ -34,7 +34,7 @@ impl DbHandle<'_> {
     /// says whether it had that value.
     #[inline]
     pub(in crate::keyspace) fn next_origin(&self, key: &[u8], old: Origin, by: Origin, is_same: bool) -> Origin {
-        let level = || if self.recorder.is_replicated { self.state.feature_level } else { self.recorder.level_max };
+        let level = || self.recorder.usable_level(self.state);
         match by {
             Origin::Nx => Origin::Nx,
             Origin::Plain if !(old == Origin::Nx && is_same) && level() >= FeatureLevel::TWO => {
