@@ -181,7 +181,7 @@ impl Redisson {
     async fn wait_for(&mut self, want: Want, key: &str) -> io::Result<()> {
         let channel = Self::channel(want, key);
         self.messages.send(&[b"SUBSCRIBE", channel.as_bytes()]).await?;
-        // Skips what is left of the last subscription.
+        // Messages of the earlier subscription may come before the reply.
         while !self.messages.reply().await?.starts_with(b"*3\r\n$9\r\nsubscribe") {}
         while !self.attempt(want, key).await? {
             self.messages.reply().await?;

@@ -345,7 +345,7 @@ impl Queues {
 
     /// Whether a lock waits for [`Queues::resume`], or a place for [`Queues::review_places`].
     pub(crate) fn has_postponed(&self) -> bool {
-        !self.postponed.is_empty() || self.durability.is_behind
+        !self.postponed.is_empty() || self.durability.needs_review
     }
 
     /// When [`Queues::run_timers`] has work.

@@ -24,7 +24,7 @@ pub(super) struct Durability {
     /// The places that have become durable, or have ended as such, since the last [`Queues::write_places`].
     unwritten: Vec<Order>,
     /// The journal may differ in other places, too.
-    pub(super) is_behind: bool,
+    pub(super) needs_review: bool,
 }
 
 impl Durability {
@@ -89,20 +89,20 @@ impl Queues {
     /// The server cannot write now, or a setting has changed: [`Queues::review_places`] will compare all places.
     pub(crate) fn postpone_places(&mut self) {
         self.durability.unwritten.clear();
-        self.durability.is_behind = true;
+        self.durability.needs_review = true;
     }
 
     /// Gives [`Queues::write_places`] the work that [`Queues::postpone_places`] has taken from it.
     pub(crate) fn review_places(&mut self, stored: &StoredPlaces) {
-        if std::mem::take(&mut self.durability.is_behind) {
+        if std::mem::take(&mut self.durability.needs_review) {
             let durable = self.table.places(..).filter(|(_, place)| place.is_durable).map(|(order, _)| order);
             self.durability.unwritten.extend(stored.iter().map(|(order, _)| order).chain(durable));
         }
     }
 
     /// This server begins to lead, and gives the owners of the stored places time to connect: for
-    /// [`LOCK_PLACE_AWAITED_MS`] nobody overtakes them, and for `kept_ms` they keep their position. Unless
-    /// `is_enabled`, the places end.
+    /// [`LOCK_PLACE_AWAITED_MS`] no later request gets their locks, and for `kept_ms` they keep their position.
+    /// Unless `is_enabled`, the places end.
     pub(crate) fn restore(&mut self, stored: &StoredPlaces, is_enabled: bool, now: Millis, kept_ms: i64) {
         let (until, kept_until) = (Millis(now.0 + LOCK_PLACE_AWAITED_MS), Millis(now.0 + kept_ms));
         for (order, claim) in stored.iter() {

@@ -1,4 +1,4 @@
-//! Describes one key for LOCKS LIST and LOCKS GET: who holds it, and who waits for it.
+//! Describes one key for LOCKS LIST and LOCKS GET: its holders and its waiters.
 
 use super::digest::digest;
 use super::fields::{client_fields, map, text};
