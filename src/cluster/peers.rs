@@ -4,6 +4,8 @@
 //! A message may be lost; Raft sends it again. So a queue that is full drops messages, and the log's thread never waits
 //! for the network.
 
+mod queue;
+
 use super::formation::explain;
 use super::founding::Statement;
 use super::{Cluster, Leadership, PeerStream, Purpose};
@@ -12,20 +14,17 @@ use crate::journal::NodeId;
 use crate::replication::{LevelSupport, carries_data};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use queue::Queue;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
-use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-/// Messages in the queue for one node, and their bytes. One message may be longer.
-const QUEUED_MESSAGES: usize = 4096;
-const QUEUED_BYTES: usize = 64 << 20;
 /// The pause before another attempt to connect. It doubles with each attempt.
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
@@ -37,30 +36,15 @@ const NO_MEMBER: u8 = b'-';
 const MESSAGES_PER_NOTICE: u64 = 8;
 /// The pause between two notices to a node that sends no messages.
 const NOTICE_PAUSE: Duration = Duration::from_secs(1);
-/// Messages that are written with one system call.
-const BUFFER_BYTES: usize = 64 << 10;
-
-/// The queue for one node.
-struct Queue {
-    sender: Sender<Vec<u8>>,
-    bytes: Arc<AtomicUsize>,
-    /// The levels of the other node; `None` without a connection.
-    support: Arc<Mutex<Option<LevelSupport>>>,
-}
-
-/// The other end of a [`Queue`].
-struct Queued {
-    receiver: Receiver<Vec<u8>>,
-    bytes: Arc<AtomicUsize>,
-    support: Arc<Mutex<Option<LevelSupport>>>,
-}
+/// A message up to this length takes one system call to write, and one to read.
+const SHORT_MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// The queues for all other members: one for messages that carry data, and one for all others.
 #[derive(Default)]
-pub(super) struct Queues(Mutex<BTreeMap<NodeId, [Queue; 2]>>);
+pub(super) struct Queues(Mutex<BTreeMap<NodeId, [Arc<Queue>; 2]>>);
 
 impl Queues {
-    /// Queues a message for `node`. Never waits. Drops the message if `node` is no member.
+    /// Sends or queues a message for `node`. Never waits. Drops the message if `node` is no member.
     pub(super) fn send(&self, node: NodeId, message: Vec<u8>) {
         if let Some([data, other]) = self.0.lock().get(&node) {
             if carries_data(&message) { data.send(message) } else { other.send(message) }
@@ -74,7 +58,7 @@ impl Queues {
 
     /// The levels of `node`, if this node has a connection to it.
     pub(super) fn support(&self, node: NodeId) -> Option<LevelSupport> {
-        self.0.lock().get(&node).and_then(|[_, other]| *other.support.lock())
+        self.0.lock().get(&node).and_then(|[_, other]| other.support())
     }
 
     /// Connects to exactly these nodes.
@@ -83,53 +67,21 @@ impl Queues {
         let mut before = std::mem::take(&mut *queues);
         for node in nodes {
             let queue = |reports| {
-                let (queue, queued) = Queue::new();
-                cluster.runtime().spawn(send_messages(Arc::clone(cluster), node, queued, reports));
+                let queue = Arc::<Queue>::default();
+                cluster.runtime().spawn(send_messages(Arc::clone(cluster), node, Arc::clone(&queue), reports));
                 queue
             };
             queues.insert(node, before.remove(&node).unwrap_or_else(|| [queue(false), queue(true)]));
         }
+        before.values().flatten().for_each(|queue| queue.close());
     }
 }
 
-impl Queue {
-    fn new() -> (Self, Queued) {
-        let (sender, receiver) = channel(QUEUED_MESSAGES);
-        let (bytes, support) = (Arc::new(AtomicUsize::new(0)), Arc::default());
-        let queued = Queued { receiver, bytes: Arc::clone(&bytes), support: Arc::clone(&support) };
-        (Self { sender, bytes, support }, queued)
-    }
-
-    /// Never waits. Drops the message if the queue is full.
-    fn send(&self, message: Vec<u8>) {
-        let length = message.len();
-        let before = self.bytes.fetch_add(length, Ordering::Relaxed);
-        let has_room = before == 0 || before + length <= QUEUED_BYTES;
-        if !has_room || self.sender.try_send(message).is_err() {
-            self.bytes.fetch_sub(length, Ordering::Relaxed);
-        }
-    }
-}
-
-impl Queued {
-    /// Must be called after a message was sent or discarded. Until then it counts, so that Raft does not queue a long
-    /// entry again while it is being sent.
-    fn finish(&self, message: &[u8]) {
-        self.bytes.fetch_sub(message.len(), Ordering::Relaxed);
-    }
-
-    fn discard_all(&mut self) {
-        while let Ok(message) = self.receiver.try_recv() {
-            self.finish(&message);
-        }
-    }
-}
-
-/// Sends the messages in the queue to `node`, and connects again after each failure, until the queue is gone. Of
+/// Sends the messages in the queue to `node`, and connects again after each failure, until the queue is closed. Of
 /// several connections to a node only one `reports` to the server's log.
-async fn send_messages(cluster: Arc<Cluster>, node: NodeId, mut queue: Queued, reports: bool) {
+async fn send_messages(cluster: Arc<Cluster>, node: NodeId, queue: Arc<Queue>, reports: bool) {
     let (mut retry, mut is_known) = (RETRY, !reports);
-    while !queue.receiver.is_closed() {
+    while !queue.is_closed() {
         cluster.expect_connection(node);
         match cluster.connect(node, Purpose::Messages).await {
             Ok(stream) => {
@@ -137,12 +89,9 @@ async fn send_messages(cluster: Arc<Cluster>, node: NodeId, mut queue: Queued, r
                     tracing::info!(limited = true, "Connected to node {}", cluster.name(node));
                 }
                 (retry, is_known) = (RETRY, !reports);
-                // Outdated messages would only delay the next ones.
-                queue.discard_all();
-                *queue.support.lock() = Some(stream.peer_support);
                 let statement = reports.then(|| cluster.describe_self());
-                let written = write_messages(&cluster, stream, statement, &mut queue).await;
-                *queue.support.lock() = None;
+                let written = write_messages(&cluster, stream, statement, &queue).await;
+                queue.disconnect();
                 let Err(error) = written else { return };
                 if reports {
                     let why = ConfigError::reason(&error);
@@ -160,55 +109,39 @@ async fn send_messages(cluster: Arc<Cluster>, node: NodeId, mut queue: Queued, r
                 }
             }
         }
-        // The messages would count for `maxmemory` while the other node is down.
-        queue.discard_all();
         sleep(retry).await;
         retry = (retry * 2).min(RETRY_MAX);
     }
 }
 
 /// Sends `statement`, and then the messages in the queue. Returns `Ok` if the node stops, or is no member any more.
+/// Earlier versions ignore the statement, because it is no message of Raft.
 async fn write_messages(
     cluster: &Cluster,
     stream: PeerStream,
     statement: Option<String>,
-    queue: &mut Queued,
+    queue: &Queue,
 ) -> io::Result<()> {
+    let support = stream.peer_support;
     let (mut reader, writer) = tokio::io::split(stream);
-    let mut writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
-    if let Some(statement) = statement {
-        // Earlier versions ignore it, because it is no message of Raft.
-        write_frame(&mut writer, statement.as_bytes()).await?;
-        writer.flush().await?;
-    }
+    queue.connect(writer, support, statement.map(String::into_bytes));
     let mut notice = Vec::new();
     loop {
-        let mut next = tokio::select! {
+        tokio::select! {
             read = reader.read_buf(&mut notice) => {
                 if read? == 0 {
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
-                if let Some(&[NO_MEMBER, ref number @ ..]) = notice.first_chunk::<9>() {
-                    if cluster.confirm_removal(u64::from_le_bytes(*number)).await {
-                        cluster.removal.notify_one();
-                        return Ok(());
-                    }
-                    notice.drain(..9);
-                }
-                continue;
             }
-            next = queue.receiver.recv() => next,
-        };
-        if next.is_none() {
-            return Ok(());
+            written = poll_fn(|cx| queue.poll_write(cx)) => return written,
         }
-        while let Some(message) = next {
-            let written = write_frame(&mut writer, &message).await;
-            queue.finish(&message);
-            written?;
-            next = queue.receiver.try_recv().ok();
+        if let Some(&[NO_MEMBER, ref number @ ..]) = notice.first_chunk::<9>() {
+            if cluster.confirm_removal(u64::from_le_bytes(*number)).await {
+                cluster.removal.notify_one();
+                return Ok(());
+            }
+            notice.drain(..9);
         }
-        writer.flush().await?;
     }
 }
 
@@ -220,7 +153,7 @@ pub(super) async fn read_messages(
     stream: PeerStream,
     statement: oneshot::Sender<Statement>,
 ) -> io::Result<()> {
-    let (mut reader, mut statement) = (BufReader::with_capacity(BUFFER_BYTES, stream), Some(statement));
+    let (mut reader, mut statement) = (BufReader::with_capacity(SHORT_MESSAGE_BYTES_MAX, stream), Some(statement));
     for count in 0_u64.. {
         // A learner only answers, so it sends nothing after its removal.
         while timeout(NOTICE_PAUSE, reader.fill_buf()).await.ok().transpose()?.is_none() {
@@ -273,7 +206,7 @@ pub(super) async fn read_frame(reader: &mut (impl AsyncRead + Unpin), bytes_max:
     if length > bytes_max {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "a message is too long"));
     }
-    let mut message = Vec::with_capacity((length as usize).min(BUFFER_BYTES));
+    let mut message = Vec::with_capacity((length as usize).min(SHORT_MESSAGE_BYTES_MAX));
     while message.len() < length as usize {
         let piece = (length as usize - message.len()).min(PIECE_BYTES);
         if (&mut *reader).take(piece as u64).read_to_end(&mut message).await? < piece {

@@ -12,12 +12,12 @@
 use super::Shared;
 use super::connection::Connection;
 use super::link::Link;
+use super::threads::wake_after_other_tasks;
 use crate::session::{Session, SessionFlags};
 use parking_lot::Mutex;
 use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -268,7 +268,7 @@ impl EventLoop {
     }
 
     /// Runs one round as the task with this number. Ready when another task has replaced it.
-    fn run_round(&self, shared: &Arc<Shared>, task: u32, cx: &mut Context<'_>) -> Poll<()> {
+    fn run_round(&self, shared: &Arc<Shared>, task: u32, cx: &Context<'_>) -> Poll<()> {
         if self.current_task.load(Ordering::Relaxed) != task {
             // The wake-up may have been meant for the task that replaced this one.
             self.update(|_| ());
@@ -288,8 +288,7 @@ impl EventLoop {
         if done && self.current_task.load(Ordering::Relaxed) == task {
             queues.idle = Some(cx.waker().clone());
         } else {
-            // tokio polls the sockets before it runs a task that has yielded.
-            let _ = pin!(tokio::task::yield_now()).poll(cx);
+            wake_after_other_tasks(cx.waker());
         }
         drop(queues);
         if write {
@@ -427,6 +426,7 @@ mod tests {
     use crate::session::ClientInfo;
     use crate::time::Millis;
     use crate::transcript::Stage;
+    use std::pin::pin;
 
     #[derive(Default)]
     struct WakeFlag(AtomicBool);

@@ -1,7 +1,9 @@
 //! Starts the threads that run tokio tasks.
 
 use std::io;
+use std::pin::pin;
 use std::sync::mpsc::channel;
+use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 
@@ -29,6 +31,12 @@ pub(crate) fn io_thread(number: usize) -> io::Result<Runtime> {
     builder.worker_threads(1).thread_name(format!("io-{number}"));
     // For `block_in_place`. Only one slow script can run at a time.
     build_runtime(builder.max_blocking_threads(8))
+}
+
+/// Wakes `task` when this thread has run all tasks that are ready, and has polled its sockets. On a thread that runs no
+/// tasks, wakes it at once.
+pub(crate) fn wake_after_other_tasks(task: &Waker) {
+    let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(task));
 }
 
 fn build_runtime(builder: &mut Builder) -> io::Result<Runtime> {

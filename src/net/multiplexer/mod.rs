@@ -12,6 +12,7 @@ mod frame;
 
 pub(crate) use channel::Channel;
 
+use super::threads::wake_after_other_tasks;
 use bytes::{Buf, BytesMut};
 use channel::ChannelState;
 use frame::Frame;
@@ -69,10 +70,7 @@ impl Outbox {
             return;
         }
         frame.encode(id, &mut self.bytes);
-        if let Some(task) = &self.idle {
-            // tokio wakes a task that yields after all others.
-            let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(task));
-        }
+        self.idle.iter().for_each(wake_after_other_tasks);
     }
 
     fn wake_task(&self) {
