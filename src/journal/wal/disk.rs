@@ -167,8 +167,7 @@ impl Directory {
 
     /// The path of a file. Fails if another directory has replaced this one, because another server may use that one.
     fn path(&self, name: &str) -> io::Result<PathBuf> {
-        let found = fs::metadata(&self.path)?;
-        let is_same = (found.dev(), found.ino()) == self.handle.id()?;
+        let is_same = files::id_at(&self.path)? == self.handle.id()?;
         if is_same { Ok(self.path.join(name)) } else { Err(Errno::ENOENT.into()) }
     }
 }
@@ -206,8 +205,8 @@ impl Disk for Directory {
     }
 
     fn has(&self, name: &str, file: &dyn DiskFile) -> io::Result<bool> {
-        match fs::metadata(self.path.join(name)) {
-            Ok(found) => Ok((found.dev(), found.ino()) == file.id()?),
+        match files::id_at(&self.path.join(name)) {
+            Ok(id) => Ok(id == file.id()?),
             Err(error) if is_gone(&error) => Ok(false),
             Err(error) => Err(error),
         }
@@ -388,7 +387,7 @@ impl DiskFile for File {
     }
 
     fn id(&self) -> io::Result<(u64, u64)> {
-        self.metadata().map(|found| (found.dev(), found.ino()))
+        files::id(self)
     }
 }
 

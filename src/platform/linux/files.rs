@@ -1,10 +1,30 @@
 //! The space and the cache of files, and the kinds of file systems.
 
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise, posix_fallocate};
-use rustix::fs::{IFlags, fstatfs, ioctl_getflags, ioctl_setflags};
+use rustix::fs::{AtFlags, CWD, IFlags, StatxFlags, fstatfs, ioctl_getflags, ioctl_setflags, makedev, statx};
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+
+/// The device and the inode of the file at `path`.
+pub(crate) fn id_at(path: &Path) -> io::Result<(u64, u64)> {
+    find_id(CWD, path, AtFlags::empty()).or_else(|_| fs::metadata(path).map(|found| (found.dev(), found.ino())))
+}
+
+/// The same of an open file.
+pub(crate) fn id(file: &File) -> io::Result<(u64, u64)> {
+    find_id(file, Path::new(""), AtFlags::EMPTY_PATH)
+        .or_else(|_| file.metadata().map(|found| (found.dev(), found.ino())))
+}
+
+/// Does not ask for the times of the file. Since Linux 6.13, the next write would then change the inode, and the next
+/// sync would take longer. Some sandboxes refuse this system call.
+fn find_id(directory: impl AsFd, path: &Path, flags: AtFlags) -> rustix::io::Result<(u64, u64)> {
+    let found = statx(directory, path, flags, StatxFlags::INO)?;
+    Ok((makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino))
+}
 
 /// Reserves space for a range that starts at the end of the file. Works on each file system.
 pub(crate) fn extend(file: &File, offset: u64, len: u64) -> io::Result<()> {
