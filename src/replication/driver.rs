@@ -293,6 +293,11 @@ impl LogDriver for Driver {
         self.ticked_us + TICK_US
     }
 
+    fn awaits_commit(&self) -> bool {
+        let status = self.core.status();
+        status.leads && status.committed < status.last
+    }
+
     fn wants_space(&self) -> bool {
         !self.unwritten.is_empty()
     }

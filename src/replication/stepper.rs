@@ -65,9 +65,11 @@ impl Stepper {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::Journal;
+    use crate::journal::{Effects, Entry, Journal};
     use crate::replication::RaftOptions;
     use crate::time::{LoggedTime, Machine, Millis};
+    use parking_lot::Mutex;
+    use std::time::Duration;
 
     /// The engine opens files, too. If it hangs on the disk first, it appends no entry that the writer would hang on.
     #[test]
@@ -89,6 +91,87 @@ mod tests {
         assert!(works_after(100_000) && works_after(100_000));
         disk.fail_after(0);
         assert!(works_after(1_000_000) && !works_after(1_000_000));
+    }
+
+    /// A message and its receiver.
+    type Sent = (NodeId, Vec<u8>);
+
+    /// Two nodes, of which the first leads. Their messages wait in `sent`.
+    struct Pair {
+        machine: Machine,
+        nodes: [(Wal, Stepper); 2],
+        sent: Arc<Mutex<Vec<Sent>>>,
+    }
+
+    impl Pair {
+        fn start() -> Self {
+            let (machine, sent) = (Machine::manual(Millis(0)), Arc::<Mutex<Vec<_>>>::default());
+            let nodes = [1, 2].map(|node| {
+                let options =
+                    RaftOptions { is_founder: node == 1, ..RaftOptions::new(node, Members::voting([1, 2]), 1) };
+                let (sent, clock) = (Arc::clone(&sent), Clock::resume(machine.clone(), LoggedTime::default()));
+                let membership = Membership { options, send: Arc::new(move |to, bytes| sent.lock().push((to, bytes))) };
+                Stepper::open(&Simulated::default(), &WalOptions::default(), clock, membership).expect("no log")
+            });
+            let mut pair = Self { machine, nodes, sent };
+            while pair.nodes[0].0.try_lead().is_none() {
+                pair.machine.advance_us(10_000);
+                pair.deliver();
+            }
+            pair
+        }
+
+        /// Returns the number of the leader's last batch.
+        fn work(&mut self) -> u64 {
+            for (_, writer) in &mut self.nodes {
+                while let Next::Perform(task) = writer.next() {
+                    assert!(writer.perform(task));
+                }
+            }
+            self.nodes[0].1.status().last
+        }
+
+        fn deliver(&mut self) -> u64 {
+            loop {
+                let (last, sent) = (self.work(), std::mem::take(&mut *self.sent.lock()));
+                if sent.is_empty() {
+                    return last;
+                }
+                sent.into_iter().for_each(|(to, bytes)| self.nodes[to as usize - 1].1.receive(3 - to, bytes));
+            }
+        }
+
+        fn append_and_flush(&mut self) -> u64 {
+            let wal = &mut self.nodes[0].0;
+            wal.append(&Entry { at: Millis(1), effects: Effects::default() });
+            wal.flush().expect("a log")();
+            self.work()
+        }
+    }
+
+    #[test]
+    fn records_share_a_batch_while_the_last_one_is_not_committed() {
+        let mut pair = Pair::start();
+        let first = pair.append_and_flush();
+        assert_eq!([pair.append_and_flush(), pair.append_and_flush(), pair.deliver()], [first; 3]);
+        assert_eq!(pair.append_and_flush(), first + 1, "after the commit, a flush has its effect");
+        pair.deliver();
+        assert_eq!(pair.nodes[0].0.progress().committed(), pair.nodes[0].0.last());
+    }
+
+    #[test]
+    fn records_wait_only_briefly_for_a_slow_network_or_a_missing_flush() {
+        for is_delivered in [false, true] {
+            let mut pair = Pair::start();
+            let first = pair.append_and_flush();
+            assert_eq!(pair.append_and_flush(), first);
+            if is_delivered {
+                pair.deliver();
+            }
+            assert_eq!(pair.nodes[0].1.next(), Next::Wait(Some(Duration::from_micros(100))));
+            pair.machine.advance_us(100);
+            assert_eq!(pair.work(), first + 1);
+        }
     }
 
     /// On a slow disk, new messages arrive during each sync.

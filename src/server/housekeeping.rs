@@ -185,11 +185,15 @@ async fn follow_journal(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
             // On a slow follower the next notification is always there already.
             tokio::task::yield_now().await;
         }
-        for sessions in shared.commits.take_delayed_sessions().chunks(SESSIONS_PER_SLICE) {
+        let delayed = shared.commits.take_delayed_sessions();
+        for sessions in delayed.chunks(SESSIONS_PER_SLICE) {
             shared.send_scheduled(sessions);
             if sessions.len() == SESSIONS_PER_SLICE {
                 tokio::task::yield_now().await;
             }
+        }
+        if cluster.is_some() && !delayed.is_empty() {
+            shared.event_loop(0).flush_after_next_requests(shared.clock.now_us());
         }
     }
 }

@@ -26,6 +26,8 @@ pub(super) struct Queue {
     pub(super) free_bytes: u64,
     /// The records are to be written now. Until then they wait, so that one write takes more of them.
     pub(super) flush_wanted: bool,
+    /// In a cluster, the last batch is not committed yet. A flush has no effect meanwhile (`writer/schedule.rs`).
+    pub(super) ignores_flush: bool,
     /// A caller waits until all records are durable.
     pub(super) sync_wanted: bool,
     /// The thread is to look for deleted files.
@@ -42,6 +44,11 @@ impl Queue {
     /// The bytes of the records in `batch`.
     pub(super) fn record_bytes(&self) -> usize {
         self.batch.len() - BATCH_HEAD
+    }
+
+    /// Whether it has records for which a caller waits.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.records > 0 && (self.sync_wanted || self.is_closing)
     }
 
     /// Whether its records are to be written now.

@@ -60,6 +60,8 @@ pub(crate) trait LogDriver: Send {
     fn has_input(&self) -> bool;
     /// When it needs the next step at the latest.
     fn next_tick_us(&self) -> i64;
+    /// Whether it leads, and has proposed a batch that is not committed yet.
+    fn awaits_commit(&self) -> bool;
     /// Whether batches wait for space on the disk.
     fn wants_space(&self) -> bool;
     /// Takes all input, and does the work that follows from it. The thread syncs after that.

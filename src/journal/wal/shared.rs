@@ -126,10 +126,10 @@ impl Shared {
         last
     }
 
-    /// Starts writing the queued records.
+    /// Starts writing the queued records. In a cluster, they may wait for a short time: see [`Queue::ignores_flush`].
     pub(super) fn flush(&self) {
         let mut queue = self.queue.lock();
-        queue.flush_wanted = queue.records > 0;
+        queue.flush_wanted = queue.records > 0 && !queue.ignores_flush;
         let wake = queue.flush_wanted && std::mem::take(&mut queue.is_idle);
         drop(queue);
         if wake {

@@ -32,6 +32,10 @@ pub(crate) struct Writer {
     clock: Arc<Clock>,
     /// Time of the last sync.
     synced_us: i64,
+    /// How long the last sync took.
+    sync_us: i64,
+    /// When the Raft node last took records; `None` if the next ones have waited long enough since.
+    proposed_us: Option<i64>,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
@@ -46,7 +50,8 @@ impl Writer {
     pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, driver: Option<Box<dyn LogDriver>>) -> Self {
         let (synced_us, keeper) = (clock.now_us(), Keeper::new(Arc::clone(&shared), Arc::clone(&clock), &log));
         let batch = vec![0; BATCH_HEAD];
-        Self { shared, log, keeper, clock, synced_us, batch, unwritten: 0, has_begun_batch: false, driver }
+        let (sync_us, proposed_us, unwritten, has_begun_batch) = (0, None, 0, false);
+        Self { shared, log, keeper, clock, synced_us, sync_us, proposed_us, batch, unwritten, has_begun_batch, driver }
     }
 
     #[cfg(test)]
@@ -205,12 +210,16 @@ impl Writer {
         self.end_batch()
     }
 
+    /// Leaves records that are not due, at most until the next tick. Otherwise each message of another node would cause
+    /// a small batch.
     fn take_appended(&mut self) -> Appended {
+        let is_tick = self.driver.as_ref().is_some_and(|driver| driver.next_tick_us() <= self.clock.now_us());
         let mut queue = self.shared.queue();
+        let is_due = queue.is_due() || queue.is_awaited() || is_tick && !queue.ignores_flush;
         (queue.flush_wanted, queue.sync_wanted) = (false, false);
         let mut batches = std::mem::take(&mut queue.full_batches);
-        if queue.records > 0 {
-            queue.records = 0;
+        if is_due && queue.records > 0 {
+            (queue.records, queue.ignores_flush, self.proposed_us) = (0, true, Some(self.clock.now_us()));
             std::mem::swap(&mut queue.batch, &mut self.batch);
             batches.push(if self.batch.len() > KEPT_BYTES {
                 // Spare capacity would count for `maxmemory`.
@@ -225,6 +234,9 @@ impl Writer {
 
     /// Wakes all that wait for what the last task has changed.
     fn report_progress(&self) {
+        if self.driver.as_ref().is_some_and(|driver| !driver.awaits_commit()) {
+            self.shared.queue().ignores_flush = false;
+        }
         if self.driver.as_ref().is_none_or(|driver| driver.take_progress()) {
             self.shared.report_progress();
         } else {
@@ -236,7 +248,8 @@ impl Writer {
         if self.log.is_dirty() {
             let start_us = self.clock.now_us();
             self.log.sync()?;
-            self.shared.count_sync(self.clock.now_us() - start_us);
+            self.sync_us = self.clock.now_us() - start_us;
+            self.shared.count_sync(self.sync_us);
         }
         self.synced_us = self.clock.now_us();
         if let Some(driver) = &mut self.driver {

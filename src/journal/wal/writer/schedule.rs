@@ -4,6 +4,7 @@ use super::Writer;
 use crate::journal::FsyncPolicy;
 use crate::journal::wal::queue::Queue;
 use crate::journal::wal::replicated::LogDriver;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Idle time before a mark is written.
@@ -15,6 +16,9 @@ const SECOND_US: i64 = 1_000_000;
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 /// Time between two checks whether a background sync has ended.
 const POLL_US: i64 = 5_000;
+/// In a cluster, records wait for the batch before them for at most so many times its sync, within these bounds.
+const GATHER_SYNCS: i64 = 8;
+const GATHER_US: RangeInclusive<i64> = 100..=5_000;
 
 /// What the writer does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,8 +51,10 @@ impl Writer {
         if std::mem::take(&mut queue.check_wanted) {
             return Next::Perform(Task::Check);
         }
+        // Not before the sync of the last batch, whose duration decides.
+        let gathers_us = if self.log.wants_sync() { None } else { self.gather_records(queue) };
         if let Some(driver) = &self.driver {
-            return self.next_driver_task(&**driver, queue);
+            return self.next_driver_task(&**driver, queue, gathers_us);
         }
         if self.unwritten > 0 {
             let left_us = self.keeper.retry_in_us();
@@ -87,12 +93,27 @@ impl Writer {
         self.next_idle_task(policy, queue.records > 0)
     }
 
+    /// Returns how much longer records wait for the batch before them. After that time they are due.
+    ///
+    /// Each batch costs a sync on each node and four messages, as much as twenty requests. So a leader begins no batch
+    /// while the last one is not committed. The server flushes again when it has sent the replies for that one, and has
+    /// run the requests that have arrived meanwhile. But if the network is slow compared with the disk, several batches
+    /// must be on their way, or each request would wait for two round trips.
+    fn gather_records(&mut self, queue: &mut Queue) -> Option<i64> {
+        let gather_us = (GATHER_SYNCS * self.sync_us).clamp(*GATHER_US.start(), *GATHER_US.end());
+        let left_us = self.left_us(self.proposed_us?, gather_us);
+        if left_us <= 0 {
+            (self.proposed_us, queue.ignores_flush, queue.flush_wanted) = (None, false, queue.records > 0);
+        }
+        (left_us > 0).then_some(left_us)
+    }
+
     /// What the Raft node does next. It takes all input that has arrived, then syncs, and so on.
-    fn next_driver_task(&self, driver: &dyn LogDriver, queue: &Queue) -> Next {
+    fn next_driver_task(&self, driver: &dyn LogDriver, queue: &Queue, gathers_us: Option<i64>) -> Next {
         if self.log.wants_sync() {
             return Next::Perform(Task::Sync);
         }
-        let has_records = queue.is_due() || queue.records > 0 && (queue.sync_wanted || queue.is_closing);
+        let has_records = queue.is_due() || queue.is_awaited();
         // Before the messages and the ticks, because on a slow disk there are always new ones.
         if queue.is_closing && !has_records && queue.snapshot.is_none() {
             return Next::Perform(Task::End);
@@ -103,9 +124,10 @@ impl Writer {
         if has_input || wants_space || tick_us <= 0 {
             return Next::Perform(Task::Step);
         }
+        let wait_us_max = tick_us.min(gathers_us.unwrap_or(i64::MAX));
         match self.next_idle_task(FsyncPolicy::Always, queue.records > 0) {
-            Next::Wait(Some(time)) if time.as_micros() < tick_us as u128 => Next::Wait(Some(time)),
-            Next::Wait(_) => wait_us(tick_us),
+            Next::Wait(Some(time)) if time.as_micros() < wait_us_max as u128 => Next::Wait(Some(time)),
+            Next::Wait(_) => wait_us(wait_us_max),
             next => next,
         }
     }
