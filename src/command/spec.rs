@@ -387,7 +387,7 @@ impl Spec {
 
     /// Whether `argc` arguments, including the name, match the arity.
     pub const fn accepts(&self, argc: usize) -> bool {
-        if self.arity >= 0 { argc == self.arity as usize } else { argc >= self.arity.unsigned_abs() as usize }
+        matches_arity(self.arity, argc)
     }
 
     /// Whether the request may add data, judged by its flags and options. Other writes only delete, move, or change
@@ -452,6 +452,11 @@ impl<F> Command<F> {
     pub const fn new(spec: Spec, run: F) -> Self {
         Self { spec, run, subcommands: &[] }
     }
+}
+
+/// See [`Spec::accepts`].
+pub(crate) const fn matches_arity(arity: i32, argc: usize) -> bool {
+    if arity >= 0 { argc == arity as usize } else { argc >= arity.unsigned_abs() as usize }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::scripts::ScriptCache;
 use super::transaction::{for_each_request, queue, queued_requests};
 use super::{Engine, ServerContext};
 use crate::acl::{DEFAULT, Denied, Origin, Reason, Record, Users};
+use crate::command::spec::matches_arity;
 use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::journal::WriteClass;
 use crate::lock::shared::is_hold_key;
@@ -281,7 +282,7 @@ fn close_http_client(client: &Client) -> Flow {
 }
 
 fn check_arity(row: &'static Row, argv: Argv<'_>) -> Result<&'static Row, CommandError> {
-    if row.spec.accepts(argv.len()) { Ok(row) } else { Err(CommandError::Arity(row.full_name)) }
+    if matches_arity(row.arity, argv.len()) { Ok(row) } else { Err(CommandError::Arity(row.full_name)) }
 }
 
 /// Refuses clients that must log in first, and commands that are not allowed inside a transaction.

@@ -104,8 +104,9 @@ pub(crate) enum Function {
 /// One command or subcommand in the table.
 pub(crate) struct Row {
     pub(crate) spec: &'static Spec,
-    /// A copy of the flags of `spec`, because each call checks them many times.
+    /// Copies of parts of `spec`, which each call checks.
     pub(super) flags: command::Flags,
+    pub(super) arity: i32,
     pub(crate) function: Function,
     /// The index of the command in statistics and in the ACL catalog.
     pub(crate) id: usize,
@@ -222,7 +223,7 @@ impl Commands {
         self.names.push(full_name);
         let subcommands = command.subcommands.iter().map(|sub| self.row(sub, Some(name), kind)).collect();
         let (spec, function) = (&command.spec, kind(command.run));
-        Row { spec, flags: spec.flags, function, id, full_name, is_renamed: false, subcommands }
+        Row { spec, flags: spec.flags, arity: spec.arity, function, id, full_name, is_renamed: false, subcommands }
     }
 
     /// The top-level command with this name, in upper or lower case.

@@ -6,8 +6,9 @@ use hdrhistogram::Histogram;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 
-/// Calls of one command, by its row's id.
+/// Calls of one command, by its row's id. A call of less than four microseconds changes only one cache line.
 #[derive(Debug, Clone, Copy, Default)]
+#[repr(C, align(64))]
 pub(crate) struct Calls {
     pub(crate) calls: u64,
     pub(crate) total_us: u64,
@@ -15,6 +16,8 @@ pub(crate) struct Calls {
     pub(crate) rejected: u64,
     /// Ran, and replied with an error.
     pub(crate) failed: u64,
+    /// The number of calls that took 0, 1, .. microseconds while [`Stats::tracks_latency`] was on.
+    short: [u64; SHORT_US],
 }
 
 impl Calls {
@@ -36,8 +39,6 @@ const SHORT_US: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     pub(crate) calls: Vec<Calls>,
-    /// By row id: the number of calls that took 0, 1, .. microseconds while `tracks_latency` was on.
-    short: Vec<[u64; SHORT_US]>,
     /// By row id: the durations of longer calls; 24 KB for each command that had one.
     long: Vec<Option<Box<Durations>>>,
     /// `latency-tracking`.
@@ -64,7 +65,6 @@ impl Stats {
     pub(crate) fn new(commands: usize) -> Self {
         Self {
             calls: vec![Calls::default(); commands],
-            short: vec![[0; SHORT_US]; commands],
             long: std::iter::repeat_with(|| None).take(commands).collect(),
             ..Self::default()
         }
@@ -83,7 +83,7 @@ impl Stats {
         calls.total_us += elapsed_us;
         calls.failed += u64::from(failed || std::mem::take(&mut self.fails));
         if self.tracks_latency {
-            match self.short[id].get_mut(elapsed_us as usize) {
+            match calls.short.get_mut(elapsed_us as usize) {
                 Some(count) => *count += 1,
                 None => {
                     let long = self.long[id].get_or_insert_with(|| Box::new(empty_durations()));
@@ -96,7 +96,7 @@ impl Stats {
     /// The durations of a command's calls; `None` if it had no call while `tracks_latency` was on.
     pub(crate) fn durations(&self, id: usize) -> Option<Durations> {
         let mut all = self.long[id].as_deref().cloned().unwrap_or_else(empty_durations);
-        for (elapsed_us, count) in (0..).zip(self.short[id]) {
+        for (elapsed_us, count) in (0..).zip(self.calls[id].short) {
             all.saturating_record_n(tracked_ns(elapsed_us), count);
         }
         (!all.is_empty()).then_some(all)

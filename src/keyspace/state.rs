@@ -18,6 +18,7 @@ use crate::replication::FeatureLevel;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use ahash::RandomState;
+use std::hash::{BuildHasher, Hasher};
 
 /// The data set. Two states are equal if their databases contain equal keys with equal values and deadlines, and their
 /// libraries, scripts and cluster settings are equal.
@@ -75,8 +76,12 @@ impl State {
         }
     }
 
+    #[inline]
     pub(super) fn hash(&self, key: &[u8]) -> u64 {
-        self.hasher.hash_one(key)
+        // `hash_one` would hash the length first, which `write` does again.
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(key);
+        hasher.finish()
     }
 
     /// The number of databases.

@@ -60,9 +60,10 @@ unsafe fn collect_arguments(l: *mut lua_State, state: &State) -> Result<(), &'st
         if count == 0 {
             return Err(b"Please specify at least one argument for this redis lib call");
         }
+        let mut bytes = 0;
         for argument in arguments {
-            match argument {
-                Argument::Text(text) => scratch.argv.push(text),
+            let word = match argument {
+                Argument::Text(text) => text,
                 Argument::Number(number) => {
                     if scratch.numbers.is_empty() {
                         scratch.numbers.reserve(count * number::MAX_LEN);
@@ -71,12 +72,13 @@ unsafe fn collect_arguments(l: *mut lua_State, state: &State) -> Result<(), &'st
                     let text = number::format(&mut buffer, number, 17);
                     let start = scratch.numbers.as_mut_ptr().add(scratch.numbers.len());
                     scratch.numbers.extend_from_slice(text);
-                    scratch.argv.push(std::slice::from_raw_parts(start, text.len()));
+                    std::slice::from_raw_parts(start, text.len())
                 }
                 Argument::Other => return Err(b"Lua redis lib command arguments must be strings or integers"),
-            }
+            };
+            bytes += word.len();
+            scratch.argv.push(word);
         }
-        let bytes: usize = scratch.argv.iter().map(|word| word.len()).sum();
         if state.meter.repeats_too_much(bytes) {
             return Err(b"Lua redis lib command arguments are too long");
         }
