@@ -114,10 +114,13 @@ mod tests {
                 Stepper::open(&Simulated::default(), &WalOptions::default(), clock, membership).expect("no log")
             });
             let mut pair = Self { machine, nodes, sent };
-            while pair.nodes[0].0.try_lead().is_none() {
+            for _ in 0..100 {
                 pair.machine.advance_us(10_000);
                 pair.deliver();
             }
+            let leader = &mut pair.nodes[0].0;
+            leader.take_committed(&mut |_| Ok(())).expect("valid records");
+            leader.try_lead().expect("the founder is elected");
             pair
         }
 
