@@ -21,9 +21,10 @@ use tokio::task::{JoinSet, LocalSet};
 /// The name by which `benches/run` selects this comparison.
 pub(crate) const NAME: &str = "cycle on three nodes";
 const CONNECTIONS: usize = 50;
-/// The operations of a round.
-const OPERATIONS: f64 = 40_000.0;
-const ETCD_OPERATIONS: f64 = 6_000.0;
+/// The operations of a round. The speed of a shared machine changes within seconds, so the rounds are short and many.
+const OPERATIONS: f64 = 6_000.0;
+const ETCD_OPERATIONS: f64 = 900.0;
+const ROUNDS_FACTOR: usize = 5;
 
 /// Three nodes on the core of the servers. Dropping it ends them and deletes their files.
 pub(crate) struct Cluster {
@@ -227,7 +228,7 @@ pub(crate) fn compare(etcd: &Path, rounds: usize, scale: f64) -> io::Result<Stri
 
     let mut figures: [Figures; 5] = Default::default();
     // The first round is not measured.
-    for round in 0..=rounds {
+    for round in 0..=rounds * ROUNDS_FACTOR {
         for (crowd, figures) in crowds.iter_mut().zip(&mut figures) {
             figures.measure(|| clusters[0].cpu_seconds(), || crowd.run(operations))?;
         }
