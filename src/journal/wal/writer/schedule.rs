@@ -74,8 +74,9 @@ impl Writer {
             }
             _ => {}
         }
+        let has_records = queue.is_due() || queue.is_awaited();
         let sync_wanted = std::mem::take(&mut queue.sync_wanted);
-        if queue.is_due() || queue.records > 0 && (sync_wanted || queue.is_closing) {
+        if has_records {
             queue.flush_wanted = false;
             std::mem::swap(&mut queue.batch, &mut self.batch);
             self.unwritten = std::mem::take(&mut queue.records);
