@@ -12,9 +12,7 @@ use crate::net::Shared;
 use crate::reply::Sink;
 use crate::request::Owned;
 use crate::resp::{Encoder, Limits, Parsed, Parser};
-use crate::session::{Client, ClientInfo, Session};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
@@ -45,8 +43,7 @@ impl Cluster {
         let mut input = Vec::with_capacity(LOGIN_ARGUMENT_BYTES_MAX);
         timeout(STATUS_REQUEST_TIMEOUT, stream.read_buf(&mut input)).await.ok()?.ok()?;
         let login = parse_status_request(&input)?;
-        let session = Session::new(0, 0, shared.clock.now(), ClientInfo::default());
-        let mut client = Client::new(session, !shared.atomics.auth_required.load(Ordering::Relaxed));
+        let mut client = shared.unregistered_client();
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, false);
         if let Some(login) = login {

@@ -29,7 +29,7 @@ pub(crate) mod tls;
 
 use crate::engine::{BusyHandler, Engine, SharedAtomics};
 use crate::request::ClientId;
-use crate::session::{Client, Registry, Session, SessionFlags};
+use crate::session::{Client, ClientInfo, Registry, Session, SessionFlags};
 use crate::time::Clock;
 use commit_watch::CommitWatch;
 use dashmap::DashMap;
@@ -122,6 +122,12 @@ impl Shared {
 
     pub(crate) fn next_id(&self) -> ClientId {
         self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A client without a connection, with which a node checks a login and rights while it runs no commands.
+    pub(crate) fn unregistered_client(&self) -> Client {
+        let session = Session::new(0, 0, self.clock.now(), ClientInfo::default());
+        Client::new(session, !self.atomics.auth_required.load(Ordering::Relaxed))
     }
 
     /// Another leader has used the lower ids.

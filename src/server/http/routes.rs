@@ -10,7 +10,7 @@ use crate::net::Shared;
 use crate::platform::process::resident_bytes;
 use crate::server::acceptor::Acceptor;
 use crate::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics};
-use crate::session::{Client, ClientInfo, Session};
+use crate::session::Client;
 use crate::status::ClusterStatus;
 use base64ct::{Base64, Encoding};
 use http_body_util::{BodyExt, Full, Limited};
@@ -236,8 +236,7 @@ fn check_right_to_metrics(headers: &HeaderMap, peer: SocketAddr, shared: &Shared
 
 /// Checks the login of a request against the users that this node knows, without the engine.
 fn log_in_here(headers: &HeaderMap, peer: SocketAddr, shared: &Shared) -> Result<Client, CallError> {
-    let session = Session::new(0, 0, shared.clock.now(), ClientInfo::default());
-    let mut client = Client::new(session, !shared.atomics.auth_required.load(Ordering::Relaxed));
+    let mut client = shared.unregistered_client();
     let hello = hello(headers)?;
     let argv: Vec<&[u8]> = hello.iter().map(Vec::as_slice).collect();
     let users = Arc::clone(&shared.busy_handler.users.read());
