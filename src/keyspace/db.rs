@@ -7,8 +7,8 @@ use super::slab::Slab;
 use super::snapshot_progress::SnapshotProgress;
 use super::table::Table;
 use crate::lock::Origin;
-use crate::lock::lease_info::LeaseInfo;
 use crate::lock::tokens::Tokens;
+use crate::lock::view::lease_info::LeaseInfo;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use crate::wheel::{Timer, Timers, Wheel};
@@ -77,7 +77,7 @@ pub struct Db {
     pub(super) lock_count: usize,
     pub(super) contention: Contention,
     pub(super) tokens: Tokens,
-    /// The handles of the locks of [registries](crate::lock::registry).
+    /// The handles of the locks of [registries](crate::lock::libraries::registry).
     pub(super) registry_locks: BTreeSet<u32>,
     /// The progress of a snapshot scan that has not finished this database.
     pub(super) snapshot: Option<Box<SnapshotProgress>>,

@@ -7,7 +7,7 @@ use super::typed::{Typed, WrongType};
 use crate::event::EventClasses;
 use crate::journal::Effects;
 use crate::lock::Origin;
-use crate::lock::activity::HoldEnd;
+use crate::lock::view::activity::HoldEnd;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use rand::rngs::SmallRng;

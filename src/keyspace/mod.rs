@@ -24,9 +24,9 @@ mod table;
 mod typed;
 
 pub(crate) use crate::lock::Origin;
-pub use crate::lock::activity::{BOUNDS_MS, Histogram, HoldEnd, LockActivity, LockEvent};
-pub use crate::lock::lease_info::LeaseInfo;
 pub use crate::lock::tokens::Token;
+pub use crate::lock::view::activity::{BOUNDS_MS, Histogram, HoldEnd, LockActivity, LockEvent};
+pub use crate::lock::view::lease_info::LeaseInfo;
 pub use cluster_settings::{ClusterSettings, SettingChange, Texts};
 pub use db::{Db, Garbage};
 pub use db_handle::{DbHandle, NewDeadline};

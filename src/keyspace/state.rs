@@ -11,7 +11,7 @@ use super::snapshot_scan::SnapshotScan;
 use super::source::Source;
 use crate::lock::HoldId;
 use crate::lock::claim::StoredPlaces;
-use crate::lock::registry::FreedLocks;
+use crate::lock::libraries::registry::FreedLocks;
 use crate::lock::sessions::Sessions;
 use crate::lock::tokens::Tokens;
 use crate::replication::FeatureLevel;

@@ -11,8 +11,8 @@
 //! Only a key with a deadline, or a string that `SET .. NX` created, can be a lock. The caller checks that.
 
 use super::NAME_BYTES_MAX;
+use super::libraries::redisson::{is_redisson_owner, without_owner};
 use super::names::{LockNames, Origin};
-use super::redisson::{is_redisson_owner, without_owner};
 use crate::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX};
 use crate::value::{Hash, IntBuffer, Scalar, Value};
 use indexmap::IndexMap;

@@ -26,7 +26,7 @@
 //!    token.
 //! 2. **A grant** (`queue/`) goes to a request that fits all of its locks and is first in all of their queues. All
 //!    calls of that owner get the same tokens. If Redisson's clients wait too, their turn alternates with these grants
-//!    (`turns.rs`).
+//!    (`libraries/turns.rs`).
 //! 3. **A place** belongs to an owner, and lasts one second longer than its last call. So a client that repeats its
 //!    request keeps its place.
 //! 4. **A deadlock** (`deadlock/`) that only the order of the queues causes ends, because one request overtakes. Of
@@ -45,34 +45,24 @@
 //!
 //! # Other libraries, and the view
 //!
-//! `redisson.rs`, `registry.rs` (Spring Integration) and `channels.rs` know how these libraries name things.
-//! `wakeups.rs` has the messages for their waiting clients, and `token_sharing.rs` joins Redisson's tokens with ours.
-//! `names.rs` says which strings are locks. `lease_info.rs`, `activity.rs`, `attempts.rs` and `history.rs` record what
-//! LOCKS and the metrics show.
+//! `names.rs` says which strings are locks. `libraries/` has the conventions of other lock libraries, and `view/`
+//! records what LOCKS and the metrics show.
 
-pub(crate) mod activity;
-pub(crate) mod attempts;
-pub(crate) mod channels;
 pub(crate) mod claim;
 pub(crate) mod deadlock;
 mod format;
-pub(crate) mod history;
-pub(crate) mod lease_info;
+pub(crate) mod libraries;
 mod names;
 pub(crate) mod queue;
-pub(crate) mod redisson;
-pub(crate) mod registry;
 pub(crate) mod request;
 pub(crate) mod sessions;
 pub(crate) mod shared;
-pub(crate) mod token_sharing;
 pub(crate) mod tokens;
-mod turns;
-pub(crate) mod wakeups;
+pub(crate) mod view;
 
 pub use format::{Holders, LockKind, holders, is_lock, shorten_owner};
+pub use libraries::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
 pub use names::LockNames;
-pub use redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_name};
 
 pub(crate) use format::{Holder, fields, is_valid_owner};
 pub(crate) use format::{Owners, holders_of, is_lock_of_origin, kind_of, owners_of, quoted, sole_owner};

@@ -1,7 +1,7 @@
 //! [`LockNames`] and [`Origin`]: which strings are locks. Most libraries store a string with the name of the owner. It
 //! differs from other data only in the name of its key, and in the command that created it.
 
-use super::redisson::UNLOCK_LATCH_PREFIX;
+use super::libraries::redisson::UNLOCK_LATCH_PREFIX;
 use super::shared::is_nth_hold_key;
 use crate::glob;
 use crate::limits::STRING_LOCK_OWNER_BYTES_MAX;

@@ -5,7 +5,7 @@
 //! The value of our hold keys is the key of their lock. That of Redisson's is `1`, and they have no token.
 
 use super::format::MODE;
-use super::redisson::{key_of_name, without_owner};
+use super::libraries::redisson::{key_of_name, without_owner};
 use crate::value::{Hash, IntBuffer, Value};
 
 const INFIX: &[u8] = b":rwlock_timeout:";

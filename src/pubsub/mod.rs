@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ahash::AHashMap as HashMap;
 
 use crate::glob;
-use crate::lock::channels::Awaited;
+use crate::lock::libraries::channels::Awaited;
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use subscribers::{Subscribers, SubscriptionId};

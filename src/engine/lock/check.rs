@@ -9,7 +9,7 @@ use crate::engine::transaction::selected_db;
 use crate::engine::waiters::{ANY_STATE, Wait};
 use crate::engine::{Engine, rights};
 use crate::keyspace::DbHandle;
-use crate::lock::redisson::{WRITER_SUFFIX, token_counter};
+use crate::lock::libraries::redisson::{WRITER_SUFFIX, token_counter};
 use crate::lock::shared::{as_shared, hold_key, owners};
 use crate::lock::{Holder, LockKind, is_valid_owner, kind_of};
 use crate::reply::{Reply, Sink};

@@ -1,12 +1,12 @@
-//! Sends the [wake-ups](crate::lock::wakeups) to the clients that wait for a lock on a channel.
+//! Sends the [wake-ups](crate::lock::libraries::wakeups) to the clients that wait for a lock on a channel.
 
 use crate::acl::AclRequest;
 use crate::engine::clients::messages::{EncodedMessage, PendingMessages};
 use crate::engine::local::Local;
 use crate::keyspace::DbHandle;
-use crate::lock::channels::Awaited;
-use crate::lock::registry::registries_of;
-use crate::lock::wakeups::{Wakeup, missed_message};
+use crate::lock::libraries::channels::Awaited;
+use crate::lock::libraries::registry::registries_of;
+use crate::lock::libraries::wakeups::{Wakeup, missed_message};
 use crate::pubsub::Kind;
 use crate::session::{Session, SessionFlags};
 use std::sync::Arc;

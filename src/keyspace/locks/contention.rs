@@ -1,9 +1,9 @@
 //! Failed attempts to take a key, and the strings that are locks only because clients wait for them.
 
 use crate::keyspace::{DbHandle, LockEvent, State};
-use crate::lock::history::HoldNote;
-use crate::lock::registry::{is_registry_lock, registry_attempt};
+use crate::lock::libraries::registry::{is_registry_lock, registry_attempt};
 use crate::lock::shared::is_hold_key;
+use crate::lock::view::history::HoldNote;
 use crate::lock::{self, LockKind, LockName, LockNames, Origin};
 use crate::request::Argv;
 use crate::shrink::Shrink;

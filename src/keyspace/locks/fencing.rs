@@ -2,9 +2,9 @@
 
 use crate::keyspace::{DbHandle, RecorderMode, State, Token};
 use crate::lock::HoldId;
-use crate::lock::redisson::{is_token_counter, token_counter};
+use crate::lock::libraries::redisson::{is_token_counter, token_counter};
+use crate::lock::libraries::token_sharing::shared_token;
 use crate::lock::shared::is_hold_key;
-use crate::lock::token_sharing::shared_token;
 use crate::lock::tokens::next_token;
 use crate::time::Millis;
 use crate::value::Value;

@@ -6,11 +6,11 @@
 use crate::keyspace::db::{Item, LONG_KEY_BYTES};
 use crate::keyspace::{DbHandle, HoldEnd, LeaseInfo, RecorderMode};
 use crate::limits::{EVENTS_PER_COMMAND_MAX, LONG_HOLD_MS_MIN, STRING_LOCK_OWNER_BYTES_MAX};
-use crate::lock::activity::{EndDetails, Stored};
-use crate::lock::history::{EndedHold, HoldNote};
-use crate::lock::lease_info::NEVER;
-use crate::lock::registry::is_registry_lock;
+use crate::lock::libraries::registry::is_registry_lock;
 use crate::lock::shared::{Reader, as_shared, is_hold_key};
+use crate::lock::view::activity::{EndDetails, Stored};
+use crate::lock::view::history::{EndedHold, HoldNote};
+use crate::lock::view::lease_info::NEVER;
 use crate::lock::{self, HoldId, LockKind, LockNames, Origin};
 use crate::time::Deadline;
 use crate::value::IntBuffer;

@@ -1,7 +1,7 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
 use crate::keyspace::{Db, LeaseInfo, State};
-use crate::lock::lease_info::NEVER;
+use crate::lock::view::lease_info::NEVER;
 use crate::lock::{self, LockNames, Origin};
 use crate::time::{Deadline, Millis};
 use crate::value::Value;

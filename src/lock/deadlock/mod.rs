@@ -22,7 +22,7 @@ mod tests;
 use super::Name;
 use super::claim::{Claim, Order};
 use super::format::{LockKind, kind_of, quoted};
-use super::redisson::WRITER_SUFFIX;
+use super::libraries::redisson::WRITER_SUFFIX;
 use super::shared::{as_shared, owners};
 use crate::limits::DEADLOCK_WAITS_SHOWN_MAX;
 use crate::request::ClientId;

@@ -3,7 +3,7 @@
 use super::place::{Blocks, Place};
 use crate::lock::Name;
 use crate::lock::claim::Order;
-use crate::lock::turns::Turns;
+use crate::lock::libraries::turns::Turns;
 use crate::shrink::Shrink;
 use crate::time::Millis;
 use ahash::AHashMap;

@@ -2,8 +2,8 @@
 
 use crate::engine::Engine;
 use crate::limits::{REMEMBERED_CLIENTS_MAX, SHOWN_NAME_BYTES_MAX};
-use crate::lock::lease_info::CLIENT_BITS;
 use crate::lock::quoted;
+use crate::lock::view::lease_info::CLIENT_BITS;
 use crate::request::ClientId;
 use crate::session::Session;
 use ahash::AHashMap;

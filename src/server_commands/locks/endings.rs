@@ -9,10 +9,10 @@ use super::monitor::LockMonitor;
 use super::slow::{Owner, SlowEntry, SlowKind};
 use crate::engine::{Call, Engine};
 use crate::keyspace::HoldEnd;
-use crate::lock::activity::{EndDetails, Stored};
-use crate::lock::history::{HoldNote, Outcome};
+use crate::lock::libraries::redisson::is_redisson_owner;
 use crate::lock::quoted;
-use crate::lock::redisson::is_redisson_owner;
+use crate::lock::view::activity::{EndDetails, Stored};
+use crate::lock::view::history::{HoldNote, Outcome};
 use crate::session::ip_of;
 use crate::time::Millis;
 

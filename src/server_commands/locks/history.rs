@@ -5,7 +5,7 @@ use super::clients::{ClientLabel, ClientLabels};
 use super::fields::{client_fields, map, text};
 use crate::engine::Engine;
 use crate::limits::LONG_HOLD_MS_MIN;
-use crate::lock::history::{EndedHold, HoldNote, Outcome, Remembered, Ring};
+use crate::lock::view::history::{EndedHold, HoldNote, Outcome, Remembered, Ring};
 use crate::reply::Reply;
 use std::cmp::Reverse;
 

@@ -1,6 +1,6 @@
 //! [`LeaseInfo`]: what LOCKS shows of a lock besides its key, value and deadline.
 
-use super::names::Origin;
+use crate::lock::names::Origin;
 use crate::time::{Deadline, Millis};
 
 /// When the hold of a key began, which client began it, the length of its present lease, whether the key is a lock, and

@@ -3,11 +3,11 @@
 //! Taking and releasing a lock usually only changes counters, which is cheap. There are events for what is rare: failed
 //! attempts, locks that clients have waited for, and holds that are long or that their holder may not have ended.
 
-use super::NAME_BYTES_MAX;
-use super::format::{LockKind, kind_of};
 use super::history::{EndedHold, HoldNote, Ring};
-use super::names::LockNames;
 use crate::limits::EVENTS_PER_COMMAND_MAX;
+use crate::lock::NAME_BYTES_MAX;
+use crate::lock::format::{LockKind, kind_of};
+use crate::lock::names::LockNames;
 use crate::value::Value;
 
 /// How a hold ended.

@@ -1,6 +1,6 @@
 //! The conventions of Redisson: how it names owners, channels and the keys beside a lock.
 
-use super::NAME_BYTES_MAX;
+use crate::lock::NAME_BYTES_MAX;
 use crate::request::Argv;
 use smallvec::SmallVec;
 
@@ -11,7 +11,7 @@ const TOKEN_COUNTER_PREFIX: &str = "redisson_lock_token";
 /// Redisson adds this to the owner of a write lock.
 pub(crate) const WRITER_SUFFIX: &[u8] = b":write";
 /// The length of the UUID in the name of each client of Redisson.
-pub(super) const UUID_BYTES: usize = 36;
+pub(in crate::lock) const UUID_BYTES: usize = 36;
 
 /// The name that Redisson gives to a channel or key that belongs to the lock `key`. Both have the same cluster slot.
 pub fn redisson_name(prefix: &str, key: &[u8]) -> Vec<u8> {
@@ -39,19 +39,19 @@ pub(crate) fn is_redisson_owner(field: &[u8]) -> bool {
 }
 
 /// Of the [`redisson_keys`], the one that `exists`, or else the first.
-pub(super) fn key_of_name(name: &[u8], exists: impl Fn(&[u8]) -> bool) -> Option<&[u8]> {
+pub(in crate::lock) fn key_of_name(name: &[u8], exists: impl Fn(&[u8]) -> bool) -> Option<&[u8]> {
     redisson_keys(name).find(|key| exists(key)).or_else(|| redisson_keys(name).next())
 }
 
 /// The keys that the name in a channel of Redisson can stand for. Redisson puts braces around a key, unless the key
 /// contains one.
-pub(super) fn redisson_keys(name: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(in crate::lock) fn redisson_keys(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     let inner = name.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"));
     inner.filter(|key| !key.contains(&b'{')).into_iter().chain(name.contains(&b'{').then_some(name))
 }
 
 /// The name in the channel of a fair lock without its end, which is the owner that waits. `None` for other names.
-pub(super) fn without_owner(name: &[u8]) -> Option<&[u8]> {
+pub(in crate::lock) fn without_owner(name: &[u8]) -> Option<&[u8]> {
     let colon = memchr::memrchr_iter(b':', name).nth(1)?;
     is_redisson_owner(&name[colon + 1..]).then_some(&name[..colon])
 }

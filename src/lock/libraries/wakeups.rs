@@ -9,10 +9,10 @@
 //! `peek` returns the value of a key that has not expired.
 
 use super::channels::Awaited;
-use super::format::{LockKind, kind_of};
 use super::redisson::{fair_queue, redisson_keys, without_owner};
-use super::{LockName, NAME_BYTES_MAX};
 use crate::limits::SEMAPHORE_MESSAGES_MAX;
+use crate::lock::format::{LockKind, kind_of};
+use crate::lock::{LockName, NAME_BYTES_MAX};
 use crate::value::{IntBuffer, Value};
 use indexmap::IndexSet;
 use std::collections::BTreeSet;

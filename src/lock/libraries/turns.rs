@@ -10,7 +10,7 @@ use crate::time::Millis;
 const MISSED_MAX: u32 = 10;
 
 /// When Redisson's clients get a chance to take one lock.
-pub(super) struct Turns {
+pub(in crate::lock) struct Turns {
     /// The end of the present turn.
     end: Option<Millis>,
     grants_before_next: u32,
@@ -20,32 +20,32 @@ pub(super) struct Turns {
 
 impl Turns {
     /// The first turn comes after this number of grants.
-    pub(super) fn after_grants(grants: u32) -> Self {
+    pub(in crate::lock) fn after_grants(grants: u32) -> Self {
         Self { end: None, grants_before_next: grants, missed: 0 }
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(in crate::lock) fn is_running(&self) -> bool {
         self.end.is_some()
     }
 
     /// Whether a turn comes before the next grant.
-    pub(super) fn is_due(&self) -> bool {
+    pub(in crate::lock) fn is_due(&self) -> bool {
         self.grants_before_next == 0
     }
 
     /// Begins a turn, and returns its end.
-    pub(super) fn begin(&mut self, now: Millis) -> Millis {
+    pub(in crate::lock) fn begin(&mut self, now: Millis) -> Millis {
         *self.end.insert(Millis(now.0 + REDISSON_TURN_MS))
     }
 
     /// Event: the queue has granted the lock.
-    pub(super) fn granted(&mut self) {
+    pub(in crate::lock) fn granted(&mut self) {
         self.grants_before_next = self.grants_before_next.saturating_sub(1);
     }
 
     /// Event: a client has taken the lock without LOCK. The next grant goes to the queue. Returns the time at which the
     /// present turn would have ended.
-    pub(super) fn used(&mut self) -> Option<Millis> {
+    pub(in crate::lock) fn used(&mut self) -> Option<Millis> {
         if self.is_running() {
             (self.missed, self.grants_before_next) = (0, 1);
         }
@@ -54,7 +54,7 @@ impl Turns {
     }
 
     /// Event: a timer for a turn that ends `at` is due. No effect on a later turn.
-    pub(super) fn timed_out(&mut self, at: Millis) {
+    pub(in crate::lock) fn timed_out(&mut self, at: Millis) {
         if self.end.take_if(|end| *end == at).is_some() {
             self.missed = (self.missed + 1).min(MISSED_MAX);
             self.grants_before_next = 1 << self.missed;

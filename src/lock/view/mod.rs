@@ -1,0 +1,6 @@
+//! Records what LOCKS and the metrics show. No grant depends on it.
+
+pub(crate) mod activity;
+pub(crate) mod attempts;
+pub(crate) mod history;
+pub(crate) mod lease_info;
