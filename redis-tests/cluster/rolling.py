@@ -123,7 +123,7 @@ def upgrade(old, new, lead):
             assert has_level(cluster, 0)
             load.restart(cluster.nodes, [], old)
             load.restart(cluster.nodes, [], new)
-            wait_until("the level rises", lambda: has_level(cluster, 2))
+            wait_until("the level rises", lambda: has_level(cluster, 3))
             first.connect().ask(*NEW_SETTING)
             refuse_old_node(cluster, old, new)
             load.wait_for_progress()

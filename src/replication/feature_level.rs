@@ -13,8 +13,10 @@ impl FeatureLevel {
     pub(crate) const ONE: Self = Self(1);
     /// Adds the kinds of locks and of data that `docs/upgrade.md` lists.
     pub(crate) const TWO: Self = Self(2);
+    /// Adds the effects and messages of version 0.2.0.
+    pub(crate) const THREE: Self = Self(3);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::TWO;
+    pub(crate) const SUPPORTED: Self = Self::THREE;
 }
 
 impl Display for FeatureLevel {

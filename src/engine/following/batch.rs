@@ -58,7 +58,7 @@ impl Engine {
     /// Whether all members can apply the changes, and memory and disk have space for them.
     fn check_source_changes(&mut self, changes: &SourceChanges) -> CommandResult {
         // The source can send any data command.
-        self.levels().check("replicaof", FeatureLevel::SUPPORTED)?;
+        self.levels().check("replicaof", FeatureLevel::TWO)?;
         let bytes = changes.effects.as_bytes().len();
         if !changes.adds_data {
             self.check_journal(WriteClass::Release)?;

@@ -19,7 +19,7 @@ impl Engine {
     /// # Errors
     /// This server has data of its own, a member is too old, or the disk is full.
     pub(crate) fn follow_source(&mut self, host: String, port: u16) -> Result<bool, CommandError> {
-        self.levels().check("replicaof", FeatureLevel::SUPPORTED)?;
+        self.levels().check("replicaof", FeatureLevel::TWO)?;
         let state = &self.replica.state;
         let progress = match &state.source {
             None if state.key_count() > 0 || !state.libraries().is_empty() => return Err(HAS_DATA),
