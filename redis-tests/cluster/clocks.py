@@ -6,6 +6,9 @@ import subprocess
 import time
 from pathlib import Path
 
+from lib.nodes import Cluster
+from lib.waiting import wait_until
+
 PROGRAMS = Path(__file__).resolve().parent / "programs"
 # The speeds that nodes can have. No real clock is as wrong.
 SPEEDS = (0.8, 1.0, 1.25)
@@ -51,6 +54,21 @@ class Clocks:
         return {"LD_PRELOAD": str(library), "CLOCKS": self.path}
 
 
+class SkewedCluster(Cluster):
+    """Each node has its own clocks."""
+
+    def make_nodes(self):
+        nodes, library = super().make_nodes(), build(self.folder)
+        self.clocks = [Clocks(f"{node.directory}-clocks") for node in nodes]
+        for node, clocks in zip(nodes, self.clocks, strict=True):
+            node.environment = clocks.environment(library)
+        return nodes
+
+    def change_clocks(self, chance):
+        for each in self.clocks:
+            each.change_randomly(chance)
+
+
 def check_clocks(cluster):
     """Checks that the leader uses its own clocks: a lease ends earlier on a fast one, and TIME follows a step."""
     leader, speed, step_s = cluster.leader(), max(SPEEDS), 7200
@@ -67,7 +85,4 @@ def check_clocks(cluster):
     least, most = 1000 * speed * (again - asked), 1000 * speed * (last - first)
     passed = before_ms - after_ms
     assert least - 2 <= passed <= most + 2, f"{passed} ms of a lease have passed, not {least:.0f} to {most:.0f}"
-    end = time.monotonic() + 20
-    while abs(int(connection.ask("TIME")[0]) - time.time() - step_s) > 60:
-        assert time.monotonic() < end, "TIME does not follow the clock"
-        time.sleep(0.1)
+    wait_until("TIME follows the clock", lambda: abs(int(connection.ask("TIME")[0]) - time.time() - step_s) <= 60, 20)

@@ -14,17 +14,17 @@ import uuid
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from clocks import SPEEDS, check_clocks
+from clocks import SPEEDS, SkewedCluster, check_clocks
 from cluster_mode import cluster_mode
 from disturbances import LEASE_MS, cut_off, kill_or_stop, show
 from history import History
 from hung_disk import hung_disk, import_to_hung_disk
 from jobs import bullmq, rq, stream_readers
+from lib.nodes import Cluster, SeparateCluster
 from lock_set import lock_set
 from mixed import mixed
 from names import names
 from new_node import new_node
-from nodes import Cluster, SeparateCluster
 from planned import failovers, rolling_restarts
 from queue_order import queue_order
 from reconnects import reconnects
@@ -239,7 +239,7 @@ def faults():
 
 def skewed_clocks():
     """Does the same while the clocks of the nodes run at different speeds, and the wall clocks step."""
-    with Cluster(has_clocks=True) as cluster:
+    with SkewedCluster() as cluster:
         check_clocks(cluster)
         # The leader measures a lease with its own clock.
         ledger, chance, times = Ledger(int(LEASE_MS / max(SPEEDS))), random.Random(SEED), {}

@@ -8,8 +8,10 @@ in ms. With DEFAULT_SETTINGS it changes no setting of its library.
 import os
 import time
 
-from nodes import Cluster
-from sentinel import CLIENTS, ELECTION_MIN_S, HERE, START_S, Client, Program
+from lib import CLIENTS
+from lib.harness import Client
+from lib.nodes import Cluster
+from sentinel import ELECTION_MIN_S, HERE, START_S, Program
 
 PROGRAMS = HERE / "programs"
 # Shorter than the pauses of Lettuce and go-redis with their default settings.

@@ -9,8 +9,9 @@ from unittest.mock import patch
 
 from clocks import build
 from disturbances import time_to_lock
-from nodes import Cluster
-from wire import Connection, Server, encode
+from lib.nodes import Cluster
+from lib.resp import Connection, encode
+from lib.server import Server
 
 
 def hung_disk():

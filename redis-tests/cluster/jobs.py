@@ -3,17 +3,14 @@ changes of the leader."""
 
 import os
 import subprocess
-import sys
 import threading
-import time
 from pathlib import Path
 
+from lib.harness import Client
+from lib.nodes import Cluster
+from lib.processes import bound
+
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "clients"))
-
-from harness import Client
-from nodes import Cluster
-
 JOBS = 1000
 # The leader is killed when the queue has acknowledged these jobs.
 KILLS = {b"added 300\n", b"added 700\n"}
@@ -26,7 +23,7 @@ def run_jobs(command, environment):
     with Cluster() as cluster:
         cluster.wait_for_followers()
         ports = [node.sentinel_port for node in cluster.nodes]
-        command = ["setpriv", "--pdeathsig", "KILL", "timeout", "--signal=KILL", LIMIT_S, *command, JOBS, *ports]
+        command = bound("timeout", "--signal=KILL", LIMIT_S, *command, JOBS, *ports)
         lines = []
         with subprocess.Popen(map(str, command), stdout=subprocess.PIPE, env={**os.environ, **environment}) as program:
             for line in program.stdout:
@@ -63,10 +60,7 @@ def stream_readers():
             replies = []
             threads = [threading.Thread(target=ask_into, args=(replies, *reader), daemon=True) for reader in readers]
             [thread.start() for thread in threads]
-            end = time.monotonic() + 60
-            while b"\nblocked_clients:%d\r" % len(readers) not in writer.ask("INFO", "clients"):
-                assert time.monotonic() < end, "the readers do not wait"
-                time.sleep(0.05)
+            cluster.wait_for_blocked_clients(len(readers))
             cluster.wait_for_followers()
             assert cluster.leader().connect_to_sentinel().ask("FAILOVER") == b"OK"
             entry = [writer.ask("XADD", "events", "*", "change", change), [b"change", b"%d" % change]]

@@ -11,25 +11,26 @@ import os
 import random
 import signal
 import subprocess
-import sys
 import time
 import uuid
-from pathlib import Path
 
+from clocks import SkewedCluster
 from disturbances import cut_off, kill_or_stop, show
-from nodes import SeparateCluster
-
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "redis-tests" / "stories"))
-
-from story import Worker  # noqa: E402 (it is in another directory)
-from wire import Connection, Server  # noqa: E402 (nodes.py makes it known)
+from lib import ROOT
+from lib.nodes import SeparateCluster
+from lib.processes import Worker
+from lib.resp import Connection
+from lib.server import Server
 
 LEASE_MS = 1000
 PAUSE_S = 1.8
 # The first one never pauses. Otherwise all could pause in turn, and no element would be newer than a late write.
 CLIENTS = 5
 READ, WRITE = ((ROOT / "lua" / f"fenced_{name}.lua").read_text() for name in ("read", "write"))
+
+
+class SkewedSeparateCluster(SkewedCluster, SeparateCluster):
+    pass
 
 
 class Fenced:
@@ -128,7 +129,7 @@ def add_elements(kind, client, nodes, store_port, end):
 
 def lock_set(seconds, seed):
     chance, times, lost = random.Random(seed), {}, {}
-    with Server() as store, SeparateCluster(has_clocks=True) as cluster:
+    with Server() as store, SkewedSeparateCluster() as cluster:
         end = time.monotonic() + seconds
         workers = {kind: [Worker(add_elements, kind, client, cluster.nodes, store.port, end)
                           for client in range(CLIENTS)] for kind in LOCKS}

@@ -2,21 +2,14 @@
 write. All nodes must have the same data, whichever version leads. Then a cluster is upgraded under load."""
 
 import contextlib
-import os
 import re
-import shutil
-import subprocess
 import time
-from pathlib import Path
 
-from nodes import Cluster
+from lib import ROOT, releases
+from lib.nodes import Cluster
 from rolling import upgrade
 
-ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS = ROOT / "target" / "previous"
 REQUESTS = ROOT / "src" / "replay" / "requests.txt"
-# The last release. It must compute the same DEBUG DIGEST as this version.
-RELEASE = "3058a88"
 # How often each request is sent to each version, and after how many requests the nodes are compared.
 ROUNDS = 10
 BATCH = 10
@@ -36,28 +29,6 @@ ACL SETUSER {field} off resetkeys
 ACL DELUSER {field}
 """
 VALUES = ('""', "1", "-7", "3.5", "token", '"a value of more than fourteen bytes"')
-
-
-def git(*words):
-    return subprocess.run(["git", "-C", ROOT, *words], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
-
-
-def build(commit):
-    """Builds an earlier version. Only holdfast itself is compiled, if this one was built for tests before."""
-    source, binary = PREVIOUS / "source", PREVIOUS / f"holdfast-{commit[:12]}"
-    if not binary.exists():
-        if git("rev-parse", "--is-shallow-repository") == "true":
-            git("fetch", "--quiet", "--unshallow")
-        shutil.rmtree(PREVIOUS, ignore_errors=True)
-        source.mkdir(parents=True)
-        # With new times, so that cargo compiles changed files.
-        unpack = f"set -o pipefail; git archive {commit} | tar --extract --touch --directory '{source}'"
-        subprocess.run(["bash", "-c", unpack], cwd=ROOT, check=True)
-        environment = {**os.environ, "CARGO_TARGET_DIR": str(PREVIOUS / "target"), "CARGO_INCREMENTAL": "0",
-                       "CARGO_BUILD_BUILD_DIR": str(ROOT / "target")}
-        subprocess.run(["cargo", "build", "--quiet", "--bin", "holdfast"], cwd=source, env=environment, check=True)
-        shutil.copy(PREVIOUS / "target" / "debug" / "holdfast", binary)
-    return binary
 
 
 def read_requests():
@@ -102,20 +73,9 @@ def wait_for_equal_data(cluster, sent):
         time.sleep(0.01)
 
 
-def lead(cluster, node):
-    """Makes a node the leader, and connects to it."""
-    for _ in range(10):
-        cluster.wait_for_followers()
-        if node.leads():
-            return node.connect(timeout=20)
-        with contextlib.suppress(OSError, RuntimeError):
-            cluster.leader().connect_to_sentinel().ask("FAILOVER", "TO", node.host, node.port)
-    raise AssertionError(f"{node.address} does not lead")
-
-
 def write(cluster, leader, chance):
     """Sends all requests to `leader` in random order, some in transactions."""
-    connection, requests = lead(cluster, leader), read_requests()
+    connection, requests = cluster.lead(leader), read_requests()
     requests *= ROUNDS
     chance.shuffle(requests)
     done = 0
@@ -131,7 +91,7 @@ def write(cluster, leader, chance):
             except RuntimeError:
                 pass  # Some requests fail, such as INCR of a text.
             except OSError:
-                connection = lead(cluster, leader)
+                connection = cluster.lead(leader)
         wait_for_equal_data(cluster, sent)
     assert done > len(requests) / 2, f"only {done} of {len(requests)} requests succeeded"
     return done
@@ -147,7 +107,7 @@ def replace_follower(cluster, node, chance):
 
 
 def mixed(chance):
-    earlier = os.environ.get("HOLDFAST_OLD_BIN") or build(RELEASE)
+    earlier = releases.program("0.1.1")
     with Cluster(binaries=[earlier, earlier]) as cluster:
         old, other, new = cluster.nodes
         for leader, follower, version in ((old, new, "earlier"), (new, other, "this")):
@@ -159,4 +119,4 @@ def mixed(chance):
             node.start(cluster.nodes)
             cluster.wait_for_followers()
         wait_for_equal_data(cluster, ["an upgrade"])
-    upgrade(earlier, new.binary, lead)
+    upgrade(earlier, new.binary)

@@ -1,11 +1,11 @@
 """Nodes that know each other by host names, while DNS lags. Each node runs in a mount namespace in which a file of the
 test is the hosts file, and the only source of names."""
 
-import shutil
-import time
 from pathlib import Path
 
-from nodes import Cluster, Node, free_port
+from lib.nodes import Cluster, Node
+from lib.processes import free_port
+from lib.waiting import wait_until
 
 MOUNT = 'mount --bind "$0/hosts" /etc/hosts && mount --bind "$0/nsswitch.conf" /etc/nsswitch.conf && exec "$@"'
 # Connections between local addresses come from this one, so the others find a node here without its name.
@@ -55,14 +55,7 @@ class NamedCluster(Cluster):
             others = node.connect_to_sentinel().ask("SENTINEL", "SENTINELS", "mymaster")
             return any(fields[3] == host.encode() for fields in others)
 
-        wait_until(lambda: all(is_known(node) for node in self.nodes if node is not moved), f"no client gets {host}")
-
-
-def wait_until(is_done, failure, seconds=30):
-    end = time.monotonic() + seconds
-    while not is_done():
-        assert time.monotonic() < end, failure
-        time.sleep(0.05)
+        wait_until(f"clients get {host}", lambda: all(is_known(node) for node in self.nodes if node is not moved))
 
 
 def name_returns():
@@ -89,17 +82,16 @@ def name_decides_replacement():
             cluster.restart(node, node.host)
 
         moved.kill()
-        shutil.rmtree(moved.directory)
-        Path(moved.directory).mkdir()
+        moved.lose_files()
         moved.host = "127.0.0.33"
         leader = cluster.leader()
         cluster.update_dns()
         moved.start(cluster.nodes)
         command = f"CLUSTER MEET {moved.name} {moved.port}"
-        wait_until(lambda: command in moved.log(), "the node logs no command")
+        wait_until("the node logs the command", lambda: command in moved.log())
         administrator = leader.connect_to_sentinel()
         administrator.ask(*command.split())
-        wait_until(lambda: b"learner" not in administrator.ask("CLUSTER", "NODES"), "the new node does not vote")
+        wait_until("the new node votes", lambda: b"learner" not in administrator.ask("CLUSTER", "NODES"))
         assert b"cluster_size:3" in administrator.ask("CLUSTER", "INFO"), "the lost node still votes"
         cluster.wait_for_followers()
         cluster.check_names()

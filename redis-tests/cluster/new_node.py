@@ -4,8 +4,9 @@ import os
 import threading
 import time
 
-from nodes import Cluster, Node, free_port
-from wire import encode
+from lib.nodes import Cluster, Node
+from lib.processes import free_port
+from lib.resp import encode
 
 LOCKS = 1_000_000
 BATCH = 10_000

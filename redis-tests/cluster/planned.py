@@ -6,12 +6,13 @@ part of the names of the clients that run, such as "3.20.0 by Sentinel")."""
 
 import contextlib
 import os
-import socket
 import subprocess
 import time
 from pathlib import Path
 
-from nodes import Cluster, free_port
+from lib.nodes import Cluster
+from lib.processes import free_port, listens, running
+from lib.waiting import wait_until
 from redisson import VERSIONS, java
 
 PROGRAM = Path(__file__).resolve().parent / "programs" / "Cycles.java"
@@ -34,27 +35,6 @@ listen holdfast
 """
 
 
-def wait_for(what, condition, seconds=90):
-    end = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < end, f"waited in vain for {what}"
-        time.sleep(0.05)
-
-
-@contextlib.contextmanager
-def running(command, **options):
-    with subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], **options) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 @contextlib.contextmanager
 def haproxy(cluster):
     """Yields one port that leads to all nodes."""
@@ -63,7 +43,7 @@ def haproxy(cluster):
     servers = [f"    server node{node.port} {node.address}\n" for node in cluster.nodes]
     file.write_text(HAPROXY.format(port=port) + "".join(servers))
     with running(["haproxy", "-q", "-db", "-n", 1000, "-f", file]):
-        wait_for("HAProxy", lambda: listens(port))
+        wait_until("HAProxy listens", lambda: listens(port))
         yield port
 
 
@@ -79,7 +59,7 @@ def wait_for_work(cluster, pause_s):
         idle.difference_update(zip(SEMAPHORES, connection.ask("MGET", *SEMAPHORES), strict=True))
         return not idle
 
-    wait_for("semaphores that alternate between 2 and 3 permits", has_seen_all, 30)
+    wait_until("the semaphores alternate between 2 and 3 permits", has_seen_all, 30, pause_s=0.05)
     connection.close()
     time.sleep(pause_s)
 
@@ -104,7 +84,7 @@ def check(cluster, version, ports, disturb):
     with file.open("w") as out, running([*java(version), "-XX:TieredStopAtLevel=1", PROGRAM, *ports],
                                         stdin=subprocess.PIPE, stdout=out, stderr=out) as client:
         try:
-            wait_for("Redisson", lambda: "started\n" in file.read_text())
+            wait_until("Redisson has started", lambda: "started\n" in file.read_text(), 90)
             disturb(cluster, RETRY_S if len(ports) > 1 else 0)
             client.stdin.close()
             assert client.wait(60) == 0

@@ -3,8 +3,8 @@
 import select
 import time
 
-from nodes import Cluster
-from wire import encode
+from lib.nodes import Cluster
+from lib.resp import encode
 
 KEY = "job"
 LEASE = ("PX", 600_000)
@@ -24,15 +24,12 @@ LIMIT_S = 30
 
 def enqueue(cluster, owners):
     """Sends the requests one after the other, through all nodes. Returns the owner of each connection."""
-    admin, connections = cluster.leader().connect(LIMIT_S), {}
+    connections = {}
     for count, owner in enumerate(owners, 1):
         connection = cluster.nodes[count % 3].connect(LIMIT_S)
         connection.socket.sendall(encode(*WAITERS[owner], "BLOCK", 0))
         connections[connection] = owner
-        end = time.monotonic() + LIMIT_S
-        while f"\nblocked_clients:{count}\r".encode() not in admin.ask("INFO", "clients"):
-            assert time.monotonic() < end, f"{owner} does not wait"
-            time.sleep(0.01)
+        cluster.wait_for_blocked_clients(count)
     return connections
 
 

@@ -10,21 +10,17 @@ import tempfile
 import threading
 import time
 
-from nodes import Cluster, Node, free_port
+from lib import CLIENTS
+from lib.harness import Client
+from lib.nodes import Cluster, Node
+from lib.processes import bound, free_port
+from lib.waiting import wait_until
 from redisson import HERE, java
-from sentinel import CLIENTS, Client
 
 LOCKS = ("spring", "lock", "fair", "reader")
 KINDS = (*LOCKS, "semaphore", "latch")
 # Far below the leases, after which the clients would try again by themselves.
 LIMIT_S = 120
-
-
-def wait_until(is_done, failure):
-    end = time.monotonic() + LIMIT_S
-    while not is_done():
-        assert time.monotonic() < end, failure()
-        time.sleep(0.05)
 
 
 class Proxy(socketserver.ThreadingTCPServer):
@@ -53,7 +49,7 @@ class Clients:
     def __init__(self, command, direct, proxied):
         self.node, self.proxy, self.lines = direct, Proxy(proxied), set()
         ports = [str(direct.port), str(self.proxy.server_address[1])]
-        self.process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *command, *ports], text=True,
+        self.process = subprocess.Popen(bound(*command, *ports), text=True,
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         threading.Thread(target=self._read, daemon=True).start()
 
@@ -72,7 +68,7 @@ class Clients:
 
     def expect(self, words, name):
         lines = {f"{word} {name}" for word in words}
-        wait_until(lambda: lines <= self.lines, lambda: f"not done: {sorted(lines - self.lines)}")
+        wait_until(lambda: f"these are done: {sorted(lines - self.lines)}", lambda: lines <= self.lines, LIMIT_S)
 
     def step(self, step, name):
         print(step, name, file=self.process.stdin, flush=True)
@@ -92,11 +88,11 @@ class Clients:
     def check(self, name, *, cuts=True, expires=False, meanwhile=None):
         """Frees everything that the waiters wait for, or lets the locks expire. The waiters must go on."""
         self.step("hold", name)
-        wait_until(lambda: self.subscriptions(name) == len(KINDS) and self.is_quiet(), lambda: "not all clients wait")
+        wait_until("all clients wait", lambda: self.subscriptions(name) == len(KINDS) and self.is_quiet(), LIMIT_S)
         assert not any(f"{kind} {name}" in self.lines for kind in KINDS), "a client did not wait"
         if cuts:
             self.proxy.is_cut = True
-            wait_until(lambda: self.subscriptions(name) == 0, lambda: "clients are still connected")
+            wait_until("no client is connected", lambda: self.subscriptions(name) == 0, LIMIT_S)
         if expires:
             assert all(self.ask("PEXPIRE", f"{kind}:{name}", 1) for kind in LOCKS)
         else:
@@ -110,13 +106,10 @@ class Clients:
 
 def restart(node, nodes):
     """Ends a node if it runs, starts it, and waits until it runs commands."""
-    def answers():
-        with contextlib.suppress(OSError, RuntimeError), contextlib.closing(node.connect()) as connection:
-            return connection.ask("PING")
     if node.process:
         node.terminate()
     node.start(nodes)
-    wait_until(answers, node.log)
+    wait_until(lambda: f"the node answers:\n{node.log()}", lambda: node.ask("PING"), LIMIT_S)
 
 
 def reconnects():

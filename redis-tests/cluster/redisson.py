@@ -7,7 +7,8 @@ import threading
 import time
 from pathlib import Path
 
-from nodes import Cluster
+from lib.nodes import Cluster
+from lib.processes import bound
 from sentinel import ELECTION_MIN_S, Program
 
 HERE = Path(__file__).resolve().parent
@@ -35,7 +36,7 @@ class Waiters:
     """Clients that wait. `awake` has the time at which each went on."""
 
     def __init__(self, command, nodes):
-        command = ["setpriv", "--pdeathsig", "KILL", *command, HERE / "programs" / "Waiters.java",
+        command = [*bound(*command), HERE / "programs" / "Waiters.java",
                    *(str(node.sentinel_port) for node in nodes)]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         self.awake, self.is_waiting = {}, threading.Event()
@@ -54,7 +55,7 @@ class Steps:
     """Clients that run one step at a time. Use it with `with`."""
 
     def __init__(self, version, nodes, **properties):
-        command = ["setpriv", "--pdeathsig", "KILL", *java(version),
+        command = [*bound(*java(version)),
                    *(f"-D{name}={value}" for name, value in properties.items()), HERE / "programs" / "Steps.java",
                    *(str(node.sentinel_port) for node in nodes)]
         self.version = version

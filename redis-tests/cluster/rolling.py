@@ -8,20 +8,11 @@ import threading
 import time
 from pathlib import Path
 
-from nodes import Cluster
+from lib.nodes import Cluster
+from lib.waiting import wait_until
 
 HOLD_BACK = ["--cluster-feature-level-max", "0"]
 NEW_SETTING = ("CONFIG", "SET", "lock-shared-tokens", "yes")
-
-
-def wait_until(what, is_done):
-    end = time.monotonic() + 30
-    while time.monotonic() < end:
-        with contextlib.suppress(OSError, RuntimeError):
-            if is_done():
-                return
-        time.sleep(0.02)
-    raise AssertionError(f"waited in vain until {what}")
 
 
 def error_of(connection, *request):
@@ -103,18 +94,18 @@ def wait_for_refusal(node, reason):
     wait_until(f"the error says '{reason}'", lambda: reason in error_of(node.connect(), *NEW_SETTING))
 
 
-def upgrade(old, new, lead):
-    """From the program `old`, which has level 0, to `new`, back, and to `new` for good. `lead` chooses the leader."""
+def upgrade(old, new):
+    """From the program `old`, which has level 0, to `new`, back, and to `new` for good."""
     with Cluster(binaries=[old] * 3) as cluster:
         first, second, last = cluster.nodes
         with Load(cluster) as load:
             load.restart([first, second], HOLD_BACK, new)
-            lead(cluster, first)
+            cluster.lead(first)
             wait_for_refusal(first, f"{last.address}@{last.port + 10_000} runs an older version")
             load.restart([last], HOLD_BACK, new)
             wait_for_refusal(first, "cluster-feature-level-max")
             # The old version must also read the snapshots of the new one, and a nodes.conf that it has written.
-            lead(cluster, first).ask("BGREWRITEAOF")
+            cluster.lead(first).ask("BGREWRITEAOF")
             wait_until("the log is compacted", lambda: any(Path(first.directory).glob("*/*.snapshot")))
             start_empty(cluster, last, HOLD_BACK, new)
             wait_until("the node is added", lambda: meet(first, last))

@@ -3,19 +3,17 @@
 import itertools
 import os
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
 
+from lib import CLIENTS
+from lib.harness import Client
+from lib.nodes import Cluster
+from lib.processes import bound
+from lib.resp import Connection
+
 HERE = Path(__file__).resolve().parent
-CLIENTS = HERE.parent / "clients"
-sys.path.insert(0, str(CLIENTS))
-
-from harness import Client  # noqa: E402 (it is in another directory)
-from nodes import Cluster  # noqa: E402 (harness must be found first)
-from wire import Connection  # noqa: E402 (nodes.py makes it known)
-
 ROUNDS = 3
 START_S = 90
 # No election is shorter. A reply that comes earlier was sent before the kill.
@@ -26,7 +24,7 @@ class Program:
     """A client that takes new locks all the time. `taken` has the time of each."""
 
     def __init__(self, command, nodes, environment):
-        command = ["setpriv", "--pdeathsig", "KILL", *command, *(node.sentinel_port for node in nodes)]
+        command = bound(*command, *(node.sentinel_port for node in nodes))
         self.process = subprocess.Popen([str(word) for word in command], stdout=subprocess.PIPE,
                                         stderr=subprocess.DEVNULL, env={**os.environ, **environment})
         self.taken = []

@@ -5,10 +5,12 @@ import functools
 import subprocess
 import time
 
-from names import wait_until
-from nodes import Cluster
+from lib import CLIENTS
+from lib.harness import Client
+from lib.nodes import Cluster
+from lib.waiting import wait_until
 from redisson import Steps
-from sentinel import CLIENTS, ELECTION_MIN_S, HERE, Client, Program
+from sentinel import ELECTION_MIN_S, HERE, Program
 
 PROGRAMS = HERE / "programs"
 # Longer than the lease of Redisson's watchdog, 30 seconds.
@@ -92,7 +94,7 @@ def watchdog():
         cluster.wait_for_followers()
         # Until each lease from before the outage has ended.
         cluster.leader().connect().ask("SET", "lease", 1, "EX", 32)
-        wait_until(lambda: not cluster.leader().connect().ask("EXISTS", "lease"), "no lease ends", 90)
+        wait_until("the lease ends", lambda: not cluster.leader().connect().ask("EXISTS", "lease"), 90)
         held = {key.decode() for key in cluster.leader().connect().ask("KEYS", "*")}
         assert held == set(holders) - {"lost"}, f"these locks are held: {held}"
 

@@ -7,7 +7,7 @@ import statistics
 import threading
 import time
 
-from nodes import Cluster
+from lib.nodes import Cluster
 
 WORKERS = 8
 

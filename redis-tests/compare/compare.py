@@ -3,19 +3,20 @@
 import argparse
 import importlib
 import itertools
-import os
 import random
 import subprocess
 import sys
-import tempfile
-import time
 from pathlib import Path
 
-from wire import HANG_S, Error, Server, word
+from lib.resp import Error, TypedConnection, word
+from lib.server import Server
+from lib.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 COMMANDS_PER_SEED = 1000
 FAILURES_SHOWN = 5
+# A server that needs longer for a reply, a start or a compaction counts as hung.
+HANG_S = 600
 
 # For each type, the command that returns the whole value, and the number of elements that belong together if their
 # order is not defined.
@@ -47,7 +48,7 @@ class Family:
 
     def data(self, server, db):
         """Returns commands that describe all keys of a database, each with its reply."""
-        with server.connect(db) as client:
+        with connect(server, db) as client:
             keys = sorted(client.ask("KEYS", "*"))
             found = [([b"KEYS", b"*"], keys)]
             for key, kind in zip(keys, client.ask_all([["TYPE", key] for key in keys])):
@@ -56,6 +57,13 @@ class Family:
                 (command, value), *others = self.exchange(client, commands)
                 found += [(command, sorted(zip(*[iter(value)] * width)) if width else value), *others]
             return found
+
+
+def connect(server, db, protocol=2):
+    client = TypedConnection(server.port, timeout=HANG_S)
+    for reply in client.ask_all([["HELLO", protocol], ["SELECT", db]]):
+        assert not isinstance(reply, Error), reply
+    return client
 
 
 def reference_program(version):
@@ -75,14 +83,10 @@ def first_difference(expected, found):
 
 
 def compact(server):
-    with server.connect() as client:
-        reply = client.ask("BGREWRITEAOF")
-        assert not isinstance(reply, Error), reply
-        deadline = time.monotonic() + HANG_S
-        while b"aof_rewrite_in_progress:1" in (info := client.ask("INFO", "persistence")):
-            assert time.monotonic() < deadline, "the compaction does not end"
-            time.sleep(0.05)
-        assert b"aof_last_bgrewrite_status:ok" in info, info
+    server.ask("BGREWRITEAOF")
+    wait_until("the compaction ends", lambda: b"aof_rewrite_in_progress:0" in server.ask("INFO", "persistence"), HANG_S)
+    info = server.ask("INFO", "persistence")
+    assert b"aof_last_bgrewrite_status:ok" in info, info
 
 
 def compare(family, seeds, reference, holdfast):
@@ -95,26 +99,24 @@ def compare(family, seeds, reference, holdfast):
 
     for db, seed in enumerate(seeds):
         commands = list(itertools.islice(family.commands(random.Random(seed)), COMMANDS_PER_SEED))
-        with reference.connect(db, 2 + seed % 2) as one, holdfast.connect(db, 2 + seed % 2) as other:
+        with connect(reference, db, 2 + seed % 2) as one, connect(holdfast, db, 2 + seed % 2) as other:
             check(seed, "replies", family.exchange(one, commands), family.exchange(other, commands))
         data.append(family.data(holdfast, db))
         check(seed, "data", family.data(reference, db), data[db])
     for what, prepare in [("after a replay", lambda server: None), ("after a compaction", compact)]:
         prepare(holdfast)
         holdfast.kill()
-        holdfast.start()
+        holdfast.start(HANG_S)
         for db, seed in enumerate(seeds):
             check(seed, f"data {what}", data[db], family.data(holdfast, db))
     return failures
 
 
 def run_family(family, seeds):
-    options = ["--databases", str(len(seeds)), "--save", "", *family.options]
+    options = ["--databases", str(len(seeds)), "--bind", "127.0.0.1", *family.options]
     with (
-        tempfile.TemporaryDirectory() as one,
-        tempfile.TemporaryDirectory() as other,
-        Server(reference_program(family.reference), one, options) as reference,
-        Server(os.environ["HOLDFAST_BIN"], other, [*options, "--appendonly", "yes"]) as holdfast,
+        Server(*options, binary=reference_program(family.reference)) as reference,
+        Server(*options, "--appendonly", "yes") as holdfast,
     ):
         return compare(family, seeds, reference, holdfast)
 

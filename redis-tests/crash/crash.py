@@ -9,16 +9,18 @@ value that it has read must never decrease.
 import contextlib
 import os
 import random
+import select
 import shutil
-import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
 
-BINARY = os.environ["HOLDFAST_BIN"]
+from lib.resp import Connection, ErrorReply
+from lib.server import Server, StartFailed
+from lib.waiting import wait_until
+
 SECONDS = float(os.environ.get("CRASH_SECONDS", "240"))
 SEED = int(os.environ.get("CRASH_SEED", str(random.randrange(1 << 32))))
 LEASE_MS = 3_600_000
@@ -41,147 +43,12 @@ COMPARE_AND_DELETE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis
 BOTH = "redis.call('set', KEYS[1], ARGV[1]) redis.call('set', KEYS[2], ARGV[1]) return 1"
 
 
-class Gone(Exception):
-    """The server has closed the connection."""
-
-
-class Refused(Exception):
-    """The server returned an error."""
-
-
-class Client:
-    def __init__(self, port, timeout=20.0):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.rest = b""
-
-    def send(self, *words):
-        out = [b"*%d\r\n" % len(words)]
-        for word in words:
-            word = word if isinstance(word, bytes) else str(word).encode()
-            out.append(b"$%d\r\n%s\r\n" % (len(word), word))
-        try:
-            self.socket.sendall(b"".join(out))
-        except OSError as error:
-            raise Gone from error
-
-    def fill(self):
-        try:
-            more = self.socket.recv(65536)
-        except socket.timeout:
-            raise
-        except OSError as error:
-            raise Gone from error
-        if not more:
-            raise Gone
-        self.rest += more
-
-    def line(self):
-        while b"\r\n" not in self.rest:
-            self.fill()
-        line, self.rest = self.rest.split(b"\r\n", 1)
-        return line
-
-    def reply(self):
-        line = self.line()
-        kind, text = line[:1], line[1:]
-        if kind == b"-":
-            raise Refused(text.decode())
-        if kind == b":":
-            return int(text)
-        if kind == b"$":
-            length = int(text)
-            if length < 0:
-                return None
-            while len(self.rest) < length + 2:
-                self.fill()
-            body, self.rest = self.rest[:length], self.rest[length + 2 :]
-            return body
-        if kind == b"*":
-            return None if text == b"-1" else [self.reply() for _ in range(int(text))]
-        return text.decode()
-
-    def ask(self, *words):
-        self.send(*words)
-        return self.reply()
-
-    def silent(self, seconds):
-        """Returns whether nothing arrives within this time."""
-        if self.rest:
-            return False
-        before = self.socket.gettimeout()
-        self.socket.settimeout(seconds)
-        try:
-            self.fill()
-        except socket.timeout:
-            return True
-        finally:
-            self.socket.settimeout(before)
-        return False
-
-    def close(self):
-        self.socket.close()
-
-
-class Server:
-    """A server with its data in `directory`. `wrapper` is a command that starts it, such as strace."""
-
-    def __init__(self, directory, *options, wrapper=()):
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
-        self.log_path = os.path.join(directory, "server.log")
-        # Each process ends with its parent, even if the parent is killed.
-        bound = ["setpriv", "--pdeathsig", "KILL"]
-        command = [*bound, *wrapper, *bound, BINARY, "--port", str(self.port), "--dir", directory, "--save", "",
-                   "--appendonly", "yes"]
-        self.log = open(self.log_path, "ab")
-        self.log_start = self.log.tell()
-        self.process = subprocess.Popen([*command, *options], stdout=self.log, stderr=self.log)
-        self.wrapped = bool(wrapper)
-
-    def wait(self, seconds=60.0):
-        """Waits until the server answers. Returns False if it ends instead."""
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            if self.process.poll() is not None:
-                return False
-            try:
-                client = Client(self.port)
-                client.ask("PING")
-                client.close()
-                return True
-            except Refused:
-                # It answers, and says that its disk is full.
-                return True
-            except (OSError, Gone):
-                time.sleep(0.01)
-        raise AssertionError("the server does not answer; its log:\n" + self.log_text())
-
-    def log_text(self):
-        with open(self.log_path, "rb") as log:
-            log.seek(self.log_start)
-            return log.read().decode(errors="replace")
-
-    def kill(self):
-        if self.wrapped:
-            for child in children(self.process.pid):
-                os.kill(child, signal.SIGKILL)
-        self.process.kill()
-        self.process.wait()
-        self.log.close()
-
-
-def children(pid):
-    with open(f"/proc/{pid}/task/{pid}/children") as names:
-        return [int(name) for name in names.read().split()]
-
-
 def started(directory, *options, wrapper=()):
-    server = Server(directory, *options, wrapper=wrapper)
-    if not server.wait():
-        raise AssertionError("the server did not start; its log:\n" + server.log_text())
-    return server
+    return Server("--appendonly", "yes", *options, directory=directory, wrapper=wrapper).start()
+
+
+def is_silent(client, seconds):
+    return not select.select([client.socket], [], [], seconds)[0]
 
 
 class Worker(threading.Thread):
@@ -208,10 +75,10 @@ class Worker(threading.Thread):
 
     def run(self):
         try:
-            client = Client(self.port)
+            client = Connection(self.port, timeout=20)
             while True:
                 self.step(client)
-        except Gone:
+        except ConnectionError:
             pass
         except Exception as error:  # noqa: BLE001 - the main thread raises it again
             self.error = error
@@ -233,7 +100,7 @@ class Worker(threading.Thread):
             held = self.known.get(key)
             if held is None:
                 token = f"{self.name}-{self.random.random()}".encode()
-                self.attempt(client, [key], [token], ["SET", key, token, "NX", "PX", LEASE_MS], "OK")
+                self.attempt(client, [key], [token], ["SET", key, token, "NX", "PX", LEASE_MS], b"OK")
             else:
                 self.attempt(client, [key], [None], ["EVAL", COMPARE_AND_DELETE, 1, key, held], 1)
         elif kind == "hash":
@@ -252,7 +119,7 @@ class Worker(threading.Thread):
             keys, value = [f"half:{self.name}:a", f"half:{self.name}:b"], str(self.random.random()).encode()
             for words in (["MULTI"], ["SET", keys[0], value], ["SET", keys[1], value]):
                 client.ask(*words)
-            self.attempt(client, keys, [value, value], ["EXEC"], ["OK", "OK"])
+            self.attempt(client, keys, [value, value], ["EXEC"], [b"OK", b"OK"])
         else:
             keys, value = [f"pair:{self.name}:a", f"pair:{self.name}:b"], str(self.random.random()).encode()
             self.attempt(client, keys, [value, value], ["EVAL", BOTH, 2, *keys, value], 1)
@@ -300,11 +167,11 @@ class Reader(threading.Thread):
 
     def run(self):
         try:
-            client = Client(self.port)
+            client = Connection(self.port, timeout=20)
             while True:
                 for name in self.names:
                     self.seen[name] = int(client.ask("GET", f"token:{name}") or 0)
-        except Gone:
+        except ConnectionError:
             pass
 
     def check(self, client):
@@ -323,7 +190,7 @@ def kills(directory):
     rounds = acknowledged = rewrites = 0
     while time.monotonic() < end or rounds == 0:
         server = started(directory, "--appendfsync", "always")
-        client = Client(server.port)
+        client = server.connect()
         for checked in [*workers, reader]:
             checked.check(client)
         workers = [worker.begin(server.port) for worker in workers]
@@ -342,7 +209,7 @@ def kills(directory):
         client.close()
         rounds += 1
     server = started(directory)
-    client = Client(server.port)
+    client = server.connect()
     for checked in [*workers, reader]:
         checked.check(client)
     server.kill()
@@ -353,11 +220,11 @@ def failing_sync(directory):
     """fdatasync fails: the server acknowledges no further write and ends. All acknowledged writes are kept."""
     inject = ["strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=30+"]
     server = started(directory, wrapper=inject)
-    client, count = Client(server.port), 0
+    client, count = server.connect(), 0
     try:
         while count < 1000:
             count = client.ask("INCR", "token")
-    except Gone:
+    except ConnectionError:
         pass
     if count >= 1000:
         raise AssertionError("the server acknowledged writes after a failed sync")
@@ -365,7 +232,7 @@ def failing_sync(directory):
     if status == 0:
         raise AssertionError("the server ended with exit status 0")
     server = started(directory)
-    now = int(Client(server.port).ask("GET", "token") or 0)
+    now = int(server.ask("GET", "token") or 0)
     server.kill()
     if not count <= now <= count + 1:
         raise AssertionError(f"{count} writes were acknowledged, and {now} were kept")
@@ -376,7 +243,7 @@ def failing_stat(directory):
     """stat of the lock file fails: the server starts, and holds the lock on that file."""
     path = os.path.join(directory, "holdfast.lock")
     server = started(directory, wrapper=["strace", "-f", "-o", "/dev/null", "-P", path, "-e", "inject=statx:error=EIO"])
-    expect(Client(server.port), "OK", "SET", "lock", "token", "NX", "PX", LEASE_MS)
+    expect(server.connect(), b"OK", "SET", "lock", "token", "NX", "PX", LEASE_MS)
     if subprocess.run(["flock", "--nonblock", path, "true"]).returncode == 0:
         raise AssertionError("another process could lock the file")
     server.kill()
@@ -386,17 +253,16 @@ def failing_stat(directory):
 def slow_sync(directory):
     """fdatasync takes 0.4 s: replies and messages that depend on it are delayed until it is done, and no others."""
     prepared = started(directory)
-    Client(prepared.port).ask("SET", "other", "1")
+    prepared.ask("SET", "other", "1")
     prepared.kill()
     inject = ["strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=400000"]
     server = started(directory, "--notify-keyspace-events", "KEA", wrapper=inject)
-    talk = [Client(server.port) for _ in range(6)]
+    talk = [server.connect() for _ in range(6)]
     writer, reader, other_client, listener, blocked, monitor = talk
     listener.ask("PSUBSCRIBE", "*")
     monitor.ask("MONITOR")
     blocked.send("BLPOP", "list", "0")
     time.sleep(0.5)
-    monitor.rest = b""
     start = time.monotonic()
     writer.send("EVAL", "redis.call('set', KEYS[1], 'v') redis.call('rpush', KEYS[2], 'e') "
                 "redis.call('publish', 'c', 'm') return 1", 2, "key", "list")
@@ -406,10 +272,10 @@ def slow_sync(directory):
     other_client.send("GET", "other")
     answers = (other_client.reply(), other_client.reply())
     took = time.monotonic() - start
-    if answers != ("PONG", b"1") or took > 0.2:
+    if answers != (b"PONG", b"1") or took > 0.2:
         raise AssertionError(f"a client of another key got {answers} after {took:.3f} s")
     for name, client in [("writer", writer), ("reader", reader), ("listener", listener), ("blocked", blocked)]:
-        if not client.silent(max(0.0, 0.3 - (time.monotonic() - start)) or 0.001):
+        if not is_silent(client, max(0.0, 0.3 - (time.monotonic() - start)) or 0.001):
             raise AssertionError(f"the {name} got a reply before the sync was done")
     if writer.reply() != 1 or reader.reply() is not None:
         raise AssertionError("wrong replies")
@@ -439,7 +305,7 @@ def count_until_refused(client, request):
     for count in range(5000):
         try:
             client.ask(*request(count))
-        except Refused as refused:
+        except ErrorReply as refused:
             if not str(refused).startswith("MISCONF Errors writing to the AOF file: No space left on device"):
                 raise AssertionError(f"refused with {refused}") from refused
             return count
@@ -453,14 +319,7 @@ def expect(client, expected, *words):
 
 
 def wait_until_admitted(client, *words):
-    end = time.monotonic() + 20
-    while True:
-        try:
-            return expect(client, "OK", *words)
-        except Refused:
-            if time.monotonic() > end:
-                raise
-            time.sleep(0.05)
+    assert wait_until("the write is admitted", lambda: client.ask(*words), 20) == b"OK"
 
 
 def full_disk(directory):
@@ -468,10 +327,10 @@ def full_disk(directory):
     value = b"x" * 100_000
     with small_disk(directory, 40) as place:
         server = started(place)
-        client = Client(server.port)
+        client = server.connect()
         locks = list(range(60))
         for nth in locks:
-            expect(client, "OK", "SET", f"lock:{nth}", "token", "NX", "PX", LEASE_MS)
+            expect(client, b"OK", "SET", f"lock:{nth}", "token", "NX", "PX", LEASE_MS)
             expect(client, None, "EVAL", ACQUIRE, 1, f"hash:{nth}", LEASE_MS, "me")
         stored = count_until_refused(client, lambda nth: ("SET", f"key:{nth}", value))
         for _ in range(5):
@@ -482,7 +341,7 @@ def full_disk(directory):
                 expect(client, 1, "PEXPIRE", "lock:0", LEASE_MS)
             server.kill()
             server = started(place)
-            client = Client(server.port)
+            client = server.connect()
             expect(client, stored + 2 * len(locks), "DBSIZE")
             expect(client, value, "GET", "key:0")
         expect(client, 1, "PEXPIRE", "lock:0", 300)
@@ -494,7 +353,7 @@ def full_disk(directory):
         wait_until_admitted(client, "SET", "lock:0", "other", "NX")
         server.kill()
         server = started(place)
-        client = Client(server.port)
+        client = server.connect()
         expect(client, stored + 2 * len(locks), "DBSIZE")
         expect(client, b"other", "GET", "lock:0")
         server.kill()
@@ -507,21 +366,21 @@ def filled_disk(directory):
     # On a smaller disk, a compaction would free the first segment before the other program runs.
     with small_disk(directory, 400) as place:
         server = started(place)
-        client = Client(server.port)
+        client = server.connect()
         for nth in range(500):
-            expect(client, "OK", "SET", f"key:{nth % 10}", value)
+            expect(client, b"OK", "SET", f"key:{nth % 10}", value)
         # The same could happen while the disk becomes full.
-        server.process.send_signal(signal.SIGSTOP)
+        server.stop()
         with open(os.path.join(place, "other"), "wb", buffering=0) as other, contextlib.suppress(OSError):
             while True:
                 other.write(value)
-        server.process.send_signal(signal.SIGCONT)
+        server.resume()
         for nth in range(1500):
             wait_until_admitted(client, "SET", f"key:{nth % 10}", value)
         wait_until_admitted(client, "SET", "lock", "token")
         server.kill()
         server = started(place)
-        expect(Client(server.port), 11, "DBSIZE")
+        expect(server.connect(), 11, "DBSIZE")
         server.kill()
         return "1500 values of 100 kB stored on the full disk"
 
@@ -531,7 +390,7 @@ def flipped_bits(directory):
     place = os.path.join(directory, "sound")
     os.mkdir(place)
     server = started(place)
-    client = Client(server.port)
+    client = server.connect()
     for nth in range(300):
         client.ask("SET", f"key:{nth}", "v" * nth)
         if nth == 150:
@@ -545,7 +404,7 @@ def flipped_bits(directory):
     for _ in range(60):
         copy = os.path.join(directory, "copy")
         shutil.rmtree(copy, ignore_errors=True)
-        shutil.copytree(place, copy)
+        shutil.copytree(place, copy, ignore=shutil.ignore_patterns("log"))
         name = chance.choice(sorted(file.name for file in os.scandir(logs) if file.stat().st_size > 0))
         path = os.path.join(copy, "appendonlydir", name)
         with open(path, "r+b") as file:
@@ -553,16 +412,16 @@ def flipped_bits(directory):
             at = chance.randrange(max(len(content), 1))
             file.seek(at)
             file.write(bytes([(content[at] if content else 0) ^ (1 << chance.randrange(8))]))
-        server = Server(copy)
-        if server.wait():
-            if Client(server.port).ask("DBSIZE") != 300:
-                raise AssertionError(f"a bit of byte {at} of {name} was flipped, and keys are missing")
-            whole += 1
-        else:
-            text = server.log_text()
-            if "holdfast." not in text or "is damaged at byte" not in text:
-                raise AssertionError(f"the error does not name the damage:\n{text}")
+        try:
+            server = started(copy)
+        except StartFailed as error:
+            if "holdfast." not in str(error) or "is damaged at byte" not in str(error):
+                raise AssertionError(f"the error does not name the damage:\n{error}") from None
             refused += 1
+            continue
+        if server.ask("DBSIZE") != 300:
+            raise AssertionError(f"a bit of byte {at} of {name} was flipped, and keys are missing")
+        whole += 1
         server.kill()
     if refused == 0:
         raise AssertionError("the server noticed no flipped bit")
@@ -593,7 +452,7 @@ def main():
         except Exception as error:  # noqa: BLE001 - each failure is reported
             failed.append(name)
             print(f"{name}: FAILED: {type(error).__name__}: {error}", flush=True)
-            log = os.path.join(directory, "server.log")
+            log = os.path.join(directory, "log")
             if os.path.exists(log):
                 with open(log, errors="replace") as lines:
                     print("".join(lines.readlines()[-15:]))

@@ -12,8 +12,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from names import wait_until
-from nodes import ip
+from lib.nodes import ip
+from lib.waiting import wait_until
 
 NEW_MOUNTS, NEW_NETWORK = 0x20000, 0x40000000
 NETWORK = "10.78.0"
@@ -156,7 +156,7 @@ class Container:
     @property
     def pid(self):
         """The process that has the id 1 in the container."""
-        wait_until(lambda: "just started" in self.log() or not self.runs(), "the server does not start")
+        wait_until("the server starts", lambda: "just started" in self.log() or not self.runs())
         assert self.runs(), self.log()
         return int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text())
 

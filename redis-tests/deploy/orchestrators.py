@@ -10,7 +10,7 @@ import time
 
 import yaml
 from containers import NETWORK, Container, output
-from names import wait_until
+from lib.waiting import wait_until
 
 SECRETS = {"password": "password-of-the-test", "cluster-secret": "secret-of-the-test"}
 NAMESPACE = "locks"
@@ -72,7 +72,7 @@ class Compose:
         return self.containers[name].execute(command).returncode == 0
 
     def wait_until_ready(self, name):
-        wait_until(lambda: self.is_ready(name), f"{name} is not healthy", 60)
+        wait_until(f"{name} is healthy", lambda: self.is_ready(name))
         self.ready.add(name)
 
     def stop(self, name):
@@ -169,17 +169,17 @@ class Kubernetes:
         return status is not None and 200 <= status < 400
 
     def wait_until_started(self, name):
-        wait_until(lambda: self.probe(name, "startup"), f"{name} does not start", 60)
+        wait_until(f"{name} starts", lambda: self.probe(name, "startup"))
 
     def wait_until_ready(self, name):
         self.wait_until_started(name)
-        wait_until(lambda: self.probe(name, "readiness"), f"{name} is not ready", 60)
+        wait_until(f"{name} is ready", lambda: self.probe(name, "readiness"))
         self.ready.add(name)
 
     def check_alive_but_unready(self, name):
         """For as many probes as the kubelet needs to restart a container, but with shorter pauses."""
         self.wait_until_started(name)
-        wait_until(lambda: not self.probe(name, "readiness"), f"{name} stays ready")
+        wait_until(f"{name} is not ready", lambda: not self.probe(name, "readiness"))
         self.ready.discard(name)
         for _ in range(self.spec["livenessProbe"]["failureThreshold"]):
             time.sleep(0.5)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import redis
 from containers import Container, output
-from names import wait_until
+from lib.waiting import wait_until
 from orchestrators import SECRETS, Compose, Kubernetes, http_status, read_compose_file, write_secrets
 from redis.sentinel import Sentinel
 
@@ -131,7 +131,7 @@ def image(client, machine, _):
 
     def start(more):
         container = Container(machine, variables | more, mounts)
-        wait_until(lambda: container.execute(image.health_check).returncode == 0, "the container is not healthy")
+        wait_until("the container is healthy", lambda: container.execute(image.health_check).returncode == 0)
         return container
 
     with step(client, machine, "image: a single server keeps its locks in the volume"):
@@ -244,13 +244,13 @@ def replace_volume(nodes, name):
     container = nodes.start(name)
     nodes.update_dns()
     nodes.check_alive_but_unready(name)
-    wait_until(lambda: f"CLUSTER MEET {nodes.host(name)} 6379" in container.log(), "the pod logs no command")
+    wait_until("the pod logs the command", lambda: f"CLUSTER MEET {nodes.host(name)} 6379" in container.log())
     manual = (nodes.machine.image.top / "docs/operating/deploy.md").read_text()
     pod, script = re.search(r"kubectl exec (\S+) -- sh -c '(.*?)'", manual, re.DOTALL).groups()
     done = nodes.containers[pod].execute(["sh", "-c", script])
     assert done.stdout == "OK\n", done
     nodes.wait_until_ready(name)
-    wait_until(lambda: b"learner" not in sentinel(nodes, pod).execute_command("CLUSTER", "NODES"), "it does not vote")
+    wait_until("it votes", lambda: b"learner" not in sentinel(nodes, pod).execute_command("CLUSTER", "NODES"))
 
 
 def kubernetes(client, machine, _):

@@ -10,11 +10,13 @@ Measurements that still depend on other load have several attempts. All of them 
 import sys
 import time
 import traceback
+from contextlib import suppress
 from pathlib import Path
 
-import wire
+import measured
+from lib.resp import Connection, encode
+from lib.waiting import WaitedInVain, wait_until
 from observers import Crowd, ExpiryWatcher, Prober, percentile
-from wire import Connection, Server, encode
 
 CROWD = 10_000
 MILLION = 1_000_000
@@ -69,19 +71,10 @@ class Attempts:
             at_most(name, min(values), limit, unit, note)
 
 
-def wait_for(condition, seconds):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            return False
-        time.sleep(0.002)
-    return True
-
-
 def connections():
     """Ten thousand idle connections, which then subscribe to one channel."""
-    wire.free_files(CROWD + 500)
-    with Server("--maxclients", str(CROWD + 100)) as server:
+    measured.free_files(CROWD + 500)
+    with measured.MeasuredServer("--maxclients", str(CROWD + 100)) as server:
         control = Connection(server.port)
         before = server.rss_bytes()
         crowd = Crowd(server.port, CROWD, CHANNEL)
@@ -114,7 +107,8 @@ def publish_to(server, control, crowd):
             for _ in range(rounds if number == rounds else 1):
                 assert control.ask("PUBLISH", CHANNEL, message) == CROWD
                 published += 1
-            wait_for(lambda: crowd.count() >= published * CROWD * size, 10)
+            with suppress(WaitedInVain):
+                wait_until("all is received", lambda: crowd.count() >= published * CROWD * size, 10, pause_s=0.002)
             if number < rounds:
                 delivered_ms.append((time.monotonic() - start) * 1000)
         found = prober.latencies()
@@ -138,7 +132,7 @@ def expiry():
     lead_s, fewest = 8, MILLION
     while not attempts.over():
         within_s = 1 if attempts.count < 2 else 2
-        with Server("--notify-keyspace-events", "Ex") as server:
+        with measured.MeasuredServer("--notify-keyspace-events", "Ex") as server:
             control = Connection(server.port)
             watcher = ExpiryWatcher(server.port, 9, MILLION)
             base_ms = int(time.time() * 1000) + lead_s * 1000
@@ -153,7 +147,8 @@ def expiry():
             prober = Prober(server)
             time.sleep(max(0, base_ms / 1000 - time.time()))
             begin = time.monotonic_ns()
-            wait_for(lambda: watcher.count() >= MILLION, 15)
+            with suppress(WaitedInVain):
+                wait_until("all have expired", lambda: watcher.count() >= MILLION, 15, pause_s=0.002)
             end = time.monotonic_ns()
             found = prober.latencies(begin, end)
             late, all_late, met = lateness_ms(watcher.stop(), base_ms, within_s, found)
@@ -207,7 +202,7 @@ def locks():
         "memory of a held lock": (110, "bytes"),
     }, most=3 * ATTEMPTS)
     while not attempts.over():
-        with Server() as server:
+        with measured.MeasuredServer() as server:
             control = Connection(server.port)
             sha = control.ask("SCRIPT", "LOAD", ACQUIRE)
             take_locks(control, sha, range(32))
@@ -233,15 +228,15 @@ def restart():
         "restart with a million locks in a snapshot": (2, "s"),
     })
     while not attempts.over():
-        with Server("--appendonly", "yes", "--auto-aof-rewrite-percentage", "0") as server:
+        with measured.MeasuredServer("--appendonly", "yes", "--auto-aof-rewrite-percentage", "0") as server:
             control = Connection(server.port)
             take_locks(control, control.ask("SCRIPT", "LOAD", ACQUIRE), range(MILLION))
             from_log = server.restart()
             control = Connection(server.port)
             all_of("locks held after a restart from the journal", control.ask("DBSIZE"), MILLION, "locks")
             control.ask("BGREWRITEAOF")
-            if not wait_for(lambda: b"aof_rewrite_in_progress:0" in control.ask("INFO", "persistence"), 30):
-                raise RuntimeError("no snapshot within 30 seconds")
+            wait_until("the snapshot is written",
+                       lambda: b"aof_rewrite_in_progress:0" in control.ask("INFO", "persistence"), 30)
             from_snapshot = server.restart()
             control = Connection(server.port)
             all_of("locks held after a restart from a snapshot", control.ask("DBSIZE"), MILLION, "locks")
@@ -274,7 +269,7 @@ def idle(server):
 def main(names):
     global failed
     parts = {"connections": connections, "expiry": expiry, "locks": locks, "restart": restart}
-    wire.keep_off_server_core()
+    measured.keep_off_server_core()
     start = time.monotonic()
     for name in names or parts:
         try:

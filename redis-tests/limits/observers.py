@@ -11,7 +11,8 @@ import socket
 import struct
 import time
 
-import wire
+import measured
+from lib.resp import encode
 
 context = multiprocessing.get_context("fork")
 
@@ -29,7 +30,7 @@ class Child:
 
     def enter(self, pipe, *args):
         gc.disable()
-        wire.keep_off_server_core()
+        measured.keep_off_server_core()
         try:
             self.work(pipe, *args)
         except Exception as error:  # The parent process raises it again.
@@ -68,9 +69,9 @@ class Sleeper(Child):
 
     def work(self, pipe, core, server):
         os.sched_setaffinity(0, {core})
-        permitted = wire.run_first(3)
+        permitted = measured.run_first(3)
         # The kernel does not interrupt a long system call of the server. That is no stall of the machine.
-        server_ns = server.cpu_ns if core == wire.SERVER_CORE else lambda: 0
+        server_ns = server.cpu_ns if core == measured.SERVER_CORE else lambda: 0
         stalls = []
         pipe.send("ready")
         before, used_before = time.monotonic_ns(), server_ns()
@@ -122,14 +123,14 @@ class Prober(Child):
     INTERVAL_NS = 500_000
 
     def __init__(self, server):
-        self.sleepers = [Sleeper(core, server) for core in (wire.SERVER_CORE, wire.LOAD_CORE)]
+        self.sleepers = [Sleeper(core, server) for core in (measured.SERVER_CORE, measured.LOAD_CORE)]
         super().__init__(server)
 
     def work(self, pipe, server):
-        wire.run_first(2)
+        measured.run_first(2)
         connection = socket.create_connection(("127.0.0.1", server.port))
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        ping, now, starved_ns = wire.encode("PING"), time.monotonic_ns, server.io_starved()
+        ping, now, starved_ns = encode("PING"), time.monotonic_ns, server.io_starved()
         samples = array.array("q")
         pipe.send("ready")
         due, starved_before = now(), starved_ns()
@@ -201,10 +202,10 @@ class Crowd(Child):
         for _ in range(size):
             crowd.append(socket.create_connection(("127.0.0.1", port)))
         pipe.send("connected")
-        self.all_say(crowd, wire.encode("PING"), len(b"+PONG\r\n"))
+        self.all_say(crowd, encode("PING"), len(b"+PONG\r\n"))
         pipe.send("each has sent PING")
         pipe.recv()
-        self.all_say(crowd, wire.encode("SUBSCRIBE", channel), len(wire.encode("subscribe", channel) + b":1\r\n"))
+        self.all_say(crowd, encode("SUBSCRIBE", channel), len(encode("subscribe", channel) + b":1\r\n"))
         pipe.send("subscribed")
         pipe.send(self.take(crowd))
 
@@ -249,13 +250,13 @@ class ExpiryWatcher(Child):
 
     def work(self, pipe, port, key_bytes, expected):
         connection = socket.create_connection(("127.0.0.1", port))
-        connection.sendall(wire.encode("SUBSCRIBE", self.CHANNEL))
+        connection.sendall(encode("SUBSCRIBE", self.CHANNEL))
         connection.recv(1024)
         pipe.send("ready")
-        size = len(wire.encode("message", self.CHANNEL, b"k" * key_bytes))
+        size = len(encode("message", self.CHANNEL, b"k" * key_bytes))
         chunks, ends, times, total = [], array.array("q"), array.array("q"), 0
         connection.settimeout(0.2)
-        wire.run_first(1)
+        measured.run_first(1)
         while total < expected * size and not self.must_stop():
             try:
                 chunk = connection.recv(1 << 20)
@@ -268,5 +269,5 @@ class ExpiryWatcher(Child):
             chunks.append(chunk)
             ends.append(total)
             self.set_count(total // size)
-        wire.run_as_others()
+        measured.run_as_others()
         pipe.send((size, b"".join(chunks), ends, times))

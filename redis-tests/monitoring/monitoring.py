@@ -1,26 +1,22 @@
 """Prometheus reads the metrics of three nodes. Its alerts must fire when nodes are killed, and end when they return.
-`holdfast status` must agree, also in a cluster with nodes of the last release."""
+`holdfast status` must agree, also in a cluster with nodes of 0.1.1, which send no status."""
 
 import base64
 import json
-import os
 import re
 import subprocess
-import sys
-import time
 import urllib.parse
 import urllib.request
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from lib import BINARY, ROOT, harness, releases
+from lib.nodes import Cluster
+from lib.processes import free_port, stop
+from lib.waiting import wait_for
+
 HERE = Path(__file__).resolve().parent
-sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "cluster")]
-
-import harness
-import mixed
-from nodes import Cluster
-
-FILES = harness.ROOT / "src" / "server" / "http"
+FILES = ROOT / "src" / "server" / "http"
 RULES = FILES / "prometheus-alerts.yml"
 CONFIG = """
 global: {{ scrape_interval: 1s, evaluation_interval: 1s }}
@@ -30,8 +26,6 @@ scrape_configs:
     basic_auth: {{ username: prometheus, password: password }}
     static_configs: [{{ targets: {targets} }}]
 """
-# Long, because the machine may be busy.
-LIMIT_S = 60
 
 
 class WatchedCluster(Cluster):
@@ -40,19 +34,9 @@ class WatchedCluster(Cluster):
     def make_nodes(self):
         nodes = super().make_nodes()
         for node in nodes:
-            port = harness.free_port()
+            port = free_port()
             node.http, node.options = f"127.0.0.1:{port}", ["--http-port", str(port)]
         return nodes
-
-
-def wait_for(expected, read, *arguments):
-    """Calls `read` with `arguments` until it returns `expected`."""
-    deadline, found = time.monotonic() + LIMIT_S, None
-    while found != expected:
-        assert time.monotonic() < deadline, f"{found}, not {expected}"
-        time.sleep(0.2)
-        with suppress(OSError):
-            found = read(*arguments)
 
 
 def fetch(address, path, **headers):
@@ -82,7 +66,7 @@ class Prometheus:
 
 @contextmanager
 def start_prometheus(client, cluster):
-    folder, port = client.folder("prometheus"), harness.free_port()
+    folder, port = client.folder("prometheus"), free_port()
     (folder / "prometheus.yml").write_text(CONFIG.format(targets=json.dumps([node.http for node in cluster.nodes])))
     # The same rules, but they fire within seconds. rules.yml in this directory tests the real times.
     (folder / "rules.yml").write_text(re.sub(r"for: \w+$", "for: 2s", RULES.read_text(), flags=re.MULTILINE))
@@ -93,7 +77,7 @@ def start_prometheus(client, cluster):
     try:
         yield Prometheus(port)
     finally:
-        harness.stop(process)
+        stop(process)
 
 
 def promtool(client, *arguments, text=None):
@@ -104,7 +88,7 @@ def promtool(client, *arguments, text=None):
 
 def status(*addresses):
     """The exit code of `holdfast status`, and its summary."""
-    done = subprocess.run([harness.BINARY, "status", "--url", ",".join(addresses)], capture_output=True, text=True,
+    done = subprocess.run([BINARY, "status", "--url", ",".join(addresses)], capture_output=True, text=True,
                           check=False)
     return done.returncode, done.stdout.partition("\n")[0]
 
@@ -184,7 +168,7 @@ def check_resources(client, cluster, prometheus):
 
 
 def check_old_nodes(client):
-    earlier = os.environ.get("HOLDFAST_OLD_BIN") or mixed.build(mixed.RELEASE)
+    earlier = releases.program("0.1.1")
     with WatchedCluster(binaries=[earlier, earlier]) as cluster:
         old, other, new = cluster.nodes
 
@@ -197,7 +181,7 @@ def check_old_nodes(client):
         for leader, version in ((old, "an old"), (new, "a new")):
             with client.check(f"each node shows a mixed cluster with {version} leader"):
                 cluster.wait_for_followers()
-                mixed.lead(cluster, leader)
+                cluster.lead(leader)
                 for address in [*(node.address for node in cluster.nodes), f"{new.host}:{new.sentinel_port}"]:
                     wait_for((0, "healthy: 3 of 3 nodes reachable"), status, address)
                 wait_for(("follower", "online", 0, leader is new), lambda: seen(other))

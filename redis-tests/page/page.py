@@ -3,7 +3,6 @@
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -12,13 +11,13 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
+from lib import BINARY, harness
+from lib.nodes import Cluster
+from lib.processes import free_port, stop
+from lib.resp import Connection, encode
+from lib.server import Server
+
 HERE = Path(__file__).resolve().parent
-sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "cluster"), str(HERE.parent / "limits")]
-
-import harness  # noqa: E402 (it is in another directory)
-from nodes import Cluster  # noqa: E402
-from wire import Connection, Server, encode  # noqa: E402
-
 PACKAGES = ("playwright==1.66.1", "redis==8.1.0")
 REDISSON = "org.redisson:redisson-all:4.7.0"
 # Long, because the machine may be busy. Playwright goes on as soon as a condition is met.
@@ -139,7 +138,7 @@ class Window:
 @contextmanager
 def open_page(browser, *options, **context):
     """Starts a server, and opens its page in a new window."""
-    http_port = harness.free_port()
+    http_port = free_port()
     with Server("--http-port", str(http_port), *options) as server:
         window, errors = browser.new_context(**context), []
         window.set_default_timeout(LIMIT_MS)
@@ -310,14 +309,14 @@ def one_holder_of_a_shared_lock_is_released(browser):
 @test
 def each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browser):
     with ExitStack() as stack:
-        ports = [[harness.free_port() for _ in ("client", "cluster", "http")] for _ in range(3)]
+        ports = [[free_port() for _ in ("client", "cluster", "http")] for _ in range(3)]
         nodes = ",".join(f"127.0.0.1:{port}@{cluster}" for port, cluster, _ in ports)
-        sentinels = [harness.free_port() for _ in ports]
+        sentinels = [free_port() for _ in ports]
         for (port, cluster, http), sentinel in zip(ports, sentinels, strict=True):
             options = ["--dir", stack.enter_context(tempfile.TemporaryDirectory()), "--cluster-nodes", nodes,
                        "--port", port, "--cluster-port", cluster, "--http-port", http, "--sentinel-port", sentinel,
                        "--logfile", "log"]
-            stack.callback(harness.stop, subprocess.Popen([harness.BINARY, *map(str, options)]))
+            stack.callback(stop, subprocess.Popen([BINARY, *map(str, options)]))
         page = stack.enter_context(browser.new_context()).new_page()
         page.set_default_timeout(LIMIT_MS)
         for _, _, http in ports:
@@ -476,7 +475,7 @@ def the_page_goes_on_after_a_restart(browser):
 
 @test
 def the_page_shows_the_nodes_also_without_a_majority(browser):
-    cluster, port = Cluster(), harness.free_port()
+    cluster, port = Cluster(), free_port()
     last, *others = cluster.nodes
     last.options += ["--http-port", str(port)]
     with cluster, closing(browser.new_context()) as context:
@@ -505,9 +504,8 @@ def the_page_shows_the_nodes_also_without_a_majority(browser):
 
 
 def body(client):
-    folder = client.venv(*PACKAGES).parent.parent
+    client.make_importable(*PACKAGES)
     FILES["redisson"] = client.jar(REDISSON)
-    sys.path.append(str(next(folder.glob("lib/python*/site-packages"))))
     from playwright.sync_api import sync_playwright
     with sync_playwright() as playwright:
         # Chromium's sandbox does not work as root.

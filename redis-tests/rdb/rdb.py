@@ -8,7 +8,6 @@ supported way, and compares each key: type, content, order, deadline.
 import os
 import random
 import shutil
-import socket
 import struct
 import subprocess
 import tempfile
@@ -16,88 +15,29 @@ import threading
 import time
 from pathlib import Path
 
+from lib import BINARY
+from lib.resp import Error, Status, TypedConnection
+from lib.server import Server
+
 ROUNDS = 12
 COMMANDS = 400
 # In the year 2100. The deadlines of keys are multiples of the step after it.
 FUTURE_MS = 4_102_444_800_123
 STEP_MS = 100_000
 REDIS = os.environ.get("REDIS_SERVER", "redis-server")
-HOLDFAST = os.environ["HOLDFAST_BIN"]
+OK = Status(b"OK")
 
 
-class Connection:
-    """A client that waits for each reply and returns errors as replies."""
-
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port))
-        self.file = self.socket.makefile("rb")
-
-    def ask(self, *args):
-        parts = [b"*%d\r\n" % len(args)]
-        for arg in args:
-            arg = arg if isinstance(arg, bytes) else str(arg).encode()
-            parts.append(b"$%d\r\n%s\r\n" % (len(arg), arg))
-        self.socket.sendall(b"".join(parts))
-        return self.reply()
-
-    def reply(self):
-        line = self.file.readline()
-        if not line:
-            raise ConnectionError("the server closed the connection")
-        kind, rest = line[:1], line[1:-2]
-        if kind == b":":
-            return int(rest)
-        if kind == b"$":
-            return None if rest == b"-1" else self.file.read(int(rest) + 2)[:-2]
-        if kind == b"*":
-            return None if rest == b"-1" else [self.reply() for _ in range(int(rest))]
-        return line[:-2]
-
-    def image(self):
-        """Returns the RDB file that SYNC sends first."""
-        self.socket.sendall(b"SYNC\r\n")
-        line = b"\n"
-        while not line.startswith(b"$"):
-            line = self.file.readline()
-            if not line:
-                raise ConnectionError("no image")
-        return self.file.read(int(line[1:-2]))
+def connect(server):
+    return TypedConnection(server.port)
 
 
-class Server:
-    """A server with its own port and directory."""
-
-    def __init__(self, binary, directory, *options):
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
-        self.binary, self.directory = binary, Path(directory)
-        # The server ends with this process, even if this process is killed.
-        self.process = subprocess.Popen(
-            ["setpriv", "--pdeathsig", "KILL", binary, "--port", str(self.port), "--dir", str(directory), *options],
-            stdout=open(self.directory / "log", "ab"),
-            stderr=subprocess.STDOUT,
-        )
-        for _ in range(600):
-            try:
-                if self.connect().ask("PING") == b"+PONG":
-                    return
-            except OSError:
-                pass
-            if self.process.poll() is not None:
-                break
-            time.sleep(0.05)
-        raise RuntimeError(f"{binary} did not start:\n" + (self.directory / "log").read_text(errors="replace")[-2000:])
-
-    def connect(self):
-        return Connection(self.port)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.terminate()
-        self.process.wait()
+def image_of(server):
+    """Returns the RDB file that SYNC sends first."""
+    with server.connect() as client:
+        client.send("SYNC")
+        length = next(line for line in client.file if line.startswith(b"$"))
+        return client.file.read(int(length[1:]))
 
 
 class Data:
@@ -174,7 +114,7 @@ class Data:
 
 
 def is_error(reply):
-    return isinstance(reply, bytes) and reply.startswith(b"-")
+    return isinstance(reply, Error)
 
 
 def deadline_of(client, key):
@@ -204,21 +144,21 @@ def stream_content(client, key):
 
 def content(server):
     """Returns type, sorted content and deadline of all keys in all databases."""
-    client, all_keys = server.connect(), {}
+    client, all_keys = connect(server), {}
     for db in range(3):
         client.ask("SELECT", db)
         for key in client.ask("KEYS", "*"):
-            kind = client.ask("TYPE", key)
+            kind = client.ask("TYPE", key).decode()
             value = {
-                b"+string": lambda: client.ask("GET", key),
-                b"+list": lambda: client.ask("LRANGE", key, 0, -1),
-                b"+set": lambda: sorted(client.ask("SMEMBERS", key)),
-                b"+hash": lambda: hash_content(client, key),
-                b"+zset": lambda: [
+                "string": lambda: client.ask("GET", key),
+                "list": lambda: client.ask("LRANGE", key, 0, -1),
+                "set": lambda: sorted(client.ask("SMEMBERS", key)),
+                "hash": lambda: hash_content(client, key),
+                "zset": lambda: [
                     float(word) if at % 2 else word
                     for at, word in enumerate(client.ask("ZRANGE", key, 0, -1, "WITHSCORES"))
                 ],
-                b"+stream": lambda: stream_content(client, key),
+                "stream": lambda: stream_content(client, key),
             }[kind]()
             all_keys[db, key] = (kind, value, deadline_of(client, key))
     return all_keys
@@ -226,14 +166,14 @@ def content(server):
 
 def carry(source, target):
     """Copies all keys with DUMP and RESTORE."""
-    one, other = source.connect(), target.connect()
+    one, other = connect(source), connect(target)
     other.ask("FLUSHALL")
     for db in range(3):
         one.ask("SELECT", db), other.ask("SELECT", db)
         for key in one.ask("KEYS", "*"):
             deadline = max(deadline_of(one, key), 0)
             answer = other.ask("RESTORE", key, deadline, one.ask("DUMP", key), "ABSTTL")
-            if answer != b"+OK":
+            if answer != OK:
                 raise AssertionError(f"RESTORE of {key}: {answer}")
 
 
@@ -297,11 +237,11 @@ def compare(name, expected, found):
 
 
 def one_round(seed, redis, holdfast):
-    data, client = Data(seed), redis.connect()
+    data, client = Data(seed), connect(redis)
     client.ask("FLUSHALL")
     for _ in range(COMMANDS):
         answer = client.ask(*data.command())
-        if is_error(answer) and not answer.startswith((b"-WRONGTYPE", b"-BUSYGROUP", b"-NOGROUP")):
+        if is_error(answer) and not answer.startswith((b"WRONGTYPE", b"BUSYGROUP", b"NOGROUP")):
             raise AssertionError(f"redis-server refused: {answer}")
     expected = content(redis)
     carry(redis, holdfast)
@@ -311,8 +251,8 @@ def one_round(seed, redis, holdfast):
     # Both servers now have only values from RESTORE, so that earlier commands do not affect the encodings.
     encodings(seed, redis, holdfast)
     with tempfile.TemporaryDirectory() as directory:
-        (Path(directory) / "dump.rdb").write_bytes(holdfast.connect().image())
-        with Server(REDIS, directory, "--save", "") as loaded:
+        (Path(directory) / "dump.rdb").write_bytes(image_of(holdfast))
+        with Server(binary=REDIS, directory=directory) as loaded:
             compare(f"seed {seed}: RDB file from SYNC, loaded by redis-server", expected, content(loaded))
     files(seed, redis, holdfast, expected)
 
@@ -320,15 +260,15 @@ def one_round(seed, redis, holdfast):
 def files(seed, redis, holdfast, expected):
     """Each server loads the file that the other has saved, and redis-server loads the export of holdfast."""
     with tempfile.TemporaryDirectory() as directory:
-        check(f"seed {seed}: SAVE in redis-server", redis.connect().ask("SAVE") == b"+OK")
+        check(f"seed {seed}: SAVE in redis-server", connect(redis).ask("SAVE") == OK)
         shutil.copy(redis.directory / "dump.rdb", directory)
-        with Server(HOLDFAST, directory) as loaded:
+        with Server(directory=directory) as loaded:
             compare(f"seed {seed}: saved by redis-server, loaded by holdfast", expected, content(loaded))
     with tempfile.TemporaryDirectory() as directory:
-        client = holdfast.connect()
+        client = connect(holdfast)
         before = client.ask("LASTSAVE")
         time.sleep(max(0, before + 1.05 - time.time()))
-        check(f"seed {seed}: BGSAVE", client.ask("BGSAVE") == b"+Background saving started")
+        check(f"seed {seed}: BGSAVE", client.ask("BGSAVE") == Status(b"Background saving started"))
         # The file must contain the data at the start of BGSAVE, without these changes.
         client.ask("SWAPDB", 0, 1), client.ask("FLUSHDB"), client.ask("SET", "late", "1")
         for _ in range(500):
@@ -336,14 +276,14 @@ def files(seed, redis, holdfast, expected):
                 break
             time.sleep(0.01)
         shutil.copy(holdfast.directory / "dump.rdb", directory)
-        with Server(REDIS, directory, "--save", "") as loaded:
+        with Server(binary=REDIS, directory=directory) as loaded:
             compare(f"seed {seed}: saved by holdfast, loaded by redis-server", expected, content(loaded))
         aof = Path(directory) / "aof"
-        command = [HOLDFAST, "export-aof", str(aof / "appendonlydir"), "--dir", str(directory)]
+        command = [BINARY, "export-aof", str(aof / "appendonlydir"), "--dir", str(directory)]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         output = done.stdout + done.stderr
         check(f"seed {seed}: export-aof", output.startswith(f"{len(expected)} keys written"), output)
-        with Server(REDIS, aof, "--save", "", "--appendonly", "yes") as loaded:
+        with Server("--appendonly", "yes", binary=REDIS, directory=aof) as loaded:
             compare(f"seed {seed}: exported by holdfast, loaded by redis-server", expected, content(loaded))
 
 
@@ -352,7 +292,7 @@ def save_under_load():
     pairs, stop = 20000, threading.Event()
 
     def load(port, seed):
-        client, chosen = Connection(port), random.Random(seed)
+        client, chosen = TypedConnection(port), random.Random(seed)
         while not stop.is_set():
             n = chosen.randrange(pairs)
             change = ["INCR"] if chosen.random() < 0.8 else ["DEL"]
@@ -360,8 +300,8 @@ def save_under_load():
                 client.ask(*words)
 
     with tempfile.TemporaryDirectory() as one, tempfile.TemporaryDirectory() as other:
-        with Server(HOLDFAST, one, "--rdb-key-save-delay", "-10") as server:
-            client = server.connect()
+        with Server("--rdb-key-save-delay", "-10", directory=one) as server:
+            client = connect(server)
             for n in range(pairs):
                 client.ask("MSET", f"left:{n}", 1, f"{n}:right", 1)
             threads = [threading.Thread(target=load, args=(server.port, seed)) for seed in range(3)]
@@ -374,13 +314,13 @@ def save_under_load():
                     time.sleep(0.01)
                 files.append(Path(other) / f"{at}.rdb")
                 shutil.copy(server.directory / "dump.rdb", files[-1])
-                check("BGSAVE under load", saves == b"+Background saving started", repr(saves))
+                check("BGSAVE under load", saves == Status(b"Background saving started"), repr(saves))
             stop.set()
             for thread in threads:
                 thread.join()
         for file in files:
-            with Server(REDIS, other, "--save", "", "--dbfilename", file.name) as loaded:
-                client, different = loaded.connect(), []
+            with Server("--dbfilename", file.name, binary=REDIS, directory=other) as loaded:
+                client, different = connect(loaded), []
                 for n in range(pairs):
                     left, right = client.ask("MGET", f"left:{n}", f"{n}:right")
                     if left != right:
@@ -390,26 +330,26 @@ def save_under_load():
 
 
 def encodings(seed, redis, holdfast):
-    one, other = redis.connect(), holdfast.connect()
+    one, other = connect(redis), connect(holdfast)
     for key in one.ask("KEYS", "*"):
         names = one.ask("OBJECT", "ENCODING", key), other.ask("OBJECT", "ENCODING", key)
         check(f"seed {seed}: encoding of {key}", names[0] == names[1], repr(names))
 
 
 def old_values(redis, holdfast):
-    redis.connect().ask("FLUSHALL"), holdfast.connect().ask("FLUSHALL")
+    connect(redis).ask("FLUSHALL"), connect(holdfast).ask("FLUSHALL")
     for at, body in enumerate(old_formats()):
         body += b"\x09\x00"
         body += checksum(body)
-        answers = [server.connect().ask("RESTORE", f"old{at}", 0, body) for server in (redis, holdfast)]
-        check(f"old format {at}", answers == [b"+OK"] * 2, repr(answers))
+        answers = [connect(server).ask("RESTORE", f"old{at}", 0, body) for server in (redis, holdfast)]
+        check(f"old format {at}", answers == [OK] * 2, repr(answers))
     compare("values of old servers", content(redis), content(holdfast))
 
 
 def run(first):
     """Runs all tests of this file; `first` is the first seed."""
     with tempfile.TemporaryDirectory() as one, tempfile.TemporaryDirectory() as other:
-        with Server(REDIS, one, "--save", "") as redis, Server(HOLDFAST, other) as holdfast:
+        with Server(binary=REDIS, directory=one) as redis, Server(directory=other) as holdfast:
             old_values(redis, holdfast)
             save_under_load()
             for seed in range(first, first + ROUNDS):

@@ -5,16 +5,20 @@ For Redis 7.0, also runs the tests of rdb.py.
 
 import argparse
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
+from lib import BINARY
+from lib.processes import free_port
+from lib.resp import Status
+from lib.server import Server, StartFailed
+from lib.waiting import wait_until
+
 import rdb
-from rdb import HOLDFAST, Data, Server, carry, check, compare, content
+from rdb import OK, Data, carry, check, compare, connect, content, image_of
 
 VERSIONS = ["redis 6.2", "redis 7.0", "redis 7.4", "redis 8.8", "valkey 9.1"]
 WITH_FIELD_DEADLINES = VERSIONS[2:]
@@ -41,52 +45,40 @@ def program(version):
 
 
 @contextmanager
-def fresh(binary, *options):
-    with tempfile.TemporaryDirectory() as directory, Server(binary, directory, "--save", "", *options) as server:
-        yield server
-
-
-@contextmanager
 def started_on(directory, binary, *options):
     """A server with a copy of the files in `directory`."""
     with tempfile.TemporaryDirectory() as copy:
         shutil.copytree(directory, copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("log"))
-        with Server(binary, copy, "--save", "", *options) as server:
+        with Server(*options, binary=binary, directory=copy) as server:
             yield server
-
-
-def wait_for(client, section, text):
-    deadline = time.monotonic() + 120
-    while text not in client.ask(*section):
-        assert time.monotonic() < deadline, f"no {text} in {section}"
-        time.sleep(0.02)
 
 
 def rewrite_log(client):
     client.ask("BGREWRITEAOF")
-    wait_for(client, ["INFO", "persistence"], b"aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0")
+    done = b"aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0"
+    wait_until("the log is rewritten", lambda: done in client.ask("INFO", "persistence"), 120)
 
 
 def fill(source, data):
     """Writes data before and after a rewrite, so that the append-only file has a base and commands."""
-    client = source.connect()
+    client = connect(source)
     for at in range(COMMANDS):
         if at == COMMANDS // 2:
             rewrite_log(client)
         client.ask(*data.command())
     for command in LATER_COMMANDS.strip().replace("\n", ";").split(";"):
         client.ask(*command.split())
-    assert client.ask("SAVE") == b"+OK"
+    assert client.ask("SAVE") == OK
 
 
 def migrate(source, target):
-    client = source.connect()
-    target.connect().ask("FLUSHALL")
+    client = connect(source)
+    connect(target).ask("FLUSHALL")
     for db in range(3):
         client.ask("SELECT", db)
         keys = client.ask("KEYS", "*")
         answer = client.ask("MIGRATE", "127.0.0.1", target.port, "", db, 60_000, "COPY", "KEYS", *keys)
-        assert answer == (b"+OK" if keys else b"+NOKEY"), answer
+        assert answer == (OK if keys else Status(b"NOKEY")), answer
 
 
 def without_key_deadlines(keys):
@@ -97,17 +89,17 @@ def round_trip(version, binary, seed):
     name = f"{version}, seed {seed}"
     # With odd seeds, the base of the append-only file is an image.
     options = ["--appendonly", "yes", "--appendfsync", "always", "--aof-use-rdb-preamble", "yes" if seed % 2 else "no"]
-    with fresh(binary, *options) as source:
+    with Server(*options, binary=binary) as source:
         fill(source, Data(seed, has_field_deadlines=version in WITH_FIELD_DEADLINES))
         expected = content(source)
-        with started_on(source.directory, HOLDFAST) as loaded:
+        with started_on(source.directory, BINARY) as loaded:
             compare(f"{name}: dump.rdb", expected, content(loaded))
             migrate(source, loaded)
             # MIGRATE sends the time that a key has left.
             compare(f"{name}: MIGRATE", without_key_deadlines(expected), without_key_deadlines(content(loaded)))
             carry(source, loaded)
             compare(f"{name}: RESTORE", expected, content(loaded))
-        with started_on(source.directory, HOLDFAST, "--appendonly", "yes") as loaded:
+        with started_on(source.directory, BINARY, "--appendonly", "yes") as loaded:
             compare(f"{name}: append-only file", expected, content(loaded))
             if version != "redis 6.2":
                 way_back(name, loaded, source, expected)
@@ -116,7 +108,7 @@ def round_trip(version, binary, seed):
 def way_back(name, holdfast, source, expected):
     binary = source.binary
     with tempfile.TemporaryDirectory() as directory:
-        command = [HOLDFAST, "export-aof", f"{directory}/appendonlydir", "--appendonly", "yes"]
+        command = [BINARY, "export-aof", f"{directory}/appendonlydir", "--appendonly", "yes"]
         subprocess.run([*command, "--dir", holdfast.directory], capture_output=True, check=True)
         with started_on(directory, binary, "--appendonly", "yes") as back:
             compare(f"{name}: export-aof", expected, content(back))
@@ -125,42 +117,39 @@ def way_back(name, holdfast, source, expected):
         carry(holdfast, source)
         compare(f"{name}: DUMP in holdfast", expected, content(source))
         with tempfile.TemporaryDirectory() as directory:
-            (Path(directory) / "dump.rdb").write_bytes(holdfast.connect().image())
+            (Path(directory) / "dump.rdb").write_bytes(image_of(holdfast))
             with started_on(directory, binary) as back:
                 compare(f"{name}: image of holdfast", expected, content(back))
 
 
 def cluster_node(version, binary):
     """The image of a node of a cluster also describes its slots."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        bus_port = probe.getsockname()[1]
-    with fresh(binary, "--cluster-enabled", "yes", "--cluster-port", str(bus_port)) as source:
-        client = source.connect()
+    with Server("--cluster-enabled", "yes", "--cluster-port", free_port(), binary=binary) as source:
+        client = connect(source)
         client.ask("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-        wait_for(client, ["CLUSTER", "INFO"], b"cluster_state:ok")
+        wait_until("the node has its slots", lambda: b"cluster_state:ok" in client.ask("CLUSTER", "INFO"))
         client.ask("SET", "a", 1, "EX", 100_000), client.ask("SET", "b", 2), client.ask("SAVE")
-        with started_on(source.directory, HOLDFAST) as loaded:
-            check(f"{version}: image of a cluster", loaded.connect().ask("MGET", "a", "b") == [b"1", b"2"])
+        with started_on(source.directory, BINARY) as loaded:
+            check(f"{version}: image of a cluster", connect(loaded).ask("MGET", "a", "b") == [b"1", b"2"])
 
 
 def unsupported_types(binary):
     for kind, command in [("array", "ARSET odd 5 x 12 1.5"), ("vectorset", "VADD odd VALUES 2 1 2 x")]:
-        with fresh(binary, "--appendonly", "yes", "--appendfsync", "always") as source:
-            client = source.connect()
+        with Server("--appendonly", "yes", "--appendfsync", "always", binary=binary) as source:
+            client = connect(source)
             client.ask(*command.split()), client.ask("SET", "kept", 1), client.ask("SAVE")
             for options in ([], ["--appendonly", "yes"]):
                 try:
-                    with started_on(source.directory, HOLDFAST, *options):
+                    with started_on(source.directory, BINARY, *options):
                         log = "it has started"
-                except RuntimeError as error:
+                except StartFailed as error:
                     log = str(error)
                 check(f"{kind} {options}: refused", f"key 'odd' has the type {kind}," in log, log)
-                with started_on(source.directory, HOLDFAST, *options, "--import-skip-unsupported", "yes") as loaded:
-                    log = (loaded.directory / "log").read_text()
+                with started_on(source.directory, BINARY, *options, "--import-skip-unsupported", "yes") as loaded:
+                    log = loaded.log_file.read_text()
                     check(f"{kind} {options}: logged", f"Skipped key 'odd' of the type {kind}" in log, log)
-                    check(f"{kind} {options}: skipped", loaded.connect().ask("KEYS", "*") == [b"kept"])
-                    answer = loaded.connect().ask("RESTORE", "odd", 0, client.ask("DUMP", "odd"))
+                    check(f"{kind} {options}: skipped", connect(loaded).ask("KEYS", "*") == [b"kept"])
+                    answer = connect(loaded).ask("RESTORE", "odd", 0, client.ask("DUMP", "odd"))
                     check(f"{kind}: RESTORE", f"'odd': the type {kind} is not supported".encode() in answer, answer)
 
 

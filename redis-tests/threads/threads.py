@@ -9,9 +9,8 @@ import threading
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "limits"))
-
-from wire import Connection, Server  # noqa: E402 (it is in another directory)
+from lib.resp import Connection
+from lib.server import Server
 
 SECONDS = float(os.environ.get("THREADS_SECONDS", "20"))
 RELEASE = (Path(__file__).resolve().parents[2] / "lua" / "reentrant_release.lua").read_text()

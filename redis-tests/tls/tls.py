@@ -13,38 +13,23 @@ import time
 from pathlib import Path
 
 import redis
+from lib.processes import listens
+from lib.server import Server
 
 FILES = Path(sys.argv[1])
 CA, CERT, KEY = (str(FILES / name) for name in ("ca.crt", "client.crt", "client.key"))
 REFUSED = (redis.exceptions.ConnectionError, ssl.SSLError, OSError)
 
 
-class Server:
-    """A server with its own port, which only accepts TLS."""
+class TlsServer(Server):
+    """A server that only accepts TLS."""
 
-    def __init__(self):
-        self.port = free_port()
-        self.log = FILES / f"log.{self.port}"
-        # The server ends with this process, even if this process is killed.
-        words = ["setpriv", "--pdeathsig", "KILL", os.environ["HOLDFAST_BIN"]]
-        words += ["--port", "0", "--tls-port", str(self.port), "--save", ""]
-        words += ["--tls-cert-file", FILES / "server.crt", "--tls-key-file", FILES / "server.key"]
-        words += ["--tls-ca-cert-file", CA]
-        self.process = subprocess.Popen(words, stdout=self.log.open("wb"), stderr=subprocess.STDOUT, cwd=FILES)
-        deadline = time.monotonic() + 10
-        while time.monotonic() < deadline and self.process.poll() is None:
-            with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", self.port)) == 0:
-                    return
-            time.sleep(0.02)
-        raise RuntimeError(self.log.read_text())
+    def arguments(self):
+        return [*super().arguments(), "--port", 0, "--tls-port", self.port, "--tls-ca-cert-file", CA,
+                "--tls-cert-file", FILES / "server.crt", "--tls-key-file", FILES / "server.key"]
 
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
+    def answers(self):
+        return listens(self.port)
 
     def client(self, **options):
         options = {"ssl_certfile": CERT, "ssl_keyfile": KEY, **options}
@@ -57,12 +42,6 @@ class Server:
         words = [name, "-p", str(self.port), "--tls", "--cacert", CA, "--cert", CERT, "--key", KEY, *words]
         done = subprocess.run(words, input=text, capture_output=True, timeout=60, check=False)
         return done.stdout.decode() + done.stderr.decode()
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def refused(client):
@@ -92,7 +71,7 @@ def test_redis_cli_without_a_certificate_is_refused(server):
     assert "PONG" not in subprocess.run(words, capture_output=True, timeout=10, check=False).stdout.decode()
     words = ["redis-cli", "-p", str(server.port), "PING"]
     assert "PONG" not in subprocess.run(words, capture_output=True, timeout=10, check=False).stdout.decode()
-    assert server.log.read_text().count("Error accepting a client connection: ") >= 2
+    assert server.log_file.read_text().count("Error accepting a client connection: ") >= 2
     assert server.tool("redis-cli", "PING") == "PONG\n"
 
 
@@ -203,7 +182,7 @@ def main():
         if not name.startswith("test_"):
             continue
         try:
-            with Server() as server:
+            with TlsServer() as server:
                 test(server)
             passed += 1
         except Exception as error:  # noqa: BLE001: the other tests must run after any error

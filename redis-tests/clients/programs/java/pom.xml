@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Tests locks in Java. Client.maven in harness.py builds it: `classes` has the classes, `lib` the dependencies. -->
+<!-- Tests locks in Java. `maven` in downloads.py builds it: `classes` has the classes, `lib` the dependencies. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">

@@ -1,6 +1,6 @@
-"""Builds and starts the programs in programs/java."""
+"""Builds and starts the programs in clients/programs/java."""
 
-from harness import HERE, ROOT
+from lib import CLIENTS, ROOT
 
 OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx128m", f"-Drecipes={ROOT / 'lua'}"]
 
@@ -9,7 +9,7 @@ class Programs:
     """The built programs. Those that only need Jedis also run with its version 3."""
 
     def __init__(self, client):
-        built = client.maven(HERE / "programs" / "java")
+        built = client.maven(CLIENTS / "programs" / "java")
         needed = sorted((built / "lib").glob("*.jar"))
         self.client, self.classes, self.new = client, built / "classes", needed
         self.old = [*(built / "old").glob("*.jar"), *(jar for jar in needed if not jar.name.startswith("jedis-"))]

@@ -1,0 +1,182 @@
+"""Runs the examples in the manual. See `run`."""
+
+import ctypes
+import fcntl
+import os
+import re
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from lib import CLIENTS, ROOT, harness
+from lib.downloads import Missing
+
+HERE = Path(__file__).resolve().parent
+GUIDES = sys.argv[1:] or ["README.md", *sorted(
+    str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md"))]
+JAVA = """
+import java.util.concurrent.*;
+import org.redisson.*;
+import org.redisson.api.*;
+import org.redisson.config.*;
+
+class Example {
+    public static void main(String[] arguments) throws Exception {
+        %s
+    }
+}
+"""
+GO = """package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log"
+
+	"github.com/redis/go-redis/v9"
+)
+
+func main() {
+	ctx := context.Background()
+%s}
+"""
+PROMTOOL = ROOT / "target" / "prometheus" / "usr" / "bin" / "promtool"
+GO_MODULE = CLIENTS / "programs" / "go"
+# What a guide expects on the reader's machine.
+BEFORE = {
+    "docs/operating/migration.md": """
+        mkdir copy-of-redis && redis-server --appendonly yes --dir copy-of-redis && redis-cli SET lock token PX 600000
+        redis-cli SAVE && stop && mkdir data && holdfast --appendonly yes --dir data && stop""",
+    "docs/operating/backup.md": """
+        mkdir data && holdfast --appendonly yes --dir data && redis-cli LOCK orders:42 worker-a PX 600000""",
+}
+CLUSTER = "holdfast --dir $(mktemp -d node.XXXXXX) --cluster-nodes $MACHINES"
+# The server with which each section of a guide begins, if it is not `holdfast`.
+SERVER = {
+    "docs/locks/failover.md": CLUSTER,
+    "docs/operating/backup.md": "holdfast --appendonly yes --dir data",
+    "docs/operating/cluster.md": CLUSTER,
+    "docs/operating/members.md": CLUSTER,
+}
+# What has happened before a section begins.
+EVENTS = {"Replace a node that has lost its files": "lose_files 3"}
+
+
+def sections(guide: str) -> Iterator[tuple[str, list[tuple[str, str]]]]:
+    """The title of each section, and its code blocks that must run, as (language, text)."""
+    page = (ROOT / guide).read_text().replace("10.0.0.", "127.0.0.")
+    for section in re.split(r"^## ", page, flags=re.MULTILINE):
+        blocks = re.findall(r"^```(\w*)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
+        yield section.partition("\n")[0], [block for block in blocks if block[0] not in ("", "text")]
+
+
+def isolate():
+    """Moves this process into a network namespace in which no port is in use."""
+    new_user, new_network, set_flags, up = 0x10000000, 0x40000000, 0x8914, 1
+    unshare = ctypes.CDLL(None, use_errno=True).unshare
+    if unshare(new_network) != 0 and unshare(new_user | new_network) != 0:
+        raise Missing(f"no network namespace: {os.strerror(ctypes.get_errno())}")
+    with socket.socket() as any_socket:
+        fcntl.ioctl(any_socket, set_flags, struct.pack("16sh14x", b"lo", up))
+
+
+class Reader:
+    """Follows one guide, in a directory that looks like the top directory."""
+
+    def __init__(self, client, guide, python, node, jar):
+        self.client, self.guide, self.interpreter, self.jar = client, guide, python, jar
+        self.folder = client.folder(guide.replace("/", "-"))
+        for entry in ROOT.iterdir():
+            if entry.name != "target":
+                (self.folder / entry.name).symlink_to(entry)
+        (self.folder / "node_modules").symlink_to(node / "node_modules")
+
+    def follow(self):
+        """Each section starts with a new server."""
+        try:
+            self.shell(BEFORE.get(self.guide, ""))
+            for title, blocks in sections(self.guide):
+                if blocks:
+                    self.shell(f"{SERVER.get(self.guide, 'holdfast')}\n{EVENTS.get(title, '')}")
+                for language, text in blocks:
+                    with self.client.check(f"{self.guide}: {title}: {text.splitlines()[0]}"):
+                        getattr(self, language)(text)
+        finally:
+            self.shell("stop")
+
+    def run(self, *command):
+        done = subprocess.run([str(word) for word in command], cwd=self.folder, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL, text=True, timeout=60, check=False)
+        assert done.returncode == 0, f"status {done.returncode}: {done.stdout}"
+        return done.stdout
+
+    def shell(self, text):
+        return self.run("bash", "-e", "-c", f". {HERE}/shell.sh\n{text}")
+
+    sh = shell
+
+    def console(self, text):
+        """Commands after `$ `, each followed by its output. Fencing tokens, which contain the time, may differ."""
+        for command, expected in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", text, re.MULTILINE):
+            output = self.shell(command)
+            same = [re.sub(r"\b\d{16}\b", "TOKEN", text) for text in (output, expected)]
+            assert same[0] == same[1], f"{command}: {output!r}, not {expected!r}"
+
+    def python(self, text):
+        self.run(self.interpreter, "-c", text)
+
+    def js(self, text):
+        (self.folder / "example.mjs").write_text(text)
+        self.run("node", "example.mjs")
+
+    def go(self, text):
+        program = self.folder / "go-example"
+        program.mkdir(exist_ok=True)
+        for name in ("go.mod", "go.sum"):
+            shutil.copy(GO_MODULE / name, program)
+        (program / "main.go").write_text(GO % text)
+        status, out = self.client.go(program, "run", ".")
+        assert status == 0, f"status {status}: {out}"
+
+    def yaml(self, text):
+        """A configuration of Prometheus, with the alert rules next to it."""
+        (self.folder / "prometheus.yml").write_text(text)
+        shutil.copy(ROOT / "src/server/http/prometheus-alerts.yml", self.folder)
+        self.run(PROMTOOL, "check", "config", "prometheus.yml")
+
+    def java(self, text):
+        (self.folder / "Example.java").write_text(JAVA % text)
+        self.run("java", "-cp", self.jar, "Example.java")
+
+
+def fetch_promtool():
+    """Unpacks Debian's package of Prometheus without installing it."""
+    if PROMTOOL.exists():
+        return
+    folder = PROMTOOL.parents[2]
+    folder.mkdir(parents=True, exist_ok=True)
+    command = "(apt-get download prometheus || { apt-get update && apt-get download prometheus; }) && dpkg -x *.deb ."
+    done = subprocess.run(command, shell=True, cwd=folder, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise Missing(f"prometheus: {done.stderr[-1500:]}")
+
+
+def body(client):
+    fetch_promtool()
+    python, jar = client.venv("redis==8.1.0"), client.jar("org.redisson:redisson-all:4.7.0")
+    node = client.npm(redis="6.4.0")
+    # Fills the cache of the compiler, as there is no network later.
+    status, out = client.go(GO_MODULE, "build", "-o", client.folder("go") / "locks", ".")
+    if status != 0:
+        raise Missing(f"go build: {out[-1500:]}")
+    isolate()
+    for guide in GUIDES:
+        Reader(client, guide, python, node, jar).follow()
+
+
+harness.run("guides", "The examples in the manual", body)

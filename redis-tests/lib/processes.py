@@ -1,0 +1,102 @@
+"""Ports, and processes that do not outlive the test."""
+
+import contextlib
+import itertools
+import multiprocessing
+import os
+import random
+import signal
+import socket
+import subprocess
+import time
+import traceback
+from pathlib import Path
+
+from lib.waiting import LIMIT_S
+
+# The cluster port and the Sentinel port of a node are its port plus these numbers.
+CLUSTER_OFFSET, SENTINEL_OFFSET = 10_000, 20_000
+# With each offset, these are below the ports of outgoing connections. Browsers refuse 10080, and some below 7000.
+PORTS = [port for port in range(7000, 12700) if port != 10080]
+unused_ports = itertools.cycle(random.sample(PORTS, len(PORTS)))
+forks = multiprocessing.get_context("fork")
+
+
+def free_port():
+    """A port that is free together with the other ports of a node, and that no recent call has returned."""
+    while True:
+        port = next(unused_ports)
+        with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
+            for offset in (0, CLUSTER_OFFSET, SENTINEL_OFFSET):
+                sockets.enter_context(socket.socket()).bind(("127.0.0.1", port + offset))
+            return port
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def bound(*command):
+    """The same command, but its process ends with the thread that starts it, even if that is killed."""
+    return ["setpriv", "--pdeathsig", "KILL", *map(str, command)]
+
+
+@contextlib.contextmanager
+def running(command, **options):
+    """Yields a process, and kills it afterwards. `options` are those of `Popen`."""
+    with subprocess.Popen(bound(*command), **options) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def children(pid):
+    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def stop(process):
+    if process.poll() is None:
+        process.terminate()
+        try:
+            process.wait(5)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+
+
+def end_group(process):
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        try:
+            os.killpg(process.pid, number)
+        except ProcessLookupError:
+            return
+        time.sleep(0.2)
+
+
+class Worker:
+    """Runs `work(*arguments)` in a new process."""
+
+    def __init__(self, work, *arguments):
+        self.receiver, sender = forks.Pipe(duplex=False)
+        self.process = forks.Process(target=_run, args=(sender, work, arguments), daemon=True)
+        self.process.start()
+        sender.close()
+        self.pid = self.process.pid
+
+    def result(self):
+        """Returns the result of `work`. Raises an error if `work` failed or the process died."""
+        if not self.receiver.poll(LIMIT_S):
+            raise RuntimeError(f"a process has not ended after {LIMIT_S} s")
+        done, result = self.receiver.recv()
+        if not done:
+            raise RuntimeError(f"in a process: {result}")
+        return result
+
+
+def _run(sender, work, arguments):
+    try:
+        sender.send((True, work(*arguments)))
+    except Exception:  # noqa: BLE001 - `result` raises it
+        sender.send((False, traceback.format_exc()))

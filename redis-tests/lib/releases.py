@@ -1,0 +1,37 @@
+"""The programs of earlier releases."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from lib import ROOT
+
+# The commit of each release that can run in a cluster with this version. docs/upgrade.md explains the numbers.
+COMMITS = {"0.1.1": "3058a88", "0.1.2": "4023fad"}
+LAST = "0.1.2"
+FOLDER = Path(os.environ.get("HOLDFAST_RELEASES", ROOT / "target" / "releases")).absolute()
+
+
+def git(*words):
+    return subprocess.run(["git", "-C", ROOT, *words], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def program(release=LAST):
+    """Builds a release the first time. Only holdfast itself is compiled, if this version was built for tests before."""
+    commit = COMMITS[release]
+    source, binary = FOLDER / "source", FOLDER / f"holdfast-{commit}"
+    if not binary.exists():
+        if git("rev-parse", "--is-shallow-repository") == "true":
+            git("fetch", "--quiet", "--unshallow")
+        shutil.rmtree(source, ignore_errors=True)
+        source.mkdir(parents=True)
+        # With new times, so that cargo compiles changed files.
+        unpack = f"set -o pipefail; git archive {commit} | tar --extract --touch --directory '{source}'"
+        subprocess.run(["bash", "-c", unpack], cwd=ROOT, check=True)
+        environment = {**os.environ, "CARGO_TARGET_DIR": str(source / "target"), "CARGO_INCREMENTAL": "0",
+                       "CARGO_BUILD_BUILD_DIR": str(ROOT / "target")}
+        subprocess.run(["cargo", "build", "--quiet", "--bin", "holdfast"], cwd=source, env=environment, check=True)
+        shutil.copy(source / "target" / "debug" / "holdfast", binary)
+        shutil.rmtree(source)
+    return binary
