@@ -56,8 +56,6 @@ spec:
   replicas: 3
   # The cluster is founded when all nodes run, so the first pod cannot become ready alone.
   podManagementPolicy: Parallel
-  # A restarted node catches up before an update stops the next one.
-  minReadySeconds: 10
   selector:
     matchLabels: *labels
   template:
@@ -65,7 +63,8 @@ spec:
       labels: *labels
     spec:
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 30
+      # For the wait in `preStop`. The node itself ends within five seconds.
+      terminationGracePeriodSeconds: 300
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -122,15 +121,25 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
+          # A restarted node is ready when it has caught up, and only then does an update stop the next one.
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
           lifecycle:
-            # The Service stops sending new clients before the node closes its port.
+            # With `Parallel`, an update can stop this pod while another one is down. So a ready node first waits for
+            # the others. In the last five seconds, the Service stops sending new clients.
             preStop:
-              exec: { command: [sleep, "5"] }
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    ready() { curl -fsm 2 "http://$1:9121/readyz" || curl -fskm 2 "https://$1:9121/readyz"; }
+                    all_ready() { for node in ${HOLDFAST_CLUSTER_NODES//,/ }; do ready "$node" || return; done; }
+                    while ((SECONDS < 270)) && ready 127.0.0.1 && ! all_ready; do sleep 1; done
+                    sleep 5
           # See docs/operating/sizing.md, also for the size of the volume.
           resources:
             requests: { cpu: 500m, memory: 1Gi }

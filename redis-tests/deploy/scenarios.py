@@ -3,9 +3,11 @@
 import os
 import random
 import re
+import signal
 import socket
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -17,6 +19,7 @@ from redis.sentinel import Sentinel
 
 PASSWORD = SECRETS["password"]
 LEASE_MS = 3_600_000
+MISSED_WRITES = 600
 
 
 def connect(nodes):
@@ -253,6 +256,48 @@ def replace_volume(nodes, name):
     wait_until("it votes", lambda: b"learner" not in sentinel(nodes, pod).execute_command("CLUSTER", "NODES"))
 
 
+def return_after_many_writes(nodes):
+    leader = leader_of(nodes)
+    absent = next(name for name in nodes.names if name != leader)
+    nodes.crash(absent)
+    client = connect(nodes)
+    for _ in range(MISSED_WRITES):
+        client.set("large", os.urandom(100_000))
+    nodes.start(absent)
+    nodes.update_dns()
+    nodes.wait_until_ready(absent)
+    # The leader must learn what the pod had when it became ready, and nothing later.
+    os.kill(nodes.containers[absent].pid, signal.SIGSTOP)
+    try:
+        wait_until("the leader knows that no pod lags", lambda: max(lags(nodes, leader)) < MISSED_WRITES / 4, 10)
+    finally:
+        os.kill(nodes.containers[absent].pid, signal.SIGCONT)
+
+
+def lags(nodes, leader):
+    info = redis.Redis(nodes.containers[leader].address, password=PASSWORD).info("replication")
+    return [value["lag"] for value in info.values() if isinstance(value, dict)]
+
+
+def update_while_a_pod_is_down(nodes, held):
+    """The controller begins with the last pod, and does not look at the others."""
+    first, middle, last = nodes.names
+    nodes.crash(first)
+    for name in (middle, last):
+        nodes.wait_until_ready(name)
+    with ThreadPoolExecutor() as kubelet:
+        stopped = kubelet.submit(nodes.stop, last)
+        # Longer than the stop of a pod that does not wait.
+        time.sleep(12)
+        assert not stopped.done(), f"{last} has stopped"
+        held.check()
+        nodes.start(first)
+        nodes.update_dns()
+        stopped.result()
+    held.check()
+    replace(nodes, [last], 0)
+
+
 def kubernetes(client, machine, _):
     nodes = Kubernetes(machine, machine.image.path.with_name("kubernetes.yaml"))
     first_start(client, machine, nodes)
@@ -262,9 +307,12 @@ def kubernetes(client, machine, _):
             for name in reversed(nodes.names):
                 nodes.stop(name)
                 replace(nodes, [name], 2)
-                time.sleep(nodes.set["minReadySeconds"])
         held.check()
         check_members(nodes)
+    with step(client, machine, "kubernetes: a pod is ready only when it has caught up"):
+        return_after_many_writes(nodes)
+    with step(client, machine, "kubernetes: an update keeps the majority while another pod is down"):
+        update_while_a_pod_is_down(nodes, held)
     with step(client, machine, "kubernetes: the leader crashes, and returns with a new address"):
         leader = leader_of(nodes)
         nodes.crash(leader)
