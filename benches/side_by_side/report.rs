@@ -64,18 +64,24 @@ const COLUMNS: &[Column] = &[
     ("p99 ms", 3, false, |figures| &figures.p99_ms),
 ];
 
-/// The table of workloads: medians, and for each other server how many times better holdfast is.
+/// The table of workloads: medians, and for each other server how many times better holdfast is. With more than two
+/// servers, each unit has a table of its own.
 pub(crate) fn table(servers: &[&str], rows: &[Row]) -> String {
+    let units_per_table = if servers.len() > 2 { 1 } else { COLUMNS.len() };
+    COLUMNS.chunks(units_per_table).map(|columns| table_of(columns, servers, rows)).collect::<Vec<_>>().join("\n")
+}
+
+fn table_of(columns: &[Column], servers: &[&str], rows: &[Row]) -> String {
     let mut text = String::from("| workload |");
-    for (unit, ..) in COLUMNS {
+    for (unit, ..) in columns {
         servers.iter().for_each(|name| write!(text, " {name} {unit} |").expect("a string"));
     }
     text.push_str("\n|---|");
-    text.push_str(&"---:|".repeat(COLUMNS.len() * servers.len()));
+    text.push_str(&"---:|".repeat(columns.len() * servers.len()));
     text.push('\n');
     for row in rows {
         write!(text, "| {} |", row.name).expect("a string");
-        for (_, digits, more_is_better, values) in COLUMNS {
+        for (_, digits, more_is_better, values) in columns {
             let ours = values(&row.figures[0]);
             write!(text, " {:.digits$} |", median(ours)).expect("a string");
             for theirs in row.figures[1..].iter().map(values) {
