@@ -25,11 +25,12 @@ from lock_set import lock_set
 from mixed import mixed
 from names import names
 from new_node import new_node
+from past import after_faults
 from planned import failovers, rolling_restarts
 from queue_order import queue_order
 from reconnects import reconnects
 from redisson import redisson
-from rolling import rotation
+from rotation import rotation
 from sentinel import sentinel
 from settings import client_settings
 from transfers import transfers
@@ -342,7 +343,7 @@ PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SE
          "rotation": rotation, "sentinel": sentinel, "redisson": redisson, "names": names,
          "bullmq": bullmq, "rq": rq, "stream-readers": stream_readers,
          "client-settings": client_settings, "reconnects": reconnects, "cluster-mode": cluster_mode,
-         "queue-order": queue_order}
+         "queue-order": queue_order, "after-faults": after_faults}
 # Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
 MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
 

@@ -1,13 +1,15 @@
-"""Two versions in one cluster: the last release and this one. Each leads once, while a client sends all commands that
-write. All nodes must have the same data, whichever version leads. Then a cluster is upgraded under load."""
+"""Two versions in one cluster: an earlier release and this one. Each leads once, while a client sends all commands that
+write. All nodes must have the same data, whichever version leads. Then come the tests of upgrades.py."""
 
-import contextlib
+import os
 import re
 import time
+from functools import partial
 
+import upgrades
 from lib import ROOT, releases
 from lib.nodes import Cluster
-from rolling import upgrade
+from lib.waiting import wait_until
 
 REQUESTS = ROOT / "src" / "replay" / "requests.txt"
 # How often each request is sent to each version, and after how many requests the nodes are compared.
@@ -62,15 +64,8 @@ def fill_in(request, prefix, chance):
 
 def wait_for_equal_data(cluster, sent):
     """Waits until all nodes have the same data. `sent` are the requests since the last time."""
-    digests, end = [], time.monotonic() + 20
-    while True:
-        # A node that has just started refuses connections.
-        with contextlib.suppress(OSError):
-            digests = [node.connect_to_sentinel().ask("DEBUG", "DIGEST") for node in cluster.nodes]
-            if len(set(digests)) == 1:
-                return
-        assert time.monotonic() < end, "\n".join(["the nodes differ after these requests:", *sent, str(digests)])
-        time.sleep(0.01)
+    wait_until("\n".join(["the nodes have the same data after these requests:", *sent]),
+               lambda: len({node.manage("DEBUG", "DIGEST") for node in cluster.nodes}) == 1, pause_s=0.01)
 
 
 def write(cluster, leader, chance):
@@ -106,17 +101,31 @@ def replace_follower(cluster, node, chance):
     wait_for_equal_data(cluster, ["a snapshot"])
 
 
-def mixed(chance):
-    earlier = releases.program("0.1.1")
+def all_writes(release, chance):
+    """The release must compute the same DEBUG DIGEST as this version."""
+    earlier = releases.program(release)
     with Cluster(binaries=[earlier, earlier]) as cluster:
         old, other, new = cluster.nodes
         for leader, follower, version in ((old, new, "earlier"), (new, other, "this")):
             print(f"  {write(cluster, leader, chance)} requests to {version} version", flush=True)
             replace_follower(cluster, follower, chance)
         for node in (old, other):
-            node.terminate()
-            node.binary = new.binary
-            node.start(cluster.nodes)
+            cluster.restart(node, [], new.binary)
             cluster.wait_for_followers()
         wait_for_equal_data(cluster, ["an upgrade"])
-    upgrade(earlier, new.binary)
+
+
+def mixed(chance):
+    steps = {
+        **{f"all writes beside {release}": partial(all_writes, release, chance) for release in releases.COMMITS},
+        **{f"upgrade from {release} and back": partial(upgrades.under_load, release) for release in releases.COMMITS},
+        "a single server goes back": upgrades.single_server,
+        "upgrade while following Redis": upgrades.following,
+        "planned changes between two versions": upgrades.planned_changes,
+        "cure of a cluster with a past": upgrades.cure,
+    }
+    chosen = [name for name in steps if re.search(os.environ.get("MIXED_STEPS", ""), name)]
+    assert chosen, f"MIXED_STEPS matches none of {list(steps)}"
+    for name in chosen:
+        print(f" {name}", flush=True)
+        steps[name]()

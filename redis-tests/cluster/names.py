@@ -37,7 +37,7 @@ class NamedCluster(Cluster):
     def update_dns(self):
         Path(self.folder, "hosts").write_text("".join(f"{node.host} {node.name}\n" for node in self.nodes))
 
-    def restart(self, node, host):
+    def move(self, node, host):
         node.kill()
         node.host = host
         node.start(self.nodes)
@@ -62,7 +62,7 @@ def name_returns():
     with NamedCluster() as cluster:
         cluster.wait_for_followers()
         moved = cluster.followers()[0]
-        cluster.restart(moved, SOURCE)
+        cluster.move(moved, SOURCE)
         cluster.wait_until_clients_get(moved, SOURCE)
         cluster.check_names()
         cluster.update_dns()
@@ -76,10 +76,10 @@ def name_decides_replacement():
         cluster.leader().connect().ask("SET", "lock", "a")
         moved = cluster.followers()[0]
         others = [node for node in cluster.nodes if node is not moved]
-        cluster.restart(moved, SOURCE)
+        cluster.move(moved, SOURCE)
         cluster.wait_until_clients_get(moved, SOURCE)
         for node in others:
-            cluster.restart(node, node.host)
+            cluster.move(node, node.host)
 
         moved.kill()
         moved.lose_files()

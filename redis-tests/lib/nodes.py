@@ -125,6 +125,12 @@ class Cluster:
                 self.leader().manage("FAILOVER", "TO", node.host, node.port)
         raise AssertionError(f"{node.address} does not lead")
 
+    def restart(self, node, options, binary=None):
+        """Ends a node with SIGTERM, and starts it with other options. Does not wait for it."""
+        node.terminate()
+        node.options, node.binary = options, binary or node.binary
+        node.start(self.nodes)
+
     def add(self, node):
         """Makes a node that runs without files a voter, in place of the member that had its address."""
         wait_until("the node is added", lambda: self.leader().manage("CLUSTER", "MEET", node.host, node.port))

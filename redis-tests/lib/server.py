@@ -74,6 +74,9 @@ class ServerProcess:
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
 
+    def has_snapshot(self):
+        return any(self.directory.glob("*/*.snapshot"))
+
     def log(self):
         """The newest lines of the log, without stack traces."""
         lines = self.log_file.read_text(errors="replace").splitlines()

@@ -1,0 +1,181 @@
+"""Rolling upgrades from earlier releases, and the way back, as docs/upgrade.md describes them."""
+
+import contextlib
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import past
+from lib import BINARY, releases
+from lib.nodes import Cluster
+from lib.server import Server
+from lib.waiting import wait_until
+from load import Load, error_of
+
+NEW_SETTING = ("CONFIG", "SET", "lock-shared-tokens", "yes")
+LAST_LEVEL = releases.LEVELS[releases.LAST]
+
+
+def held_at(level):
+    return ["--cluster-feature-level-max", level]
+
+
+def roll(cluster, options, binary):
+    for node in cluster.nodes:
+        cluster.restart(node, options, binary)
+        cluster.wait_for_followers()
+
+
+def start_empty(cluster, node, options, binary):
+    node.terminate()
+    node.lose_files()
+    cluster.restart(node, options, binary)
+
+
+def wait_for_reason(leader, level, reason):
+    """Waits until the leader says why the cluster stays at `level`."""
+    wait_until(f"INFO says '{reason}'", lambda: reason.encode() in leader.ask("INFO", "replication"))
+    if level == 0:
+        wait_until(f"the error says '{reason}'", lambda: reason in error_of(leader.connect(), *NEW_SETTING))
+
+
+def under_load(release):
+    """From `release` to this version, back, and to this version for good."""
+    old, level = releases.program(release), releases.LEVELS[release]
+    with Cluster(binaries=[old] * 3) as cluster, Load(cluster) as load:
+        first, second, last = cluster.nodes
+        load.restart([first, second], [], BINARY)
+        cluster.lead(first)
+        wait_for_reason(first, level, f"{last.address}@{last.port + 10_000} runs an older version")
+        load.restart(cluster.nodes, held_at(level), BINARY)
+        cluster.lead(first)
+        wait_for_reason(first, level, "cluster-feature-level-max")
+        # The old version must also read the snapshots of the new one, and a nodes.conf that it has written.
+        cluster.lead(first).ask("BGREWRITEAOF")
+        wait_until("the log is compacted", first.has_snapshot)
+        start_empty(cluster, last, held_at(level), BINARY)
+        cluster.add(last)
+        load.wait_for_progress()
+        cluster.wait_for_level(level)
+        load.restart(cluster.nodes, [], old)
+        load.restart(cluster.nodes, [], BINARY)
+        cluster.wait_for_level(releases.LEVEL)
+        first.ask(*NEW_SETTING)
+        refuse_old_node(cluster, old, level)
+        load.wait_for_progress()
+
+
+def refuse_old_node(cluster, old, level):
+    """After the level has risen, the old version neither starts with the files of a member nor joins without them."""
+    first, _, last = cluster.nodes
+    last.terminate()
+    last.log_file.unlink()
+    cluster.restart(last, [], old)
+    assert last.process.wait(20) != 0
+    assert ("REQUIRE-FEATURE-LEVEL" if level == 0 else f"feature level {releases.LEVEL}") in last.log(), last.log()
+    cluster.restart(last, [], BINARY)
+    cluster.wait_for_followers()
+    start_empty(cluster, last, [], old)
+    reason = "version 3 of the cluster protocol" if level == 0 else f"feature level {releases.LEVEL}"
+    wait_until("the old node logs why it waits", lambda: reason in last.log())
+    error = error_of(first.connect_to_sentinel(), "CLUSTER", "MEET", last.host, last.port)
+    assert f"supports only feature level {level}" in error, error
+    cluster.restart(last, [], BINARY)
+    cluster.add(last)
+
+
+def single_server():
+    """The last release opens the log and the snapshot of a server that was held at its level."""
+    old = releases.program()
+    with Server("--appendonly", "yes", binary=old) as server:
+        tokens = {}
+        for number, binary in enumerate((BINARY, old, BINARY, old)):
+            tokens[number] = server.ask("LOCK", number, "owner", "PX", 3_600_000)
+            if number == 3:
+                server.ask("BGREWRITEAOF")
+                wait_until("the log is compacted", server.has_snapshot)
+            server.terminate()
+            server.binary, server.options = binary, ["--appendonly", "yes", *held_at(LAST_LEVEL)]
+            server.start()
+            assert {key: server.ask("LOCK", key, "owner", "PX", 3_600_000, "XX") for key in tokens} == tokens
+
+
+@contextlib.contextmanager
+def writing(source):
+    """Meanwhile a client appends to a list, in which a lost or repeated change would show."""
+    ends = threading.Event()
+
+    def write():
+        with source.connect() as client:
+            length = 0
+            while not ends.wait(0.01):
+                length = client.ask("RPUSH", "numbers", length)
+
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(write)
+        try:
+            yield
+        finally:
+            ends.set()
+        writer.result()
+
+
+def while_following(first_binary, rounds):
+    """The cluster follows a Redis through rolling restarts, and then takes over. `rounds` are (binary, level)."""
+    with (
+        Server("--repl-diskless-sync-delay", 0, binary="redis-server") as source,
+        Cluster(binaries=[first_binary] * 3, options=held_at(LAST_LEVEL)) as cluster,
+    ):
+        def wait_for_source():
+            length = source.ask("LLEN", "numbers")
+            for node in cluster.nodes:
+                wait_until("the cluster has the changes", lambda node=node: node.ask("LLEN", "numbers") >= length)
+
+        cluster.wait_for_level(LAST_LEVEL)
+        source.ask("SET", "lock", "first", "NX", "PX", 3_600_000)
+        source.ask("RPUSH", "numbers", "before")
+        cluster.leader().ask("REPLICAOF", source.host, source.port)
+        with writing(source):
+            wait_for_source()
+            for binary, level in rounds:
+                for node in cluster.nodes:
+                    cluster.restart(node, held_at(level), binary)
+                    wait_for_source()
+                cluster.wait_for_level(level)
+        wait_for_source()
+        assert b"sync_full:1\r" in source.ask("INFO", "stats"), "the cluster has copied all data again"
+        numbers, node = source.ask("LRANGE", "numbers", 0, -1), cluster.nodes[0]
+        source.terminate()
+        node.ask("REPLICAOF", "NO", "ONE")
+        assert node.ask("LRANGE", "numbers", 0, -1) == numbers
+        assert node.ask("SET", "lock", "second", "NX") is None
+        print(f"  {len(numbers)} changes of Redis arrived once each", flush=True)
+
+
+def following():
+    old = releases.program()
+    while_following(old, [(BINARY, LAST_LEVEL), (old, LAST_LEVEL), (BINARY, releases.LEVEL)])
+    # This version also begins and ends to follow at the level of the last release.
+    while_following(BINARY, [])
+
+
+def planned_changes():
+    """Connections move from the last release to this version and back, with a third node of either."""
+    old = releases.program()
+    for binaries in [old, BINARY, BINARY], [BINARY, old, old]:
+        with Cluster(binaries=binaries) as cluster:
+            cluster.wait_for_level(LAST_LEVEL)
+            past.check_planned_changes(cluster, cluster.nodes[0])
+
+
+def cure():
+    """After these faults, each planned change of 0.1.2 closed all connections. The upgrade alone must end that."""
+    for fault in past.kill, past.replacement:
+        with Cluster(binaries=[releases.program("0.1.2")] * 3) as cluster:
+            cluster.wait_for_level(2)
+            cluster.wait_for_followers()
+            node = fault(cluster)
+            cluster.wait_for_followers()
+            for level in 2, releases.LEVEL:
+                roll(cluster, held_at(level), BINARY)
+                cluster.wait_for_level(level)
+                past.check_planned_changes(cluster, node)
