@@ -1,11 +1,11 @@
-//! Clusters whose nodes differ for some time. `redis-tests/cluster/rolling.py` does this under load, and with the
-//! program of the last release.
+//! The files of earlier releases, and clusters whose nodes differ for some time. `redis-tests/cluster/upgrades.py` does
+//! this under load, and with the programs of these releases.
 
 use crate::certificates::Certificates;
 use crate::cluster::{Cluster, SOON};
-use crate::harness::{Connection, wait_for};
+use crate::harness::{Connection, Scratch, Server, info, wait_for};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 fn restart(cluster: &mut Cluster, node: usize, options: &str) {
     cluster.kill(node);
@@ -17,36 +17,100 @@ fn wait_for_reply(port: u16, request: &str, part: &str) {
     wait_for(part, || Connection::to(port).ask_within(request, SOON).is_some_and(|reply| reply.contains(part)));
 }
 
-/// Three nodes of 3058a88 wrote the files in `old-cluster/level-0` and were killed. Only the reserves and zeros at the
-/// end of the segments were removed.
-fn old_cluster() -> Cluster {
-    let cluster = Cluster::new("upgrade-files", Vec::new());
-    for node in ["0", "1", "2"] {
-        let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/old-cluster/level-0").join(node);
-        let to = cluster.dir.path().join(node);
-        fs::create_dir_all(to.join("appendonlydir")).expect("a directory");
-        for file in fs::read_dir(from.join("appendonlydir")).expect("a directory").flatten() {
-            let copy = to.join("appendonlydir").join(file.file_name());
-            fs::copy(file.path(), &copy).expect("copied");
-            if copy.extension().is_some_and(|extension| extension == "log") {
-                fs::File::options().write(true).open(copy).and_then(|log| log.set_len(32 << 20)).expect("its zeros");
-            }
+/// Copies the recorded journal of a server, and restores the zeros at the end of its segments.
+fn copy_journal(from: &Path, to: &Path) {
+    fs::create_dir_all(to.join("appendonlydir")).expect("a directory");
+    for file in fs::read_dir(from.join("appendonlydir")).expect("a directory").flatten() {
+        let copy = to.join("appendonlydir").join(file.file_name());
+        fs::copy(file.path(), &copy).expect("copied");
+        if copy.extension().is_some_and(|extension| extension == "log") {
+            fs::File::options().write(true).open(copy).and_then(|log| log.set_len(32 << 20)).expect("its zeros");
         }
+    }
+}
+
+fn recorded(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+/// Three nodes with recorded files. Node 0 has a snapshot, and the others have only their log.
+fn old_cluster(name: &str, files: &Path) -> Cluster {
+    let cluster = Cluster::new(name, Vec::new());
+    for node in ["0", "1", "2"] {
+        let (from, to) = (files.join(node), cluster.dir.path().join(node));
+        copy_journal(&from, &to);
         let mut text = fs::read_to_string(from.join("nodes.conf")).expect("a file");
         for (nth, (port, cluster_port)) in cluster.ports.iter().enumerate() {
             text = text.replace(&format!(":1620{nth}@1621{nth}"), &format!(":{port}@{cluster_port}"));
         }
         fs::write(to.join("nodes.conf"), text).expect("written");
     }
-    assert!(cluster.dir.path().join("0/appendonlydir/holdfast.0000000000000005.snapshot").exists());
     cluster
 }
 
+/// Compares the replies with those of the release that wrote the files: see `redis-tests/rust/record_files.py`.
+fn assert_recorded_replies(client: &mut Connection, files: &Path) {
+    for line in fs::read_to_string(files.join("replies.txt")).expect("a file").lines() {
+        let (request, reply) = line.split_once(" => ").expect("a request and its reply");
+        assert_eq!(client.ask(request), reply, "{request}");
+    }
+}
+
+/// The owner `first` has a place in the recorded files. So it gets each lock, although another owner asks before it.
+fn assert_recorded_places(port: u16) {
+    let (mut holder, mut waiters) = (Connection::to(port), Vec::new());
+    for owner in ["second", "first"] {
+        for key in ["early:lock", "late:lock"] {
+            let mut waiter = Connection::to(port);
+            waiter.send(&format!("LOCK {key} {owner} PX 600000 BLOCK 0"));
+            waiters.push((key, waiter));
+            wait_for("the owner waits", || info(&mut holder, "blocked_clients") == waiters.len().to_string());
+        }
+    }
+    for (key, first) in &mut waiters[2..] {
+        assert_eq!(holder.ask(&format!("UNLOCK {key} a")), ":1");
+        assert!(first.reply().starts_with(':'), "{key}");
+    }
+}
+
+#[test]
+fn files_of_a_single_server_of_0_1_2_open_completely() {
+    let (files, dir) = (recorded("tests/old-data/0.1.2/single"), Scratch::new("upgrade-single"));
+    copy_journal(&files.join("0"), dir.path());
+    let start = || Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--lock-session-timeout", "600"]);
+    assert_recorded_replies(&mut start().connect(), &files);
+    // Now the log also has entries of this version.
+    let server = start();
+    assert_recorded_replies(&mut server.connect(), &files);
+    assert_recorded_places(server.port);
+}
+
+#[test]
+fn files_of_a_cluster_of_0_1_2_open_completely_before_and_after_the_level_rises() {
+    for (recorded_level, files) in [(1, "tests/old-data/0.1.2/level-1"), (2, "tests/old-data/0.1.2/level-2")] {
+        let files = recorded(files);
+        let mut cluster = old_cluster("upgrade-levels", &files);
+        for level in [recorded_level, 3] {
+            let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");
+            (0..3).for_each(|node| restart(&mut cluster, node, &options));
+            wait_for_reply(cluster.sentinel_ports[0], "CLUSTER INFO", &format!("cluster_feature_level:{level}"));
+            for node in [1, 0] {
+                cluster.make_leader(node);
+                assert_recorded_replies(&mut cluster.connect_to_leader(), &files);
+            }
+        }
+        if recorded_level == 2 {
+            assert_recorded_places(cluster.ports[cluster.leader()].0);
+        }
+    }
+}
+
+/// Three nodes of 0.1.1 wrote these files and were killed.
 #[test]
 fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() {
     const HOLD_BACK: &str = "--cluster-feature-level-max 0";
     const NEW_SETTING: &str = "CONFIG SET lock-shared-tokens yes";
-    let mut cluster = old_cluster();
+    let mut cluster = old_cluster("upgrade-files", &recorded("tests/old-cluster/level-0"));
     (0..3).for_each(|node| restart(&mut cluster, node, if node == 2 { HOLD_BACK } else { "" }));
     for node in [1, 0] {
         cluster.make_leader(node);

@@ -192,11 +192,12 @@ fn functions(file: &File) -> Vec<(&str, usize, usize)> {
 
 fn dead_files(tree: &Tree) -> Vec<String> {
     let inside = |file: &&File| file.path.starts_with("src/") || file.path.starts_with("tests/");
-    // Code names a data file, or the directory that it reads.
+    // Code names a data file, the directory that it reads, or a tree of recorded files.
     let named = |path: &str| {
         let (dir, name) = path.rsplit_once('/').expect("inside a directory");
-        let [name, dir] = [format!("{name}\""), format!("{dir}\"")];
-        tree.rust().any(|file| file.text.contains(&name) || file.text.contains(&dir))
+        let trees = dir.match_indices('/').map(|(end, _)| &dir[..end]).filter(|tree| tree.starts_with("tests/"));
+        let mut literals = [name, dir].into_iter().chain(trees).map(|text| format!("{text}\""));
+        literals.any(|literal| tree.rust().any(|file| file.text.contains(&literal)))
     };
     let dead = |file: &&File| if file.path.ends_with(".rs") { !file.reached } else { !named(&file.path) };
     tree.files.iter().filter(inside).filter(dead).map(|file| file.path.clone()).collect()
