@@ -75,7 +75,7 @@ def refuse_old_node(cluster, old, level):
     cluster.restart(last, [], BINARY)
     cluster.wait_for_followers()
     start_empty(cluster, last, [], old)
-    reason = "version 3 of the cluster protocol" if level == 0 else f"feature level {releases.LEVEL}"
+    reason = f"version {releases.LEVEL + 1} of the cluster protocol"
     wait_until("the old node logs why it waits", lambda: reason in last.log())
     error = error_of(first.connect_to_sentinel(), "CLUSTER", "MEET", last.host, last.port)
     assert f"supports only feature level {level}" in error, error

@@ -12,7 +12,7 @@ COMMITS = {"0.1.1": "3058a88", "0.1.2": "4023fad"}
 LAST = "0.1.2"
 # The feature level of each release, and that of this version.
 LEVELS, LEVEL = {"0.1.1": 0, "0.1.2": 2}, 3
-FOLDER = Path(os.environ.get("HOLDFAST_RELEASES", ROOT / "target" / "releases")).absolute()
+FOLDER = Path(os.environ.get("RELEASES_DIR", ROOT / "target" / "releases")).absolute()
 
 
 def git(*words):
