@@ -24,6 +24,7 @@ const TOP: &[&str] = &[
     "Makefile",
     "README.md",
     "benches",
+    "clients",
     "docs",
     "lua",
     "redis-tests",

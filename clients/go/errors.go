@@ -1,0 +1,78 @@
+package holdfast
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Compare these errors with [errors.Is].
+var (
+	// ErrBusy says that another owner held the lock until the end of the wait.
+	ErrBusy = errors.New("holdfast: the lock is busy")
+	// ErrLost says that the lock was lost before its release, so another owner may have worked at the same time.
+	ErrLost = errors.New("holdfast: the lock was lost")
+	// ErrDeadlock says that the request would wait for a lock that encloses it.
+	ErrDeadlock = errors.New("holdfast: deadlock: an enclosing lock holds the key")
+	// ErrUnavailable says that no node with a leader has answered in time.
+	ErrUnavailable = errors.New("holdfast: no server")
+	// ErrDenied says that the login has failed, or that the user lacks a right.
+	ErrDenied = errors.New("holdfast: access denied")
+	// ErrWrongType says that the key holds data instead of a lock.
+	ErrWrongType = errors.New("holdfast: the key holds data")
+	// ErrNotHoldfast says that the server does not know the commands of holdfast.
+	ErrNotHoldfast = errors.New("holdfast: this server is not holdfast")
+	// ErrClosed says that the client is closed.
+	ErrClosed = errors.New("holdfast: the client is closed")
+)
+
+// classify adds the matching error of this package to an error of go-redis.
+func classify(err error) error {
+	var kind error
+	switch {
+	case isReply(err, "NOAUTH", "WRONGPASS", "NOPERM", "DENIED"):
+		kind = ErrDenied
+	case isReply(err, "WRONGTYPE"):
+		kind = ErrWrongType
+	case isReply(err, "ERR unknown command"):
+		kind = ErrNotHoldfast
+	case errors.Is(err, redis.ErrClosed):
+		kind = ErrClosed
+	default:
+		return err
+	}
+	return fmt.Errorf("%w: %w", kind, err)
+}
+
+// isReply reports whether err is a reply of a server that begins with one of the prefixes.
+func isReply(err error, prefixes ...string) bool {
+	if reply, ok := errors.AsType[redis.Error](err); ok {
+		for _, prefix := range prefixes {
+			if strings.HasPrefix(reply.Error(), prefix) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func isFromServer(err error) bool {
+	return isReply(err, "")
+}
+
+// isTemporary reports whether another node, or a later attempt, may succeed.
+func isTemporary(err error) bool {
+	if isFromServer(err) {
+		return isReply(err, "READONLY", "LOADING", "BUSY ", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "NOREPLICAS",
+			"ERR max number of clients")
+	}
+	return err != nil && !errors.Is(err, redis.ErrClosed)
+}
+
+// refusesQueue reports whether the server is too old for QUEUE, or the user may not use its channel.
+func refusesQueue(err error) bool {
+	return isReply(err, "ERR syntax error", "ERR 'queue' needs feature level") ||
+		isReply(err, "NOPERM") && strings.Contains(err.Error(), "channels")
+}

@@ -1,0 +1,52 @@
+import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
+import type { Words } from './connection.js';
+
+export const DEFAULT_TTL_MS = 30_000;
+// The server reads an owner OUTER~~INNER as a lock inside that of OUTER, up to this length.
+const NESTING_SEPARATOR = '~~';
+const MAX_NESTED_OWNER = 1024;
+
+export function newOwner(enclosing?: string): string {
+    const nested = enclosing && enclosing + NESTING_SEPARATOR + randomUUID();
+    return nested && nested.length <= MAX_NESTED_OWNER ? nested : `${hostname()}:${process.pid}:${randomUUID()}`;
+}
+
+/** What one owner asks for. */
+export class Claim {
+    /** Equal for claims that differ only in owner and lease. */
+    readonly line: string;
+
+    constructor(
+        readonly keys: readonly string[],
+        /** Further arguments of LOCK. */
+        readonly mode: readonly string[],
+        readonly ttlMs: number,
+        readonly owner: string,
+    ) {
+        this.line = JSON.stringify([keys, mode]);
+    }
+
+    /** For messages. */
+    get subject(): string {
+        return this.keys.join(', ');
+    }
+
+    excludes(other: Claim): boolean {
+        const canShare = this.mode.length > 0 && other.mode.length > 0;
+        return !canShare && this.keys.some((key) => other.keys.includes(key));
+    }
+
+    lock(...how: (string | number)[]): Words {
+        return [...this.#command('LOCK'), 'PX', String(Math.ceil(this.ttlMs)), ...how.map(String), ...this.mode];
+    }
+
+    unlock(): Words {
+        return this.#command('UNLOCK');
+    }
+
+    #command(name: string): Words {
+        const { keys, owner } = this;
+        return keys.length === 1 ? [name, ...keys, owner] : [`M${name}`, String(keys.length), ...keys, owner];
+    }
+}

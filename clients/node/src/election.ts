@@ -1,0 +1,43 @@
+import type { Words } from './connection.js';
+import { translate } from './errors.js';
+import { BLOCK_MS, Pipeline, type Reply } from './pipeline.js';
+import type { Session } from './session.js';
+import { keepAlive } from './time.js';
+
+export interface Leader {
+    /** What the leader gave to `campaign`. */
+    readonly name: string;
+    /** Grows with each new leader. */
+    readonly token: number;
+}
+
+export async function* observe(session: Session, key: string, signal?: AbortSignal): AsyncGenerator<Leader | null> {
+    const pipeline = new Pipeline(session.nodes, 'blocking');
+    const signals = signal ? [session.closed, signal] : [session.closed];
+    let token = 1; // no leader has it, so the first reply comes at once
+    while (!session.closed.aborted) {
+        signal?.throwIfAborted();
+        const reply = await keepAlive(
+            ask(pipeline, ['LOCKWATCH', key, String(token), 'BLOCK', String(BLOCK_MS)], signals),
+        );
+        if (reply?.error) throw translate(reply.error, key);
+        if (!Array.isArray(reply?.value)) continue;
+        token = Number(reply.value[0]);
+        yield token === 0 ? null : { name: String(reply.value[1]).replace(/\/[^/]*$/, ''), token };
+    }
+}
+
+/** Returns `undefined` as soon as one of the signals aborts. */
+function ask(pipeline: Pipeline, words: Words, signals: AbortSignal[]): Promise<Reply | undefined> {
+    return new Promise((resolve) => {
+        const request = pipeline.send(words, finish);
+        const abort = () => finish(undefined);
+        for (const signal of signals) signal.addEventListener('abort', abort);
+
+        function finish(reply: Reply | undefined) {
+            request.isWithdrawn = true;
+            for (const signal of signals) signal.removeEventListener('abort', abort);
+            resolve(reply);
+        }
+    });
+}

@@ -1,0 +1,109 @@
+"""What is special to Python. HOLDFAST_URL names a server. redis-tests/libraries has the tests of all languages."""
+
+import asyncio
+import os
+import signal
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import redis
+
+import holdfast_lock
+from holdfast_lock import LockLost, WaitCancelled
+
+URL = os.environ["HOLDFAST_URL"]
+LIMIT_S = 60
+
+
+class LocksTest(unittest.TestCase):
+    def setUp(self):
+        self.locks, self.admin, self.key = holdfast_lock.connect(URL), redis.Redis.from_url(URL), self.id()
+        self.addCleanup(self.locks.close)
+        self.addCleanup(self.admin.close)
+
+    def test_forked_child_has_its_own_locks(self):
+        with self.locks.lock(self.key) as lock:
+            if (pid := os.fork()) == 0:
+                status = 1
+                try:
+                    self.assertRaises(LockLost, lock.check)
+                    lock.release()
+                    self.assertRaises(holdfast_lock.LockBusy, self.locks.lock(self.key, wait=0).acquire)
+                    with self.locks.lock("child") as own:
+                        self.assertIn(f":{os.getpid()}:", own.owner)
+                    status = 0
+                finally:
+                    os._exit(status)
+            self.assertEqual(os.waitpid(pid, 0)[1], 0)
+
+    def test_keyboard_interrupt_leaves_the_queue(self):
+        holder = self.locks.lock(self.key).acquire()
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        with self.assertRaises(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, 0.5)
+            self.locks.lock(self.key).acquire()
+        holder.release()
+        self.locks.lock(self.key, wait=0).acquire().release()
+
+    def test_suspension_of_the_machine_loses_the_lock(self):
+        lock, clock = self.locks.lock(self.key, ttl=600).acquire(), time.clock_gettime
+        with mock.patch("time.clock_gettime", lambda which: clock(which) + 600):
+            self.assertTrue(lock.lost.wait(LIMIT_S))
+        self.assertRaises(LockLost, lock.release)
+
+    def test_error_of_the_block_outranks_a_failed_release(self):
+        with self.assertLogs("holdfast_lock"), self.assertRaises(KeyError), self.locks.lock(self.key):
+            self.admin.delete(self.key)
+            raise KeyError
+
+    def test_request_serves_only_one_hold(self):
+        request = self.locks.lock(self.key)
+        with request:
+            self.assertRaises(RuntimeError, request.acquire)
+
+    def test_child_task_may_wait_for_the_lock_of_its_parent(self):
+        async def child():
+            async with self.locks.lock(self.key) as lock:
+                return lock.token
+
+        async def parent():
+            async with self.locks.lock(self.key) as lock:
+                task = asyncio.create_task(child())
+                await asyncio.sleep(0)
+            self.assertGreater(await task, lock.token)
+
+        asyncio.run(parent())
+
+    def test_close_ends_waits_and_releases_nothing(self):
+        lock = self.locks.lock(self.key).acquire()
+        threading.Timer(0.2, self.locks.close).start()
+        self.assertRaises(WaitCancelled, self.locks.lock(self.key).acquire)
+        self.assertTrue(lock.lost.wait(LIMIT_S))
+        self.assertTrue(self.admin.exists(self.key))
+
+    def test_standalone_locks_need_nothing_from_the_pool(self):
+        client = redis.Redis.from_url(URL, max_connections=1, decode_responses=True)
+
+        def increment(_):
+            with holdfast_lock.Lock(client, self.key, wait=LIMIT_S):
+                client.set("count", int(client.get("count")) + 1)
+
+        with client, ThreadPoolExecutor(150) as pool:
+            client.set("count", 0)
+            list(pool.map(increment, range(150)))
+            self.assertEqual(client.get("count"), "150")
+
+    def test_bad_arguments_are_refused_before_they_are_sent(self):
+        for urls in ("", "a,,b", "http://a", "redis://:secret@a:x", "a/1,b/2"):
+            with self.assertRaises(ValueError) as caught:
+                holdfast_lock.connect(urls)
+            self.assertNotIn("secret", str(caught.exception))
+        self.assertRaises(ValueError, holdfast_lock.connect, URL, ssl_ca_certs="ca.crt")
+        self.assertRaises(TypeError, holdfast_lock.connect, URL, pasword="x")
+        self.assertRaises(TypeError, self.locks.lock, [None])
+        for keys in ([], "\udc80"):
+            self.assertRaises(ValueError, self.locks.lock, keys)
+        self.assertRaises(ValueError, self.locks.lock, self.key, wait=float("nan"))
