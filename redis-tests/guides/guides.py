@@ -14,10 +14,12 @@ from pathlib import Path
 
 from lib import CLIENTS, ROOT, harness
 from lib.downloads import Missing
+from lib.packages import SOURCES, packages
 
 HERE = Path(__file__).resolve().parent
 GUIDES = sys.argv[1:] or ["README.md", *sorted(
-    str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md"))]
+    str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md")),
+    *(f"clients/{language}/README.md" for language in ("python", "go", "node"))]
 JAVA = """
 import java.util.concurrent.*;
 import org.redisson.*;
@@ -34,11 +36,10 @@ GO = """package main
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"log"
 
-	"github.com/redis/go-redis/v9"
+	"holdfast"
 )
 
 func main() {
@@ -46,7 +47,8 @@ func main() {
 %s}
 """
 PROMTOOL = ROOT / "target" / "prometheus" / "usr" / "bin" / "promtool"
-GO_MODULE = CLIENTS / "programs" / "go"
+# A module that uses clients/go.
+GO_MODULE = CLIENTS / "programs" / "holder"
 # What a guide expects on the reader's machine.
 BEFORE = {
     "docs/operating/migration.md": """
@@ -139,6 +141,7 @@ class Reader:
         program.mkdir(exist_ok=True)
         for name in ("go.mod", "go.sum"):
             shutil.copy(GO_MODULE / name, program)
+        self.run("go", "-C", program, "mod", "edit", f"-replace=holdfast={SOURCES / 'go'}")
         (program / "main.go").write_text(GO % text)
         status, out = self.client.go(program, "run", ".")
         assert status == 0, f"status {status}: {out}"
@@ -168,8 +171,8 @@ def fetch_promtool():
 
 def body(client):
     fetch_promtool()
-    python, jar = client.venv("redis==8.1.0"), client.jar("org.redisson:redisson-all:4.7.0")
-    node = client.npm(redis="6.4.0")
+    python, jar = packages.python(), client.jar("org.redisson:redisson-all:4.7.0")
+    node = packages.node_project()
     # Fills the cache of the compiler, as there is no network later.
     status, out = client.go(GO_MODULE, "build", "-o", client.folder("go") / "locks", ".")
     if status != 0:

@@ -13,4 +13,4 @@ require (
 	golang.org/x/sys v0.48.0 // indirect
 )
 
-replace holdfast => ../../../../docs/examples
+replace holdfast => ../../../../clients/go

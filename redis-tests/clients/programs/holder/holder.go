@@ -1,4 +1,4 @@
-// Holds a lock with docs/examples/holdfast_lock.go. See ../../lock-helpers.
+// Holds a lock with Acquire of clients/go. See ../../lock-helpers.
 package main
 
 import (

@@ -1,10 +1,9 @@
-// Holds a lock with docs/examples/holdfast-lock.mjs. See ../../lock-helpers.
+// Holds a lock with `acquire` of clients/node. See ../../lock-helpers.
 
 import { createRequire } from 'node:module';
 import { text } from 'node:stream/consumers';
-import { LockLost, acquire } from '../../../../docs/examples/holdfast-lock.mjs';
+import { LockLost, acquire } from 'holdfast-lock';
 
-// Only `require` reads NODE_PATH.
 const { createClient } = createRequire(import.meta.url)('redis');
 const [port, key, ttlMs, waitMs, ...options] = process.argv.slice(2);
 const client = await createClient({ url: `redis://127.0.0.1:${port}` }).on('error', () => {}).connect();

@@ -1,4 +1,4 @@
-"""Holds a lock with docs/examples/holdfast_lock.py. See ../../lock-helpers."""
+"""Holds a lock with `Lock` of clients/python. See ../../lock-helpers."""
 
 import sys
 import threading

@@ -1,0 +1,82 @@
+"""Scenarios that need a server of their own: logins, TLS, and servers that are wrong, missing or frozen."""
+
+import subprocess
+import tempfile
+import time
+
+import contract
+from lib import ROOT
+from lib.processes import free_port
+from lib.server import Server
+from lib.waiting import LIMIT_S
+from stage import Stage, urls
+
+
+def logs_in_with_tls_and_selects_the_database(library):
+    with tempfile.TemporaryDirectory() as files:
+        subprocess.run([ROOT / "redis-tests" / "tls" / "certificates", files], check=True)
+        port = free_port()
+        options = ["--tls-port", port, "--tls-cert-file", f"{files}/server.crt", "--tls-key-file",
+                   f"{files}/server.key", "--tls-auth-clients", "no", "--requirepass", "p@ss,word"]
+        url = f"rediss://:p%40ss%2Cword@127.0.0.1:{port}/3"
+        with Server(*options) as server, Stage(library, [server]) as stage, server.connect() as admin:
+            stage.start(url, DRIVER_CA=f"{files}/ca.crt").lock("job").held()
+            assert admin.ask_all([("AUTH", "p@ss,word"), ("SELECT", 3), ("EXISTS", "job")])[-1] == 1
+            stage.start(url).lock("untrusted").fails("unavailable")
+
+
+def reports_missing_rights(library):
+    with Server() as server, Stage(library, [server]) as stage:
+        server.ask("ACL", "SETUSER", "app", "on", ">secret", "~mine", "&*", "+@all")
+        driver = stage.start(urls([server], "app:secret@"))
+        driver.lock("theirs").fails("denied")
+        task = driver.lock("mine").held()
+        server.ask("ACL", "SETUSER", "app", "-unlock")
+        task.tell("release").fails("denied")
+        assert "hunter2" not in stage.start(urls([server], "app:hunter2@")).lock("mine").fails("denied")
+        server.ask("CONFIG", "SET", "requirepass", "secret")
+        stage.start().lock("mine").fails("denied")
+
+
+def waits_without_the_right_to_subscribe(library):
+    for rights in ([], ["&*"]):
+        with Server() as server, Stage(library, [server], login="app:secret@") as stage:
+            server.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+lock", "+unlock", "+ping", *rights)
+            contract.takes_and_hands_over(stage)
+            contract.burst_of_tasks_gets_one_key(stage)
+
+
+def reports_a_wrong_or_missing_server(library):
+    with Server(binary="redis-server") as redis, Stage(library, [redis]) as stage:
+        stage.driver.lock("job").fails("notholdfast")
+        redis.kill()
+        driver = stage.start()
+        driver.lock("job").fails("unavailable")
+        driver.finish()
+
+
+def signals_a_frozen_server_before_the_lease_ends(library):
+    with Server() as server, Stage(library, [server]) as stage:
+        task = stage.driver.lock("job", ttl_s=20).held()
+        lease_end = time.monotonic() + server.ask("PTTL", "job") / 1000
+        server.stop()
+        assert task.lost.wait(LIMIT_S)
+        assert 0 < (early_s := lease_end - time.monotonic()) < 7, f"the signal came {early_s:.1f} s before the end"
+        server.resume()
+        task.loses()
+
+
+def reports_a_failed_release_and_repeats_it(library):
+    with Server("--appendonly", "yes") as server, Stage(library, [server]) as stage:
+        holder = stage.driver.lock("job").held()
+        waiter = stage.enqueue("job")
+        server.kill()
+        holder.tell("release").fails("unavailable")
+        stage.driver.lock("another", wait_s=1).fails("unavailable")
+        server.start()
+        waiter.held().release()
+
+
+ALL = [logs_in_with_tls_and_selects_the_database, reports_missing_rights, waits_without_the_right_to_subscribe,
+       reports_a_wrong_or_missing_server, signals_a_frozen_server_before_the_lease_ends,
+       reports_a_failed_release_and_repeats_it]

@@ -1,0 +1,81 @@
+"""What a scenario works with: one library, its servers, and keys that no other scenario uses."""
+
+import contextlib
+import itertools
+from typing import NamedTuple
+
+from driver import Driver
+from lib.waiting import wait_until
+
+numbers = itertools.count()
+
+
+class Library(NamedTuple):
+    name: str
+    command: list
+    # The ways in which its driver can connect.
+    hows: tuple = ("urls", "client", "sentinel", "cluster")
+
+
+def fields(reply):
+    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
+
+
+def urls(nodes, login=""):
+    return ",".join(f"redis://{login}{node.address}" for node in nodes)
+
+
+class Stage(contextlib.ExitStack):
+    """Drivers connect to `entrances`, in that order; by default to `nodes`. The test itself asks the last node."""
+
+    def __init__(self, library, nodes, *, is_short=True, how="urls", entrances=None, login=""):
+        super().__init__()
+        self.library, self.nodes, self.is_short = library, nodes, is_short
+        self.how, self.entrances, self.login = how, entrances or nodes, login
+        self._driver = None
+
+    @property
+    def driver(self):
+        """The driver that consecutive scenarios share."""
+        self._driver = self._driver or self.start()
+        return self._driver
+
+    def start(self, addresses=None, **environment):
+        addresses = addresses or {
+            "urls": lambda: urls(self.entrances, self.login),
+            "client": lambda: urls(self.entrances[:1], self.login),
+            "sentinel": lambda: ",".join(f"{node.host}:{node.sentinel_port}" for node in self.entrances),
+            "cluster": lambda: ",".join(node.address for node in self.entrances),
+        }[self.how]()
+        driver = Driver(self.library.command, self.how, addresses, environment)
+        self.callback(driver.close)
+        return driver.ready()
+
+    def key(self):
+        return f"{{key}}{next(numbers)}"
+
+    def ask(self, *words):
+        """Repeats the request while no node leads."""
+        return wait_until(f"{words[0]} succeeds", lambda: [self.nodes[-1].ask(*words)])[0]
+
+    def state(self, key):
+        return fields(self.ask("LOCKS", "GET", key) or [])
+
+    def wait_for_waiters(self, key, count):
+        wait_until(lambda: f"{count} owners wait, not {self.state(key).get('waiters')}",
+                   lambda: self.state(key).get("waiters", 0) == count, pause_s=0.005)
+
+    def enqueue(self, key, driver=None, **options):
+        """Returns a task that has the last place in the queue of `key`."""
+        before = self.state(key)["waiters"]
+        task = (driver or self.driver).lock(key, **options)
+        self.wait_for_waiters(key, before + 1)
+        return task
+
+    def take(self, key):
+        """Takes the lock as the owner `other`."""
+        return wait_until(f"{key} is free", lambda: self.ask("LOCK", key, "other", "PX", 600_000))
+
+    def wait_for_renewal(self, key):
+        first = self.ask("PEXPIRETIME", key)
+        wait_until("the lease is renewed", lambda: self.ask("PEXPIRETIME", key) > first + 500, pause_s=0.1)
