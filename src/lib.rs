@@ -33,6 +33,8 @@
 //!
 //! A module uses only modules above it in this list. `tests/tidy/layers.rs` holds the exact table and checks it.
 //!
+//! ## Base: numbers, time, protocol, settings
+//!
 //! - `limits`: the fixed limits that a user can meet, each with its reason. Every module may use them.
 //! - [`number`]: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
 //! - [`event`]: classes of keyspace events. [`glob`]: pattern matching. [`shrink`]: frees unused capacity.
@@ -43,6 +45,9 @@
 //! - [`resp`]: bytes to requests, replies to bytes. **Invariant:** no sockets; input may end after any byte.
 //! - [`config`]: settings from redis.conf, the command line and CONFIG SET. **Invariant:** it only reads and checks
 //!   values; others apply them.
+//!
+//! ## Rules and structures, without a keyspace
+//!
 //! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
 //! - [`value`]: the data types. **Invariant:** no keys, no clock, no replies; encodings stay private.
 //! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
@@ -55,25 +60,42 @@
 //!   refused and never cost more memory than their length.
 //! - [`pubsub`]: the subscriptions. [`tracking`]: which client caches which key. **Invariant:** both only
 //!   determine which clients must get a message; they send nothing.
+//!
+//! ## The log
+//!
 //! - [`journal`]: the log of effects. **Invariant:** no keys, no clients, no Raft decision; appending an entry never
 //!   waits for the disk.
 //! - `replication`: one Raft group on that log. **Invariant:** no sockets, no threads; only it uses the crate `raft`.
+//!
+//! ## The data set
+//!
 //! - [`keyspace`]: the databases. **Invariant:** no commands, no clients; every change goes through a database handle.
 //! - [`command`]: data commands, and how commands are declared. **Invariant:** they reach no client, no script, no
 //!   journal. Only `apply`, which replays entries, and `snapshot`, which makes them, know what an entry is.
 //! - [`replica`]: the data set of this server, its clock and its role. **Invariant:** only a leader runs commands and
 //!   deletes expired keys; a follower applies entries and decides nothing.
 //! - [`exchange`]: files of redis-server, read and written. **Invariant:** it never changes a file that it reads.
+//!
+//! ## Clients and the engine
+//!
 //! - [`acl`]: users and their rights. **Invariant:** no connections, no clock, no files.
 //! - [`session`]: the state of a connection. **Invariant:** no sockets, no commands.
+//! - `planned_change`: the steps and the timeline of a transfer of the leadership, and of the stop of a node.
+//!   **Invariant:** no socket, no clock, no engine.
 //! - [`engine`]: runs all commands, one at a time. **Invariant:** no socket, no thread, and no disk access except
 //!   where Redis waits for the disk too (SAVE, CONFIG REWRITE). A test can drive the whole server and set its clock.
 //! - [`server_commands`]: INFO, CLIENT, CONFIG, ACL and others, each family with its state. **Invariant:** the engine
 //!   does not depend on them; it notifies them as [observers](engine).
+//!
+//! ## Sockets and the process
+//!
 //! - `net`: sockets, TLS, I/O threads, and the lock of the engine. **Invariant:** it decides nothing about data.
 //! - `cluster`: one node: connections to other nodes, founding, forwarding, Sentinel, operations. **Invariant:** no
 //!   Raft decision; `net` knows it only through one trait.
 //! - [`server`]: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
+//!
+//! ## Programs
+//!
 //! - [`cli`]: the subcommands `holdfast lock`, `locks` and `status`. **Invariant:** they are clients, and know a server
 //!   only by its replies.
 //! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints and exits.
@@ -90,7 +112,7 @@
 //!
 //! - the entry in the slice: the compiler (dead code) and `tests/tidy`;
 //! - summary, version, syntax, or flags that contradict the keys: `server_commands/command_info/tests.rs`;
-//! - the feature level of the next release, `..Spec::new(..).needs_level(2)`: `engine/feature_level/tests.rs`. A
+//! - the feature level of the next release, `..Spec::new(..).needs_level(3)`: `engine/feature_level/tests.rs`. A
 //!   replicated setting needs the same call, and an effect that is no command a line in `command/levels.rs`. Code that
 //!   logs such an effect, or a new option of an old command, first calls `engine.levels().check(..)`;
 //! - the page in `docs/reference/`, which `make reference` writes;
@@ -132,7 +154,7 @@
 //! leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
 //! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
 //! a planned change of the leader, the old leader sends all replies and ends its leadership itself, so that nothing is
-//! lost (`engine/leader_transfer.rs`). It hands its sessions to the successor, where their connections continue.
+//! lost (`planned_change/`). It hands its sessions to the successor, where their connections continue.
 //! Entries of the log also add and remove nodes (`replication/members.rs`).
 //! `cluster/` connects the nodes, and forwards clients of a follower to the leader. Clients of Redis Cluster see the
 //! nodes as one shard (`server_commands/cluster/`). `simulation/` runs three nodes with real engines.
@@ -161,8 +183,8 @@
 //! - A connection owns its [`session::Client`] and lends it to the engine with each request. Only the state that other
 //!   threads need is shared ([`session::Session`]). So the common path needs no lookup and no second lock.
 //! - LOCK stores exclusive and shared locks in Redisson's formats, so both can use one key. The queue for a lock
-//!   consists of connections, so the engine keeps it. State has only the places that are a second old: a short wait
-//!   costs no entry.
+//!   consists of the places of owners, and the engine keeps it. State has only the places that are a second old: a
+//!   short wait costs no entry.
 //! - The sessions of LOCK .. SESSION are in State, although no journal contains them: the keyspace asks them before it
 //!   lets a key expire. So an idle session lock needs no timer.
 //! - The cost of a command is no field of its declaration, which is a public struct, but an entry beside it.
@@ -198,6 +220,7 @@ mod limits;
 pub mod lock;
 mod net;
 pub mod number;
+mod planned_change;
 mod platform;
 pub mod pubsub;
 mod quota;

@@ -2,7 +2,7 @@
 //!
 //! `make reference` copies the comments to `docs/reference/limits.md`, so write them for users. Sizes of buffers,
 //! slices of work and other values that no client can observe stay beside their code. Limits that a setting changes are
-//! declared in `config`. This module imports nothing from the crate.
+//! declared in `config`, and those of a planned change in its timeline. This module imports nothing from the crate.
 
 use std::time::Duration;
 
@@ -24,11 +24,17 @@ macro_rules! limits {
 
         /// All limits, by topic.
         #[cfg(test)]
-        pub(crate) const TOPICS: &[(&str, &[Limit])] = &[$(($topic, &[$(
-            Limit { name: stringify!($name), value: &std::convert::identity::<$type>($value), doc: concat!($($doc),+) },
+        pub(crate) const TOPICS: &[(&str, &[$crate::limits::Limit])] = &[$(($topic, &[$(
+            $crate::limits::Limit {
+                name: stringify!($name),
+                value: &std::convert::identity::<$type>($value),
+                doc: concat!($($doc),+),
+            },
         )+]),)+];
     };
 }
+
+pub(crate) use limits;
 
 /// The declaration of a limit. The name contains the unit, unless the value is a count or a [`Duration`].
 #[cfg(test)]
@@ -362,17 +368,6 @@ limits! {
         const MEMBER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
         /// A node waits this long for the leader's reply to one of these commands. Then the command gets an error.
         const CLUSTER_OPERATION_TIMEOUT: Duration = FAILOVER_TIMEOUT_MAX.saturating_mul(2);
-        /// After a planned change of the leader, the new one keeps the state of connections that have not arrived for
-        /// this time, because a client must first read all replies of the old leader. Then these connections close.
-        const HANDOVER_MS_MAX: i64 = 30_000;
-        /// The same for blocked clients. If their node has failed, they would take locks that no client gets.
-        const HANDOVER_BLOCKED_MS_MAX: i64 = 2000;
-        /// After a planned change, the old leader delays requests from the addresses of clients that poll the Sentinel
-        /// port for up to this time, so that they switch first. After three seconds Redisson would repeat a request.
-        const SENTINEL_SWITCH_MS_MAX: i64 = 2300;
-        /// A node closes its remaining connections this long after SIGTERM, even if a client has not read its reply, so
-        /// that the process ends within five seconds.
-        const STOP_TIMEOUT: Duration = Duration::from_millis(4700);
         /// A connection between nodes closes if its handshake takes longer, so that strangers cannot keep it open.
         const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
         /// A connection between nodes closes if the other side has not answered for this time, because its machine may
@@ -481,4 +476,3 @@ const _: () = assert!(STORED_SCRIPT_BYTES_MIN <= STORED_SCRIPT_BYTES_MAX);
 // The leader replies before the node that has passed the command on gives up. CLUSTER FORGET may begin with a transfer.
 const _: () = assert!(FAILOVER_TIMEOUT.as_millis() <= FAILOVER_TIMEOUT_MAX.as_millis());
 const _: () = assert!(2 * MEMBER_CHANGE_TIMEOUT.as_millis() < CLUSTER_OPERATION_TIMEOUT.as_millis());
-const _: () = assert!(HANDOVER_BLOCKED_MS_MAX <= HANDOVER_MS_MAX);

@@ -220,7 +220,7 @@ impl Stage {
         self.connections.open(name, authenticated)
     }
 
-    fn close(&mut self, name: &str) {
+    pub(crate) fn close(&mut self, name: &str) {
         if let Some(mut closed) = self.connections.close(name) {
             self.engine.disconnect(&mut closed.client);
         }

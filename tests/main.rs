@@ -20,6 +20,7 @@ mod forwarding;
 mod full_disk;
 mod harness;
 mod http;
+mod loading;
 mod lock_warnings;
 mod locks;
 mod log;

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, SOON};
 use crate::full_disk::SmallDisk;
-use crate::harness::{Connection, Server, process_status, send_signal};
+use crate::harness::{Connection, Server, info, process_status, send_signal, suspend, wait_for};
 use nix::sys::signal::Signal;
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,24 @@ fn session_lock_outlives_the_follower_that_forwards_its_connection() {
         cluster.start_node(follower);
         while Connection::to(cluster.ports[follower].0).ask("PING") != "+PONG" {}
     }
+}
+
+#[test]
+fn frozen_follower_counts_as_failed() {
+    let cluster = Cluster::start("frozen-follower", vec!["--lock-session-timeout".to_owned(), "2".to_owned()]);
+    let (follower, mut other) = ((cluster.leader() + 1) % 3, cluster.connect_to_leader());
+    for (port, _) in &cluster.ports {
+        wait_for("a leader", || Connection::to(*port).ask("PING") == "+PONG");
+    }
+    let [mut holder, mut waiter] = [(); 2].map(|()| Connection::to(cluster.ports[follower].0));
+    assert!(holder.ask("LOCK held a SESSION").starts_with(':') && other.ask("LOCK busy c SESSION").starts_with(':'));
+    waiter.send("LOCK busy b SESSION BLOCK 0");
+    wait_for("the waiter", || info(&mut other, "blocked_clients") == "1");
+    suspend(cluster.pid(follower));
+    assert!(other.ask_within("LOCK held c PX 1000 BLOCK 0", SOON).is_some_and(|token| token.starts_with(':')));
+    assert_eq!([other.ask("UNLOCK busy c"), other.ask("EXISTS busy")], [":1", ":0"]);
+    send_signal(cluster.pid(follower), Signal::SIGCONT);
+    assert!(holder.is_closed_within(SOON) && waiter.is_closed_within(SOON));
 }
 
 #[test]

@@ -53,6 +53,26 @@ fn plain_sockets_count_through_twenty_failovers() {
 }
 
 #[test]
+fn connections_and_offset_continue_after_a_node_has_lost_writes() {
+    let mut cluster = start("planned-past", Vec::new());
+    let old = cluster.leader();
+    let (followers, mut writer) = ([(old + 1) % 3, (old + 2) % 3], Connection::to(cluster.ports[old].0));
+    followers.into_iter().for_each(|node| cluster.kill(node));
+    writer.send_raw(&b"INCR lost\r\n".repeat(500));
+    assert!(writer.is_closed_within(SOON));
+    cluster.kill(old);
+    followers.into_iter().for_each(|node| cluster.start_node(node));
+    let (mut client, mut offset) = (cluster.connect_to_leader(), 0);
+    cluster.start_node(old);
+    for node in [old, followers[0], old, followers[1]] {
+        cluster.make_leader(node);
+        let before = std::mem::replace(&mut offset, info(&mut client, "master_repl_offset").parse().expect("a number"));
+        assert!(before < offset, "the offset falls from {before} to {offset}");
+    }
+    assert_eq!(client.ask("EXISTS lost"), ":0");
+}
+
+#[test]
 fn tls_sockets_count_through_twenty_failovers() {
     let certificates = Certificates::new();
     let options = [certificates.args(0, "no"), vec!["--tls-cluster".to_owned(), "yes".to_owned()]].concat();

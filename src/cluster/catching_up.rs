@@ -4,6 +4,7 @@ use super::founding::Answer;
 use super::{Cluster, Leadership};
 use crate::journal::NodeId;
 use crate::replication::NodeHandle;
+use std::sync::atomic::Ordering;
 
 /// How far a node has come since its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,9 +23,21 @@ pub(crate) enum StartPhase {
 impl Cluster {
     /// How far this node has come. A node without a cluster asks the listed nodes, which can take seconds.
     pub(crate) async fn start_phase(&self) -> StartPhase {
+        match self.phase_of_member() {
+            StartPhase::NoMember if self.awaits_founders().await => StartPhase::AwaitsFounders,
+            phase => phase,
+        }
+    }
+
+    /// Whether this call or an earlier one has found the node caught up. A node that lags later still serves clients.
+    pub(crate) fn has_caught_up_once(&self) -> bool {
+        let is_caught_up = self.phase_of_member() == StartPhase::CaughtUp;
+        self.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
+    }
+
+    fn phase_of_member(&self) -> StartPhase {
         let leadership = *self.leadership.borrow();
         match (self.log.get(), leadership) {
-            (None, _) if self.awaits_founders().await => StartPhase::AwaitsFounders,
             (None, _) => StartPhase::NoMember,
             (Some(_), Leadership::Unknown) => StartPhase::NoLeader,
             (Some(log), Leadership::Peer(leader)) if !self.has_caught_up(log, leader) => StartPhase::Behind,

@@ -60,6 +60,8 @@ impl Cluster {
         self.runtime.spawn(Arc::clone(self).forget_removed_nodes());
         self.runtime.spawn(Arc::clone(self).follow_reports());
         self.runtime.spawn(Arc::clone(self).log_missing_leader());
+        self.forwarding_runtime.spawn(Arc::clone(self).serve_while_loading(Arc::clone(shared)));
+        self.forwarding_runtime.spawn(Arc::clone(self).watch_silence(Arc::clone(shared)));
         if self.restores_users {
             let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
             self.sentinel_runtime.spawn(async move { cluster.restore_users(&shared).await });

@@ -1,30 +1,28 @@
 //! Forwards clients of a follower to the leader, so that any client can use any node.
 //!
 //! The follower opens one connection to the leader for each client: a channel (`channels.rs`), or a socket if the
-//! leader is too old for channels. It copies bytes in both directions and interprets none. The leader serves such a
-//! connection like one that it has accepted itself.
+//! leader is too old for channels. It copies bytes in both directions. The leader serves such a connection
+//! like one that it has accepted itself.
 //!
 //! The first byte that the leader sends is [`SERVING`]: it serves clients now. The follower sends no request before
 //! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
 //! whose request may have run gets no reply: its connection closes.
 //!
-//! After a planned change, each connection leaves the old leader (`departure.rs`), and the node that has the client
-//! routes it again. It names its session to the new leader, which has that already (`engine/leader_transfer.rs`).
+//! After a planned change, each connection leaves the old leader, and the node that has the client routes it again
+//! (`planned_change/`). Only then can a follower parse requests: while it delays a client of Sentinel.
 //!
 //! The leader releases the session locks of a client that has left. So the follower closes the connection normally only
 //! if the client has left. If the follower fails, its kernel resets the connection. A follower that stops also closes
-//! normally, to get the last replies, but tells the leader before (`stopping.rs`).
+//! normally, to get the last replies, but tells the leader before.
 
 mod channels;
-mod departure;
 mod relay;
 
 pub(super) use channels::Multiplexers;
-pub(super) use departure::MovingClients;
-pub(crate) use departure::route_leaving;
+pub(super) use relay::{read_more, read_until_end, write_start};
 
-use super::announcement::{receive, send};
-use super::peers::write_frame;
+use super::peers::{send, write_frame};
+use super::planned_change::{accept_resumption, find_session};
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
 use crate::limits::{LEADER_TIMEOUT, TLS_HANDSHAKE_TIMEOUT};
@@ -32,8 +30,8 @@ use crate::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
 use crate::net::leaving::Departure;
 use crate::net::stream::{NewSocket, close_after_silence};
 use crate::net::tls::{self};
-use crate::session::{Client, ClientInfo, ResumeError, Resumption, SessionFlags};
-use relay::{Relay, read_more};
+use crate::session::{Client, ClientInfo, ResumeError, SessionFlags};
+use relay::Relay;
 use socket2::SockRef;
 use std::future::poll_fn;
 use std::io;
@@ -66,10 +64,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Connections to the leader that are being opened. When a leader has failed, thousands of clients come at once. They
 /// wait for their turn, because a node gives up some handshakes if there are too many.
 static CONNECTING: Semaphore = Semaphore::const_new(16);
-/// Those among them whose client waits for no reply. After a planned change, they must not delay the others.
-static CONNECTING_IDLE: Semaphore = Semaphore::const_new(4);
-/// How long the leader may take to say whether it has the session of a connection.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 const TLS_REFUSED: &[u8] = b"-ERR This node does not lead, and it forwards TLS connections to the leader only if \
                              `tls-cluster` is on\r\n";
@@ -79,17 +73,23 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// A client of this node that needs a leader.
-struct MovingClient {
-    client: NewClient,
-    departure: Departure,
-    /// See [`MovingClients::add`].
-    moving: Arc<()>,
+pub(super) struct MovingClient {
+    pub(super) client: NewClient,
+    pub(super) departure: Departure,
+    /// A node that stops waits until this is dropped.
+    pub(super) moving: Arc<()>,
 }
 
 /// Serves a client of this node: here if this node leads, otherwise through the leader. Drops `replaceable` when the
-/// client has sent something.
-pub(crate) async fn serve(client: NewClient, dispatcher: Arc<Dispatcher>, cluster: Arc<Cluster>, replaceable: Arc<()>) {
-    let mut closes = cluster.closes_clients.subscribe();
+/// client has sent something. The client gets the error `unless_login` if the leader would serve it without a login.
+pub(crate) async fn serve(
+    client: NewClient,
+    unless_login: Option<&[u8]>,
+    dispatcher: Arc<Dispatcher>,
+    cluster: Arc<Cluster>,
+    replaceable: Arc<()>,
+) {
+    let mut closes = cluster.planned.closes_clients.subscribe();
     select! {
         has_request = has_request(&client.socket) => if !has_request.unwrap_or(false) {
             return;
@@ -97,12 +97,19 @@ pub(crate) async fn serve(client: NewClient, dispatcher: Arc<Dispatcher>, cluste
         _ = closes.wait_for(|closes| *closes) => return,
     }
     drop(replaceable);
-    let client = MovingClient { client, departure: Departure::default(), moving: cluster.moving_clients.add() };
+    if unless_login.is_some() {
+        let asks = Box::pin(cluster.asks_for_login(&ClientOrigin::of(&client), &dispatcher.shared)).await;
+        if asks != Some(true) {
+            // If this fails, the client only sees a closed connection.
+            return drop(Box::pin(refuse(client, asks.and(unless_login), &dispatcher, &cluster)).await);
+        }
+    }
+    let client = MovingClient { client, departure: Departure::default(), moving: cluster.planned.moving_clients.add() };
     route(client, &dispatcher, &cluster).await;
 }
 
 /// Passes a connection to one leader after the other, until it closes or this node leads.
-async fn route(mut client: MovingClient, dispatcher: &Dispatcher, cluster: &Arc<Cluster>) {
+pub(super) async fn route(mut client: MovingClient, dispatcher: &Dispatcher, cluster: &Arc<Cluster>) {
     let addr = client.client.info.addr.clone();
     loop {
         client = match pass_to_leader(client, dispatcher, cluster).await {
@@ -120,7 +127,7 @@ async fn pass_to_leader(
     cluster: &Arc<Cluster>,
 ) -> io::Result<Option<MovingClient>> {
     // Boxed, so that the connection does not keep the memory for a handshake.
-    let (found, resumed) = Box::pin(find_session(&mut client, &mut departure, dispatcher, cluster)).await?;
+    let (found, resumed) = Box::pin(find_route(&mut client, &mut departure, dispatcher, cluster)).await?;
     let (node, leader) = match found {
         Some(Leader::Own) => {
             dispatcher.start(client, resumed, departure);
@@ -149,17 +156,17 @@ async fn pass_to_leader(
         timeout(TLS_HANDSHAKE_TIMEOUT, tls::pace(handshake)).await??;
     }
     // The HTTP port uses a Unix socket, and shows the address of its own client.
-    let delay = cluster.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
+    let delay = cluster.planned.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
     let relay = Relay {
         input: departure.input,
         has_frames: leader.moves_clients(),
         // The client may have switched while its connection moved.
         delay: delay.filter(|delay| !delay.is_zero() || departure.resumption.is_some()),
-        closes: cluster.closes_clients.subscribe(),
+        closes: cluster.planned.closes_clients.subscribe(),
     };
     let give_up = || async {
         has_ended(cluster.leadership(), node).await;
-        sleep(cluster.announcements.release_time(node)).await;
+        sleep(cluster.planned.announcements.release_time(node)).await;
     };
     let relayed = relay.run((&mut reader, &mut writer), leader, moving, give_up).await;
     let Ok(Some(departure)) = relayed else {
@@ -170,64 +177,31 @@ async fn pass_to_leader(
         return relayed.map(|_| None);
     };
     client.socket = NewSocket::Open(reader, writer);
-    Ok(Some(MovingClient { client, departure, moving: cluster.moving_clients.add() }))
+    Ok(Some(MovingClient { client, departure, moving: cluster.planned.moving_clients.add() }))
 }
 
 /// Finds the leader that serves a connection. Also returns its session, if it has one and this node leads.
-async fn find_session(
+async fn find_route(
     client: &mut NewClient,
     departure: &mut Departure,
     dispatcher: &Dispatcher,
     cluster: &Arc<Cluster>,
 ) -> io::Result<(Option<Leader<PeerStream>>, Option<Client>)> {
-    let NewClient { info, socket, .. } = client;
-    let origin = ClientOrigin { addr: info.addr.clone(), laddr: info.laddr.clone(), is_tls: socket.is_tls() };
-    let mut leadership = cluster.leadership();
-    let connect_new = |node| connect(cluster, node, Purpose::Client(origin.clone()));
-    let NewSocket::Open(reader, _) = socket else {
-        return select! {
-            found = find_leader(&mut leadership, connect_new) => Ok((found, None)),
+    let origin = ClientOrigin::of(client);
+    match &mut client.socket {
+        NewSocket::Open(reader, _) => find_session(reader, &origin, departure, &dispatcher.shared, cluster).await,
+        socket => select! {
+            found = cluster.find_leader_for(&origin) => Ok((found, None)),
             left = has_given_up(socket) => left.and(Err(io::ErrorKind::ConnectionAborted.into())),
-        };
-    };
-    let _permit = select! {
-        biased;
-        () = departure.wait_for_request(reader) => None,
-        permit = CONNECTING_IDLE.acquire() => Some(permit),
-    };
-    let Some(resumption) = &mut departure.resumption else {
-        return Ok((find_leader(&mut leadership, connect_new).await, None));
-    };
-    // A client that switches by itself has not left.
-    resumption.is_interrupted |= resumption.has_ended && cluster.switching_clients.delay_of(&info.addr).is_some();
-    let connect = |node| connect(cluster, node, Purpose::Resume(origin.clone()));
-    loop {
-        let outcome = match find_leader(&mut leadership, connect).await {
-            Some(Leader::Own) => resume(resumption, dispatcher, cluster).map(|client| (Leader::Own, Some(client))),
-            Some(Leader::Peer(node, mut leader)) => {
-                // If this node gives up, the leader must keep the session locks.
-                leader.reset_on_drop()?;
-                send(&mut leader, resumption).await?;
-                let answer: Result<(), ResumeError> = timeout(RESUME_TIMEOUT, receive(&mut leader)).await??;
-                answer.map(|()| (Leader::Peer(node, leader), None))
-            }
-            // A new leader with many locks or clients needs longer than a request of a new connection waits.
-            None if cluster.announcements.is_recent() => Err(ResumeError::Later),
-            None => return Err(io::Error::other("no node leads")),
-        };
-        match outcome {
-            Ok((leader, client)) => return Ok((Some(leader), client)),
-            Err(ResumeError::Later) => drop(timeout(RETRY_PAUSE, leadership.changed()).await),
-            Err(ResumeError::Unknown) => return Err(io::Error::other("the new leader does not have its session")),
-        }
+        },
     }
 }
 
-/// Attaches a connection to its session on this node.
-fn resume(resumption: &Resumption, dispatcher: &Dispatcher, cluster: &Cluster) -> Result<Client, ResumeError> {
-    // This node may have passed the session on already.
-    let leads = || *cluster.leadership.borrow() == Leadership::Own;
-    resumption.resume(&dispatcher.shared.registry).map_err(|error| if leads() { error } else { ResumeError::Later })
+impl Cluster {
+    /// [`find_leader`] for a client without a session.
+    pub(super) async fn find_leader_for(self: &Arc<Self>, origin: &ClientOrigin) -> Option<Leader<PeerStream>> {
+        find_leader(&mut self.leadership(), |node| connect(self, node, Purpose::Client(origin.clone()))).await
+    }
 }
 
 /// Connects to `node`. Returns when it serves clients.
@@ -288,15 +262,12 @@ pub(crate) async fn accept(
     };
     let (mut departure, mut resumed) = (Departure::default(), None);
     if resumes {
-        match resume(departure.resumption.insert(receive(&mut stream).await?), dispatcher, cluster) {
-            Ok(client) => resumed = Some(client),
-            Err(error) => return send(&mut stream, &Err::<(), _>(error)).await,
-        }
-        if let Err(error) = send(&mut stream, &Ok::<_, ResumeError>(())).await {
-            // The other node has failed, not the client.
-            departure.note_error(&io::Error::other(error));
+        resumed = accept_resumption(&mut stream, &mut departure, &dispatcher.shared, cluster).await?;
+        if resumed.is_none() {
+            return Ok(());
         }
     }
+    cluster.signs_of_life.note(node);
     let flags = if origin.is_tls { SessionFlags::TLS } else { SessionFlags::empty() };
     let client = NewClient { permit, info, flags, socket: NewSocket::Peer(stream) };
     dispatcher.start(client, resumed, departure);

@@ -33,7 +33,8 @@ impl Cluster {
         Encoder::new(reply, false).verbatim(b"txt", format!("# Nodes\r\n{}", self.status().to_info()).as_bytes());
     }
 
-    /// Reads the first requests of a new client at `addr`. Returns the replies if they ask for the nodes.
+    /// Reads the first requests of a new client at `addr`. Returns the replies if they ask for the nodes, and this node
+    /// can check the login.
     pub(super) async fn answer_status(
         &self,
         stream: &mut (impl AsyncRead + Unpin),
@@ -42,7 +43,7 @@ impl Cluster {
     ) -> Option<Vec<u8>> {
         let mut input = Vec::with_capacity(LOGIN_ARGUMENT_BYTES_MAX);
         timeout(STATUS_REQUEST_TIMEOUT, stream.read_buf(&mut input)).await.ok()?.ok()?;
-        let login = parse_status_request(&input)?;
+        let login = parse_status_request(&input).filter(|_| self.has_users())?;
         let mut client = shared.unregistered_client();
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, false);

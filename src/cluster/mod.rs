@@ -11,9 +11,8 @@
 //! - `members.rs` follows the members of the cluster, which can change while it runs. `member_operations.rs` changes
 //!   them for an administrator.
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
-//!   `stopping.rs` closes the forwarded connections when the node stops.
-//! - `leader_transfer.rs` transfers the leadership to another node: for an administrator, before this node stops, or
-//!   because its disk is full. `announcement.rs` prepares the other nodes for that.
+//!   `loading.rs` keeps forwarding while the engine loads. `silence.rs` ends the connections of a follower that hangs.
+//! - `planned_change/` transfers the leadership to another node, and stops this one.
 //! - `reports.rs` finds out the state of each member. `leaderless.rs` tells it to clients while no node leads.
 //! - `catching_up.rs` finds out when this node counts for the majority again after its start.
 //! - `shard.rs` describes the members to clients of Redis Cluster.
@@ -26,7 +25,6 @@
 //! clients.
 
 mod addresses;
-mod announcement;
 mod authentication;
 mod backup;
 mod catching_up;
@@ -35,31 +33,33 @@ mod connecting;
 mod formation;
 pub(crate) mod forwarding;
 mod founding;
-mod leader_transfer;
 mod leaderless;
 mod levels;
+mod loading;
 mod member_operations;
 mod members;
 mod names;
 mod node_file;
 mod operations;
 mod peers;
+mod planned_change;
 mod reports;
 mod resolver;
 mod restored_users;
 pub(crate) mod sentinel;
 mod shard;
-mod stopping;
+mod silence;
 
 pub(crate) use catching_up::StartPhase;
-pub(crate) use leader_transfer::leave_full_disks;
 pub(crate) use node_file::check_directory;
+pub(crate) use planned_change::{leave_full_disks, route_leaving};
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
 use crate::journal::{Journal, Memory, NodeId, Wal};
 use crate::limits::PEER_HANDSHAKES_MAX;
 use crate::net::ClusterNode;
+use crate::net::dispatcher::NewClient;
 use crate::net::leaving::LeavingConnection;
 use crate::net::peer_stream::PeerStream;
 use crate::net::stream::NewSocket;
@@ -67,25 +67,23 @@ use crate::net::threads::run_thread;
 use crate::net::tls::PeerTls;
 use crate::replication::{FeatureLevel, Leader, LevelSupport, Members, Membership, NodeHandle, RaftOptions};
 use crate::session::Session;
-use crate::time::{Clock, LoggedTime, Millis};
-use announcement::Announcements;
+use crate::time::LoggedTime;
 use authentication::ClusterId;
 use bytes::Bytes;
 use cluster_port::{Handshakes, KnownAddresses};
 use connecting::Identity;
-use forwarding::{MovingClients, Multiplexers};
+use forwarding::Multiplexers;
 use founding::Statement;
-use leader_transfer::Transfer;
 use levels::Levels;
 use node_file::NodeFile;
 use parking_lot::Mutex;
 use peers::Queues;
+use planned_change::PlannedChanges;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use sentinel::{NamedLeader, Sentinel, SwitchingClients};
-use std::collections::HashMap;
+use sentinel::{NamedLeader, Sentinel};
 use std::io;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -120,9 +118,9 @@ pub(crate) enum Purpose {
     Client(ClientOrigin),
     /// One request of an administrator for the leader, and its reply.
     Operation,
-    /// The [`Readiness`](leader_transfer::Readiness) of the other node.
+    /// The [`Readiness`](crate::planned_change::transfer::Readiness) of the other node.
     Readiness,
-    /// The leader is about to change (`announcement.rs`).
+    /// The leader is about to change (`planned_change/announcement.rs`).
     Announcement,
     /// Like `Client`, for a connection that comes from the leader before.
     Resume(ClientOrigin),
@@ -151,6 +149,12 @@ pub(crate) struct ClientOrigin {
     /// The address to which the client connected.
     pub(crate) laddr: String,
     pub(crate) is_tls: bool,
+}
+
+impl ClientOrigin {
+    fn of(NewClient { info, socket, .. }: &NewClient) -> Self {
+        Self { addr: info.addr.clone(), laddr: info.laddr.clone(), is_tls: socket.is_tls() }
+    }
 }
 
 /// This node and what it knows about the others.
@@ -185,15 +189,13 @@ pub(crate) struct Cluster {
     sentinel: Sentinel,
     handshakes: Handshakes,
     known_addresses: KnownAddresses,
-    transfer: Transfer,
-    announcements: Announcements,
-    switching_clients: SwitchingClients,
-    moving_clients: MovingClients,
+    planned: PlannedChanges,
     multiplexers: Multiplexers,
-    /// Becomes true when clients must leave, because the process ends.
-    closes_clients: watch::Sender<bool>,
-    /// When each node last told this one, as the leader, that it stops.
-    announced_stops: Mutex<HashMap<NodeId, Millis>>,
+    signs_of_life: silence::SignsOfLife,
+    /// See [`Cluster::has_users`].
+    has_users: watch::Sender<bool>,
+    /// See [`Cluster::has_caught_up_once`].
+    has_caught_up: AtomicBool,
     /// The thread of the cluster.
     runtime: Handle,
     /// The thread that does the handshakes on the cluster port. Any client of another node can cause one, and with TLS
@@ -254,13 +256,11 @@ impl Cluster {
             sentinel: Sentinel::new(config),
             handshakes: Handshakes::default(),
             known_addresses: KnownAddresses::default(),
-            transfer: Transfer::default(),
-            announcements: Announcements::default(),
-            switching_clients: SwitchingClients::new(Clock::system()),
-            moving_clients: MovingClients::default(),
+            planned: PlannedChanges::default(),
             multiplexers: Multiplexers::default(),
-            closes_clients: watch::Sender::default(),
-            announced_stops: Mutex::default(),
+            signs_of_life: silence::SignsOfLife::default(),
+            has_users: watch::Sender::default(),
+            has_caught_up: AtomicBool::default(),
             runtime: start("cluster")?,
             handshakes_runtime: start("handshakes")?,
             sentinel_runtime: start("sentinel")?,
@@ -386,6 +386,7 @@ impl Cluster {
             file.save()?;
         }
         let node = log.node().expect("it is the log of a node");
+        node.expect_loading();
         assert!(self.log.set(node).is_ok(), "the log is opened once");
         drop(file);
         self.follow_members();
@@ -395,12 +396,9 @@ impl Cluster {
 
     /// Passes a message of another node to the log.
     fn receive(&self, from: NodeId, message: Bytes) {
+        self.signs_of_life.note(from);
         if let Some(log) = self.log.get() {
             log.receive(from, message);
-            // Until the engine has loaded its data, no thread calls `follow`. Clients must not wait for that.
-            if log.is_loading() && log.leader().node != self.node {
-                self.set_leadership(false);
-            }
         }
     }
 
@@ -479,10 +477,10 @@ impl ClusterNode for Cluster {
     }
 
     fn move_connection(&self, connection: LeavingConnection) {
-        self.moving_clients.send(connection);
+        self.planned.moving_clients.send(connection);
     }
 
     fn is_forwarded_by_stopping_node(&self, session: &Session) -> bool {
-        self.has_announced_stop(session)
+        self.planned.announced_stops.lock().concern(session)
     }
 }

@@ -7,12 +7,11 @@
 //! user needs the right to that command.
 
 use super::forwarding::{Leader, connect, find_leader};
-use super::leader_transfer::{failover, sentinel_failover};
 use super::member_operations::{forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
+use super::planned_change::{drain, failover, note_stop, sentinel_failover};
 use super::restored_users::restore_users;
 use super::sentinel::silent_nodes;
-use super::stopping::{drain, note_stop};
 use super::{Cluster, PeerStream, Purpose};
 use crate::command::CommandError;
 use crate::limits::CLUSTER_OPERATION_TIMEOUT;

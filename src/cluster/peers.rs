@@ -12,6 +12,7 @@ use super::{Cluster, Leadership, PeerStream, Purpose};
 use crate::config::ConfigError;
 use crate::journal::NodeId;
 use crate::replication::{LevelSupport, carries_data};
+use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use queue::Queue;
@@ -185,6 +186,19 @@ async fn report_removal(cluster: &Cluster, node: NodeId, stream: &mut PeerStream
     let Some(number) = cluster.find_removal(node) else { return Ok(()) };
     stream.write_all(&[&[NO_MEMBER][..], &number.to_le_bytes()].concat()).await?;
     stream.flush().await
+}
+
+/// Sends a value in one frame.
+pub(super) async fn send(stream: &mut PeerStream, message: &impl BorshSerialize) -> io::Result<()> {
+    let mut frame = Vec::new();
+    write_frame(&mut frame, &borsh::to_vec(message)?).await?;
+    stream.write_all(&frame).await?;
+    stream.flush().await
+}
+
+/// Reads a value of [`send`].
+pub(super) async fn receive<T: BorshDeserialize>(stream: &mut PeerStream) -> io::Result<T> {
+    borsh::from_slice(&read_frame(stream, u32::MAX).await?)
 }
 
 /// Writes a message with its length.

@@ -2,9 +2,9 @@
 //!
 //! Raft tells a follower nothing about the other followers. So each node keeps one more connection to each other node,
 //! on which that one sends a [`Report`] twice a second. A node of an older version gets the question of `founding.rs`
-//! instead, whose answer shows only that it runs. No decision of the cluster depends on a report.
+//! instead, whose answer shows only that it runs. No decision of Raft depends on a report.
 
-use super::peers::{read_frame, write_frame};
+use super::peers::{read_frame, send};
 use super::{Cluster, PeerStream, Purpose};
 use crate::journal::NodeId;
 use crate::limits::PEER_SILENCE_MAX;
@@ -17,7 +17,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -134,10 +133,7 @@ impl Cluster {
     /// Sends reports until the other node closes the connection.
     pub(super) async fn send_reports(&self, mut stream: PeerStream) -> io::Result<()> {
         loop {
-            let mut frame = Vec::new();
-            write_frame(&mut frame, &borsh::to_vec(&self.report())?).await?;
-            stream.write_all(&frame).await?;
-            stream.flush().await?;
+            send(&mut stream, &self.report()).await?;
             sleep(REPORT_PAUSE).await;
         }
     }
@@ -177,6 +173,7 @@ impl Cluster {
         let mut stream = self.connect(node, Purpose::Reports).await?;
         loop {
             let frame = timeout(PEER_SILENCE_MAX, read_frame(&mut stream, REPORT_BYTES_MAX)).await??;
+            self.signs_of_life.note(node);
             let report = Some(Report::deserialize(&mut &frame[..])?);
             let contact = Contact { answers: true, level: Some(stream.peer_level()), report };
             self.reports.contacts.lock().insert(node, contact);

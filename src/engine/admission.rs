@@ -5,8 +5,8 @@
 
 use super::commands::{Commands, Context, Flow, Row};
 use super::connection_command::{ConnectionContext, Runner};
-use super::draining::NODE_STOPS;
 use super::feature_level::LevelCheck;
+use super::planned_change::NODE_STOPS;
 use super::rights::{self, Denial};
 use super::scripts::ScriptCache;
 use super::transaction::{for_each_request, queue, queued_requests};
@@ -119,9 +119,10 @@ impl Engine {
         if session.contains(SessionFlags::REFUSED) && uses_keys && client.transaction.is_none() {
             return Err(NODE_STOPS.into());
         }
-        if self.local.pause.may_delay() {
+        let delays_writes = self.local.drains.delays_writes_of(&client.session);
+        if delays_writes || self.local.pause.may_delay() {
             let flags = self.declared_flags(client, row, argv);
-            if self.local.pause.delay_if_paused(flags, self.replica.now, client) {
+            if self.local.pause.delay_if_paused(flags, delays_writes, self.replica.now, client) {
                 return Err(Refusal::Paused);
             }
         }

@@ -1,9 +1,8 @@
-//! Ends connections, in all parts of the engine at once: after a close, CLIENT KILL, RESET, an eviction, the stop of
-//! their node, or a loss of entries.
+//! Ends connections, in all parts of the engine at once: after a close, CLIENT KILL, RESET, an eviction, or a loss of
+//! entries.
 
 use super::Engine;
 use super::deferred::Deferred;
-use super::draining::{NODE_STOPS, Step, next_step, resends_after_close};
 use super::local::random_hex_id;
 use super::transaction::add_watch;
 use super::waiters::Waiters;
@@ -87,31 +86,6 @@ impl Engine {
             evicted.iter().for_each(|session| self.kill(session));
             self.local.clients.end_eviction(&evicted);
         }
-    }
-
-    /// Takes the next [step](super::draining) with a connection whose node has begun to stop at `start`. The caller
-    /// repeats this every few milliseconds, until the connection closes. Its client keeps its session locks.
-    pub(crate) fn drain(&mut self, session: &Arc<Session>, start: Millis, has_output: bool) {
-        debug_assert!(self.runs_requests(), "a handover contains the connection");
-        self.replica.read_clock();
-        let Some(step) = next_step(session, start, self.replica.now, has_output) else { return };
-        if let Step::PauseHost(ip, until) = step {
-            self.local.pause.start_for_host(ip, until);
-            self.local.timer.request(until);
-        }
-        if matches!(step, Step::Close) || resends_after_close(session) {
-            session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
-            self.local.waiters.remove(session.id, self.replica.now, &mut self.local.timer);
-        } else {
-            // After an error of WAIT, Redisson would also repeat the write before it.
-            self.end_wait_with(session.id, |blocked, out| match blocked.keys.is_empty() {
-                true => blocked.on_timeout.replay(out),
-                false => out.error(&NODE_STOPS.wire_text()),
-            });
-            self.local.pause.drop_client(session.id);
-            session.clear_flags(SessionFlags::PAUSED);
-        }
-        self.wake(session);
     }
 
     /// Applies all changes that were deferred since the last call. The script is still running.

@@ -6,10 +6,10 @@ use super::cluster_settings::NodeSettings;
 use super::commands::Commands;
 use super::environment::Environment;
 use super::following::Following;
-use super::leader_transfer::Handovers;
 use super::observer::{Family, Observers};
 use super::pause::Pause;
 use super::persistence::Persistence;
+use super::planned_change::Handovers;
 use super::quota::Quota;
 use super::rights::Rights;
 use super::scripts::Scripts;
@@ -21,6 +21,7 @@ use super::waiters::Waiters;
 use crate::config::{Config, ShutdownOptions};
 use crate::keyspace::State;
 use crate::lock;
+use crate::planned_change::drain::Drains;
 use crate::replica::Replica;
 use crate::session::Registry;
 use crate::time::{Clock, Millis};
@@ -85,6 +86,7 @@ pub(crate) struct Local {
 
     pub(super) node_settings: NodeSettings,
     pub(super) handovers: Handovers,
+    pub(super) drains: Drains,
     /// A signal or SHUTDOWN has requested a shutdown.
     pub(super) scheduled_shutdown: Option<ShutdownOptions>,
 
@@ -122,6 +124,7 @@ impl Local {
             debug: DebugSwitches { active_expire: true, tick_paused: false, scripts_call_all: false },
             node_settings: NodeSettings::new(config.clone(), Arc::clone(&rights.users)),
             handovers: Handovers::default(),
+            drains: Drains::default(),
             scheduled_shutdown: None,
             busy_handler: Arc::new(BusyHandler::new(commands, Arc::clone(&env), &atomics, &rights.users, &config)),
             env,

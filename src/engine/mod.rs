@@ -24,7 +24,7 @@
 //! # Other events
 //!
 //! - Time passes: `timers.rs`. A connection ends: `connections.rs`. The server ends: `shutdown.rs`.
-//! - The journal loses entries, or another node leads: `recovery.rs`; if that is planned, `leader_transfer.rs`.
+//! - The journal loses entries, or another node leads: `recovery.rs`; if that is planned, `planned_change/`.
 //! - The cluster changes a setting, a user or its feature level: `cluster_settings.rs`.
 //! - The server follows a Redis server: `following/`.
 //! - The data or the journal are replaced: `persistence/load.rs`, `persistence/log_control.rs`.
@@ -51,18 +51,17 @@ mod config_check;
 mod connection_command;
 mod connections;
 mod deferred;
-mod draining;
 mod environment;
 mod feature_level;
 mod finish;
 mod following;
 mod handshake;
-mod leader_transfer;
 mod local;
 pub(crate) mod lock;
 mod observer;
 mod pause;
 pub(crate) mod persistence;
+mod planned_change;
 mod quota;
 mod recovery;
 pub(crate) mod replconf;
@@ -97,15 +96,14 @@ pub(crate) use clients::redirection;
 pub(crate) use commands::Commands;
 pub(crate) use commands::Row;
 pub(crate) use config_check::{config_errors, password_warning};
-pub(crate) use draining::delay_drained_batch;
 pub(crate) use following::{LinkId, Stored};
 pub(crate) use handshake::{Handshake, check_name};
-pub(crate) use leader_transfer::Handover;
 pub(crate) use local::random_hex_id;
 pub use observer::Family;
 pub(crate) use observer::{Call, Observer};
 pub(crate) use pause::PauseMode;
 pub(crate) use persistence::Purpose;
+pub(crate) use planned_change::Handover;
 #[cfg(test)]
 pub(crate) use quota::limit_allocator;
 pub(crate) use quota::request_bytes;
@@ -164,6 +162,19 @@ impl Engine {
         env: Arc<dyn Environment>,
         families: &[Family],
     ) -> Result<Self, String> {
+        let mut engine = Self::without_data(config, clock, journal, sessions, env, families)?;
+        engine.load().map(|()| engine)
+    }
+
+    /// Like [`Engine::new`], but the caller must call [`Engine::load`] before a request or a timer runs.
+    pub(crate) fn without_data(
+        config: Config,
+        clock: Arc<Clock>,
+        journal: Box<dyn Journal>,
+        sessions: Arc<Registry>,
+        env: Arc<dyn Environment>,
+        families: &[Family],
+    ) -> Result<Self, String> {
         let limits = settings::encoding_limits(&config);
         let mut replica = Replica::new(config.databases, limits, journal.records(), clock);
         replica.set_session_timeout(config.lock_session_timeout_ms);
@@ -181,7 +192,6 @@ impl Engine {
             halted: false,
         };
         engine.journal.keep_anchor(engine.replica.clock.anchor());
-        engine.rebuild()?;
         engine.local.copy_settings(&mut engine.replica);
         Ok(engine)
     }
@@ -307,9 +317,10 @@ impl Engine {
         self.journal.records() || self.local.observers.want_entries()
     }
 
-    /// The index of the newest journal entry. INFO and ROLE show it as the replication offset.
+    /// The replication offset that clients see: the index of the newest journal entry. In a cluster it is the number of
+    /// the last committed Raft entry, which each new leader continues.
     pub(crate) fn journal_offset(&self) -> u64 {
-        self.journal.last().index
+        self.journal.current_entries().map_or(self.journal.last().index, |entries| *entries.end())
     }
 
     /// The settings.

@@ -4,8 +4,6 @@ use crate::command::Flags;
 use crate::request::ClientId;
 use crate::session::{Client, Session, SessionFlags};
 use crate::time::Millis;
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Which commands a pause delays.
@@ -27,8 +25,6 @@ pub(crate) struct Pause {
     replacing_log_since: Option<Millis>,
     /// The leadership is being transferred to another node, and no request may run.
     transferring: bool,
-    /// Until when the writes of the anonymous clients at each address wait (`draining.rs`).
-    hosts: BTreeMap<IpAddr, Millis>,
     paused_clients: Vec<Arc<Session>>,
     /// See [`Pause::take_has_resumed`].
     has_resumed: bool,
@@ -62,11 +58,6 @@ impl Pause {
         self.transferring
     }
 
-    /// Delays the commands that may write, of the anonymous clients at `ip` whose connections are not drained.
-    pub(super) fn start_for_host(&mut self, ip: IpAddr, until: Millis) {
-        self.hosts.insert(ip, until);
-    }
-
     /// Delays the commands that may write while a new log replaces a deleted one.
     pub(super) fn start_for_new_log(&mut self, now: Millis) {
         self.replacing_log_since = Some(now);
@@ -79,13 +70,6 @@ impl Pause {
     /// Ends that pause, and returns the clients whose commands must be tried again; `None` if there was no such pause.
     pub(super) fn end_for_new_log(&mut self) -> Option<Vec<Arc<Session>>> {
         self.replacing_log_since.take().map(|_| self.take_clients())
-    }
-
-    /// Ends the pauses that have timed out. Returns the clients whose commands must be tried again.
-    pub(super) fn end_due(&mut self, now: Millis) -> Vec<Arc<Session>> {
-        self.current.take_if(|(_, until)| *until <= now);
-        self.hosts.retain(|_, until| *until > now);
-        self.take_clients()
     }
 
     /// Ends CLIENT PAUSE, and returns the clients whose commands have waited for it.
@@ -105,7 +89,8 @@ impl Pause {
         std::mem::take(&mut self.has_resumed)
     }
 
-    fn unmark_clients(&mut self) -> Vec<Arc<Session>> {
+    /// Returns all clients that wait, so that their commands are tried again.
+    pub(super) fn unmark_clients(&mut self) -> Vec<Arc<Session>> {
         for session in &self.paused_clients {
             debug_assert!(session.has(SessionFlags::PAUSED), "the flag and the list agree");
             session.clear_flags(SessionFlags::PAUSED);
@@ -118,21 +103,14 @@ impl Pause {
         self.paused_clients.len()
     }
 
-    /// When the next pause ends by itself.
+    /// When CLIENT PAUSE ends by itself.
     pub(crate) fn until(&self) -> Option<Millis> {
-        self.current.iter().map(|(_, until)| until).chain(self.hosts.values()).min().copied()
+        self.current.map(|(_, until)| until)
     }
 
-    /// Whether [`Pause::delay_if_paused`] can be true for any command.
+    /// Whether the writes of all clients may have to wait.
     pub(crate) fn may_delay(&self) -> bool {
-        self.current.is_some() || self.engine_delays_writes() || self.transferring || !self.hosts.is_empty()
-    }
-
-    fn delays_host_of(&self, session: &Session) -> bool {
-        !self.hosts.is_empty()
-            && !session.has(SessionFlags::DRAINING)
-            && session.is_anonymous()
-            && session.ip().is_some_and(|ip| self.hosts.contains_key(&ip))
+        self.current.is_some() || self.engine_delays_writes() || self.transferring
     }
 
     /// Whether commands that may write must wait even without CLIENT PAUSE.
@@ -146,10 +124,10 @@ impl Pause {
     }
 
     /// Returns whether a command must wait, and then remembers its client. `flags` are those of the command, for EXEC
-    /// with those of the queued commands.
-    pub(crate) fn delay_if_paused(&mut self, flags: Flags, now: Millis, client: &Client) -> bool {
+    /// with those of the queued commands. With `delays_writes`, the writes of this client wait without a pause.
+    pub(crate) fn delay_if_paused(&mut self, flags: Flags, delays_writes: bool, now: Millis, client: &Client) -> bool {
         let mode = self.current.filter(|(_, until)| *until > now).map(|(mode, _)| mode);
-        let delays_writes = self.engine_delays_writes() || self.delays_host_of(&client.session);
+        let delays_writes = delays_writes || self.engine_delays_writes();
         let must_wait = match mode.or(delays_writes.then_some(PauseMode::Writes)) {
             // In Redis 7.0 only replicas pass. Even CLIENT UNPAUSE waits.
             Some(PauseMode::All) => true,

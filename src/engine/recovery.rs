@@ -16,6 +16,7 @@ use super::scripts::ScriptCache;
 use super::scripts::functions::Libraries;
 use crate::journal::Progress;
 use crate::keyspace::Recorder;
+use crate::planned_change::drain::Drains;
 
 /// How often the server reads its journal before an error ends it.
 const READINGS_MAX: usize = 5;
@@ -66,7 +67,7 @@ impl Engine {
         }
         self.journal.take_committed(&mut |entry| self.replica.apply(&entry))?;
         self.adopt_cluster_settings();
-        self.local.handovers.drop_outdated(self.journal.last().index);
+        self.local.handovers.drop_outdated(&*self.journal);
         let Some(term) = self.journal.try_lead() else { return Ok(()) };
         if term == self.replica.term() {
             self.replica.resume();
@@ -82,7 +83,7 @@ impl Engine {
             self.local.pause.set_transferring(false);
             self.release_clients();
         }
-        let index = self.journal_offset();
+        let handover = self.local.handovers.take_fitting(term, &*self.journal);
         self.replica.promote(term);
         if !self.local.pause.is_transferring() {
             // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
@@ -95,7 +96,10 @@ impl Engine {
         Libraries::of(self).reload();
         self.apply_wall_clock_step();
         self.restart_following();
-        self.import_clients(index);
+        self.local.drains = Drains::default();
+        if let Some(handover) = handover {
+            self.import_clients(handover);
+        }
         self.local.timer.request(self.replica.now);
         Ok(())
     }
@@ -132,6 +136,19 @@ impl Engine {
         self.first_snapshot_ended(&Ok(()));
         // The rebuilt State has a new timer wheel.
         self.local.timer.request(self.replica.now);
+        Ok(())
+    }
+
+    /// Loads the data at the start. After an error no command or timer runs.
+    pub(crate) fn load(&mut self) -> Result<(), String> {
+        while let Err(error) = self.rebuild() {
+            // A snapshot of the leader may have replaced the files meanwhile.
+            if self.replica.leads() || !self.journal.is_lost() {
+                self.halted = true;
+                return Err(error);
+            }
+        }
+        self.local.copy_settings(&mut self.replica);
         Ok(())
     }
 

@@ -28,12 +28,16 @@ pub(crate) use wal::{Next, Simulated, Task, push_record, tests as wal_tests};
 
 use crate::time::ClockAnchor;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Identifies a node of a cluster. Never 0.
 pub type NodeId = u64;
 
 /// A place in the journal. Ordered: a later term wins, then a later index. The zero position precedes every entry.
+///
+/// Each node of a cluster counts for itself, also the entries that Raft has replaced. So a position must reach neither
+/// another node nor a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
     /// Rises when a new leader begins to lead, after a loss, and when a single server replaces its journal.
@@ -214,6 +218,12 @@ pub trait Journal: Send {
     /// while replies wait for an entry or for a confirmation.
     fn transfer_leadership(&mut self, _to: NodeId) -> bool {
         false
+    }
+    /// In a cluster: the numbers of the newest committed Raft entries. All but the first leave State unchanged. Unlike
+    /// a [`Position`], such a number means the same on each node.
+    #[doc(hidden)]
+    fn current_entries(&self) -> Option<RangeInclusive<u64>> {
+        None
     }
     /// Asks the other nodes whether this one still leads, and returns the number of the question. What was read before
     /// may be sent to clients once the other nodes have confirmed it.

@@ -1,5 +1,4 @@
-//! What an I/O thread gives up when a connection leaves for another leader. `cluster/forwarding/departure.rs` brings it
-//! there.
+//! What an I/O thread gives up when a connection leaves for another leader. `cluster/planned_change/` brings it there.
 
 use super::link::Link;
 use super::stream::Reader;

@@ -165,6 +165,11 @@ impl Shared {
         self.links.iter().map(|link| *link.key()).collect()
     }
 
+    /// All connections. The caller must drop them soon, because none can leave for another leader before.
+    pub(crate) fn links(&self) -> Vec<Arc<Link>> {
+        self.links.iter().map(|link| Arc::clone(&link)).collect()
+    }
+
     /// `None` if the connection is closed.
     pub(crate) fn link(&self, id: ClientId) -> Option<Arc<Link>> {
         self.links.get(&id).map(|link| Arc::clone(&link))

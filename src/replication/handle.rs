@@ -59,6 +59,16 @@ impl NodeHandle {
         self.node.state.is_loading()
     }
 
+    /// Whether the engine loads, and will not lead afterwards unless this node is elected.
+    pub(crate) fn loads_as_follower(&self) -> bool {
+        self.is_loading() && self.node.state.leads_in().is_none()
+    }
+
+    /// Makes the node count as loading until the engine has read the log. It does not stand for election meanwhile.
+    pub(crate) fn expect_loading(&self) {
+        self.node.state.set_reading(true);
+    }
+
     /// Whether the engine has applied all committed entries, except a few that are new.
     pub fn has_applied_entries(&self) -> bool {
         self.node.state.has_applied_entries()

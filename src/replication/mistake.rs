@@ -1,6 +1,6 @@
 //! Mistakes that a test makes on purpose, to show that the simulator finds them.
 
-/// A mistake in replication.
+/// A mistake in replication or in a planned change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
     /// After a leader was deposed, later commits release its replies, though their entries were replaced.
@@ -40,6 +40,12 @@ pub(crate) enum Mistake {
     ForgetMembers,
     /// A leader takes each committed entry for one of its own commands, though the Raft node adds entries itself.
     CountAllEntries,
+    /// A handover names a position in the journal of the old leader, which the successor compares with its own.
+    CompareOwnPositions,
+    /// A node that stops does not wait for the replies to the requests that it has forwarded.
+    ExitBeforeLastReply,
+    /// A node that stops closes its connections without telling the leader why.
+    StopUnannounced,
 }
 
 /// Whether the test that runs in this thread makes the mistake.

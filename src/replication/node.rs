@@ -7,6 +7,7 @@ use super::state::NodeState;
 use crate::journal::{Consensus, Entry, Full, LogHandle, NodeId, PeerStatus, Position, Ticket};
 use parking_lot::Mutex;
 use std::io;
+use std::ops::RangeInclusive;
 
 /// What all threads share of a node.
 pub(super) struct Node {
@@ -70,6 +71,10 @@ impl Consensus for Node {
             self.submit(|inbox| inbox.successor = Some(to));
         }
         is_started
+    }
+
+    fn current_entries(&self) -> RangeInclusive<u64> {
+        self.state.current_entries()
     }
 
     fn confirm_leadership(&self) -> u64 {

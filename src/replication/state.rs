@@ -4,11 +4,11 @@
 use super::members::Members;
 use super::mistake::{Mistake, is_made};
 use super::work::{Leader, RaftEntry, Status};
-use crate::journal::{Entry, EntryId, NodeId, PeerStatus, Position, Ticket, entries_of_batch};
+use crate::journal::{Entry, EntryId, NodeId, PeerStatus, Position, Ticket, changes_members, entries_of_batch};
 use crate::limits::UNAPPLIED_BYTES_MAX;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -76,6 +76,8 @@ struct Inner {
     /// The term of positions. Rises with each recovery, so that later positions are greater than lost ones.
     term: u32,
     committed: Committed,
+    /// How many of the newest committed entries are known to have no records.
+    empty_commits: u64,
     /// The newest committed entries, oldest first.
     recent_commits: VecDeque<Committed>,
     /// Index of the last record that replies may depend on. Stands still while the journal is lost: what is committed
@@ -216,6 +218,8 @@ impl NodeState {
         assert!(index >= state.committed.index, "indices of records rise");
         let committed = Committed { term: entry.term, number: entry.number, index };
         state.committed = committed;
+        let is_empty = entry.body.is_empty() || changes_members(&entry.body);
+        state.empty_commits = if is_empty { state.empty_commits + 1 } else { 0 };
         if state.recent_commits.len() == RECENT_COMMITS_MAX {
             state.recent_commits.pop_front();
         }
@@ -278,7 +282,7 @@ impl NodeState {
     pub(super) fn install_snapshot(&self, last: Committed) {
         let mut state = self.state.lock();
         assert!(state.leads_in.is_none() && last.number > state.committed.number, "only a follower lacks entries");
-        state.committed = last;
+        (state.committed, state.empty_commits) = (last, 0);
         state.waiting = WaitingEntries::default();
         (state.snapshot, state.has_progressed) = (None, true);
         self.is_lost.store(true, Ordering::Release);
@@ -347,6 +351,12 @@ impl NodeState {
     /// The number of the last committed entry.
     pub(super) fn last_committed(&self) -> u64 {
         self.state.lock().committed.number
+    }
+
+    /// See [`Journal::current_entries`](crate::journal::Journal::current_entries).
+    pub(super) fn current_entries(&self) -> RangeInclusive<u64> {
+        let state = self.state.lock();
+        state.committed.number - state.empty_commits..=state.committed.number
     }
 
     /// The position up to which replies may be sent.

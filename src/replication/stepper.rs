@@ -52,6 +52,10 @@ impl Stepper {
         self.handle.members()
     }
 
+    pub(crate) fn handle(&self) -> &NodeHandle {
+        &self.handle
+    }
+
     pub(crate) fn status(&self) -> Status {
         self.handle.node.state.status()
     }

@@ -3,7 +3,7 @@
 
 use super::early_clients::EarlyClient;
 use super::http::HttpThread;
-use crate::cluster::{Cluster, forwarding, sentinel};
+use crate::cluster::{Cluster, forwarding, route_leaving, sentinel};
 use crate::engine::Engine;
 use crate::limits::TLS_HANDSHAKE_TIMEOUT;
 use crate::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
@@ -101,6 +101,10 @@ pub(super) enum ListeningSocket {
 
 impl ListeningSocket {
     pub(super) async fn serve(self, acceptor: Arc<Acceptor>) {
+        if let (Self::Tcp(_, Protocol::Http | Protocol::Sentinel { .. }), Some(cluster)) = (&self, &acceptor.cluster) {
+            // On these ports the node checks logins itself.
+            cluster.wait_for_users().await;
+        }
         let mut count = ACCEPTED_PER_ROUND;
         loop {
             for _ in 0..count {
@@ -145,7 +149,7 @@ impl Acceptor {
     ) -> Arc<Self> {
         let dispatcher = Arc::new(Dispatcher::new(Arc::clone(shared), threads));
         if let Some(cluster) = &cluster {
-            cluster.forwarding_runtime().spawn(forwarding::route_leaving(Arc::clone(&dispatcher), Arc::clone(cluster)));
+            cluster.forwarding_runtime().spawn(route_leaving(Arc::clone(&dispatcher), Arc::clone(cluster)));
         }
         Arc::new(Self {
             shared: Arc::clone(shared),
@@ -186,7 +190,9 @@ impl Acceptor {
             }
             return;
         };
-        if self.is_protected_from(peer) {
+        // Until a node has its stored users, only the leader knows whether there is a password.
+        let asks_leader = self.needs_password(peer) && self.cluster.as_ref().is_some_and(|it| !it.has_users());
+        if !asks_leader && self.is_protected_from(peer) {
             self.dispatcher.count_refusal(&peer, "protected-mode is on, and the default user has no password");
             return match tls {
                 None => send_refusal(&stream, PROTECTED_MODE),
@@ -214,6 +220,7 @@ impl Acceptor {
                             sentinel::serve(client, Arc::clone(&self.dispatcher), Arc::clone(cluster), replaceable)
                         });
                     }
+                    Some(cluster) if asks_leader => self.forward(client, Some(PROTECTED_MODE), cluster),
                     _ => self.serve(client),
                 }
             }
@@ -223,10 +230,12 @@ impl Acceptor {
 
     /// Whether `protected-mode` refuses this client. This is independent of `bind` (Redis 7.0).
     fn is_protected_from(&self, peer: SocketAddr) -> bool {
-        let atomics = &self.shared.atomics;
-        atomics.protected_mode.load(Ordering::Relaxed)
-            && !peer.ip().to_canonical().is_loopback()
-            && !atomics.has_password.load(Ordering::Relaxed)
+        self.needs_password(peer) && !self.shared.atomics.has_password.load(Ordering::Relaxed)
+    }
+
+    /// Whether `protected-mode` refuses this client if the default user has no password.
+    fn needs_password(&self, peer: SocketAddr) -> bool {
+        self.shared.atomics.protected_mode.load(Ordering::Relaxed) && !peer.ip().to_canonical().is_loopback()
     }
 
     pub(super) fn start_http(&self) -> io::Result<()> {
@@ -305,13 +314,16 @@ impl Acceptor {
     /// Serves a new connection: here, or through the leader of the cluster.
     fn serve(&self, client: NewClient) {
         match &self.cluster {
-            Some(cluster) if !cluster.leads() => {
-                self.shared.limiter.spawn_replaceable(cluster.forwarding_runtime(), |replaceable| {
-                    forwarding::serve(client, Arc::clone(&self.dispatcher), Arc::clone(cluster), replaceable)
-                });
-            }
+            Some(cluster) if !cluster.leads() => self.forward(client, None, cluster),
             _ => self.dispatcher.start(client, None, Departure::default()),
         }
+    }
+
+    /// See [`forwarding::serve`].
+    fn forward(&self, client: NewClient, unless_login: Option<&'static [u8]>, cluster: &Arc<Cluster>) {
+        self.shared.limiter.spawn_replaceable(cluster.forwarding_runtime(), |replaceable| {
+            forwarding::serve(client, unless_login, Arc::clone(&self.dispatcher), Arc::clone(cluster), replaceable)
+        });
     }
 
     /// The thread that accepts clients. I/O threads may wait for the engine, which takes seconds while a node of a

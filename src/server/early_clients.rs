@@ -1,4 +1,4 @@
-//! Accepts the clients that connect while the server loads its data. Their requests wait until it is ready.
+//! Accepts the clients that connect while a single server loads its data, or a node opens its log. Their requests wait.
 //!
 //! The queue of the kernel holds only `tcp-backlog` connections. The kernel of any further client would repeat its
 //! attempt after longer and longer pauses, so the client could come too late to renew its lock.

@@ -87,11 +87,16 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let (journal, logged_time) = opened.map_err(StartError::Other)?;
     let clock = Arc::new(Clock::resume(Machine::Real, logged_time));
     let start_us = clock.now_us();
-    let mut engine = Engine::new(config, Arc::clone(&clock), journal, Arc::default(), process.clone(), FAMILIES)
-        .map_err(StartError::Other)?;
+    let mut engine =
+        Engine::without_data(config, Arc::clone(&clock), journal, Arc::default(), process.clone(), FAMILIES)
+            .map_err(StartError::Other)?;
     engine.keep_locks(locks, guard);
-    cluster.iter().for_each(|cluster| cluster.describe_shard_to(&mut engine));
-    engine.finish_startup(clock.now_us() - start_us).map_err(StartError::Other)?;
+    match &cluster {
+        Some(cluster) => cluster.describe_shard_to(&mut engine),
+        None => {
+            engine.load().and_then(|()| engine.finish_startup(clock.now_us() - start_us)).map_err(StartError::Other)?
+        }
+    }
     let runtimes: Vec<Runtime> = (0..threads).map(io_thread).collect::<io::Result<_>>()?;
     let shared = Arc::new(Shared::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
     for (thread, runtime) in runtimes.iter().enumerate() {
@@ -101,31 +106,37 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
     let first = &runtimes[0];
     let signals = {
         let _context = first.enter();
+        let mut engine = shared.lock().expect("no script runs yet");
+        listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners)?;
+        if let Some(cluster) = &cluster {
+            // A node forwards its clients while it loads.
+            start_cluster_tasks(cluster, &shared, &process)?;
+            engine.load().map_err(StartError::Other)?;
+        }
         housekeeping::start(&shared, cluster.clone(), Arc::clone(&process.link_requests))?;
         abort::report_on_signal(&shared)?;
-        let signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
-        let engine = shared.lock();
-        listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners)?;
-        drop(engine);
-        if let Some(cluster) = &cluster {
-            start_cluster_tasks(cluster, &shared, &process)?;
-        }
-        signals
+        ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?
     };
+    cluster.iter().for_each(|cluster| cluster.note_loaded());
     tracing::info!("Ready to accept connections");
     readiness::report_start(manager.as_deref(), cluster.as_ref());
-    let mut status = first.block_on(signals::wait_for_shutdown(Arc::clone(&shared), exit, signals));
-    shared.stopping.store(true, std::sync::atomic::Ordering::Relaxed);
-    if status == 0 {
-        supervisor::notify(manager.as_deref(), supervisor::STOPPING);
-        // Skipped after a failure, because the engine may be locked. Replies to entries that are not on disk were not
-        // sent.
-        shared.with_engine(|engine| status = i32::from(engine.close_journal().is_err()));
-    }
+    let status = first.block_on(signals::wait_for_shutdown(Arc::clone(&shared), exit, signals));
+    let status = close_journal(&shared, status, manager.as_deref());
     cleanup.run();
     tracing::warn!("holdfast is now ready to exit, bye bye...");
     runtimes.into_iter().for_each(Runtime::shutdown_background);
     Ok(status)
+}
+
+/// Returns the exit status. After a failure the journal stays open, because the engine may be locked. Replies to
+/// entries that are not on disk were not sent.
+fn close_journal(shared: &Shared, mut status: i32, manager: Option<&std::path::Path>) -> i32 {
+    shared.stopping.store(true, std::sync::atomic::Ordering::Relaxed);
+    if status == 0 {
+        supervisor::notify(manager, supervisor::STOPPING);
+        shared.with_engine(|engine| status = i32::from(engine.close_journal().is_err()));
+    }
+    status
 }
 
 /// Starts what a node of a cluster does in the background.

@@ -3,7 +3,6 @@
 use super::listener::ListenerHandle;
 use crate::cluster::Cluster;
 use crate::engine::{ShutdownResult, unfinished_image};
-use crate::limits::STOP_TIMEOUT;
 use crate::net::Shared;
 use crate::net::threads::run_thread;
 use std::io;
@@ -85,22 +84,21 @@ async fn shut_down(
     let (listeners, cluster) = (Arc::clone(&signals.listeners), signals.cluster.clone());
     let mut shutdown = signals.thread.spawn(async move {
         let Some(cluster) = &cluster else { return shut_down_engine(&own, is_term) };
-        let time_is_up = tokio::time::sleep(STOP_TIMEOUT);
         listeners.set_stopping(true);
-        // Stays like this if a slow script holds the engine. The transfer then waits for its end.
-        let mut is_planned = !own.atomics.ends_at_once[usize::from(is_term)].load(Ordering::Relaxed);
-        own.with_engine(|engine| is_planned = engine.schedule_shutdown(is_term));
-        if is_planned {
-            cluster.prepare_stop(&own).await;
-        }
-        let result = shut_down_engine(&own, is_term);
-        match result {
-            Some(ShutdownResult::Done) => tokio::select! {
-                () = cluster.close_clients(&own) => {}
-                () = time_is_up => {}
-            },
-            Some(_) => listeners.set_stopping(false),
-            None => {}
+        let schedule = || {
+            // Stays like this if a slow script holds the engine. The transfer then waits for its end.
+            let mut is_planned = !own.atomics.ends_at_once[usize::from(is_term)].load(Ordering::Relaxed);
+            own.with_engine(|engine| is_planned = engine.schedule_shutdown(is_term));
+            is_planned
+        };
+        let mut result = None;
+        let shut_down = || {
+            result = shut_down_engine(&own, is_term);
+            result == Some(ShutdownResult::Done)
+        };
+        cluster.stop(&own, schedule, shut_down).await;
+        if result.is_some_and(|result| result != ShutdownResult::Done) {
+            listeners.set_stopping(false);
         }
         result
     });

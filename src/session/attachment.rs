@@ -1,6 +1,6 @@
 //! How a session and its connection part and meet again in a planned change of the leader.
 //!
-//! The old leader sends the session to the new one, in a *handover* (`engine/leader_transfer.rs`). The connection goes
+//! The old leader sends the session to the new one, in a *handover* (`engine/planned_change/`). The connection goes
 //! its own way, with a [`Resumption`]. The engine and the thread of the connection both change the [`Attachment`], so
 //! each step is one function that holds its lock.
 

@@ -151,11 +151,6 @@ impl Session {
         ip_of(&self.info.lock().addr)
     }
 
-    /// Whether the client may be Redisson, which by default neither names its library nor uses RESP3.
-    pub(crate) fn is_anonymous(&self) -> bool {
-        !self.has(SessionFlags::RESP3) && self.info.lock().lib_name.is_empty()
-    }
-
     /// The bytes of requests that were read and have not run.
     pub fn query_buffer_bytes(&self) -> usize {
         self.query_buffer_bytes.load(Ordering::Relaxed)

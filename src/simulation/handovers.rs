@@ -1,6 +1,7 @@
 //! What a connection keeps in a planned change of the leader.
 
 use super::World;
+use super::world::CAMPAIGN_NOW;
 use crate::journal::NodeId;
 
 /// A cluster whose clients are all connected to its first leader.
@@ -121,11 +122,11 @@ fn handover_of_a_failed_change_is_not_used_after_a_crash() {
     let mut clients = Clients::new(0);
     let (old, other) = (clients.node, clients.node % 3 + 1);
     clients.ask("a", "BLPOP list 0");
-    clients.world.isolate(other);
+    clients.world.lost = Some((old, CAMPAIGN_NOW));
     clients.world.transfer_leadership(old, other);
     clients.world.pass(2000);
-    clients.world.heal();
-    clients.world.pass(1000);
+    clients.world.lost = None;
+    assert_eq!(clients.world.dropped_handovers(other), 1);
     // Only `other` has the next entry, so it is elected.
     clients.world.isolate(other % 3 + 1);
     assert_eq!(clients.ask("b", "SET key value"), "+OK");

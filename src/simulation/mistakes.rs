@@ -2,13 +2,14 @@
 
 use super::World;
 use super::members::add;
+use super::planned::{Clients, Past, live_through};
 use super::world::ENTRIES_STORED;
 use crate::journal::Simulated;
 use crate::replication::MemberChange;
 use crate::replication::mistake::{Mistake, make};
 
 /// Plays `schedule` without the mistake and with it.
-fn reveals(mistake: Mistake, schedule: fn(&mut World)) {
+fn reveals(mistake: Mistake, schedule: impl Fn(&mut World) + std::panic::RefUnwindSafe) {
     for seed in 0..3 {
         make(None);
         schedule(&mut World::new(seed));
@@ -333,4 +334,32 @@ fn a_node_with_an_empty_disk_under_an_old_id_loses_locks() {
     };
     assert!(is_lock_kept(false));
     assert!(!std::panic::catch_unwind(|| is_lock_kept(true)).unwrap_or(false));
+}
+
+#[test]
+fn connections_survive_a_transfer_whatever_the_nodes_have_counted() {
+    for past in [Past::Crash, Past::Replacement, Past::Snapshot] {
+        reveals(Mistake::CompareOwnPositions, |world| {
+            live_through(world, past);
+            let (mut successors, leader) = (world.ids(), world.wait_for_leader(None));
+            successors.sort_by_key(|id| *id == leader);
+            let mut clients = Clients::connect(world);
+            successors.into_iter().for_each(|id| clients.fail_over(id));
+            clients.finish();
+        });
+    }
+}
+
+#[test]
+fn a_node_that_stops_at_once_loses_no_reply_and_no_session_lock() {
+    for mistake in [Mistake::ExitBeforeLastReply, Mistake::StopUnannounced] {
+        reveals(mistake, |world| {
+            world.wait_for_leader(None);
+            // Each counter waits for a reply almost all the time.
+            world.slow_disks.extend(world.ids());
+            let mut clients = Clients::connect(world);
+            clients.stop_follower(false);
+            clients.finish();
+        });
+    }
 }

@@ -5,6 +5,7 @@
 //! random faults: crashes that lose unsynced data, pauses, partitions in one direction, lost, late and repeated
 //! messages, slow disks, clocks that run at different speeds, and nodes that are lost, replaced, added or removed.
 //! `modes.rs` adds clients that wait for shared locks and for several keys, and run into deadlocks.
+//! `planned.rs` changes the leader and stops nodes after such faults, with clients that never connect again.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
 //! `cargo test simulation` plays a few seeds. `seeds.rs` says how to choose others.
@@ -17,6 +18,7 @@ mod levels;
 mod members;
 mod mistakes;
 mod modes;
+mod planned;
 mod scripts;
 mod seeds;
 mod sessions;

@@ -36,6 +36,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
         }
         let played = catch_unwind(|| {
             super::modes::play(seed);
+            super::planned::play(seed);
             play(seed)
         });
         let mut results = results.lock();

@@ -1,6 +1,7 @@
 //! Planned changes of the leader, while clients send requests.
 
 use super::World;
+use super::world::CAMPAIGN_NOW;
 
 #[test]
 fn each_request_runs_once() {
@@ -37,11 +38,12 @@ fn the_leader_continues_if_no_other_node_is_elected() {
         let leader = world.wait_for_leader(None);
         let other = leader % 3 + 1;
         assert_eq!(world.ask(leader, "a", "SET lock a PX 60000").as_deref(), Some("+OK"));
-        world.isolate(other);
+        world.lost = Some((leader, CAMPAIGN_NOW));
         world.transfer_leadership(leader, other);
+        world.pass(100);
         assert_eq!(world.ask(leader, "b", "SET lock b NX").as_deref(), Some("nil"));
         assert_eq!(world.leader(), Some(leader));
-        world.cut.clear();
+        world.lost = None;
         assert_eq!(world.ask(leader, "b", "DEL lock").as_deref(), Some(":1"));
     }
 }

@@ -202,7 +202,7 @@ impl Workload {
         if self.clients[nth].connection != connection {
             return;
         }
-        let Some(text) = text else { return self.lose_connection(nth) };
+        let Some(text) = text.filter(|text| !text.starts_with("-LOADING")) else { return self.lose_connection(nth) };
         let now_us = self.world.now_us;
         let client = &mut self.clients[nth];
         let began_us = client.deadline_us - PATIENCE_US;
@@ -270,7 +270,7 @@ impl Workload {
         let id = world.leader().filter(|_| world.random.random_ratio(2, 3)).unwrap_or(any);
         let kept = world.random.random_range(0.0..=1.0);
         let ms = world.random.random_range(1..600);
-        match world.random.random_range(0..15) {
+        match world.random.random_range(0..16) {
             0 | 1 => {
                 world.crash(id, kept);
                 world.restart_after(id, ms);
@@ -288,6 +288,7 @@ impl Workload {
                 let step_ms = world.random.random_range(-3_600_000..3_600_000);
                 world.step_wall_clock(id, step_ms);
             }
+            13 => world.stop(id, ms % 4 > 0, ms),
             _ => world.heal(),
         }
     }

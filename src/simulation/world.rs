@@ -5,19 +5,22 @@ use crate::config::Config;
 use crate::engine::Environment;
 use crate::journal::{Next, NodeId, Simulated, Task, WalOptions};
 use crate::replication::{FeatureLevel, Members, Membership, RaftOptions, Stepper};
+use crate::session::SessionFlags;
 use crate::time::{Clock, LoggedTime, Machine, Millis};
 use crate::transcript::{BEGINNING, Stage, split};
 use parking_lot::Mutex;
+use planned::{Continuation, Planned};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use routes::{Move, RETRY_US, Route};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use transfer::{Move, RETRY_US, Route, Transfer};
 
+mod planned;
+mod routes;
 mod schedule;
-mod transfer;
 mod upgrade;
 
 const NODES: Range<NodeId> = 1..4;
@@ -28,8 +31,10 @@ const SEGMENT_BYTES: u64 = 32 << 10;
 /// Time between two ticks of an engine.
 const TICK_US: i64 = 250_000;
 
-/// Types of messages: the follower has stored entries; a part of a snapshot; the request for one.
+/// Types of messages: the follower has stored entries; it must stand for election; a part of a snapshot; the request
+/// for one.
 pub(super) const ENTRIES_STORED: u8 = 1;
+pub(super) const CAMPAIGN_NOW: u8 = 7;
 const SNAPSHOT_PART: u8 = 10;
 const SNAPSHOT_REQUEST: u8 = 11;
 
@@ -45,6 +50,8 @@ enum Event {
     Request(NodeId, String, String),
     Reply(String, Option<String>),
     Resume(Box<Move>),
+    /// The number tells the starts of the node apart.
+    Planned(NodeId, u64, Continuation),
     Restart(NodeId),
     /// The periodic work of an engine; the number tells the starts of the node apart.
     Tick(NodeId, u64),
@@ -75,7 +82,7 @@ struct Server {
     timers_ran: Millis,
     /// Clients that wait for a reply.
     waiting: Vec<String>,
-    transfer: Option<Transfer>,
+    planned: Planned,
 }
 
 struct Node {
@@ -135,6 +142,8 @@ pub(super) struct World {
     /// The time that a connection takes to the next leader.
     pub(super) move_us: Range<i64>,
     routes: BTreeMap<String, Route>,
+    /// The node that has the socket of each of these connections.
+    homes: BTreeMap<String, NodeId>,
     /// Until when a node has feature level 0. At first the founders keep it forever.
     pub(super) old_until_us: BTreeMap<NodeId, i64>,
     /// The highest level that a follower has applied, and the newest term at that time.
@@ -173,6 +182,7 @@ impl World {
             compaction: (i64::MAX as u64, 0),
             move_us: 100..20_000,
             routes: BTreeMap::new(),
+            homes: BTreeMap::new(),
             old_until_us: NODES.map(|id| (id, i64::MAX)).collect(),
             committed_level: (FeatureLevel::ZERO, 0),
             leaders: BTreeMap::new(),
@@ -225,9 +235,10 @@ impl World {
             Event::Request(id, client, _) => match self.routes.get(client).copied().unwrap_or(Route::To(*id)) {
                 Route::To(id) => id,
                 Route::Moving => return self.add(RETRY_US, event),
-                Route::Closed => return self.replies.push((client.clone(), None)),
+                Route::Closing(_) | Route::Closed => return self.replies.push((client.clone(), None)),
             },
             Event::Done(id, ..) | Event::Wake(id) | Event::Message(_, id, _) | Event::Tick(id, _) => *id,
+            Event::Planned(id, ..) => *id,
             Event::Reply(client, text) => return self.replies.push((client.clone(), text.clone())),
             Event::Restart(id) if self.nodes.contains_key(id) => return self.restart(*id),
             Event::Restart(_) | Event::Resume(_) => return,
@@ -249,6 +260,11 @@ impl World {
             self.lose_power(node);
         }
         self.advance_clock(node);
+        self.handle_on(node, event);
+    }
+
+    /// Passes an event to a node that does not stand still.
+    fn handle_on(&mut self, node: NodeId, event: Event) {
         let (starts, now_us) = (self.nodes[&node].starts, self.now_us);
         let Some(server) = &mut self.node(node).server else {
             if let Event::Request(_, client, _) = event {
@@ -273,6 +289,12 @@ impl World {
                 }
                 self.add(TICK_US, event);
             }
+            Event::Planned(_, start, continuation) if start == starts => {
+                self.continue_planned(node, continuation);
+                if self.nodes[&node].server.is_none() {
+                    return;
+                }
+            }
             Event::Request(_, client, text) if !server.execute(&client, &text) => {
                 self.add(200, Event::Reply(client, None));
             }
@@ -286,6 +308,10 @@ impl World {
 
     fn node(&mut self, id: NodeId) -> &mut Node {
         self.nodes.get_mut(&id).expect("a node of the cluster")
+    }
+
+    fn server(&mut self, id: NodeId) -> &mut Server {
+        self.node(id).server.as_mut().expect("it runs")
     }
 
     fn advance_clock(&mut self, id: NodeId) {
@@ -333,7 +359,7 @@ impl World {
         config.set(&settings, false).expect("valid values");
         let background = Arc::new(Background::default());
         let stage = Stage::with_environment(config, Box::new(wal), clock, Arc::clone(&background) as _);
-        let (is_busy, wake_us, engine_free_us, waiting, transfer) = (false, 0, 0, Vec::new(), None);
+        let (is_busy, wake_us, engine_free_us, waiting) = (false, 0, 0, Vec::new());
         node.server = Some(Server {
             stage,
             stepper,
@@ -343,7 +369,7 @@ impl World {
             engine_free_us,
             timers_ran: Millis::default(),
             waiting,
-            transfer,
+            planned: Planned::default(),
         });
         let start = node.starts;
         self.add(TICK_US, Event::Tick(id, start));
@@ -400,11 +426,12 @@ impl World {
     /// Sends the replies that are safe, and brings the engine of a node in line with its journal.
     fn follow(&mut self, id: NodeId) {
         let now_us = self.now_us;
-        let server = self.node(id).server.as_mut().expect("it runs");
-        let mut replies = server.take_replies();
+        let server = self.server(id);
+        let (mut replies, mut closed) = (server.take_replies(), Vec::new());
         if server.engine_free_us <= now_us {
-            if server.stage.engine.recover_if_lost() && server.transfer.is_none() {
+            if server.stage.engine.recover_if_lost() && !server.holds_requests() {
                 replies.extend(server.waiting.drain(..).map(|client| (client, None)));
+                closed = server.stage.close_killed();
             }
             // Once in each millisecond, because it takes long.
             let now = server.stage.clock.now();
@@ -412,15 +439,17 @@ impl World {
                 && server.stage.engine.next_timer().is_some_and(|at| at <= now)
             {
                 server.stage.run_due_timers();
+                server.stage.run_pending();
             }
             if server.stage.engine.local.persistence.scanned_keys().is_none() {
                 // The work has all that it waits for.
                 let work = std::mem::take(&mut *server.background.0.lock());
                 work.into_iter().for_each(|work| work());
             }
-            let moves = server.continue_transfer(now_us);
             server.flush();
-            moves.into_iter().for_each(|moved| self.begin_move(moved));
+        }
+        for name in closed {
+            self.routes.entry(name).and_modify(|route| *route = Route::Closed);
         }
         for (client, text) in replies {
             let time_us = self.random.random_range(50..600);
@@ -455,13 +484,24 @@ impl World {
 impl Server {
     /// Runs a request. Returns false if this node does not lead.
     fn execute(&mut self, client: &str, text: &str) -> bool {
-        if self.transfer.is_none() && self.stage.engine.recover_if_lost() {
+        if !self.holds_requests() && self.stage.engine.recover_if_lost() {
             return false;
         }
-        self.stage.send(client, split(text));
+        if !self.stage.session(client).has(SessionFlags::CLOSE_AFTER_REPLY) {
+            self.stage.send(client, split(text));
+        }
         self.waiting.push(client.to_owned());
         self.flush();
         true
+    }
+
+    fn holds_requests(&self) -> bool {
+        self.stage.engine.local.pause.is_transferring()
+    }
+
+    /// Whether this client has waited for a reply. It gets none from this server any more.
+    fn take_waiting(&mut self, client: &str) -> bool {
+        self.waiting.extract_if(.., |name| name == client).count() > 0
     }
 
     /// Starts writing the entries that the engine has appended.

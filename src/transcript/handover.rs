@@ -3,8 +3,10 @@
 use super::Stage;
 use super::connections::Connection;
 use crate::journal::Ticket;
-use crate::session::{Attachment, ResumeError, Resumption};
+use crate::replication::FeatureLevel;
+use crate::session::{Attachment, ResumeError, Resumption, Session, SessionFlags};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// A connection between two leaders.
 pub(crate) struct MovingConnection {
@@ -15,14 +17,35 @@ pub(crate) struct MovingConnection {
 }
 
 impl Stage {
+    /// The session of a connection, which is opened if necessary.
+    pub(crate) fn session(&mut self, name: &str) -> Arc<Session> {
+        Arc::clone(&self.open(name).client.session)
+    }
+
+    /// The sessions of all connections, with their names.
+    pub(crate) fn sessions(&self) -> Vec<(String, Arc<Session>)> {
+        self.connections.by_name.iter().map(|(name, it)| (name.clone(), Arc::clone(&it.client.session))).collect()
+    }
+
+    /// Closes the connections that the engine has ended, and returns their names.
+    pub(crate) fn close_killed(&mut self) -> Vec<String> {
+        let killed = self.connections.by_name.iter().filter(|(_, it)| it.client.session.has(SessionFlags::KILLED));
+        let names: Vec<_> = killed.map(|(name, _)| name.clone()).collect();
+        names.iter().for_each(|name| self.close(name));
+        names
+    }
+
     /// The greatest id of a client, and the handover, which must be the end of its message.
     pub(crate) fn export_clients(&mut self) -> Option<Vec<u8>> {
-        Some(borsh::to_vec(&(self.connections.next_id, self.engine.export_clients()?)).expect("in memory"))
+        Some(
+            borsh::to_vec(&(self.connections.next_id, self.engine.export_clients(FeatureLevel::SUPPORTED)?))
+                .expect("in memory"),
+        )
     }
 
     pub(crate) fn expect_clients(&mut self, bytes: &[u8]) {
         let (id, handover) = borsh::from_slice(bytes).expect("a handover");
-        self.engine.expect_clients(handover);
+        self.engine.expect_clients(handover, FeatureLevel::SUPPORTED);
         self.connections.next_id = self.connections.next_id.max(id);
     }
 

@@ -56,6 +56,7 @@ const MODULES: &[(&str, &[&str])] = &[
     // `resp` splits the rules in a selector into words.
     ("acl", &["glob", "time", "reply", "request", "resp", "command"]),
     ("session", &["time", "request", "config", "journal"]),
+    ("planned_change", &["time", "resp", "journal", "replication", "session"]),
     (
         "engine",
         &[
@@ -84,6 +85,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "exchange",
             "acl",
             "session",
+            "planned_change",
         ],
     ),
     (
@@ -93,7 +95,22 @@ const MODULES: &[(&str, &[&str])] = &[
             "rdb", "pubsub", "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
         ],
     ),
-    ("net", &["platform", "time", "reply", "request", "resp", "config", "journal", "replication", "session", "engine"]),
+    (
+        "net",
+        &[
+            "platform",
+            "time",
+            "reply",
+            "request",
+            "resp",
+            "config",
+            "journal",
+            "replication",
+            "session",
+            "planned_change",
+            "engine",
+        ],
+    ),
     (
         "cluster",
         &[
@@ -109,6 +126,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "replication",
             "command",
             "session",
+            "planned_change",
             "engine",
             "server_commands",
             "net",
@@ -176,13 +194,24 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
     RestrictedWord { word: "eprint", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
 ];
 
-/// The crates, modules and types through which code reaches a socket.
+/// The crates and types through which code reaches a socket.
 const SOCKET_WORDS: &[&str] =
-    &["net", "socket2", "tokio", "TcpListener", "TcpStream", "UdpSocket", "UnixDatagram", "UnixListener", "UnixStream"];
+    &["socket2", "tokio", "TcpListener", "TcpStream", "UdpSocket", "UnixDatagram", "UnixListener", "UnixStream"];
 
 /// Modules, each with words that not even its tests may use.
-const FORBIDDEN_WORDS: &[(&str, &[&str])] =
-    &[("lock", &["Engine", "engine"]), ("lock", SOCKET_WORDS), ("replication", SOCKET_WORDS)];
+const FORBIDDEN_WORDS: &[(&str, &[&str])] = &[
+    ("lock", &["Engine", "engine", "net"]),
+    ("lock", SOCKET_WORDS),
+    ("replication", &["net"]),
+    ("replication", SOCKET_WORDS),
+    ("planned_change", &["Engine", "engine", "Clock"]),
+    ("planned_change", SOCKET_WORDS),
+];
+
+/// The starts of the paths of files that treat all clients alike.
+const WITHOUT_LIBRARIES: &[&str] =
+    &["src/net/", "src/session/", "src/cluster/forwarding", "src/cluster/planned_change/"];
+const LIBRARIES: &[&str] = &["Redisson", "Lettuce", "Jedis", "ioredis", "go-redis", "redis-py", "redis-rs"];
 
 pub(crate) const RULES: &[Rule] = &[
     Rule {
@@ -255,7 +284,7 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     },
     Rule {
-        name: "`lock` names neither the engine nor sockets, and `replication` names no sockets",
+        name: "`lock`, `planned_change` and `replication` name no sockets, and the first two no engine",
         why: "their tests and the simulator drive them with plain values",
         check: forbidden_words,
         bad: &[
@@ -263,11 +292,19 @@ pub(crate) const RULES: &[Rule] = &[
             &[("src/lock/table.rs", "#[cfg(test)]\nmod tests {\n use crate::engine::Flow;\n}")],
             &[("src/lock/mod.rs", "use std::os::unix::net::UnixStream;")],
             &[("src/replication/node.rs", "use std::net::SocketAddr;")],
+            &[("src/planned_change/stop.rs", "use crate::time::Clock;")],
         ],
         good: &[
             &[("src/lock/table.rs", "// The Engine calls this.\nfn grant() {}")],
             &[("src/server/listener.rs", "use std::net::TcpListener;")],
         ],
+    },
+    Rule {
+        name: "The code for connections names no client library",
+        why: "all guesses about libraries stand in the table of src/planned_change/libraries.rs",
+        check: library_names,
+        bad: &[&[("src/session/mod.rs", "/// Whether the client may be Redisson.")]],
+        good: &[&[("src/planned_change/libraries.rs", "/// Whether the client may be Redisson.")]],
     },
     Rule {
         name: "A SAFETY comment directly before each unsafe block explains why it is sound",
@@ -447,6 +484,11 @@ fn cycles(tree: &Tree) -> Vec<String> {
         }
     }
     violations.into_iter().collect()
+}
+
+fn library_names(tree: &Tree) -> Vec<String> {
+    let files = tree.rust().filter(|file| WITHOUT_LIBRARIES.iter().any(|start| file.path.starts_with(start)));
+    files.filter(|file| LIBRARIES.iter().any(|name| file.text.contains(name))).map(|file| file.path.clone()).collect()
 }
 
 fn engine_methods(tree: &Tree) -> Vec<String> {

@@ -1,10 +1,11 @@
 //! Copies bytes between a client and one leader.
 
 use super::{CLOSE_TIMEOUT, Stream};
-use crate::cluster::sentinel::repeatable_bytes;
+use crate::cluster::planned_change::wait_for_switch;
 use crate::net::frames::FrameReader;
 use crate::net::leaving::Departure;
 use crate::net::stream::has_left;
+use crate::planned_change::timeline::{DEPARTURE_MS_MAX, duration};
 use std::cell::RefCell;
 use std::future::{pending, poll_fn};
 use std::io;
@@ -14,16 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, split};
 use tokio::select;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-
-/// During its delay, the node reads this much from a client to find out whether the client has closed the connection.
-const DELAYED_BYTES_MAX: usize = 256 * 1024;
-/// Redisson 3 switches with QUIT on each connection, and then waits for the replies instead of repeating its requests.
-const QUIT: &[u8] = b"*1\r\n$4\r\nQUIT\r\n";
-/// The rest of the delay after that. The client must first move its subscriptions: a reply can make it subscribe.
-const QUIT_DELAY: Duration = Duration::from_millis(300);
-/// How long an old leader may take from its last frame to the end of the [`Departure`].
-const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);
+use tokio::time::timeout;
 
 thread_local! {
     /// All connections of a thread share one buffer, so that an idle connection needs none.
@@ -91,7 +83,7 @@ impl Relay {
         };
         // The side may be closed already. After any other error, the departure is incomplete.
         let received = async { (leader.shutdown().await, rest.read_to_end(&mut trailer).await) };
-        let _ = timeout(DEPARTURE_TIMEOUT, received).await;
+        let _ = timeout(duration(DEPARTURE_MS_MAX), received).await;
         let mut departure: Departure = borsh::from_slice(&trailer)?;
         departure.input.append(&mut input);
         if let Err(error) = ended {
@@ -101,32 +93,12 @@ impl Relay {
     }
 }
 
-/// During `delay`, copies only requests that may run twice, and keeps the others in `input`. An error if the client
-/// closes the connection meanwhile: it has not left, but uses the new leader now.
-async fn wait_for_switch(
-    from: &mut (impl AsyncRead + Unpin),
-    to: &mut (impl AsyncWrite + Unpin),
-    input: &mut Vec<u8>,
-    delay: Duration,
-) -> io::Result<()> {
-    let ended = async {
-        while input.len() <= DELAYED_BYTES_MAX {
-            write_start(to, input, repeatable_bytes(input)).await?;
-            let has_quit = input.ends_with(QUIT);
-            select! {
-                read = read_more(from, input) => if !read.unwrap_or(false) {
-                    return Err(io::Error::other("the client has switched to the new leader"));
-                },
-                () = sleep(QUIT_DELAY), if has_quit => return Ok(()),
-            }
-        }
-        pending().await
-    };
-    timeout(delay, ended).await.unwrap_or(Ok(()))
-}
-
 /// Writes the first `count` bytes, and removes each as soon as it is written.
-async fn write_start(to: &mut (impl AsyncWrite + Unpin), bytes: &mut Vec<u8>, mut count: usize) -> io::Result<()> {
+pub(in crate::cluster) async fn write_start(
+    to: &mut (impl AsyncWrite + Unpin),
+    bytes: &mut Vec<u8>,
+    mut count: usize,
+) -> io::Result<()> {
     while count > 0 {
         match to.write(&bytes[..count]).await? {
             0 => return Err(io::ErrorKind::WriteZero.into()),
@@ -137,12 +109,15 @@ async fn write_start(to: &mut (impl AsyncWrite + Unpin), bytes: &mut Vec<u8>, mu
 }
 
 /// Adds the next bytes to `input`. False at the end of the stream.
-pub(super) async fn read_more(from: &mut (impl AsyncRead + Unpin), input: &mut Vec<u8>) -> io::Result<bool> {
+pub(in crate::cluster) async fn read_more(
+    from: &mut (impl AsyncRead + Unpin),
+    input: &mut Vec<u8>,
+) -> io::Result<bool> {
     pass_on(from, input, &mut Vec::new()).await
 }
 
 /// Adds all bytes to `input`. False if that has grown beyond `bytes_max` before the end of the stream.
-pub(super) async fn read_until_end(
+pub(in crate::cluster) async fn read_until_end(
     from: &mut (impl AsyncRead + Unpin),
     input: &mut Vec<u8>,
     bytes_max: usize,
@@ -207,6 +182,7 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::io::duplex;
+    use tokio::time::sleep;
 
     async fn relay(client: impl Stream, leader: impl Stream) -> io::Result<Option<Departure>> {
         let ((_sender, closes), (mut reader, mut writer)) = (watch::channel(false), split(client));
@@ -229,19 +205,6 @@ mod tests {
         client.read_to_string(&mut reply).await.expect("the end of the replies");
         assert_eq!(reply, "+PONG");
         assert!(relay.await.expect("no panic").is_ok());
-    }
-
-    #[tokio::test]
-    async fn quit_ends_the_delay_unless_the_client_closes() {
-        let (requests, long) = ([b"INCR count\r\n", QUIT].concat(), Duration::from_secs(3600));
-        let (mut client, mut near) = duplex(1000);
-        let (mut copied, mut input) = (Vec::new(), requests.clone());
-        let waited = timeout(long / 60, wait_for_switch(&mut near, &mut copied, &mut input, long)).await;
-        assert!(matches!(waited, Ok(Ok(()))) && copied.is_empty() && input == requests);
-        client.shutdown().await.expect("open");
-        assert!(wait_for_switch(&mut near, &mut copied, &mut input, long).await.is_err());
-        assert!(wait_for_switch(&mut near, &mut copied, &mut QUIT.to_vec(), long).await.is_err());
-        assert_eq!(copied, QUIT, "a QUIT that follows no delayed request passes at once");
     }
 
     #[tokio::test]

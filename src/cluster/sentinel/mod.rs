@@ -6,17 +6,16 @@
 
 mod health;
 mod requests;
-mod switching;
 mod view;
 
 pub(super) use health::silent_nodes;
-pub(super) use requests::NO_SUCH_MASTER;
-pub(super) use switching::{SwitchTimes, SwitchingClients, repeatable_bytes};
+pub(super) use requests::{NO_SUCH_MASTER, lists_nodes};
 pub(super) use view::NamedLeader;
 
 use super::Cluster;
 use super::forwarding::{Stream, open, session_timeout};
 use super::operations::encode_error;
+use super::planned_change::Watcher;
 use crate::config::Config;
 use crate::engine::Flow;
 use crate::journal::NodeId;
@@ -27,7 +26,7 @@ use crate::replication::NodeHandle;
 use crate::resp::{Limits, Parsed, Parser};
 use crate::session::{Client, Session};
 use health::{DownNodes, Health};
-use requests::{Subscriber, asks_for_leader, lists_nodes};
+use requests::{Subscriber, asks_for_leader};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -69,7 +68,7 @@ pub(crate) async fn serve(
     let shared = &dispatcher.shared;
     let session = Session::new(shared.next_id(), 0, shared.clock.now(), info);
     session.set_flags(flags);
-    let watcher = cluster.switching_clients.watcher(session.id, &addr);
+    let watcher = cluster.planned.switching_clients.watcher(session.id, &addr);
     let client = Client::new(session, !shared.atomics.auth_required.load(Ordering::Relaxed));
     let served = async {
         let stream = open(socket, session_timeout(&dispatcher)).await?;
@@ -84,13 +83,13 @@ pub(crate) async fn serve(
 async fn serve_requests(
     mut stream: impl Stream,
     mut client: Subscriber,
-    mut watcher: switching::Watcher<'_>,
+    mut watcher: Watcher<'_>,
     cluster: &Arc<Cluster>,
     shared: &Arc<Shared>,
 ) -> io::Result<()> {
     let mut named = cluster.named_leader.subscribe();
     let mut last = *named.borrow_and_update();
-    let mut closes = cluster.closes_clients.subscribe();
+    let mut closes = cluster.planned.closes_clients.subscribe();
     let (mut parser, mut input, mut buffer) = (Parser::new(), Vec::new(), [0; 1024]);
     let mut bytes_without_login = 0;
     let (mut health_checks, mut last_down) = (interval(HEALTH_INTERVAL), None);

@@ -32,7 +32,7 @@ pub(super) fn asks_for_leader(argv: &[&[u8]]) -> bool {
 }
 
 /// Whether the reply says which nodes are down.
-pub(super) fn lists_nodes(argv: &[&[u8]]) -> bool {
+pub(in crate::cluster) fn lists_nodes(argv: &[&[u8]]) -> bool {
     is_subcommand(argv, &["SENTINELS", "REPLICAS", "SLAVES"])
 }
 

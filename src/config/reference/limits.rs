@@ -2,6 +2,7 @@
 
 use super::page::Page;
 use crate::limits::{Limit, TOPICS};
+use crate::planned_change::timeline;
 
 const INTRODUCTION: &str = "\
 These limits are fixed. Each row says what is limited, what happens at the limit, and why. The names are those in the
@@ -9,9 +10,9 @@ code; 1 KB is 1,024 bytes. Limits that you can change, such as `maxmemory`, are 
 
 #[test]
 fn page_is_current() {
-    let mut page = Page::new("Limits", "src/limits.rs");
+    let mut page = Page::new("Limits", "src/limits.rs and src/planned_change/timeline.rs");
     page.block(INTRODUCTION);
-    for (topic, limits) in TOPICS {
+    for (topic, limits) in TOPICS.iter().chain(timeline::TOPICS) {
         page.block(&format!("## {topic}"));
         let row = |limit: &Limit| [format!("`{}`", limit.name), value(limit), limit.doc.trim().to_owned()];
         page.table(["limit", "value", "meaning"], limits.iter().map(row));

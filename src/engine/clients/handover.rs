@@ -1,4 +1,4 @@
-//! The sessions in a [handover](crate::engine::leader_transfer).
+//! The sessions in a [handover](crate::engine::Handover).
 //!
 //! Until its connection arrives at the new leader, a session is *detached*: it gets replies and messages like any
 //! other, and they stay in its outbox.
@@ -6,7 +6,7 @@
 use super::Clients;
 use crate::acl::Users;
 use crate::engine::waiters::Waiters;
-use crate::limits::{HANDOVER_BLOCKED_MS_MAX, HANDOVER_MS_MAX};
+use crate::planned_change::timeline::{HANDOVER_BLOCKED_MS_MAX, HANDOVER_MS_MAX};
 use crate::pubsub::Kind;
 use crate::request::ClientId;
 use crate::session::{Attachment, ClientInfo, HandoverId, Session, SessionFlags};

@@ -252,8 +252,11 @@ impl Engine {
             self.end_wait_with(id, |blocked, out| blocked.on_timeout.replay(out));
         }
         if self.local.pause.until().is_some_and(|until| until <= self.replica.now) {
-            let paused = self.local.pause.end_due(self.replica.now);
-            self.resume_paused(&paused);
+            self.end_pause();
+        }
+        if self.local.drains.end_due_delays(self.replica.now) {
+            let delayed = self.local.pause.unmark_clients();
+            self.resume_paused(&delayed);
         }
     }
 
@@ -317,8 +320,11 @@ impl Engine {
         waits
     }
 
-    /// The next time when a wait or CLIENT PAUSE times out.
+    /// The next time when a wait, CLIENT PAUSE or the delay of a drain times out.
     pub(crate) fn next_wait_timeout(&self) -> Option<Millis> {
-        [self.local.waiters.next_timeout(), self.local.pause.until()].into_iter().flatten().min()
+        [self.local.waiters.next_timeout(), self.local.pause.until(), self.local.drains.next_timer()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }

@@ -70,6 +70,7 @@ use replicated::Consensus;
 use reserve::Admission;
 use shared::Shared;
 use snapshot::{SnapshotWriter, SoundSnapshot};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -235,6 +236,10 @@ impl Journal for Wal {
 
     fn transfer_leadership(&mut self, to: NodeId) -> bool {
         self.consensus.as_ref().is_some_and(|consensus| consensus.transfer_leadership(self.last(), to))
+    }
+
+    fn current_entries(&self) -> Option<RangeInclusive<u64>> {
+        self.consensus.as_ref().map(|consensus| consensus.current_entries())
     }
 
     fn confirm_leadership(&self) -> u64 {

@@ -20,6 +20,7 @@ use crate::journal::{Entry, Full, NodeId, Position, Ticket};
 use bytes::Bytes;
 use std::any::Any;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Decides whether the engine leads, and which entries are committed. A method that has the name of one of
@@ -35,6 +36,7 @@ pub(crate) trait Consensus: Any + Send + Sync {
     /// Returns the position of the last record if the engine begins to lead with this call.
     fn try_lead(&self) -> Option<Position>;
     fn transfer_leadership(&self, last: Position, to: NodeId) -> bool;
+    fn current_entries(&self) -> RangeInclusive<u64>;
     fn confirm_leadership(&self) -> u64;
     /// The greatest ticket whose output can be sent.
     fn committed(&self) -> Ticket;

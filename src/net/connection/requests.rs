@@ -1,8 +1,9 @@
 //! Parses the requests of one turn, and runs them on the engine or on the busy handler.
 
 use super::Connection;
-use crate::engine::{Flow, Turn, delay_drained_batch};
+use crate::engine::{Flow, Turn};
 use crate::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_OUTPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
+use crate::planned_change::drain::delay_drained_batch;
 use crate::reply::Sink;
 use crate::resp::{Encoder, Limits, Parsed, Parser, ProtocolError};
 use crate::session::SessionFlags;

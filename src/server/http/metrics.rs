@@ -26,6 +26,7 @@ pub(super) struct Figures {
     pub(super) deadlocks: DeadlockCounts,
     pub(super) cluster: ClusterStatus,
     pub(super) leader_changes: u64,
+    pub(super) dropped_handovers: u64,
     pub(super) used_bytes: u64,
     pub(super) resident_bytes: u64,
     pub(super) maxmemory_bytes: u64,
@@ -97,7 +98,7 @@ impl Writer<'_> {
         self.write(name, help, &ConstGauge::new(value as i64))
     }
 
-    fn cluster(&mut self, Figures { server, cluster, leader_changes, .. }: &Figures) -> fmt::Result {
+    fn cluster(&mut self, Figures { server, cluster, leader_changes, dropped_handovers, .. }: &Figures) -> fmt::Result {
         self.gauge("leader", "1 if this server is the leader, otherwise 0", server.leader.into())?;
         self.gauge(
             "has_leader",
@@ -106,6 +107,8 @@ impl Writer<'_> {
         )?;
         let help = "Changes of the leader that this node has seen, also planned ones";
         self.write("leader_changes", help, &ConstCounter::new(*leader_changes))?;
+        let help = "Planned changes in which this node, as the successor, has not taken over the connections";
+        self.write("dropped_handovers", help, &ConstCounter::new(*dropped_handovers))?;
         self.gauge("term", "The newest Raft term that this node has seen; 0 on a single server", cluster.term)?;
         self.gauge("voters", "Members that vote; 0 until the node belongs to a cluster", cluster.voters() as u64)?;
         let help = "Voters that this node reaches, itself included";

@@ -223,6 +223,7 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
         server: lock_metrics(engine),
         levels: engine.quota_levels(),
         deadlocks: deadlock_counts(engine),
+        dropped_handovers: engine.dropped_handovers(),
         used_bytes: engine.used_memory().saturating_sub(engine.journal.memory_bytes()),
         maxmemory_bytes: engine.config().maxmemory_bytes,
         ..Figures::default()
@@ -286,6 +287,10 @@ async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpRespons
             Err(plain(StatusCode::SERVICE_UNAVAILABLE, text))
         }
         Err(CallError::Closed(error)) => Err(plain(StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
+        // A rolling update stops the next node as soon as this one is ready.
+        _ if acceptor.cluster.as_ref().is_some_and(|cluster| !cluster.has_caught_up_once()) => {
+            Err(plain(StatusCode::SERVICE_UNAVAILABLE, "catching up with the leader"))
+        }
         _ => Ok(plain(StatusCode::OK, "ready")),
     }
 }

@@ -83,12 +83,12 @@ impl World {
     /// The engine of a node runs a slow command. The other threads continue.
     pub(in crate::simulation) fn occupy_engine(&mut self, id: NodeId, ms: i64) {
         let end_us = self.now_us + ms * 1000;
-        self.node(id).server.as_mut().expect("it runs").engine_free_us = end_us;
+        self.server(id).engine_free_us = end_us;
     }
 
     /// The engine of a node gets a request, though it may not lead.
     pub(in crate::simulation) fn execute_unasked(&mut self, id: NodeId, client: &str, text: &str) {
-        let server = self.node(id).server.as_mut().expect("it runs");
+        let server = self.server(id);
         server.stage.send(client, split(text));
         server.waiting.push(client.to_owned());
         server.flush();
@@ -96,13 +96,13 @@ impl World {
 
     /// Makes a node compact its log with its next tick.
     pub(in crate::simulation) fn compact(&mut self, id: NodeId) {
-        let server = self.node(id).server.as_mut().expect("it runs");
+        let server = self.server(id);
         server.stage.engine.local.persistence.schedule_compaction();
     }
 
     /// The engine of a node appends the entry of a command that it began long ago.
     pub(in crate::simulation) fn append_late(&mut self, id: NodeId, text: &str) {
-        let server = self.node(id).server.as_mut().expect("it runs");
+        let server = self.server(id);
         let engine = &mut server.stage.engine;
         let mut entry = Entry { at: engine.clock().now(), ..Entry::default() };
         let argv = split(text);
@@ -119,7 +119,8 @@ impl World {
         node.disk = node.disk.after_power_failure(random, kept);
         let Some(server) = node.server.take() else { return };
         node.machine.reboot(0);
-        for client in server.into_clients() {
+        self.reset_connections(id);
+        for client in server.waiting {
             self.add(300, Event::Reply(client, None));
         }
     }

@@ -1,43 +1,36 @@
 //! Clients that switch to a new leader by themselves.
 //!
-//! Such a client closes its connections to the old leader at once, and sends the requests without a reply again. If the
-//! old leader had forwarded them, they would run twice. So after a planned change it delays the requests of these
-//! clients until they have switched, and drops those whose connection closes. A node knows such clients only by the IP
-//! address from which they use a Sentinel port.
+//! After a planned change, the old leader delays the requests of these clients until they have switched, and drops
+//! those whose connection closes: see [`Discovery`]. A node knows such clients only by the IP address from which they
+//! use a Sentinel port.
 
-use super::requests::lists_nodes;
-use crate::limits::SENTINEL_SWITCH_MS_MAX;
+use crate::cluster::forwarding::{read_more, write_start};
+use crate::cluster::sentinel::lists_nodes;
+use crate::planned_change::libraries::{Discovery, awaits_last_replies, repeatable_bytes};
+use crate::planned_change::timeline::{SENTINEL_FIRST_POLL_MS_MAX, SENTINEL_QUIT_MS, SENTINEL_SWITCH_MS_MAX, duration};
 use crate::request::ClientId;
-use crate::resp::{Limits, Parsed, Parser};
 use crate::session::ip_of;
 use crate::time::{Clock, Millis};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
+use std::future::pending;
+use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::select;
+use tokio::time::{sleep, timeout};
 
-/// A client polls if it has asked within this time, and stays connected. Redisson asks a random node each time.
-const POLLING_INTERVAL_MS_MAX: i64 = 10_000;
-/// A client also polls if it has asked for the leader and the other nodes within this time, and then left. Redisson
-/// does that at its start. A health check or an administrator asks only for the leader.
-const FIRST_POLL_MS_MAX: i64 = 3000;
-/// The delay for a client that gets a message about the new leader.
-const SUBSCRIBER_DELAY_MS: i64 = 200;
+/// During its delay, the node reads this much from a client to find out whether the client has closed the connection.
+const DELAYED_BYTES_MAX: usize = 256 * 1024;
 
 /// How many milliseconds the clients at each address need to switch.
 pub(in crate::cluster) type SwitchTimes = Vec<(IpAddr, i64)>;
 
-/// How a connection to the Sentinel port learns of a new leader.
-#[derive(Clone, Copy)]
-enum Method {
-    AskedAt(Millis),
-    Subscription,
-}
-
 pub(in crate::cluster) struct SwitchingClients {
     /// Unlike server time, it does not jump when this node begins to lead.
     clock: Clock,
-    watchers: Mutex<HashMap<ClientId, (IpAddr, Method)>>,
+    watchers: Mutex<HashMap<ClientId, (IpAddr, Discovery)>>,
     /// When a connection that has closed since has last asked, for each address.
     former_askers: Mutex<HashMap<IpAddr, Millis>>,
     /// Until when this node, as the old leader, delays the requests from each address.
@@ -45,27 +38,12 @@ pub(in crate::cluster) struct SwitchingClients {
 }
 
 /// A connection to the Sentinel port.
-pub(super) struct Watcher<'a> {
+pub(in crate::cluster) struct Watcher<'a> {
     clients: &'a SwitchingClients,
     id: ClientId,
     ip: Option<IpAddr>,
+    /// A health check or an administrator asks only for the leader.
     has_listed_nodes: bool,
-}
-
-/// The length of the requests at the start of `input` that need no delay, because they concern only their connection.
-/// Redisson 3 fails to take a lock if the SUBSCRIBE or the QUIT of its subscriber has no reply when it switches.
-pub(in crate::cluster) fn repeatable_bytes(input: &[u8]) -> usize {
-    const NAMES: [&[u8]; 9] =
-        [b"AUTH", b"CLIENT", b"HELLO", b"INFO", b"PING", b"QUIT", b"READONLY", b"ROLE", b"SELECT"];
-    let (mut parser, mut bytes) = (Parser::new(), 0);
-    while let Ok(Parsed::Request { consumed }) = parser.parse(&input[bytes..], &Limits::default()) {
-        let name = parser.source(&input[bytes..])[parser.args()[0].clone()].to_ascii_uppercase();
-        if !name.ends_with(b"SUBSCRIBE") && !NAMES.contains(&&*name) {
-            break;
-        }
-        bytes += consumed;
-    }
-    bytes
 }
 
 impl SwitchingClients {
@@ -73,20 +51,17 @@ impl SwitchingClients {
         Self { clock, watchers: Mutex::default(), former_askers: Mutex::default(), delays: Mutex::default() }
     }
 
-    pub(super) fn watcher(&self, id: ClientId, addr: &str) -> Watcher<'_> {
+    pub(in crate::cluster) fn watcher(&self, id: ClientId, addr: &str) -> Watcher<'_> {
         Watcher { clients: self, id, ip: ip_of(addr), has_listed_nodes: false }
     }
 
     /// The clients of the Sentinel port of this node that would switch.
     pub(in crate::cluster) fn switch_times(&self) -> SwitchTimes {
         let now = self.clock.now();
-        let time = |&(ip, method): &(IpAddr, Method)| match method {
-            Method::AskedAt(at) => (now.since(at) <= POLLING_INTERVAL_MS_MAX).then_some((ip, SENTINEL_SWITCH_MS_MAX)),
-            Method::Subscription => Some((ip, SUBSCRIBER_DELAY_MS)),
-        };
+        let time = |&(ip, discovery): &(IpAddr, Discovery)| Some((ip, discovery.switch_ms(now)?));
         let mut times: SwitchTimes = self.watchers.lock().values().filter_map(time).collect();
         let former = self.former_askers.lock();
-        let recent = former.iter().filter(|(_, at)| now.since(**at) <= FIRST_POLL_MS_MAX);
+        let recent = former.iter().filter(|(_, at)| now.since(**at) <= SENTINEL_FIRST_POLL_MS_MAX);
         times.extend(recent.map(|(ip, _)| (*ip, SENTINEL_SWITCH_MS_MAX)));
         times
     }
@@ -104,47 +79,73 @@ impl SwitchingClients {
     /// How long the requests of the client with this address must still wait. `None` if it does not switch.
     pub(in crate::cluster) fn delay_of(&self, addr: &str) -> Option<Duration> {
         let until = *self.delays.lock().get(&ip_of(addr)?)?;
-        Some(Duration::from_millis(u64::try_from(until.since(self.clock.now())).unwrap_or(0)))
+        Some(duration(until.since(self.clock.now())))
     }
 }
 
 impl Watcher<'_> {
     /// Notes a request of a client that has logged in.
-    pub(super) fn note_request(&mut self, argv: &[&[u8]]) {
+    pub(in crate::cluster) fn note_request(&mut self, argv: &[&[u8]]) {
         self.has_listed_nodes |= lists_nodes(argv);
-        let is = |at: usize, word: &str| argv.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
-        // Clients that send SENTINEL MASTERS ask only for a new connection.
-        let method = if is(0, "SENTINEL") && is(1, "GET-MASTER-ADDR-BY-NAME") {
-            Method::AskedAt(self.clients.clock.now())
-        } else if is(0, "SUBSCRIBE") || is(0, "PSUBSCRIBE") {
-            Method::Subscription
-        } else {
-            return;
-        };
-        self.clients.watchers.lock().extend(self.ip.map(|ip| (self.id, (ip, method))));
+        let Some(discovery) = Discovery::of(argv, self.clients.clock.now()) else { return };
+        self.clients.watchers.lock().extend(self.ip.map(|ip| (self.id, (ip, discovery))));
     }
 }
 
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
         let watcher = self.clients.watchers.lock().remove(&self.id);
-        let Some((ip, Method::AskedAt(at))) = watcher.filter(|_| self.has_listed_nodes) else { return };
+        let Some((ip, Discovery::Polling(at))) = watcher.filter(|_| self.has_listed_nodes) else { return };
         let (now, mut former) = (self.clients.clock.now(), self.clients.former_askers.lock());
         if former.len() == former.capacity() {
-            former.retain(|_, at| now.since(*at) <= FIRST_POLL_MS_MAX);
+            former.retain(|_, at| now.since(*at) <= SENTINEL_FIRST_POLL_MS_MAX);
         }
         former.entry(ip).and_modify(|newest| *newest = at.max(*newest)).or_insert(at);
     }
 }
 
+/// During `delay`, copies only requests that may run twice, and keeps the others in `input`. An error if the client
+/// closes the connection meanwhile: it has not left, but uses the new leader now.
+pub(in crate::cluster) async fn wait_for_switch(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    input: &mut Vec<u8>,
+    delay: Duration,
+) -> io::Result<()> {
+    let ended = async {
+        while input.len() <= DELAYED_BYTES_MAX {
+            write_start(to, input, repeatable_bytes(input)).await?;
+            let has_quit = awaits_last_replies(input);
+            select! {
+                read = read_more(from, input) => if !read.unwrap_or(false) {
+                    return Err(io::Error::other("the client has switched to the new leader"));
+                },
+                () = sleep(duration(SENTINEL_QUIT_MS)), if has_quit => return Ok(()),
+            }
+        }
+        pending().await
+    };
+    timeout(delay, ended).await.unwrap_or(Ok(()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncWriteExt, duplex};
 
-    #[test]
-    fn no_request_overtakes_a_delayed_one() {
-        assert_eq!(repeatable_bytes(b"ping\r\nUNSUBSCRIBE\r\nINCR a\r\nPING\r\n"), "ping\r\nUNSUBSCRIBE\r\n".len());
-        assert_eq!(repeatable_bytes(b"PING"), 0);
+    const QUIT: &[u8] = b"*1\r\n$4\r\nQUIT\r\n";
+
+    #[tokio::test]
+    async fn quit_ends_the_delay_unless_the_client_closes() {
+        let (requests, long) = ([b"INCR count\r\n", QUIT].concat(), Duration::from_secs(3600));
+        let (mut client, mut near) = duplex(1000);
+        let (mut copied, mut input) = (Vec::new(), requests.clone());
+        let waited = timeout(long / 60, wait_for_switch(&mut near, &mut copied, &mut input, long)).await;
+        assert!(matches!(waited, Ok(Ok(()))) && copied.is_empty() && input == requests);
+        client.shutdown().await.expect("open");
+        assert!(wait_for_switch(&mut near, &mut copied, &mut input, long).await.is_err());
+        assert!(wait_for_switch(&mut near, &mut copied, &mut QUIT.to_vec(), long).await.is_err());
+        assert_eq!(copied, QUIT, "a QUIT that follows no delayed request passes at once");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! A planned change of the leader: this server ends its leadership without losing anything, and another node leads.
 //!
 //! 1. [`Engine::hold_requests`]: requests wait, as during CLIENT PAUSE. Nothing changes State any more.
-//! 2. [`Engine::export_clients`]: the caller sends the result to the other node, unless that one is too old.
+//! 2. [`Engine::export_clients`]: once all entries are committed, the caller sends the result to the other node, unless
+//!    that one is too old.
 //! 3. [`Engine::transfer_leadership`]: once every reply can be sent, this server follows.
 //! 4. [`Engine::end_transfer`]: the connections leave for the new leader, with the requests that wait. Without step 2
 //!    they close after their replies, and these requests never run. If no other node leads, this server leads again and
@@ -11,13 +12,14 @@
 //! its first command. So no message is lost, and no client overtakes a waiter, in whatever order the connections
 //! arrive. A handover is not part of the log. Without it, the connections close, as after a crash.
 
-use super::Engine;
-use super::clients::HandedSession;
-use super::waiters::HandedWait;
-use crate::journal::{NodeId, WriteClass};
+use crate::engine::Engine;
+use crate::engine::clients::HandedSession;
+use crate::engine::waiters::HandedWait;
+use crate::journal::{Journal, NodeId, WriteClass};
 use crate::lock::queue::{HandedClaim, HandedPlace};
 use crate::lock::sessions::HandedLock;
 use crate::replication::FeatureLevel;
+use crate::replication::mistake::{Mistake, is_made};
 use crate::request::{Argv, ClientId};
 use crate::session::{Client, Muted, Session, SessionFlags};
 use crate::time::Millis;
@@ -25,15 +27,16 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use rand::Rng;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The clients of a leader. Nodes of different versions exchange it, so a change of it or of its parts needs a new
 /// feature level.
 #[derive(BorshSerialize, BorshDeserialize)]
 pub(crate) struct Handover {
-    /// The term of the old leader, and the index of its newest entry. The handover fits only the State after it.
+    /// The term of the old leader, and its newest entry in a [`Numbering`]. The handover fits only the State after it.
     term: u64,
-    index: u64,
+    entry: u64,
     sessions: Vec<HandedSession>,
     session_locks: Vec<HandedLock>,
     /// Below feature level 2: the places in the queues of all locks, first to last.
@@ -54,19 +57,71 @@ fn read_unless_missing(reader: &mut impl Read) -> io::Result<Vec<HandedClaim>> {
     if reader.read_to_end(&mut rest)? == 0 { Ok(Vec::new()) } else { borsh::from_slice(&rest) }
 }
 
+/// How two nodes name an entry.
+#[derive(Clone, Copy)]
+enum Numbering {
+    /// By its number in the Raft log.
+    Raft,
+    /// By its position in their own journals. These agree only until a node loses an entry or gets a snapshot, but
+    /// programs below level 3 know nothing else.
+    Positions,
+}
+
+impl Numbering {
+    /// The one to use with a program that supports `level`. The level of the cluster does not matter.
+    fn with_peer(level: FeatureLevel) -> Self {
+        if level < FeatureLevel::THREE || is_made(Mistake::CompareOwnPositions) { Self::Positions } else { Self::Raft }
+    }
+
+    /// The entries after each of which State is the same as after the newest one.
+    fn current_entries(self, journal: &dyn Journal) -> RangeInclusive<u64> {
+        match (self, journal.current_entries()) {
+            (Self::Raft, Some(entries)) => entries,
+            _ => journal.last().index..=journal.last().index,
+        }
+    }
+}
+
 /// The handovers that concern this server.
 #[derive(Default)]
-pub(super) struct Handovers {
+pub(in crate::engine) struct Handovers {
     /// This server has made one, and its transfer has not ended.
     is_exported: bool,
     /// That of the leader, which is about to make this server its successor.
-    expected: Option<Handover>,
+    expected: Option<(Handover, Numbering)>,
+    /// See [`Engine::dropped_handovers`].
+    dropped: u64,
 }
 
 impl Handovers {
-    /// Drops the expected handover if the log has continued after it, up to `index`.
-    pub(super) fn drop_outdated(&mut self, index: u64) {
-        self.expected.take_if(|handover| handover.index < index);
+    /// Drops the expected handover if State has changed after it.
+    pub(in crate::engine) fn drop_outdated(&mut self, journal: &dyn Journal) {
+        if let Some((handover, numbering)) = &self.expected
+            && handover.entry < *numbering.current_entries(journal).start()
+        {
+            self.drop_expected("it does not fit the log of this node");
+        }
+    }
+
+    /// The handover with which this server begins to lead in `term`. It must not have logged anything in that term.
+    pub(in crate::engine) fn take_fitting(&mut self, term: u64, journal: &dyn Journal) -> Option<Handover> {
+        let (handover, numbering) = self.expected.as_ref()?;
+        if handover.term + 1 != term {
+            self.drop_expected("another election came between");
+        } else if !numbering.current_entries(journal).contains(&handover.entry) {
+            self.drop_expected("it does not fit the log of this node");
+        }
+        self.expected.take().map(|(handover, _)| handover)
+    }
+
+    fn drop_expected(&mut self, why: &str) {
+        let Some((Handover { term, sessions, .. }, _)) = self.expected.take() else { return };
+        self.dropped += 1;
+        tracing::warn!(
+            "Dropped the handover of {} connections from the leader of term {term}: {why}. They close, unless that \
+             leader continues",
+            sessions.len()
+        );
     }
 }
 
@@ -96,9 +151,14 @@ impl Engine {
         }
     }
 
-    /// Describes all clients for the next leader. Their connections then stay open until [`Engine::end_transfer`].
-    /// `None` if this server has lost its leadership since [`Engine::hold_requests`].
-    pub(crate) fn export_clients(&mut self) -> Option<Handover> {
+    /// Whether no entry of this server waits for a majority.
+    pub(crate) fn has_committed_all(&self) -> bool {
+        self.committed() == self.journal.last()
+    }
+
+    /// Describes all clients for the next leader, whose program supports `level`. Their connections then stay open
+    /// until [`Engine::end_transfer`]. `None` if this server has lost its leadership since [`Engine::hold_requests`].
+    pub(crate) fn export_clients(&mut self, level: FeatureLevel) -> Option<Handover> {
         if !self.leads() || !self.local.pause.is_transferring() {
             return None;
         }
@@ -107,7 +167,7 @@ impl Engine {
         let has_claims = self.replica.state.feature_level >= FeatureLevel::TWO;
         Some(Handover {
             term: self.replica.term(),
-            index: self.journal_offset(),
+            entry: *Numbering::with_peer(level).current_entries(&*self.journal).end(),
             sessions: self.local.clients.export(id, waiters),
             session_locks: self.replica.state.export_session_locks(),
             plain_places: if has_claims { Vec::new() } else { waiters.locks().export_plain() },
@@ -148,7 +208,7 @@ impl Engine {
     }
 
     /// Makes the connections of the handover leave for the next leader. All others close after their replies.
-    pub(super) fn release_clients(&mut self) {
+    pub(in crate::engine) fn release_clients(&mut self) {
         // A server that halts has not waited until all replies were safe.
         if std::mem::take(&mut self.local.handovers.is_exported) && !self.replica.leads() {
             self.local.clients.complete_export();
@@ -159,16 +219,18 @@ impl Engine {
 
 /// The new leader.
 impl Engine {
-    /// Keeps the handover of the leader until this server leads.
-    pub(crate) fn expect_clients(&mut self, handover: Handover) {
-        self.local.handovers.expected = Some(handover);
+    /// Keeps the handover of the leader, whose program supports `level`, until this server leads.
+    pub(crate) fn expect_clients(&mut self, handover: Handover, level: FeatureLevel) {
+        self.local.handovers.expected = Some((handover, Numbering::with_peer(level)));
     }
 
-    /// Takes over the clients of the leader before this one, if it has sent them. `index` is that of the newest entry
-    /// at the start of this leadership. No request may have run yet.
-    pub(super) fn import_clients(&mut self, index: u64) {
-        let fits = |handover: &Handover| handover.index == index && handover.term + 1 == self.replica.term();
-        let Some(handover) = self.local.handovers.expected.take().filter(fits) else { return };
+    /// How many handovers this server has got and not used.
+    pub(crate) fn dropped_handovers(&self) -> u64 {
+        self.local.handovers.dropped
+    }
+
+    /// Takes over the clients of the leader before this one. No request may have run yet.
+    pub(in crate::engine) fn import_clients(&mut self, handover: Handover) {
         let imported = handover.sessions.into_iter().filter_map(|handed| self.import_session(handed));
         let sessions: BTreeMap<ClientId, _> = imported.map(|session| (session.id, session)).collect();
         // This server does not know which keys the clients cache.

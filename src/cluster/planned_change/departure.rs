@@ -9,26 +9,22 @@
 //! old leader   a `Departure`, with all input that it has not executed
 //! ```
 
-use super::relay::{read_more, read_until_end};
-use super::{Cluster, MovingClient, route};
-use crate::limits::HANDOVER_MS_MAX;
+use crate::cluster::Cluster;
+use crate::cluster::forwarding::{MovingClient, read_more, read_until_end, route};
 use crate::net::dispatcher::{Dispatcher, NewClient};
 use crate::net::frames::LAST_FRAME;
 use crate::net::leaving::{Departure, LeavingConnection};
 use crate::net::stream::{NewSocket, Reader, Writer, has_left};
+use crate::planned_change::timeline::{HANDOVER_MS_MAX, duration};
 use crate::session::SessionFlags;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::select;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
-
-/// After this time, the new leader has given up the session.
-const TIMEOUT: Duration = Duration::from_millis(HANDOVER_MS_MAX as u64);
 
 /// The connections whose requests are on their way to a leader.
 pub(in crate::cluster) struct MovingClients {
@@ -48,7 +44,7 @@ impl Default for MovingClients {
 
 impl MovingClients {
     /// A connection counts until the result is dropped.
-    pub(super) fn add(&self) -> Arc<()> {
+    pub(in crate::cluster) fn add(&self) -> Arc<()> {
         Arc::clone(&self.count)
     }
 
@@ -65,12 +61,14 @@ impl MovingClients {
 
 /// Starts a task for each connection of [`MovingClients::send`]. Runs until the process ends.
 pub(crate) async fn route_leaving(dispatcher: Arc<Dispatcher>, cluster: Arc<Cluster>) {
-    let mut leaving = cluster.moving_clients.receiver.lock().await;
+    let mut leaving = cluster.planned.moving_clients.receiver.lock().await;
     while let Some((connection, moving)) = leaving.recv().await {
         let (dispatcher, cluster) = (Arc::clone(&dispatcher), Arc::clone(&cluster));
         dispatcher.shared.remove_link(&connection.link);
         tokio::spawn(async move {
-            match timeout(TIMEOUT, connection.leave()).await.unwrap_or_else(|ended| Err(ended.into())) {
+            // After this time, the new leader has given up the session.
+            match timeout(duration(HANDOVER_MS_MAX), connection.leave()).await.unwrap_or_else(|ended| Err(ended.into()))
+            {
                 Ok(Some((client, departure))) => {
                     route(MovingClient { client, departure, moving }, &dispatcher, &cluster).await;
                 }
@@ -83,7 +81,7 @@ pub(crate) async fn route_leaving(dispatcher: Arc<Dispatcher>, cluster: Arc<Clus
 
 impl Departure {
     /// The socket of the client has failed. The connection still goes to the new leader, to end its session there.
-    pub(super) fn note_error(&mut self, error: &io::Error) {
+    pub(in crate::cluster) fn note_error(&mut self, error: &io::Error) {
         self.input.clear();
         if let Some(resumption) = &mut self.resumption {
             resumption.has_ended = true;

@@ -7,12 +7,13 @@
 //! successor    an empty message, when it has them
 //! ```
 
-use super::peers::{read_frame, write_frame};
-use super::sentinel::SwitchTimes;
-use super::{Cluster, PeerStream, Purpose};
+use super::switching::SwitchTimes;
+use crate::cluster::peers::{receive, send};
+use crate::cluster::{Cluster, PeerStream, Purpose};
 use crate::engine::Handover;
 use crate::journal::NodeId;
 use crate::net::Shared;
+use crate::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, EXPORT_MS_MAX, RELEASE_MS_MAX, after, duration};
 use crate::replication::NodeHandle;
 use crate::request::ClientId;
 use crate::time::{Clock, Millis};
@@ -21,18 +22,10 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
-/// How long a node may take to name its clients.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long requests wait while the successor gets the clients.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long after its announcement the old leader may take to release all connections.
-const RELEASE_MS: i64 = 5000;
-
 /// What this node has learned from announcements.
-pub(super) struct Announcements {
+pub(in crate::cluster) struct Announcements {
     /// Unlike server time, it does not jump when this node begins to lead.
     clock: Clock,
     /// The node that has made the last one, and when.
@@ -49,14 +42,14 @@ impl Default for Announcements {
 
 impl Announcements {
     /// How long `node` may still take to release a connection after a planned change.
-    pub(super) fn release_time(&self, node: NodeId) -> Duration {
+    pub(in crate::cluster) fn release_time(&self, node: NodeId) -> Duration {
         let (leader, at) = *self.last.lock();
-        if leader == node { self.time_until(Millis(at.0 + RELEASE_MS)) } else { Duration::ZERO }
+        if leader == node { self.time_until(after(at, RELEASE_MS_MAX)) } else { Duration::ZERO }
     }
 
     /// Whether a planned change may still be under way.
     pub(super) fn is_recent(&self) -> bool {
-        self.clock.now().since(self.last.lock().1) < RELEASE_MS
+        self.clock.now().since(self.last.lock().1) < RELEASE_MS_MAX
     }
 
     fn note(&self, leader: NodeId) {
@@ -70,11 +63,12 @@ impl Announcements {
     }
 
     fn time_until(&self, at: Millis) -> Duration {
-        Duration::from_millis(u64::try_from(at.since(self.clock.now())).unwrap_or(0))
+        duration(at.since(self.clock.now()))
     }
 }
 
 /// A change that the other nodes expect.
+#[derive(Default)]
 pub(super) struct Announcement {
     /// `None` if the successor is too old to take over clients.
     successor: Option<PeerStream>,
@@ -90,28 +84,18 @@ struct Clients {
     handover: Handover,
 }
 
-pub(super) async fn send(stream: &mut PeerStream, message: &impl BorshSerialize) -> io::Result<()> {
-    let mut frame = Vec::new();
-    write_frame(&mut frame, &borsh::to_vec(message)?).await?;
-    stream.write_all(&frame).await?;
-    stream.flush().await
-}
-
-pub(super) async fn receive<T: BorshDeserialize>(stream: &mut PeerStream) -> io::Result<T> {
-    borsh::from_slice(&read_frame(stream, u32::MAX).await?)
-}
-
 impl Cluster {
     /// Tells all other nodes that this one is about to end its leadership.
     ///
     /// # Errors
     /// The successor does not answer.
     pub(super) async fn announce_transfer(&self, successor: NodeId) -> io::Result<Announcement> {
-        self.announcements.note(self.node);
-        let mut announcement = Announcement { successor: None, switch_times: self.switching_clients.switch_times() };
+        self.planned.announcements.note(self.node);
+        let mut announcement =
+            Announcement { successor: None, switch_times: self.planned.switching_clients.switch_times() };
         let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
         for node in peers.iter().filter(|peer| peer.is_online() || peer.node == successor).map(|peer| peer.node) {
-            let answer = timeout(ANSWER_TIMEOUT, async {
+            let answer = timeout(duration(ANNOUNCEMENT_MS_MAX), async {
                 let mut stream = self.connect(node, Purpose::Announcement).await?;
                 io::Result::Ok((receive::<SwitchTimes>(&mut stream).await?, stream))
             });
@@ -130,7 +114,7 @@ impl Cluster {
     }
 
     /// Serves the announcement of `leader`, on another thread: this one must not wait for the engine.
-    pub(super) async fn accept_announcement(
+    pub(in crate::cluster) async fn accept_announcement(
         self: &Arc<Self>,
         mut stream: PeerStream,
         leader: NodeId,
@@ -138,13 +122,13 @@ impl Cluster {
     ) -> io::Result<()> {
         let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
         let served = self.operations_runtime.spawn(async move {
-            let known = &cluster.announcements;
+            let known = &cluster.planned.announcements;
             known.note(leader);
-            send(&mut stream, &cluster.switching_clients.switch_times()).await?;
+            send(&mut stream, &cluster.planned.switching_clients.switch_times()).await?;
             let Clients { unused_id, switch_ms, handover } = receive(&mut stream).await?;
             *known.switched_at.lock() = Millis(known.clock.now().0 + switch_ms);
             shared.skip_ids_below(unused_id);
-            shared.with_engine(|engine| engine.expect_clients(handover));
+            shared.with_engine(|engine| engine.expect_clients(handover, stream.peer_level()));
             send(&mut stream, &()).await
         });
         served.await?
@@ -153,10 +137,10 @@ impl Cluster {
 
 impl Announcement {
     /// Sends the clients of this node to its successor. The engine must hold all requests.
-    pub(super) async fn hand_over_clients(self, shared: &Shared) -> io::Result<()> {
-        let Some(mut successor) = self.successor else { return Ok(()) };
+    pub(super) async fn hand_over_clients(&mut self, shared: &Shared) -> io::Result<()> {
+        let Some(mut successor) = self.successor.take() else { return Ok(()) };
         let mut handover = None;
-        shared.with_engine(|engine| handover = engine.export_clients());
+        shared.with_engine(|engine| handover = engine.export_clients(successor.peer_level()));
         let clients = Clients {
             handover: handover.ok_or_else(|| io::Error::other("this node no longer leads"))?,
             unused_id: shared.next_id(),
@@ -166,6 +150,6 @@ impl Announcement {
             send(&mut successor, &clients).await?;
             receive(&mut successor).await
         };
-        timeout(HANDOVER_TIMEOUT, confirmed).await?
+        timeout(duration(EXPORT_MS_MAX), confirmed).await?
     }
 }

@@ -1,0 +1,135 @@
+//! Each duration of a planned change, and how the durations depend on each other.
+//!
+//! Those that a client can notice are declared as in `limits.rs`, and appear on the same page of the manual. Many were
+//! tuned with the libraries in `libraries.rs`: after a change, run the tests that its table names.
+
+use crate::limits::{FAILOVER_TIMEOUT, LEADER_TIMEOUT, limits};
+use crate::time::Millis;
+use std::time::Duration;
+
+limits! {
+    "A planned change of the leader" {
+        /// A node must say within this time whether it can lead. Otherwise the leader prefers another successor.
+        const READINESS_MS_MAX: i64 = 300;
+        /// A node must confirm the announcement within this time. Otherwise its clients may lose their connections.
+        const ANNOUNCEMENT_MS_MAX: i64 = 1000;
+        /// New requests wait this long until the earlier ones are committed, and as long until their replies are sent.
+        /// Then the change fails, and the old leader runs the requests.
+        const LAST_REPLIES_MS_MAX: i64 = 500;
+        /// The same while the successor receives the state of all connections.
+        const EXPORT_MS_MAX: i64 = 2000;
+        /// Requests wait this long for the election. A successor that is not elected gives up earlier, so this matters
+        /// only if no node leads.
+        const ELECTION_MS_MAX: i64 = 2000;
+        /// For this time after the announcement, the nodes keep connections open that have no leader.
+        const RELEASE_MS_MAX: i64 = 5000;
+        /// A forwarded connection closes if the old leader takes longer to return its unexecuted requests.
+        const DEPARTURE_MS_MAX: i64 = 5000;
+        /// A connection closes if the new leader takes longer to accept it.
+        const RESUMPTION_MS_MAX: i64 = 3000;
+        /// The new leader keeps the state of connections that have not arrived for this time, because a client must
+        /// first read all replies of the old leader. Then these connections close.
+        const HANDOVER_MS_MAX: i64 = 30_000;
+        /// The same for blocked clients. If their node has failed, they would take locks that no client gets.
+        const HANDOVER_BLOCKED_MS_MAX: i64 = 2000;
+        /// The old leader delays requests from the addresses of clients that poll the Sentinel port for up to this
+        /// time, so that they switch first. After three seconds Redisson would repeat a request.
+        const SENTINEL_SWITCH_MS_MAX: i64 = 2300;
+        /// The same for clients that subscribe on the Sentinel port, and so get a message about the new leader.
+        const SENTINEL_MESSAGE_MS_MAX: i64 = 200;
+        /// The rest of these delays after the client has sent `QUIT`. It must first move its subscriptions, because a
+        /// reply can make it subscribe.
+        const SENTINEL_QUIT_MS: i64 = 300;
+        /// A client polls if it has asked for the leader within this time, and stays connected. Redisson asks a random
+        /// node each time.
+        const SENTINEL_POLL_MS_MAX: i64 = 10_000;
+        /// A client also polls if it has asked for the leader and the other nodes within this time, and then left.
+        /// Redisson does that at its start.
+        const SENTINEL_FIRST_POLL_MS_MAX: i64 = 3000;
+    }
+
+    "A node that stops" {
+        /// A leader looks this long after SIGTERM for a successor. Then it stops without one.
+        const STOP_TRANSFER_MS_MAX: i64 = 3000;
+        /// Until this time after SIGTERM, the node waits for its connections to reach the successor.
+        const STOP_MOVE_MS_MAX: i64 = 3200;
+        /// Until this time after SIGTERM, the leader *drains* the connections of the node: it closes each one when its
+        /// client waits for no reply.
+        const STOP_DRAIN_MS_MAX: i64 = 4400;
+        /// The node waits this long for the leader to confirm that it keeps the session locks of the remaining
+        /// connections. Otherwise these end with a reset.
+        const STOP_NOTICE_MS_MAX: i64 = 1000;
+        /// The remaining connections have this time to get their last replies.
+        const STOP_CLOSE_MS_MAX: i64 = 2000;
+        /// The process ends this long after SIGTERM, even if a client has not read its reply.
+        const STOP_MS_MAX: i64 = 4700;
+        /// The drain closes subscribers that name no library after this time. They come first, because Redisson opens
+        /// only two connections at a time, in the order in which they have closed.
+        const DRAIN_SUBSCRIBERS_MS: i64 = 150;
+        /// It closes another connection after this time without a byte.
+        const DRAIN_REST_MS: i64 = 200;
+        /// The writes of clients that name no library wait this long if they have the address of such a subscriber, so
+        /// that it can subscribe again first. So do their drained pipelines.
+        const DRAIN_DELAY_MS: i64 = 700;
+        /// After this time the drain closes all connections, after the replies to the requests that have run.
+        const DRAIN_MS_MAX: i64 = 1000;
+    }
+}
+
+/// The pause between two looks at the other nodes, at a slow script, or at a leader that changes again.
+pub(crate) const RETRY_PAUSE_MS: i64 = 20;
+/// The pause between two checks whether the last replies are sent. Clients wait meanwhile.
+pub(crate) const REPLY_PAUSE_MS: i64 = 1;
+/// The pause between two looks at the connections of a node that stops.
+pub(crate) const DRAIN_PAUSE_MS: i64 = 10;
+/// The pause before a node asks for the drain again, because the leader changes.
+pub(crate) const DRAIN_RETRY_PAUSE_MS: i64 = 200;
+/// How often the leader checks whether its disk is full.
+pub(crate) const DISK_CHECK_PAUSE_MS: i64 = 1000;
+
+/// The defaults of Redisson: its wait for a reply, and its shortest pause after an error.
+const CLIENT_TIMEOUT_MS: i64 = 3000;
+const CLIENT_RETRY_MS_MIN: i64 = 500;
+/// The manual promises that a process ends within this time.
+const PROMISED_STOP_MS: i64 = 5000;
+
+const _: () = {
+    let held_ms = 2 * LAST_REPLIES_MS_MAX + EXPORT_MS_MAX + ELECTION_MS_MAX;
+    assert!(held_ms <= RELEASE_MS_MAX, "followers keep their connections while the old leader holds requests");
+    assert!(millis(LEADER_TIMEOUT) < RELEASE_MS_MAX, "a connection that moves waits longer than a new one");
+    assert!(RELEASE_MS_MAX + DEPARTURE_MS_MAX + RESUMPTION_MS_MAX <= HANDOVER_MS_MAX, "a session outlasts its move");
+    assert!(HANDOVER_BLOCKED_MS_MAX <= HANDOVER_MS_MAX);
+
+    assert!(SENTINEL_SWITCH_MS_MAX < CLIENT_TIMEOUT_MS, "no client repeats a request that is still delayed");
+    assert!(SENTINEL_MESSAGE_MS_MAX < SENTINEL_SWITCH_MS_MAX && SENTINEL_QUIT_MS < SENTINEL_SWITCH_MS_MAX);
+    assert!(SENTINEL_FIRST_POLL_MS_MAX <= SENTINEL_POLL_MS_MAX);
+    let chosen_ms = SENTINEL_SWITCH_MS_MAX + 2 * READINESS_MS_MAX;
+    assert!(chosen_ms < STOP_TRANSFER_MS_MAX, "a node that has just begun to lead can still ask both others");
+    assert!(chosen_ms + 2 * ANNOUNCEMENT_MS_MAX + held_ms <= millis(FAILOVER_TIMEOUT), "one attempt fits");
+
+    assert!(STOP_TRANSFER_MS_MAX < STOP_MOVE_MS_MAX, "connections move after the transfer");
+    assert!(SENTINEL_SWITCH_MS_MAX < STOP_MOVE_MS_MAX, "clients of Sentinel switch before the drain");
+    assert!(STOP_MOVE_MS_MAX + DRAIN_RETRY_PAUSE_MS + DRAIN_MS_MAX <= STOP_DRAIN_MS_MAX, "a whole drain fits");
+    assert!(STOP_DRAIN_MS_MAX < STOP_MS_MAX, "clients get their last replies after the drain");
+    assert!(STOP_NOTICE_MS_MAX + STOP_CLOSE_MS_MAX <= STOP_MS_MAX, "a stop without a drain has time for both");
+    assert!(STOP_MS_MAX < PROMISED_STOP_MS);
+
+    assert!(DRAIN_SUBSCRIBERS_MS + DRAIN_PAUSE_MS < DRAIN_REST_MS, "subscribers close first");
+    assert!(DRAIN_REST_MS + DRAIN_PAUSE_MS < CLIENT_RETRY_MS_MIN, "a refused client comes to rest before it retries");
+    assert!(DRAIN_REST_MS < DRAIN_DELAY_MS, "idle connections are replaced before delayed requests run");
+    assert!(DRAIN_DELAY_MS + DRAIN_REST_MS < DRAIN_MS_MAX, "a delayed connection can still come to rest");
+    assert!(DRAIN_DELAY_MS < CLIENT_TIMEOUT_MS, "no client repeats a request that is still delayed");
+};
+
+/// Zero if `ms` is negative, as after a deadline.
+pub(crate) fn duration(ms: i64) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+pub(crate) const fn millis(duration: Duration) -> i64 {
+    duration.as_millis() as i64
+}
+
+pub(crate) fn after(start: Millis, ms: i64) -> Millis {
+    Millis(start.0 + ms)
+}
