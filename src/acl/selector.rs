@@ -149,8 +149,8 @@ impl Selector {
         self.keys.as_ref().is_none_or(|keys| keys.iter().any(matches))
     }
 
-    pub(super) fn may_read(&self, key: &[u8]) -> bool {
-        self.allows_key(key, Permission::READ)
+    pub(super) fn may_read(&self, command: usize, key: &[u8]) -> bool {
+        self.commands.has(command) && self.allows_key(key, Permission::READ)
     }
 
     /// Whether every key may be read.

@@ -122,9 +122,10 @@ impl User {
         self.selectors.iter().any(|selector| selector.reads_all_keys() && selector.check(request).is_ok())
     }
 
-    /// Whether a selector allows reading this key.
-    pub(crate) fn may_read(&self, key: &[u8]) -> bool {
-        self.selectors.iter().any(|selector| selector.may_read(key))
+    /// Whether the command with this number may show a key that is none of its arguments: one selector allows both the
+    /// command and reading the key.
+    pub(crate) fn may_read(&self, command: usize, key: &[u8]) -> bool {
+        self.selectors.iter().any(|selector| selector.may_read(command, key))
     }
 
     /// Whether the user may subscribe to this channel (or pattern).

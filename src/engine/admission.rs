@@ -15,7 +15,6 @@ use crate::acl::{DEFAULT, Denied, Origin, Reason, Record, Users};
 use crate::command::spec::matches_arity;
 use crate::command::{CLIPPED_MAX, CommandError, Flags, clip_word};
 use crate::journal::WriteClass;
-use crate::lock::shared::is_hold_key;
 use crate::reply::{Sink, quoting};
 use crate::request::Argv;
 use crate::session::{Client, SessionFlags};
@@ -193,11 +192,11 @@ impl Engine {
 
     /// A change of a hold key changes its shared lock, so a request needs the same rights on the key of that lock.
     fn check_rights_for_hold_keys(&self, client: &Client, row: &Row, argv: Argv<'_>) -> Result<(), Denied> {
-        if !self.replica.state.has_shared_holds || !argv.iter().any(|arg| is_hold_key(arg)) {
+        let lock_of = |arg| self.replica.state.lock_of_hold_key(client.db, arg);
+        if !self.replica.state.has_shared_holds || argv.iter().all(|arg| lock_of(arg).is_none()) {
             return Ok(());
         }
-        let locks: Vec<_> = argv.iter().map(|arg| self.replica.state.lock_of_hold_key(client.db, arg)).collect();
-        let argv: Vec<_> = argv.iter().zip(&locks).map(|(arg, lock)| lock.as_deref().unwrap_or(arg)).collect();
+        let argv: Vec<_> = argv.iter().map(|arg| lock_of(arg).unwrap_or(arg)).collect();
         rights::check(&self.local.rights.users, client, row, &argv)
     }
 

@@ -11,7 +11,7 @@
 //! Only a key with a deadline, or a string that `SET .. NX` created, can be a lock. The caller checks that.
 
 use super::NAME_BYTES_MAX;
-use super::libraries::redisson::{is_redisson_owner, without_owner};
+use super::libraries::redisson::{as_redisson_owner, is_of_multi_lock, is_redisson_owner};
 use super::names::{LockNames, Origin};
 use crate::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX};
 use crate::value::{Hash, IntBuffer, Scalar, Value};
@@ -202,24 +202,6 @@ pub(crate) fn kind_of(hash: &Hash) -> Option<LockKind> {
         b"read" if hash.get(owner)?.as_int() == Some(1) => Some(LockKind::Shared),
         b"write" if is_redisson_owner(owner) => Some(LockKind::Write),
         _ => None,
-    }
-}
-
-fn as_redisson_owner(value: Scalar<'_>) -> Option<&[u8]> {
-    match value {
-        Scalar::Bytes(owner) if is_redisson_owner(owner) => Some(owner),
-        _ => None,
-    }
-}
-
-/// Whether a pair of `hash` is one of the three that a lock of `getMultiLock(group, values)` has.
-fn is_of_multi_lock(hash: &Hash, (field, value): (&[u8], Scalar<'_>)) -> bool {
-    const COUNT: &[u8] = b":lock_count";
-    match as_redisson_owner(value) {
-        Some(owner) => hash.contains(&[field, b":", owner, COUNT].concat()),
-        None => {
-            field.strip_suffix(COUNT).or_else(|| field.strip_suffix(b":expire_time")).and_then(without_owner).is_some()
-        }
     }
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn is_hold_key(name: &[u8]) -> bool {
 }
 
 /// The owner for which `hold_key` is a hold key of the lock `key`; `None` if there is none.
-pub(crate) fn owner_of_hold_key<'a>(hold_key: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
+fn owner_of_hold_key<'a>(hold_key: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
     prefix(key).iter().try_fold(hold_key.strip_suffix(SUFFIX)?, |rest, part| rest.strip_prefix(*part))
 }
 
@@ -60,7 +60,7 @@ pub(super) fn is_nth_hold_key(name: &[u8]) -> bool {
         && name.iter().rposition(|byte| !byte.is_ascii_digit()).is_some_and(|at| name[..=at].ends_with(INFIX))
 }
 
-/// The hold for which a hold key stands.
+/// The hold for which a hold key stands. Only its constructors decide whether an item is a hold key.
 pub(crate) struct Reader<'a> {
     /// The key of the lock.
     pub(crate) key: &'a [u8],
@@ -70,13 +70,21 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// `None` unless `name` with this value is a hold key of LOCK .. SHARED: a string that names its lock.
+    #[inline]
+    pub(crate) fn ours(name: &'a [u8], value: &Value) -> Option<Self> {
+        let (Value::String(value), mut buffer) = (value, IntBuffer::new()) else { return None };
+        let key = is_hold_key(name).then(|| value.bytes(&mut buffer))?;
+        let owner = owner_of_hold_key(name, key)?;
+        Some(Self { key: &name[prefix(key)[0].len()..][..key.len()], owner, is_ours: true })
+    }
+
     /// `None` if `name` with this value is no hold key. `exists` says whether a key exists: Redisson's hold keys do not
     /// tell the locks `a` and `{a}` apart.
     pub(crate) fn of(name: &'a [u8], value: &Value, exists: impl Fn(&[u8]) -> bool) -> Option<Self> {
-        let (Value::String(value), mut buffer) = (value, IntBuffer::new()) else { return None };
-        let key = value.bytes(&mut buffer);
-        if let Some(owner) = owner_of_hold_key(name, key) {
-            return Some(Self { key: &name[prefix(key)[0].len()..][..key.len()], owner, is_ours: true });
+        let ours = Self::ours(name, value);
+        if ours.is_some() || !matches!(value, Value::String(_)) {
+            return ours;
         }
         let rest = name.strip_suffix(SUFFIX)?;
         let lock = without_owner(rest)?;

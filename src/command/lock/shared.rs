@@ -9,7 +9,7 @@ use crate::event::EventClasses;
 use crate::keyspace::{BrokenHold, DbHandle, Event, HoldPart, NewDeadline, Token};
 use crate::limits::LOCK_OWNERS_MAX;
 use crate::lock::request::{Action, Occupancy};
-use crate::lock::shared::{SHARED_MODE, as_shared, hold_key, is_hold_key, nth_hold_key, owners};
+use crate::lock::shared::{Reader, SHARED_MODE, as_shared, hold_key, nth_hold_key, owners};
 use crate::lock::{LockKind, kind_of};
 use crate::time::{Deadline, Millis};
 use crate::value::{EncodingLimits, Hash, StringValue, Value};
@@ -25,13 +25,9 @@ enum HoldKey {
 
 fn find_hold_key(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> HoldKey {
     let name = hold_key(key, owner);
-    match keys.peek(&name) {
-        None => HoldKey::Missing,
-        Some(Value::String(lock)) if lock.scalar() == *key && keys.state.deadline_of(keys.db, &name).is_some() => {
-            HoldKey::Ours
-        }
-        Some(_) => HoldKey::Foreign,
-    }
+    let Some(value) = keys.peek(&name) else { return HoldKey::Missing };
+    let is_ours = Reader::ours(&name, value).is_some_and(|reader| reader.key == key);
+    if is_ours && keys.state.deadline_of(keys.db, &name).is_some() { HoldKey::Ours } else { HoldKey::Foreign }
 }
 
 /// The holds of a lock that exists, and that `owner` has not taken exclusively with LOCK.
@@ -162,7 +158,7 @@ fn end_of_other_holds(keys: &DbHandle<'_>, key: &[u8]) -> Option<Millis> {
 /// Whether the key has the lease of a hold of LOCK .. SHARED. Only LOCK changes that lease: Redisson's watchdog would
 /// shorten it, or keep the hold of a dead owner.
 pub(crate) fn is_shared_hold_key(keys: &DbHandle<'_>, key: &[u8]) -> bool {
-    is_hold_key(key) && keys.state.lock_of_hold_key(keys.db, key).is_some()
+    keys.state.lock_of_hold_key(keys.db, key).is_some()
 }
 
 /// The deadline that EXPIRE gives to a key instead of `wanted`, so that it changes no shared hold; `None` if it must

@@ -195,8 +195,9 @@ impl Engine {
     fn refuse_call(&mut self, client: ClientId, cycle: &Cycle) {
         let Some(blocked) = self.local.waiters.get(client) else { return };
         let user = blocked.session.info.lock().user.clone();
-        let user = self.local.rights.users.of(user.as_deref());
-        let text = format!("DEADLOCK {}", describe(cycle, |key| user.is_some_and(|user| user.may_read(key))));
+        let caller = self.local.rights.users.of(user.as_deref()).zip(self.lookup(&blocked.request.argv()).ok());
+        let may_read = |key: &[u8]| caller.is_some_and(|(user, row)| user.may_read(row.id, key));
+        let text = format!("DEADLOCK {}", describe(cycle, may_read));
         self.local.stats.error(text.as_bytes());
         let mut reply = Vec::new();
         Encoder::new(&mut reply, blocked.resp3).error(text.as_bytes());

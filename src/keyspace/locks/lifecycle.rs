@@ -119,9 +119,9 @@ impl DbHandle<'_> {
     #[cold]
     fn report_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, details: EndDetails) {
         let item = &self.state.dbs[self.db].items[handle];
-        let (key, exists) = (item.key.as_bytes(), |key: &[u8]| self.state.value(self.db, key).is_some());
+        let key = item.key.as_bytes();
         let (key, owner, stored) = if is_hold_key(key) && !lease.is_lock() {
-            let Some(Reader { key, owner, is_ours }) = Reader::of(key, &item.value, exists) else { return };
+            let Some(Reader { key, owner, is_ours }) = self.state.reader(self.db, key) else { return };
             self.recorder.locks.expired += u64::from(is_ours && end == HoldEnd::Expired);
             (key, lock::shorten_owner(owner), if is_ours { Stored::SharedHold } else { Stored::ReadHold })
         } else {

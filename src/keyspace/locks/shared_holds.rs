@@ -5,7 +5,7 @@
 //! entry. A hold without a token, as after SWAPDB, is like one of Redisson until its owner renews it.
 
 use crate::keyspace::{DbHandle, RecorderMode, State};
-use crate::lock::shared::{as_shared, hold_key, is_hold_key, owner_of_hold_key, owners};
+use crate::lock::shared::{Reader, as_shared, hold_key, is_hold_key, owners};
 use crate::lock::{Holder, Name};
 use crate::time::Deadline;
 use crate::value::Value;
@@ -43,17 +43,21 @@ impl State {
     pub(crate) fn shared_hold(&self, db: usize, key: &[u8], owner: &[u8]) -> Option<SharedHold> {
         let (name, database) = (hold_key(key, owner), &self.dbs[db]);
         let handle = database.find(self.hash(&name), &name)?;
-        let names_lock = matches!(&database.items[handle].value, Value::String(lock) if lock.scalar() == *key);
-        let token = database.tokens.get(handle).filter(|_| names_lock)?.number;
+        Reader::ours(&name, &database.items[handle].value).filter(|reader| reader.key == key)?;
+        let token = database.tokens.get(handle)?.number;
         Some(SharedHold { token, deadline: self.deadline(db, handle)? })
     }
 
     /// The key of the lock of which `name` is a hold key of LOCK .. SHARED; `None` for other keys.
-    pub(crate) fn lock_of_hold_key(&self, db: usize, name: &[u8]) -> Option<Vec<u8>> {
-        match self.token(db, name).filter(|_| is_hold_key(name)).and_then(|_| self.value(db, name))? {
-            Value::String(key) => Some(key.to_vec()),
-            _ => None,
-        }
+    pub(crate) fn lock_of_hold_key<'a>(&self, db: usize, name: &'a [u8]) -> Option<&'a [u8]> {
+        self.reader(db, name).filter(|reader| reader.is_ours && self.token(db, name).is_some()).map(|reader| reader.key)
+    }
+
+    /// The hold for which the key `name` stands, also one of Redisson; `None` if it is no hold key.
+    #[inline]
+    pub(crate) fn reader<'a>(&self, db: usize, name: &'a [u8]) -> Option<Reader<'a>> {
+        let value = is_hold_key(name).then(|| self.value(db, name))??;
+        Reader::of(name, value, |key| self.value(db, key).is_some())
     }
 
     /// The deadline of a key, without any side effect. It may have passed.
@@ -92,11 +96,10 @@ impl DbHandle<'_> {
         let has_token = || database.tokens.get(handle).is_some();
         let (name, value) = (database.items[handle].key.as_bytes(), &database.items[handle].value);
         match value {
-            // The value of Redisson's hold keys is 1, which can be the key of a lock, too.
-            Value::String(key) if is_hold_key(name) && (key.as_int() != Some(1) || has_token()) => {
-                let key = key.to_vec();
-                let owner = owner_of_hold_key(name, &key);
-                let broken = owner.map(|owner| BrokenHold::new(db, Name::from(&*key), owner, HoldPart::HoldKey));
+            Value::String(_) => {
+                // The value of Redisson's hold keys is 1, which can be the key of a lock, too.
+                let reader = Reader::ours(name, value).filter(|reader| reader.key != b"1" || has_token());
+                let broken = reader.map(|it| BrokenHold::new(db, it.key.into(), it.owner, HoldPart::HoldKey));
                 self.recorder.broken_holds.extend(broken);
             }
             Value::Hash(hash) if has_token() => {

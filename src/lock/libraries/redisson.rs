@@ -2,6 +2,7 @@
 
 use crate::lock::NAME_BYTES_MAX;
 use crate::request::Argv;
+use crate::value::{Hash, Scalar};
 use smallvec::SmallVec;
 
 /// Redisson stores the result of a release under a key with this prefix.
@@ -83,4 +84,23 @@ pub(crate) fn fair_queue(key: &[u8]) -> Vec<u8> {
 pub(crate) fn script_owner(argv: Argv<'_>) -> Option<&[u8]> {
     let keys: usize = str::from_utf8(argv.get(2)?).ok()?.parse().ok()?;
     argv.get(keys.checked_add(4)?).copied().filter(|owner| owner.len() <= NAME_BYTES_MAX)
+}
+
+/// The value of a field, if it is an owner.
+pub(in crate::lock) fn as_redisson_owner(value: Scalar<'_>) -> Option<&[u8]> {
+    match value {
+        Scalar::Bytes(owner) if is_redisson_owner(owner) => Some(owner),
+        _ => None,
+    }
+}
+
+/// Whether a pair of `hash` is one of the three that a lock of `getMultiLock(group, values)` has.
+pub(in crate::lock) fn is_of_multi_lock(hash: &Hash, (field, value): (&[u8], Scalar<'_>)) -> bool {
+    const COUNT: &[u8] = b":lock_count";
+    match as_redisson_owner(value) {
+        Some(owner) => hash.contains(&[field, b":", owner, COUNT].concat()),
+        None => {
+            field.strip_suffix(COUNT).or_else(|| field.strip_suffix(b":expire_time")).and_then(without_owner).is_some()
+        }
+    }
 }

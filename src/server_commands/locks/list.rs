@@ -4,12 +4,12 @@
 use super::metrics::with_totals;
 use super::monitor::{LockMonitor, scan_slice};
 use super::readable::ReadableKeys;
-use super::top_locks::TopLocks;
 use super::waits::LockView;
 use crate::engine::{Engine, WaitId};
 use crate::glob;
 use crate::keyspace::LockCursor;
 use crate::lock::NAME_BYTES_MAX;
+use crate::lock::view::top_locks::TopLocks;
 use crate::reply::Reply;
 use indexmap::IndexMap;
 

@@ -15,7 +15,6 @@ mod report;
 mod slow;
 #[cfg(test)]
 mod tests;
-mod top_locks;
 mod waits;
 
 pub(crate) use deadlocks::DeadlockCounts;
@@ -234,8 +233,10 @@ fn deadlocks(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
         _ => return Err(CommandError::Syntax),
     };
     cx.engine.replica.recorder.touch_all();
-    let (now, users) = (cx.engine.replica.now, std::sync::Arc::clone(&cx.engine.local.rights.users));
-    let may_read = |key: &[u8]| users.of(cx.client.user.as_deref()).is_some_and(|user| user.may_read(key));
-    cx.engine.local.observer::<LockMonitor>().deadlocks.reply(max_count, now, may_read).replay(out);
+    let readable = ReadableKeys::new(cx, "locks|deadlocks");
+    let reply = with_monitor(cx.engine, |engine, monitor| {
+        monitor.deadlocks.reply(max_count, engine.replica.now, readable.filter(engine))
+    });
+    reply.replay(out);
     Ok(Flow::Next)
 }

@@ -6,7 +6,6 @@ use super::endings::Ending;
 use super::history::History;
 use super::list::ListRequest;
 use super::slow::{Owner, SlowEntry, SlowKind, SlowLockLog};
-use super::top_locks::TopLocks;
 use super::waits::LockView;
 use crate::config::Config;
 use crate::engine::{Call, Engine, Observer};
@@ -15,8 +14,9 @@ use crate::limits::SLOW_LOCKS_MAX;
 use crate::lock::deadlock::{Cycle, Wait};
 use crate::lock::libraries::redisson::script_owner;
 use crate::lock::libraries::registry::{REGISTRY_WAIT_MS, is_registry_owner};
-use crate::lock::shared::{Reader, hold_key, is_hold_key};
+use crate::lock::shared::hold_key;
 use crate::lock::view::attempts::{Attempts, FailedAttempts, Retries};
+use crate::lock::view::top_locks::TopLocks;
 use crate::lock::{self, LockKind, LockName, LockNames};
 use crate::session::Session;
 use crate::time::Millis;
@@ -138,11 +138,8 @@ impl LockMonitor {
     /// The hold of `key` has begun: a lock, a string that may be one, or a hold key.
     fn taken(&mut self, engine: &mut Engine, db: usize, key: &[u8]) {
         let state = &engine.replica.state;
-        if is_hold_key(key) {
-            let exists = |key: &[u8]| state.value(db, key).is_some();
-            if let Some(reader) = state.value(db, key).and_then(|value| Reader::of(key, value, exists)) {
-                self.taken_by(engine, (db, reader.key, reader.owner), key);
-            }
+        if let Some(reader) = state.reader(db, key) {
+            self.taken_by(engine, (db, reader.key, reader.owner), key);
         } else if self.attempts.of(db, key).next().is_some()
             && let Some(found) = state.value(db, key).and_then(lock::holders_of)
         {

@@ -1,7 +1,5 @@
 //! [`ReadableKeys`]: which keys a subcommand without a key among its arguments may show to its caller.
 
-use super::GET_SPEC;
-use crate::acl::AclRequest;
 use crate::engine::{Engine, ServerContext};
 use crate::lock;
 use crate::value::Value;
@@ -24,10 +22,7 @@ impl ReadableKeys {
     pub(super) fn filter<'a>(&self, engine: &'a Engine) -> impl Fn(&[u8]) -> bool + use<'a> {
         let user = engine.local.rights.users.of(self.user.as_deref());
         let id = engine.local.commands.by_full_name(self.subcommand.as_bytes()).map(|row| row.id);
-        move |key| {
-            user.zip(id)
-                .is_some_and(|(user, id)| user.check(&AclRequest::new(id, &GET_SPEC, &[b"locks", b"", key])).is_ok())
-        }
+        move |key| user.zip(id).is_some_and(|(user, id)| user.may_read(id, key))
     }
 
     /// Returns whether the user may see the value of a string. It may be data, unless its name makes the key a lock:

@@ -5,18 +5,18 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// The `count` locks with the highest ranks so far. Copies only the keys of these.
-pub(super) struct TopLocks {
+pub(crate) struct TopLocks {
     count: usize,
     found: BinaryHeap<Reverse<(i64, LockName)>>,
 }
 
 impl TopLocks {
-    pub(super) fn new(count: usize) -> Self {
+    pub(crate) fn new(count: usize) -> Self {
         Self { count, found: BinaryHeap::new() }
     }
 
     /// Adds a lock if its rank is high enough, and its key is not too long. O(log count).
-    pub(super) fn offer(&mut self, rank: i64, db: usize, key: &[u8]) {
+    pub(crate) fn offer(&mut self, rank: i64, db: usize, key: &[u8]) {
         let full = self.found.len() >= self.count;
         if key.len() > NAME_BYTES_MAX || full && self.found.peek().is_none_or(|Reverse((lowest, _))| rank <= *lowest) {
             return;
@@ -28,17 +28,17 @@ impl TopLocks {
     }
 
     /// The greatest number of locks.
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 
     /// The locks with their ranks, highest rank first.
-    pub(super) fn into_ranked(self) -> impl Iterator<Item = (LockName, i64)> {
+    pub(crate) fn into_ranked(self) -> impl Iterator<Item = (LockName, i64)> {
         self.found.into_sorted_vec().into_iter().map(|Reverse((rank, name))| (name, rank))
     }
 
     /// The locks, highest rank first.
-    pub(super) fn into_names(self) -> impl Iterator<Item = LockName> {
+    pub(crate) fn into_names(self) -> impl Iterator<Item = LockName> {
         self.into_ranked().map(|(name, _)| name)
     }
 }
