@@ -108,6 +108,10 @@ limits! {
         /// The value of a string that `LOCKS` shows as a lock. A longer one counts as data, because the pattern
         /// `*lock*` also matches the key `blockchain`.
         const STRING_LOCK_OWNER_BYTES_MAX: usize = 256;
+        /// The elements of a collection that `LOCKS` shows because of its name. A larger one counts as data.
+        const NAMED_LOCK_ELEMENTS_MAX: usize = 32;
+        /// The memory of such a collection, for the same reason.
+        const NAMED_LOCK_BYTES_MAX: usize = 8 * KB;
         /// The holders of one lock, and the waiters of one fair lock, that `LOCKS` reads. It does not count the others,
         /// because any client can store a million fields that look like a lock.
         const LOCK_OWNERS_MAX: usize = 1000;

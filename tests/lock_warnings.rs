@@ -53,6 +53,20 @@ fn each_forced_release_is_logged_with_its_user_and_address() {
 }
 
 #[test]
+fn a_flush_is_logged_if_it_deletes_strings_of_set_nx() {
+    let dir = Scratch::new("flushed");
+    let server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);
+    let mut client = server.connect();
+    let without_locks = ["SET cache 1 EX 900", "SETNX a 1", "DEL a", "SETNX b 1", "SET b 2", "FLUSHDB"];
+    let with_locks = ["SET a 1 NX EX 900", "SETNX b 1", "CONFIG SET lock-names b", "LOCKS LIST", "FLUSHDB"];
+    for request in without_locks.iter().chain(&with_locks) {
+        assert!(!client.ask(request).starts_with('-'), "{request}");
+    }
+    let log = log_with(&dir, "All locks of database 0 (2) were released by force: FLUSHDB", 1);
+    assert_eq!(log.matches("All locks").count(), 1, "{log}");
+}
+
+#[test]
 fn a_key_with_both_kinds_of_tokens_causes_one_warning() {
     let dir = Scratch::new("mixed-tokens");
     let server = Server::start(&["--dir", dir.text(), "--logfile", "log"]);

@@ -496,8 +496,9 @@ const OBSERVATION: &[Row] = &[
         .effect(set_percentiles)
         .about("The percentiles in `INFO latencystats`."),
     text("lock-names", "*lock*").replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
-        "Patterns, separated by spaces, in any letter case. `LOCKS` shows a string as a lock if its key matches one, \
-         and it has a TTL or `SET NX` created it. `*lock*` does not apply to a plain `SET`. Only in holdfast.",
+        "Patterns, separated by spaces, in any letter case. `LOCKS` shows a small key as a lock if it matches one, \
+         and it has a TTL or `SET NX` created it. For collections and a plain `SET`, `*lock*` needs `lock` as a \
+         whole word. It also covers the locks of Laravel. Only in holdfast.",
     ),
     int("lock-log-slower-than", "10000", -1, i64::MAX)
         .replicated()

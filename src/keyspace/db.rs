@@ -75,6 +75,8 @@ pub struct Db {
     pub(super) long_expiring_key_bytes: usize,
     /// The number of items that are locks: those with [`LeaseInfo::is_lock`].
     pub(super) lock_count: usize,
+    /// The number of other strings that `SET .. NX` created. They may be locks under an unknown name.
+    pub(super) unlisted_nx_count: usize,
     pub(super) contention: Contention,
     pub(super) tokens: Tokens,
     /// The handles of the locks of [registries](crate::lock::libraries::registry).
@@ -96,6 +98,7 @@ impl Db {
             volatile: 0,
             long_expiring_key_bytes: 0,
             lock_count: 0,
+            unlisted_nx_count: 0,
             contention: Contention::default(),
             tokens: Tokens::default(),
             registry_locks: BTreeSet::new(),

@@ -1,6 +1,7 @@
 //! [`DbHandle`]: how a command reads and changes the keys of one database.
 
 use super::db::{Db, Garbage, Item};
+use super::locks::Renewer;
 use super::recorder::{Change, ChangeKind, Event, Recorder, RecorderMode};
 use super::state::State;
 use super::typed::{Typed, WrongType};
@@ -230,16 +231,16 @@ impl DbHandle<'_> {
             self.set_field_timers(handle);
         }
         if let NewDeadline::At(deadline) = deadline {
-            self.set_item_deadline(handle, deadline);
+            self.set_item_deadline(handle, deadline, Renewer::Holder);
         } else if found.is_some() || by == Origin::Nx {
             self.begin_hold_without_new_deadline(handle);
         }
         has_new_origin
     }
 
-    pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline) {
+    pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
         self.capture_before_change(handle);
-        self.update_lease(handle, deadline);
+        self.update_lease(handle, deadline, by);
         let wake = self.db_mut().set_deadline(handle, deadline);
         self.recorder.next_wakeup = Some(self.recorder.next_wakeup.map_or(wake, |next_wakeup| next_wakeup.min(wake)));
     }
@@ -314,7 +315,7 @@ impl DbHandle<'_> {
     pub fn set_deadline(&mut self, key: &[u8], deadline: Deadline) -> bool {
         let (_, found) = self.find(key);
         if let Some(handle) = found {
-            self.set_item_deadline(handle, deadline);
+            self.set_item_deadline(handle, deadline, Renewer::Anyone);
         }
         found.is_some()
     }

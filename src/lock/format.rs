@@ -83,13 +83,8 @@ pub struct Holders {
 
 /// Whether `value` under `key`, which must have a deadline, is a lock if it is unknown which command created it. O(1).
 pub fn is_lock(key: &[u8], value: &Value, names: &LockNames) -> bool {
-    is_lock_of_origin(key, value, Origin::Unknown, names)
-}
-
-#[inline]
-pub(crate) fn is_lock_of_origin(key: &[u8], value: &Value, origin: Origin, names: &LockNames) -> bool {
     match value {
-        Value::String(value) => names.is_string_lock(key, value, origin),
+        Value::String(value) => names.is_string_lock(key, value.len(), Origin::Unknown),
         Value::Hash(hash) => kind_of(hash).is_some(),
         _ => false,
     }
@@ -97,12 +92,7 @@ pub(crate) fn is_lock_of_origin(key: &[u8], value: &Value, origin: Origin, names
 
 /// The owners that hold the lock `key`; `None` if [`is_lock`] is false. Counts at most 1,000 owners.
 pub fn holders(key: &[u8], value: &Value, names: &LockNames) -> Option<Holders> {
-    is_lock(key, value, names).then(|| holders_of(value)).flatten()
-}
-
-/// [`holders`] for a key that is known to be a lock.
-pub(crate) fn holders_of(value: &Value) -> Option<Holders> {
-    let (kind, owners) = owners_of(value)?;
+    let (kind, owners) = is_lock(key, value, names).then(|| owners_of(value))??;
     let (owner_count, hold_count) = (owners.len(), owners.iter().map(|(_, holds)| *holds).fold(0, i64::saturating_add));
     Some(Holders { kind, owner: owners.into_iter().next()?.0, owner_count, hold_count })
 }
@@ -111,7 +101,7 @@ pub(crate) fn holders_of(value: &Value) -> Option<Holders> {
 pub(crate) type Owners = Vec<(Vec<u8>, i64)>;
 
 /// The format of a lock and its first 1,000 owners. Each string has the format of a lock.
-pub(crate) fn owners_of(value: &Value) -> Option<(LockKind, Owners)> {
+pub(super) fn owners_of(value: &Value) -> Option<(LockKind, Owners)> {
     let hash = match value {
         Value::String(owner) => {
             return Some((LockKind::String, vec![(shorten_owner(owner.bytes(&mut IntBuffer::new())), 1)]));
@@ -133,7 +123,7 @@ pub(crate) fn owners_of(value: &Value) -> Option<(LockKind, Owners)> {
 }
 
 /// The owner of a string, of an exclusive lock of LOCK, or of Redisson's plain lock; and whether it has counted its
-/// holds down to 0, as Redisson does before it deletes the key. Much cheaper than [`holders_of`].
+/// holds down to 0, as Redisson does before it deletes the key. Much cheaper than [`owners_of`].
 #[inline]
 pub(crate) fn sole_owner(value: &Value) -> Option<(Scalar<'_>, bool)> {
     match value {

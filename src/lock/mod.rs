@@ -65,7 +65,7 @@ pub use libraries::redisson::{UNLOCK_LATCH_PREFIX, keys_of_channel, redisson_nam
 pub use names::LockNames;
 
 pub(crate) use format::{Holder, fields, is_valid_owner};
-pub(crate) use format::{Owners, holders_of, is_lock_of_origin, kind_of, owners_of, quoted, sole_owner};
+pub(crate) use format::{kind_of, quoted, sole_owner};
 pub(crate) use names::{Origin, has_default_name};
 pub(crate) use sessions::HoldId;
 

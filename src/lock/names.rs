@@ -1,11 +1,11 @@
-//! [`LockNames`] and [`Origin`]: which strings are locks. Most libraries store a string with the name of the owner. It
-//! differs from other data only in the name of its key, and in the command that created it.
+//! [`LockNames`] and [`Origin`]: which names make a key a lock. Most libraries store a string with the name of the
+//! owner. It differs from other data only in the name of its key, and in the command that created it.
 
+use super::libraries::key_names::is_library_lock;
 use super::libraries::redisson::UNLOCK_LATCH_PREFIX;
 use super::shared::is_nth_hold_key;
 use crate::glob;
 use crate::limits::STRING_LOCK_OWNER_BYTES_MAX;
-use crate::value::StringValue;
 
 /// The command that created a string.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,13 +36,13 @@ impl Origin {
     }
 }
 
-/// The setting `lock-names`: patterns for the keys of strings that are locks. They ignore the case of ASCII letters.
+/// The setting `lock-names`: patterns for the keys of locks. They ignore the case of ASCII letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LockNames(Vec<NamePattern>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NamePattern {
-    /// `*lock*`. It also matches `blocklist` and `unlock-code`, so it does not apply to [`Origin::Plain`].
+    /// `*lock*`. It also matches `blocklist` and `unlock-code`, so some keys need `lock` as a whole word.
     Default,
     Glob(Vec<u8>),
 }
@@ -52,6 +52,18 @@ pub(crate) fn has_default_name(key: &[u8]) -> bool {
     const LOWER_CASE: u32 = 0x2020_2020;
     let is_word = |part: [u8; 4]| u32::from_ne_bytes(part) | LOWER_CASE == u32::from_ne_bytes(*b"lock");
     key.windows(4).any(|part| part.try_into().is_ok_and(is_word))
+}
+
+/// Whether `lock` is a word of `key`, as in `a:lock`, `lock_1` and `OrderLock`, but not in `blocklist`.
+fn has_word_lock(key: &[u8]) -> bool {
+    let is_boundary = |at: usize| match (key[..at].last(), key.get(at)) {
+        (Some(before), Some(after)) if before.is_ascii_alphabetic() && after.is_ascii_alphabetic() => {
+            before.is_ascii_lowercase() && after.is_ascii_uppercase()
+        }
+        _ => true,
+    };
+    let mut parts = key.windows(4).enumerate();
+    parts.any(|(at, part)| part.eq_ignore_ascii_case(b"lock") && is_boundary(at) && is_boundary(at + part.len()))
 }
 
 impl LockNames {
@@ -66,15 +78,25 @@ impl LockNames {
         )
     }
 
-    /// Whether the string `value` under `key` is a lock. Hold keys, and the results of Redisson's releases, are not.
-    pub(super) fn is_string_lock(&self, key: &[u8], value: &StringValue, origin: Origin) -> bool {
+    /// Whether a string of `value_bytes` under `key` is so certainly a lock that its value is no secret.
+    pub(super) fn is_string_lock(&self, key: &[u8], value_bytes: usize, origin: Origin) -> bool {
+        value_bytes <= STRING_LOCK_OWNER_BYTES_MAX
+            && self.matches(key, || origin != Origin::Plain && has_default_name(key))
+    }
+
+    /// Whether the view shows a small key with this name. `*lock*` also stands for the default names of libraries.
+    #[inline]
+    pub(super) fn is_lock_name(&self, key: &[u8], needs_whole_word: bool) -> bool {
+        self.matches(key, || has_default_name(key) && (!needs_whole_word || has_word_lock(key)) || is_library_lock(key))
+    }
+
+    /// Hold keys, and the results of Redisson's releases, match no pattern.
+    #[inline]
+    fn matches(&self, key: &[u8], matches_default: impl Fn() -> bool) -> bool {
         let matches = |pattern: &NamePattern| match pattern {
-            NamePattern::Default => origin != Origin::Plain && has_default_name(key),
+            NamePattern::Default => matches_default(),
             NamePattern::Glob(pattern) => glob::matches_nocase(pattern, key),
         };
-        !key.starts_with(UNLOCK_LATCH_PREFIX)
-            && self.0.iter().any(matches)
-            && value.len() <= STRING_LOCK_OWNER_BYTES_MAX
-            && !is_nth_hold_key(key)
+        !key.starts_with(UNLOCK_LATCH_PREFIX) && self.0.iter().any(matches) && !is_nth_hold_key(key)
     }
 }

@@ -140,6 +140,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "reply",
             "resp",
             "config",
+            "lock",
             "quota",
             "status",
             "journal",

@@ -114,6 +114,9 @@ fn set_lease(keys: &mut DbHandle<'_>, lease_key: &[u8], key: &[u8], terms: &Term
         keys.state.sessions.adopt(hold, deadline, keys.now);
     }
     set_deadline(keys, lease_key, terms.deadline);
+    if old.is_some() {
+        keys.state.set_client(keys.db, lease_key, keys.recorder.author);
+    }
     let number = old.map_or_else(|| keys.next_lock_token(key), |token| token.number);
     let token = Token { number, session: terms.session.is_some() };
     if old != Some(token) {

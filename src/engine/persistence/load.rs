@@ -104,6 +104,8 @@ impl Engine {
         };
         let extended = self.replica.state.map_deadlines(extended);
         let count = extended.len();
+        // Otherwise the holds would get the client of the last command.
+        (self.replica.recorder.author, self.replica.recorder.is_scripted) = (0, false);
         for (db, key, deadline) in extended {
             // With this time, the handle also finds keys whose deadline has passed.
             let mut keys = self.replica.state.db_handle(&mut self.replica.recorder, db, Millis(i64::MIN));

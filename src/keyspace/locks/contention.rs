@@ -2,6 +2,7 @@
 
 use crate::keyspace::{DbHandle, LockEvent, State};
 use crate::lock::libraries::registry::{is_registry_lock, registry_attempt};
+use crate::lock::libraries::symfony;
 use crate::lock::shared::is_hold_key;
 use crate::lock::view::history::HoldNote;
 use crate::lock::{self, LockKind, LockName, LockNames, Origin};
@@ -56,7 +57,7 @@ impl DbHandle<'_> {
             // Redisson's scripts read the deadline only if they did not get the lock, except that of the multi-lock.
             // Scripts of other libraries may read the deadline of a string for other reasons.
             Value::Hash(hash) if owner.is_empty() => {
-                item.lease.is_lock() && lock::kind_of(hash) != Some(LockKind::Multi)
+                item.lease.is_lock() && lock::kind_of(hash).is_some_and(|kind| kind != LockKind::Multi)
             }
             _ if owner.is_empty() => false,
             Value::String(holder) if !item.lease.is_lock() => {
@@ -78,18 +79,23 @@ impl DbHandle<'_> {
         self.recorder.locks.count_refused(self.db, key, owner);
     }
 
-    /// Counts a script that has changed nothing, if a registry has tried to take a lock with it.
+    /// Counts a script that has changed nothing, if a registry or Symfony has tried to take a lock with it.
     pub(crate) fn count_refused_script(&mut self, keys: Argv<'_>, args: Argv<'_>) {
         if let Some((key, owner)) = registry_attempt(keys, args)
             && matches!(self.peek(key), Some(Value::String(holder)) if holder.scalar() != *owner)
         {
             self.recorder.locks.count_refused(self.db, key, owner);
         }
+        if let Some((key, owner)) = symfony::attempt(keys, args)
+            && matches!(self.peek(key), Some(Value::SortedSet(set)) if symfony::has_format(set) && !set.contains(owner))
+        {
+            self.count_refused_lock(key, owner);
+        }
     }
 
-    /// Reports the locks of a database that is about to be emptied.
+    /// Reports the locks of a database that is about to be emptied. Each string of `SET .. NX` may be one.
     pub(in crate::keyspace) fn report_flushed_locks(&mut self, db: usize) {
-        let count = self.state.dbs[db].lock_count;
+        let count = self.state.dbs[db].lock_count + self.state.dbs[db].unlisted_nx_count;
         if count > 0 {
             self.recorder.locks.events.push(LockEvent::Flushed { db, count });
         }
@@ -102,13 +108,12 @@ impl State {
     pub(crate) fn note_contention(&mut self, db: usize, key: &[u8], waited_ms: Option<i64>) {
         let (hash, db) = (self.hash(key), &mut self.dbs[db]);
         let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun()) else { return };
-        let item = &mut db.items[handle];
+        let item = &db.items[handle];
         if !item.lease.is_lock() && (item.lease.origin() == Origin::Nx || is_registry_lock(key, &item.value)) {
-            item.lease.set_lock(true);
-            db.lock_count += 1;
+            db.set_lock(handle, true);
             db.contention.promoted.insert(handle);
         }
-        if item.lease.is_lock() || is_hold_key(key) {
+        if db.items[handle].lease.is_lock() || is_hold_key(key) {
             let note = db.contention.note(handle);
             note.waited_ms = waited_ms.unwrap_or(note.waited_ms);
         }
@@ -128,8 +133,7 @@ impl State {
             && db.contention.promoted.remove(&handle)
             && !db.items[handle].looks_like_lock(names)
         {
-            db.items[handle].lease.set_lock(false);
-            db.lock_count -= 1;
+            db.set_lock(handle, false);
         }
     }
 }

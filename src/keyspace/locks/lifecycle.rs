@@ -3,7 +3,8 @@
 //! A hold begins with the first deadline of an item, or when `SET .. NX` creates it. It ends when the item is deleted,
 //! gets another owner, or loses a deadline without which it cannot be a lock.
 
-use crate::keyspace::db::{Item, LONG_KEY_BYTES};
+use super::clients::Renewer;
+use crate::keyspace::db::{Db, Item, LONG_KEY_BYTES};
 use crate::keyspace::{DbHandle, HoldEnd, LeaseInfo, RecorderMode};
 use crate::limits::{EVENTS_PER_COMMAND_MAX, LONG_HOLD_MS_MIN, STRING_LOCK_OWNER_BYTES_MAX};
 use crate::lock::libraries::registry::is_registry_lock;
@@ -11,6 +12,7 @@ use crate::lock::shared::{Reader, as_shared, is_hold_key};
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{EndedHold, HoldNote};
 use crate::lock::view::lease_info::NEVER;
+use crate::lock::view::shown::{OwnerSource, ShownHolders, ShownKind, is_shown};
 use crate::lock::{self, HoldId, LockKind, LockNames, Origin};
 use crate::time::Deadline;
 use crate::value::IntBuffer;
@@ -18,16 +20,32 @@ use crate::value::IntBuffer;
 impl Item {
     /// Whether format, name and origin make the item a lock. Its hold must have begun.
     pub(super) fn looks_like_lock(&self, names: &LockNames) -> bool {
-        lock::is_lock_of_origin(self.key.as_bytes(), &self.value, self.lease.origin(), names)
+        is_shown(self.key.as_bytes(), &self.value, self.lease.origin(), names)
+    }
+}
+
+impl Db {
+    /// Changes whether an item whose hold has begun counts as a lock.
+    pub(super) fn set_lock(&mut self, handle: u32, is_lock: bool) {
+        let lease = &mut self.items[handle].lease;
+        let (before, after) = (usize::from(lease.is_lock()), usize::from(is_lock));
+        self.lock_count = self.lock_count + after - before;
+        if lease.origin() == Origin::Nx {
+            self.unlisted_nx_count = self.unlisted_nx_count + before - after;
+        }
+        lease.set_lock(is_lock);
     }
 }
 
 impl DbHandle<'_> {
     /// Notes that an item gets a deadline. Counts a new lock.
-    pub(in crate::keyspace) fn update_lease(&mut self, handle: u32, deadline: Deadline) {
+    pub(in crate::keyspace) fn update_lease(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
         let item = &mut self.state.dbs[self.db].items[handle];
         if item.lease.has_begun() {
             item.lease.renew(self.now, deadline);
+            if !item.lease.is_client(self.recorder.author) {
+                item.note_other_client(by, self.recorder);
+            }
             if item.has_deadline() {
                 return;
             }
@@ -44,7 +62,7 @@ impl DbHandle<'_> {
         let lease = db.items[handle].lease;
         match db.deadline(handle) {
             _ if lease.has_begun() => {}
-            Some(deadline) => self.update_lease(handle, deadline),
+            Some(deadline) => self.update_lease(handle, deadline, Renewer::Holder),
             None if lease.origin() == Origin::Nx => self.begin_hold(handle, NEVER),
             None => {}
         }
@@ -59,10 +77,11 @@ impl DbHandle<'_> {
         let key = item.key.as_bytes();
         if is_lock {
             db.lock_count += 1;
-            locks.count_taken(self.db, key);
-        } else if locks.reports_taken
-            && (item.lease.origin() == Origin::Nx || is_hold_key(key) || is_registry_lock(key, &item.value))
-        {
+            return locks.count_taken(self.db, key);
+        }
+        let is_nx = item.lease.origin() == Origin::Nx;
+        db.unlisted_nx_count += usize::from(is_nx);
+        if locks.reports_taken && (is_nx || is_hold_key(key) || is_registry_lock(key, &item.value)) {
             // Its owner may have waited for it.
             locks.report_taken(self.db, key);
         }
@@ -77,7 +96,11 @@ impl DbHandle<'_> {
             return;
         }
         let lease = item.lease.end();
-        db.lock_count -= usize::from(lease.is_lock());
+        if lease.is_lock() {
+            db.lock_count -= 1;
+        } else {
+            db.unlisted_nx_count -= usize::from(lease.origin() == Origin::Nx);
+        }
         let note = db.contention.remove(handle);
         // A string that SET NX took and a client deleted was probably a lock, whatever its name.
         let is_released_nx = lease.origin() == Origin::Nx && end == HoldEnd::Released;
@@ -112,12 +135,13 @@ impl DbHandle<'_> {
         {
             return recorder.ended_holds.fast.add(item.key.as_bytes(), owner.bytes(&mut IntBuffer::new()), hold, ());
         }
-        self.report_end(handle, lease, end, EndDetails { hold, note, stored: Stored::Hash, is_by_holder });
+        let details = EndDetails { hold, note, stored: Stored::Hash, source: OwnerSource::Lock, is_by_holder };
+        self.report_end(handle, lease, end, details);
     }
 
     /// Passes the end of a hold on to the view, which knows the clients.
     #[cold]
-    fn report_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, details: EndDetails) {
+    fn report_end(&mut self, handle: u32, lease: LeaseInfo, end: HoldEnd, mut details: EndDetails) {
         let item = &self.state.dbs[self.db].items[handle];
         let key = item.key.as_bytes();
         let (key, owner, stored) = if is_hold_key(key) && !lease.is_lock() {
@@ -125,15 +149,20 @@ impl DbHandle<'_> {
             self.recorder.locks.expired += u64::from(is_ours && end == HoldEnd::Expired);
             (key, lock::shorten_owner(owner), if is_ours { Stored::SharedHold } else { Stored::ReadHold })
         } else {
-            let found = lock::holders_of(&item.value);
+            let found = ShownHolders::of(&item.value, lease.origin());
             let stored = match found.as_ref().map(|found| found.kind) {
-                Some(LockKind::String) if lease.is_lock() => Stored::String,
-                Some(LockKind::String) => Stored::UnlistedString,
-                Some(LockKind::Shared) => Stored::SharedLock,
+                Some(ShownKind::Symfony | ShownKind::Named(_)) => Stored::Other,
+                Some(ShownKind::Known(LockKind::String)) if !lease.is_lock() => Stored::UnlistedString,
+                Some(ShownKind::Known(LockKind::String)) if lease.origin() == Origin::Plain => Stored::Other,
+                Some(ShownKind::Known(LockKind::String)) => Stored::String,
+                Some(ShownKind::Known(LockKind::Shared)) => Stored::SharedLock,
                 _ if as_shared(&item.value).is_some() => Stored::ReadLock,
+                // It has grown since its hold began, so it was data.
+                None if item.value.len() > 1 => Stored::Other,
                 _ => Stored::Hash,
             };
-            (key, found.map_or(Vec::new(), |found| found.owner), stored)
+            details.source = found.as_ref().map_or(OwnerSource::Lock, |found| found.source);
+            (key, found.map_or(Vec::new(), |found| found.first_owner().to_vec()), stored)
         };
         if self.recorder.locks.report_end(key, owner, &details.hold, end) {
             self.recorder.ended_holds.details.push(EndDetails { stored, ..details });

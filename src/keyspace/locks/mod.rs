@@ -1,5 +1,6 @@
 //! Connects the items of the databases to [`lock`](crate::lock), which has the rules. This module grants no lock.
 
+mod clients;
 mod contention;
 mod fencing;
 mod lifecycle;
@@ -8,6 +9,7 @@ mod scan;
 mod session_holds;
 mod shared_holds;
 
+pub(super) use clients::Renewer;
 pub(super) use contention::Contention;
 pub use scan::{HeldLock, LockCursor};
 pub(crate) use session_holds::DetachedSessions;

@@ -2,6 +2,7 @@
 
 use crate::keyspace::{Db, LeaseInfo, State};
 use crate::lock::view::lease_info::NEVER;
+use crate::lock::view::shown::ShownHolders;
 use crate::lock::{self, LockNames, Origin};
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
@@ -27,6 +28,13 @@ impl HeldLock<'_> {
         (self.deadline != NEVER).then(|| self.deadline.at.since(now).max(0))
     }
 
+    /// `None` if the key is data. A hash in the format of a lock has holders even without a deadline.
+    pub(crate) fn holders(&self) -> Option<ShownHolders> {
+        let has_format = || matches!(self.value, Value::Hash(hash) if lock::kind_of(hash).is_some());
+        (self.lease.is_lock() || self.is_nx() || has_format())
+            .then(|| ShownHolders::of(self.value, self.lease.origin()))?
+    }
+
     /// Whether `SET .. NX` or SETNX created the key.
     pub(crate) fn is_nx(&self) -> bool {
         self.lease.origin() == Origin::Nx
@@ -38,8 +46,8 @@ impl HeldLock<'_> {
 /// It visits each lock exactly once that is held during the whole scan, unless SWAPDB runs meanwhile.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LockCursor {
-    db: usize,
-    next_handle: u32,
+    pub(crate) db: usize,
+    pub(crate) next_handle: u32,
 }
 
 impl LockCursor {
@@ -67,10 +75,12 @@ impl State {
         self.key_as_lock(db, key).filter(|lock| lock.lease.is_lock())
     }
 
-    /// Whether `key` is a lock, or would be one if no plain SET had created it.
+    /// Whether `key` is a lock in a format that UNLOCK knows, or would be one if no plain SET had created it.
     pub(crate) fn may_be_lock(&self, db: usize, key: &[u8], names: &LockNames) -> bool {
-        self.key_as_lock(db, key)
-            .is_some_and(|item| item.lease.is_lock() || item.deadline != NEVER && lock::is_lock(key, item.value, names))
+        self.key_as_lock(db, key).is_some_and(|item| {
+            item.lease.is_lock() && matches!(item.value, Value::String(_))
+                || item.deadline != NEVER && lock::is_lock(key, item.value, names)
+        })
     }
 
     /// Any key, as if it were a lock; `None` if it is missing.
@@ -115,15 +125,25 @@ impl State {
     pub fn recheck_locks(&mut self, cursor: &mut LockCursor, count: usize, names: &LockNames, now: Millis) -> bool {
         while let Some(db) = self.dbs.get_mut(cursor.db) {
             let Some(handles) = cursor.next_handles(db, count) else { continue };
-            for handle in handles {
-                let Some(item) = db.items.get_mut(handle).filter(|item| item.lease.has_begun()) else { continue };
-                let is_lock = item.looks_like_lock(names) || db.contention.is_promoted(handle);
-                db.lock_count = db.lock_count + usize::from(is_lock) - usize::from(item.lease.is_lock());
-                item.lease.set_lock(is_lock);
-                item.lease.limit_age(now);
-            }
+            handles.for_each(|handle| db.recheck_lock(handle, names, now));
             return true;
         }
         false
+    }
+
+    /// [`State::recheck_locks`] for one key.
+    pub(crate) fn recheck_lock(&mut self, db: usize, key: &[u8], names: &LockNames, now: Millis) {
+        if let Some(handle) = self.dbs[db].find(self.hash(key), key) {
+            self.dbs[db].recheck_lock(handle, names, now);
+        }
+    }
+}
+
+impl Db {
+    fn recheck_lock(&mut self, handle: u32, names: &LockNames, now: Millis) {
+        let Some(item) = self.items.get_mut(handle).filter(|item| item.lease.has_begun()) else { return };
+        item.lease.limit_age(now);
+        let is_lock = item.looks_like_lock(names) || self.contention.is_promoted(handle);
+        self.set_lock(handle, is_lock);
     }
 }

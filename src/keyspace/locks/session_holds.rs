@@ -6,6 +6,7 @@
 //! Invariant: only an item that a session holds has a deadline without a linked timer. So an item that leaves its
 //! sessions first gets their lease as its own deadline.
 
+use super::clients::Renewer;
 use crate::keyspace::{DbHandle, Recorder, State, Token};
 use crate::lock::sessions::{HandedLock, Sessions, longer_of};
 use crate::lock::{HoldId, LockName};
@@ -130,6 +131,9 @@ impl State {
         if let Some(hold) = self.same_hold(lock.db, &lock.key, lock.token)
             && let Some(stored) = self.dbs[lock.db].deadline(hold.item())
         {
+            // A session lock has no renewal that would name its client.
+            let client = lock.clients.iter().flatten().copied().find(|client| has_come(*client));
+            self.dbs[lock.db].items[hold.item()].lease.set_client(client.unwrap_or(0));
             self.sessions.import(hold, stored, &lock.clients, has_come, now);
         }
     }
@@ -142,7 +146,7 @@ impl DbHandle<'_> {
         if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
             && self.state.dbs[self.db].deadline(handle).is_none_or(|old| old.at <= deadline.at)
         {
-            self.set_item_deadline(handle, deadline);
+            self.set_item_deadline(handle, deadline, Renewer::Server);
         }
     }
 
@@ -160,14 +164,14 @@ impl DbHandle<'_> {
         if let Some(lease) = self.state.sessions.lease(HoldId::new(self.db, handle))
             && lease >= self.now
         {
-            self.set_item_deadline(handle, Deadline { at: lease, wall: false });
+            self.set_item_deadline(handle, Deadline { at: lease, wall: false }, Renewer::Server);
         }
     }
 
     /// Links the timer of an item, with a deadline that is not before `lease`.
     fn keep_lease(&mut self, handle: u32, lease: Millis) {
         if let Some(stored) = self.state.dbs[self.db].deadline(handle) {
-            self.set_item_deadline(handle, longer_of(stored, lease));
+            self.set_item_deadline(handle, longer_of(stored, lease), Renewer::Server);
         }
     }
 }

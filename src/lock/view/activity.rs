@@ -4,6 +4,7 @@
 //! attempts, locks that clients have waited for, and holds that are long or that their holder may not have ended.
 
 use super::history::{EndedHold, HoldNote, Ring};
+use super::shown::OwnerSource;
 use crate::limits::EVENTS_PER_COMMAND_MAX;
 use crate::lock::NAME_BYTES_MAX;
 use crate::lock::format::{LockKind, kind_of};
@@ -57,7 +58,7 @@ pub enum LockEvent {
     Flushed {
         /// The database.
         db: usize,
-        /// The number of its locks.
+        /// The number of its locks, and of the other strings that `SET .. NX` created.
         count: usize,
     },
 }
@@ -79,6 +80,8 @@ pub(crate) enum Stored {
     String,
     /// As a string that did not count as a lock at that moment.
     UnlistedString,
+    /// In a form in which programs also store data: as another collection, or by a plain SET.
+    Other,
 }
 
 /// What a [`LockEvent::Ended`] lacks.
@@ -87,6 +90,7 @@ pub(crate) struct EndDetails {
     pub(crate) hold: EndedHold,
     pub(crate) note: Option<HoldNote>,
     pub(crate) stored: Stored,
+    pub(crate) source: OwnerSource,
     /// Whether it is certain that no other program than the holder has ended the hold.
     pub(crate) is_by_holder: bool,
 }
@@ -128,7 +132,7 @@ impl Histogram {
 /// each command and passes them on.
 #[derive(Debug, Default)]
 pub struct LockActivity {
-    /// Which strings are locks.
+    /// Which names make a key a lock.
     pub names: LockNames,
     /// The duration from which on a hold or a wait is slow; [`i64::MAX`] if none is.
     pub slow_ms: i64,
@@ -138,7 +142,7 @@ pub struct LockActivity {
     pub taken: u64,
     /// The number of failed attempts.
     pub refused: u64,
-    /// The number of expired leases of hashes. Strings do not count: a client may let one expire on purpose.
+    /// The number of expired leases of LOCK and Redisson. A client may let other keys expire on purpose.
     pub expired: u64,
     /// The durations of the holds that have ended.
     pub holds: Histogram,
@@ -174,9 +178,8 @@ impl LockActivity {
     pub(crate) fn count_end(&mut self, value: &Value, held_ms: i64, end: HoldEnd) {
         self.holds.record(held_ms);
         // Each holder of a shared lock has a lease of its own.
-        self.expired += u64::from(
-            end == HoldEnd::Expired && matches!(value, Value::Hash(hash) if kind_of(hash) != Some(LockKind::Shared)),
-        );
+        let has_lease = |hash| kind_of(hash).is_some_and(|kind| kind != LockKind::Shared);
+        self.expired += u64::from(end == HoldEnd::Expired && matches!(value, Value::Hash(hash) if has_lease(hash)));
     }
 
     /// Returns false if there is no room for the event.

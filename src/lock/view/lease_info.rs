@@ -3,7 +3,7 @@
 use crate::lock::names::Origin;
 use crate::time::{Deadline, Millis};
 
-/// When the hold of a key began, which client began it, the length of its present lease, whether the key is a lock, and
+/// When the hold of a key began, which client has it, the length of its present lease, whether the key is a lock, and
 /// which command created it. Each item contains one, in eight bytes without alignment. A key has a hold if it has a
 /// deadline, or if `SET .. NX` created it.
 ///
@@ -89,7 +89,11 @@ impl LeaseInfo {
         self.bits() & CLIENT
     }
 
-    /// Whether the client with this id has begun the hold.
+    pub(crate) fn set_client(&mut self, id: u64) {
+        *self = Self::from_bits(self.bits() & !CLIENT | id & CLIENT);
+    }
+
+    /// Whether the hold belongs to the client with this id.
     pub(crate) fn is_client(self, id: u64) -> bool {
         self.client() == id & CLIENT
     }

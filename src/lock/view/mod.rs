@@ -4,4 +4,5 @@ pub(crate) mod activity;
 pub(crate) mod attempts;
 pub(crate) mod history;
 pub(crate) mod lease_info;
+pub(crate) mod shown;
 pub(crate) mod top_locks;

@@ -32,6 +32,11 @@ impl TopLocks {
         self.count
     }
 
+    /// The number of locks that fit before one is dropped.
+    pub(crate) fn room(&self) -> usize {
+        self.count - self.found.len()
+    }
+
     /// The locks with their ranks, highest rank first.
     pub(crate) fn into_ranked(self) -> impl Iterator<Item = (LockName, i64)> {
         self.found.into_sorted_vec().into_iter().map(|Reverse((rank, name))| (name, rank))

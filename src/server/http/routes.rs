@@ -6,6 +6,8 @@ use super::metrics::{self, Figures};
 use crate::cluster::Cluster;
 use crate::engine::{Engine, Handshake};
 use crate::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
+use crate::lock::libraries::symfony;
+use crate::lock::view::shown::ShownKind;
 use crate::net::Shared;
 use crate::platform::process::resident_bytes;
 use crate::server::acceptor::Acceptor;
@@ -129,20 +131,19 @@ async fn route(
     let mut client = log_in(request.headers(), peer, acceptor).await?;
     check_host(request.headers(), user_has_password(request.headers(), &acceptor.shared))?;
     let query = Query::of(request.uri().query().unwrap_or_default());
+    let search = ["match", "owner", "client"].map(|option| (option, query.get(option, b"")));
     let reply = match (&method, &*path) {
         (&Method::GET, "/locks") => {
             let (by, count) = (query.get("by", b"age"), query.get("count", b"100"));
-            let pattern = query.get("match", b"*");
-            let request: &[&[u8]] = &[b"LOCKS", b"LIST", b"BY", &by, b"COUNT", &count, b"MATCH", &pattern];
+            let request = with_search(&[b"LOCKS", b"LIST", b"BY", &by, b"COUNT", &count], &search);
             let nx: &[&[u8]] = if query.get("nx", b"0") == b"1" { &[b"WITHNX"] } else { &[] };
-            with_totals(&mut client, request, nx, acceptor).await?
+            with_totals(&mut client, &request, nx, acceptor).await?
         }
         (&Method::GET, "/slow") => {
             with_totals(&mut client, &[b"LOCKS", b"SLOW", b"COUNT", &query.get("count", b"100")], &[], acceptor).await?
         }
         (&Method::GET, "/history") => {
-            let (count, pattern) = (query.get("count", b"100"), query.get("match", b"*"));
-            client.call(&[b"LOCKS", b"HISTORY", b"COUNT", &count, b"MATCH", &pattern]).await?
+            client.call(&with_search(&[b"LOCKS", b"HISTORY", b"COUNT", &query.get("count", b"100")], &search)).await?
         }
         (&Method::GET, "/deadlocks") => {
             client.call(&[b"LOCKS", b"DEADLOCKS", b"COUNT", &query.get("count", b"100")]).await?
@@ -155,6 +156,12 @@ async fn route(
         _ => return Err(plain(StatusCode::NOT_FOUND, "There is no such page")),
     };
     Ok(typed(StatusCode::OK, "application/json", reply.to_string()))
+}
+
+/// Appends each option whose pattern is not empty.
+fn with_search<'a>(request: &[&'a [u8]], search: &'a [(&str, Vec<u8>)]) -> Vec<&'a [u8]> {
+    let given = search.iter().filter(|(_, pattern)| !pattern.is_empty());
+    request.iter().copied().chain(given.flat_map(|(option, pattern)| [option.as_bytes(), pattern])).collect()
 }
 
 /// The page. If no node runs commands, this one checks the login.
@@ -375,7 +382,9 @@ async fn release(request: Request<Incoming>, client: &mut CommandClient) -> Resu
     // Unlike CLIENT SETNAME, this needs no right.
     client.call(&[b"HELLO", b"3", b"SETNAME", PAGE_CLIENT_NAME]).await?;
     client.call(&[b"SELECT", db.to_string().as_bytes()]).await?;
-    Ok(client.call(&[b"UNLOCK", &field("key")?, &field("owner")?]).await?)
+    let is_symfony = body["kind"] == ShownKind::Symfony.name();
+    let command: &[&[u8]] = if is_symfony { &[b"EVAL", symfony::RELEASE_SCRIPT, b"1"] } else { &[b"UNLOCK"] };
+    Ok(client.call(&[command, &[&field("key")?, &field("owner")?]].concat()).await?)
 }
 
 /// The part of a URL after the question mark.

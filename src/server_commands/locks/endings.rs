@@ -10,6 +10,7 @@ use super::slow::{Owner, SlowEntry, SlowKind};
 use crate::engine::{Call, Engine};
 use crate::keyspace::HoldEnd;
 use crate::lock::libraries::redisson::is_redisson_owner;
+use crate::lock::libraries::symfony;
 use crate::lock::quoted;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::history::{HoldNote, Outcome};
@@ -22,24 +23,21 @@ pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"http-release";
 /// A hold that has just ended.
 pub(super) struct Ending<'a> {
     pub(super) key: &'a [u8],
-    /// Empty if Redisson has removed it before the key.
+    /// Empty if a library has removed it before the key, or if the format is unknown.
     pub(super) owner: &'a [u8],
     pub(super) end: HoldEnd,
     pub(super) details: EndDetails,
 }
 
 impl Ending<'_> {
-    fn is_string(&self) -> bool {
-        matches!(self.details.stored, Stored::String | Stored::UnlistedString)
-    }
-
     fn owner(&self) -> Owner {
-        Owner { name: self.owner.to_vec(), is_value: self.is_string() }
+        Owner { name: self.owner.to_vec(), source: self.details.source }
     }
 
     /// Whether `call`, which has released the lock, comes from another program than the holder.
     fn is_forced(&self, call: Call<'_>, Participants { holder, ended_by }: &Participants) -> bool {
-        let Some(ender) = ended_by.as_ref().filter(|_| !self.owner.is_empty()) else { return false };
+        let had_holder = !self.owner.is_empty() || self.details.stored == Stored::Other;
+        let Some(ender) = ended_by.as_ref().filter(|_| had_holder) else { return false };
         let is_same_program =
             |holder: &ClientLabel| (&holder.user, holder.library_hash) == (&ender.user, ender.library_hash);
         let is_same_process =
@@ -47,13 +45,17 @@ impl Ending<'_> {
         if ender.name == PAGE_CLIENT_NAME {
             return true;
         }
-        if call.argv.contains(&self.owner) {
+        if !self.owner.is_empty() && call.argv.contains(&self.owner) {
             return holder.as_ref().is_some_and(|holder| !is_same_program(holder));
         }
         match self.details.stored {
             Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::ReadHold | Stored::SharedHold => true,
+            // Any program may replace its data, or remove the last element.
+            Stored::Other if !matches!(call.row.spec.name, "del" | "unlink") => false,
             // Some libraries release their own lock with DEL.
-            Stored::String => holder.as_ref().is_none_or(|holder| !is_same_program(holder) || !is_same_process(holder)),
+            Stored::String | Stored::Other => {
+                holder.as_ref().is_none_or(|holder| !is_same_program(holder) || !is_same_process(holder))
+            }
             Stored::UnlistedString => false,
         }
     }
@@ -62,7 +64,12 @@ impl Ending<'_> {
 impl LockMonitor {
     /// `call` is the request that has ended the hold, if there is one.
     pub(super) fn hold_ended<'a>(&mut self, engine: &mut Engine, mut ending: Ending<'a>, call: Option<Call<'a>>) {
-        let EndDetails { mut hold, note, stored, is_by_holder } = ending.details;
+        let EndDetails { mut hold, note, stored, is_by_holder, .. } = ending.details;
+        // The scripts of Redisson and Symfony remove the owner before the key, but have it among their arguments.
+        let argument = |is_owner: fn(&[u8]) -> bool| call?.argv.iter().copied().find(|arg| is_owner(arg));
+        if ending.owner.is_empty() && stored == Stored::Other {
+            ending.owner = argument(symfony::is_owner).unwrap_or_default();
+        }
         let mut outcome = match ending.end {
             HoldEnd::Expired => Outcome::Expired,
             HoldEnd::Released if note.is_some_and(|note| note.is_session_closed) => Outcome::SessionClosed,
@@ -80,10 +87,8 @@ impl LockMonitor {
                 }
             }
         }
-        if ending.owner.is_empty() && !ending.is_string() {
-            // Each script with which Redisson releases a lock has the owner among its arguments.
-            let owner = call.and_then(|call| call.argv.iter().find(|arg| is_redisson_owner(arg)));
-            ending.owner = owner.copied().unwrap_or_default();
+        if ending.owner.is_empty() && matches!(stored, Stored::Hash | Stored::ReadLock) {
+            ending.owner = argument(is_redisson_owner).unwrap_or_default();
         }
         self.note_slow_ending(engine, &ending);
         let Ending { key, owner, .. } = ending;
@@ -102,7 +107,7 @@ impl LockMonitor {
     /// purpose.
     fn note_slow_ending(&mut self, engine: &Engine, ending: &Ending<'_>) {
         let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.locks.slow_ms);
-        let is_lock = matches!(stored, Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::String);
+        let is_lock = !matches!(stored, Stored::ReadHold | Stored::SharedHold | Stored::UnlistedString);
         let has_lease = matches!(stored, Stored::Hash | Stored::ReadLock | Stored::SharedHold);
         let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
         if !is_slow && (!has_expired || !has_lease || slow_ms == i64::MAX) {

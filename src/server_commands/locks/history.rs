@@ -3,6 +3,7 @@
 
 use super::clients::{ClientLabel, ClientLabels};
 use super::fields::{client_fields, map, text};
+use super::search::Search;
 use crate::engine::Engine;
 use crate::limits::LONG_HOLD_MS_MIN;
 use crate::lock::view::history::{EndedHold, HoldNote, Outcome, Remembered, Ring};
@@ -69,30 +70,39 @@ impl History {
         ring.add(key, owner, hold, Details { outcome, waited_ms, participants });
     }
 
-    /// The newest `count` holds whose key `is_shown`, newest first.
+    /// The newest `count` holds that match the search and whose key the user `may_read`, newest first.
     pub(super) fn reply(
         &self,
         engine: &Engine,
         clients: &ClientLabels,
         count: usize,
-        is_shown: impl Fn(&[u8]) -> bool,
+        search: &Search,
+        may_read: impl Fn(&[u8]) -> bool,
     ) -> Reply {
-        let fast = engine.replica.recorder.ended_holds.fast.iter().filter(|found| is_shown(found.key)).take(count);
-        let mut found: Vec<_> = fast
-            .map(|Remembered { key, owner, hold, .. }| Remembered { key, owner, hold, data: OF_FAST_HOLD })
-            .collect();
+        let is_shown = |found: &Remembered<'_, Details>| {
+            search.matches_key(found.key)
+                && may_read(found.key)
+                && search.matches_holder(found.owner, || participants(found, engine, clients).holder)
+        };
+        let fast = engine.replica.recorder.ended_holds.fast.iter();
+        let fast = fast.map(|Remembered { key, owner, hold, .. }| Remembered { key, owner, hold, data: OF_FAST_HOLD });
+        let mut found: Vec<_> = fast.filter(is_shown).take(count).collect();
         for ring in [&self.contended, &self.long, &self.abandoned, &self.forced] {
-            found.extend(ring.iter().filter(|found| is_shown(found.key)).take(count));
+            found.extend(ring.iter().filter(is_shown).take(count));
         }
         found.sort_unstable_by_key(|found| Reverse((found.hold.ended, found.hold.order)));
         Reply::Array(found.iter().take(count).map(|found| describe(found, engine, clients)).collect())
     }
 }
 
+fn participants(found: &Remembered<'_, Details>, engine: &Engine, clients: &ClientLabels) -> Participants {
+    let Remembered { hold, data, .. } = found;
+    data.participants.as_deref().cloned().unwrap_or_else(|| Participants::of(hold, engine, clients))
+}
+
 fn describe(found: &Remembered<'_, Details>, engine: &Engine, clients: &ClientLabels) -> Reply {
     let Remembered { key, owner, hold, data } = found;
-    let Participants { holder, ended_by } =
-        data.participants.as_deref().cloned().unwrap_or_else(|| Participants::of(hold, engine, clients));
+    let Participants { holder, ended_by } = participants(found, engine, clients);
     let ended_at = hold.ended.0.saturating_add(engine.replica.state.wall_offset_ms());
     let mut fields = vec![
         ("key", Reply::Bulk(key.to_vec())),

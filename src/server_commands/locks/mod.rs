@@ -2,16 +2,19 @@
 //! libraries.
 
 mod clients;
+mod cursor;
 mod deadlocks;
 mod digest;
 mod endings;
 mod fields;
+mod held;
 mod history;
 mod list;
 mod metrics;
 mod monitor;
 mod readable;
 mod report;
+mod search;
 mod slow;
 #[cfg(test)]
 mod tests;
@@ -27,11 +30,12 @@ use crate::command::args::is;
 use crate::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::limits::LOCKS_COUNT_MAX;
+use crate::number;
 use crate::reply::{Reply, Sink};
-use crate::value::{StringValue, Value};
-use crate::{glob, number};
+use cursor::ListCursor;
 use list::{ListOptions, ListOrder, ListRequest};
 use readable::ReadableKeys;
+use search::Search;
 use waits::LockView;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[LOCKS];
@@ -62,10 +66,12 @@ const LOCKS: ServerCommand = Command {
         ServerCommand::engine(
             Spec {
                 since: "7.0.0",
-                summary: "Lists the locks that are held longest, or that have the most waiters. WITHNX adds all \
-                          strings that SET NX created, and WITHTOTALS the numbers of all locks and waiters.",
+                summary: "Lists the locks that are held longest, or that have the most waiters, or with CURSOR all \
+                          in pages. OWNER and CLIENT select them by a holder. WITHNX adds all strings that SET NX \
+                          created, and WITHTOTALS the numbers of all locks and waiters.",
                 complexity: "O(N) where N is the number of keys. The server serves other clients meanwhile.",
-                syntax: "[MATCH pattern] [BY order=<AGE | WAITERS>] [COUNT count] [WITHNX] [WITHTOTALS]",
+                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [BY order=<AGE | WAITERS>] [CURSOR cursor] \
+                         [COUNT count] [WITHNX] [WITHTOTALS]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("list", -2, Group::Server, ADMIN_BLOCKING)
             },
@@ -77,7 +83,7 @@ const LOCKS: ServerCommand = Command {
                 since: "7.2.4",
                 summary: "Lists the holds that have ended, newest first, of the keys that the user may read.",
                 complexity: "O(N) where N is the number of holds that the server remembers",
-                syntax: "[MATCH pattern] [COUNT count]",
+                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [COUNT count]",
                 tips: &["nondeterministic_output", "request_policy:all_shards"],
                 ..Spec::new("history", -2, Group::Server, ADMIN).needs_level(2)
             },
@@ -124,44 +130,44 @@ fn count(arg: &[u8]) -> Result<usize, CommandError> {
     count.map(|count| count as usize).ok_or(CommandError::Text("ERR COUNT must be between 1 and 500"))
 }
 
-fn pattern(arg: &[u8]) -> Result<&[u8], CommandError> {
-    let too_long = CommandError::Text("ERR the pattern is longer than 4096 bytes");
-    if arg.len() > crate::lock::NAME_BYTES_MAX { Err(too_long) } else { Ok(arg) }
-}
-
 /// Calls `run` with the engine and its monitor. The monitor is part of the engine, so it is moved out meanwhile.
-fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &LockMonitor) -> T) -> T {
-    let monitor = std::mem::take(engine.local.observer::<LockMonitor>());
-    let outcome = run(engine, &monitor);
+fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &mut LockMonitor) -> T) -> T {
+    let mut monitor = std::mem::take(engine.local.observer::<LockMonitor>());
+    let outcome = run(engine, &mut monitor);
     *engine.local.observer::<LockMonitor>() = monitor;
     outcome
 }
 
 fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let mut options = ListOptions { readable: ReadableKeys::new(cx, "locks|list"), ..ListOptions::default() };
-    let mut max_count = DEFAULT_COUNT;
+    let (mut max_count, mut order) = (DEFAULT_COUNT, None);
     let mut words = cx.args[2..].iter().copied();
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or(CommandError::Syntax);
         match word {
-            _ if is(word, "match") => options.pattern = Some(pattern(value()?)?.to_vec()),
-            _ if is(word, "by") => match value()? {
-                order if is(order, "age") => options.order = ListOrder::Age,
-                order if is(order, "waiters") => options.order = ListOrder::Waiters,
+            _ if is(word, "cursor") && order.is_none() => {
+                options.page = Some(ListCursor::parse(value()?, cx.engine.replica.term())?);
+            }
+            _ if is(word, "by") && options.page.is_none() => match value()? {
+                name if is(name, "age") => order = Some(ListOrder::Age),
+                name if is(name, "waiters") => order = Some(ListOrder::Waiters),
                 _ => return Err(CommandError::Syntax),
             },
             _ if is(word, "count") => max_count = count(value()?)?,
             _ if is(word, "withnx") => options.with_nx = true,
             _ if is(word, "withtotals") => options.with_totals = true,
-            _ => return Err(CommandError::Syntax),
+            _ => options.search.set(word, value()?)?,
         }
     }
+    options.order = order.unwrap_or_default();
     // The reply depends on all keys.
     cx.engine.replica.recorder.touch_all();
     let mut request = ListRequest::new(options, max_count);
     // Only one request at a time collects keys, however many clients wait.
     let is_first = cx.engine.local.observer::<LockMonitor>().list_requests.is_empty();
-    if is_first && with_monitor(cx.engine, |engine, monitor| request.scan(engine, monitor)) {
+    if is_first
+        && with_monitor(cx.engine, |engine, monitor| monitor.finish_recheck(engine) && request.scan(engine, monitor))
+    {
         with_monitor(cx.engine, |engine, monitor| request.into_reply(engine, monitor)).replay(out);
         return Ok(Flow::Next);
     }
@@ -176,9 +182,12 @@ fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let (db, key, now) = (cx.client.db, cx.args[2], cx.engine.replica.now);
     // Deletes the key if it has expired, and makes the reply wait for the last change of the key.
     cx.engine.replica.state.db_handle(&mut cx.engine.replica.recorder, db, now).exists(key);
+    // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
+    cx.engine.replica.state.recheck_lock(db, key, &cx.engine.replica.recorder.locks.names, now);
     // The key is an argument, so the user may read it.
-    let report =
-        with_monitor(cx.engine, |engine, monitor| LockView { engine, monitor }.report(db, key, true, |_, _| true));
+    let report = with_monitor(cx.engine, |engine, monitor| {
+        LockView { engine, monitor }.report(db, key, true, |_: &[u8], _: &[u8], _| true)
+    });
     report.unwrap_or(Reply::Nil).replay(out);
     Ok(Flow::Next)
 }
@@ -197,9 +206,9 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|slow");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        let may_see = readable.value_filter(engine);
-        let shows_value = |key: &[u8], value: &[u8]| !redacts && may_see(key, &Value::String(StringValue::new(value)));
-        let found = monitor.slow.reply(max_count, shows_value, engine.replica.now, &monitor.attempts);
+        let may_see = readable.owner_filter(engine);
+        let shows_owner = |key: &[u8], owner: &[u8], source| !redacts && may_see(key, owner, source);
+        let found = monitor.slow.reply(max_count, shows_owner, engine.replica.now, &monitor.attempts);
         if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
     });
     reply.replay(out);
@@ -207,20 +216,18 @@ fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let (mut wanted, mut max_count) = (None, DEFAULT_COUNT);
+    let (mut search, mut max_count) = (Search::default(), DEFAULT_COUNT);
     for option in cx.args[2..].chunks(2) {
         match option {
-            [word, value] if is(word, "match") => wanted = Some(pattern(value)?),
             [word, value] if is(word, "count") => max_count = count(value)?,
+            [word, pattern] => search.set(word, pattern)?,
             _ => return Err(CommandError::Syntax),
         }
     }
     cx.engine.replica.recorder.touch_all();
     let readable = ReadableKeys::new(cx, "locks|history");
     let reply = with_monitor(cx.engine, |engine, monitor| {
-        let may_read = readable.filter(engine);
-        let is_shown = |key: &[u8]| wanted.is_none_or(|pattern| glob::matches(pattern, key)) && may_read(key);
-        monitor.history.reply(engine, &monitor.clients, max_count, is_shown)
+        monitor.history.reply(engine, &monitor.clients, max_count, &search, readable.filter(engine))
     });
     reply.replay(out);
     Ok(Flow::Next)

@@ -16,8 +16,9 @@ use crate::lock::libraries::redisson::script_owner;
 use crate::lock::libraries::registry::{REGISTRY_WAIT_MS, is_registry_owner};
 use crate::lock::shared::hold_key;
 use crate::lock::view::attempts::{Attempts, FailedAttempts, Retries};
+use crate::lock::view::shown::ShownHolders;
 use crate::lock::view::top_locks::TopLocks;
-use crate::lock::{self, LockKind, LockName, LockNames};
+use crate::lock::{LockName, LockNames, Origin};
 use crate::session::Session;
 use crate::time::Millis;
 use crate::value::Value;
@@ -141,10 +142,10 @@ impl LockMonitor {
         if let Some(reader) = state.reader(db, key) {
             self.taken_by(engine, (db, reader.key, reader.owner), key);
         } else if self.attempts.of(db, key).next().is_some()
-            && let Some(found) = state.value(db, key).and_then(lock::holders_of)
+            && let Some(found) = state.value(db, key).and_then(|value| ShownHolders::of(value, Origin::Unknown))
         {
             engine.replica.state.note_contention(db, key, None);
-            self.taken_by(engine, (db, key, &found.owner), key);
+            self.taken_by(engine, (db, key, found.first_owner()), key);
         }
     }
 
@@ -156,7 +157,7 @@ impl LockMonitor {
         engine.replica.recorder.locks.waits.record(waited_ms);
         if waited_ms >= engine.replica.recorder.locks.slow_ms {
             let client = self.clients.get(engine, attempts.client);
-            let (key, owner) = (key.into(), Owner { name: owner.to_vec(), is_value: attempts.owner_is_value });
+            let (key, owner) = (key.into(), Owner::waiting(owner, &attempts));
             let end = Some((engine.replica.now, "taken"));
             self.slow.add_ended(
                 SlowEntry { kind: SlowKind::Wait, db, key, owner, began: attempts.first, end, client },
@@ -214,7 +215,7 @@ impl LockMonitor {
             kind: SlowKind::Wait,
             db: attempts.db,
             key: key.into(),
-            owner: Owner { name: owner.to_vec(), is_value: attempts.owner_is_value },
+            owner: Owner::waiting(owner, attempts),
             began: attempts.first,
             end: None,
             client: self.clients.get(engine, attempts.client),
@@ -224,6 +225,11 @@ impl LockMonitor {
             self.next_slow_scan = self.next_slow_scan.min(next.max(Millis(now.0 + SLOW_SCAN_PAUSE_MS)));
         }
         self.slow.update(ongoing, now);
+    }
+
+    /// Continues a check that has begun. Returns whether the keyspace knows all locks now.
+    pub(super) fn finish_recheck(&mut self, engine: &mut Engine) -> bool {
+        self.recheck.is_none() || self.continue_recheck(engine)
     }
 
     /// Checks for one slice of time which keys are locks. Returns true when all keys are checked. This is necessary
@@ -242,14 +248,14 @@ impl LockMonitor {
 
 impl LockView<'_> {
     fn ongoing_hold(self, lock: HeldLock<'_>) -> Option<SlowEntry> {
-        let found = lock::holders_of(lock.value)?;
-        let client = self.monitor.clients.find(self.engine, lock.lease.client());
+        let found = lock.holders()?;
+        let client = self.monitor.clients.find(self.engine, self.hold_of(lock, found.first_owner()).lease.client());
         let began = Millis(self.engine.replica.now.0 - lock.lease.age_ms(self.engine.replica.now));
         Some(SlowEntry {
             kind: SlowKind::Hold,
             db: lock.db,
             key: lock.key.into(),
-            owner: Owner { name: found.owner, is_value: found.kind == LockKind::String },
+            owner: Owner { name: found.first_owner().to_vec(), source: found.source },
             began,
             end: None,
             client,
@@ -302,7 +308,7 @@ impl Observer for LockMonitor {
             return;
         }
         let done = if !self.list_requests.is_empty() {
-            self.continue_list_request(engine)
+            self.finish_recheck(engine) && self.continue_list_request(engine)
         } else if self.recheck.is_some() || self.next_recheck <= now {
             self.continue_recheck(engine)
         } else {

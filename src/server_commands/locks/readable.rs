@@ -1,8 +1,7 @@
 //! [`ReadableKeys`]: which keys a subcommand without a key among its arguments may show to its caller.
 
 use crate::engine::{Engine, ServerContext};
-use crate::lock;
-use crate::value::Value;
+use crate::lock::view::shown::OwnerSource;
 use std::sync::Arc;
 
 /// The user of a request, and its subcommand. The default may read no key.
@@ -25,10 +24,14 @@ impl ReadableKeys {
         move |key| user.zip(id).is_some_and(|(user, id)| user.may_read(id, key))
     }
 
-    /// Returns whether the user may see the value of a string. It may be data, unless its name makes the key a lock:
-    /// any client can make a key look awaited.
-    pub(super) fn value_filter<'a>(&self, engine: &'a Engine) -> impl Fn(&[u8], &Value) -> bool + use<'a> {
+    /// Returns whether the user may see the owner of a key. It may be data.
+    pub(super) fn owner_filter<'a>(&self, engine: &'a Engine) -> impl ShowsOwner + use<'a> {
         let (may_read, names) = (self.filter(engine), &engine.replica.recorder.locks.names);
-        move |key: &[u8], value: &Value| lock::is_lock(key, value, names) || may_read(key)
+        move |key: &[u8], owner: &[u8], source: OwnerSource| source.is_public(key, owner, names) || may_read(key)
     }
 }
+
+/// Gets a key, its owner and the source of that name. Returns false if a reply must have a digest instead.
+pub(super) trait ShowsOwner: Fn(&[u8], &[u8], OwnerSource) -> bool {}
+
+impl<F: Fn(&[u8], &[u8], OwnerSource) -> bool> ShowsOwner for F {}

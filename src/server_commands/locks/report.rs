@@ -1,81 +1,60 @@
 //! Describes one key for LOCKS LIST and LOCKS GET: its holders and its waiters.
 
-use super::digest::digest;
+use super::clients::ClientLabel;
 use super::fields::{client_fields, map, text};
+use super::held::Held;
+use super::readable::ShowsOwner;
 use super::waits::{LockView, Waiter};
 use crate::keyspace::HeldLock;
+use crate::lock::LockKind;
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::redisson;
-use crate::lock::shared::{as_shared, hold_key};
-use crate::lock::{self, LockKind};
+use crate::lock::view::shown::ShownKind;
 use crate::reply::Reply;
 use crate::time::Millis;
 use crate::value::Value;
 
-/// A key that has holders.
-struct Held<'a> {
-    lock: HeldLock<'a>,
-    kind: LockKind,
-    /// Not empty.
-    owners: lock::Owners,
-}
-
-impl<'a> Held<'a> {
-    /// The value of another string may be data, so it is not shown as an owner.
-    fn of(lock: HeldLock<'a>, shows_value: impl Fn(&[u8], &Value) -> bool) -> Option<Self> {
-        let is_string = matches!(lock.value, Value::String(_));
-        let is_data = is_string && !lock.lease.is_lock() && !lock.is_nx();
-        let (kind, mut owners) = lock::owners_of(lock.value).filter(|(_, owners)| !is_data && !owners.is_empty())?;
-        if is_string && !shows_value(lock.key, lock.value) {
-            owners[0].0 = digest(&owners[0].0).into_bytes();
-        }
-        Some(Self { lock, kind, owners })
-    }
-}
-
 impl LockView<'_> {
     /// The description of a lock, of a string that `SET .. NX` created, or of any key for which owners wait; `None` for
-    /// other keys. Includes all waiters and holders if `is_detailed`, and only their numbers otherwise. The owner of
-    /// a string is a digest unless `shows_value`.
+    /// other keys. Includes all waiters and holders if `is_detailed`, and only their numbers otherwise.
     pub(super) fn report(
         self,
         db: usize,
         key: &[u8],
         is_detailed: bool,
-        shows_value: impl Fn(&[u8], &Value) -> bool,
+        shows_owner: impl ShowsOwner,
     ) -> Option<Reply> {
         let (now, item) = (self.engine.replica.now, self.engine.replica.state.key_as_lock(db, key));
-        let held = item.and_then(|lock| Held::of(lock, shows_value));
+        let held = item.and_then(|lock| Held::of(lock, shows_owner));
         let waiting = if is_detailed { self.waiters(db, key) } else { Vec::new() };
         let waiters =
             if is_detailed { waiting.len() + self.unread_waiters(db, key) } else { self.count_waiters(db, key) };
         if waiters == 0 && held.as_ref().is_none_or(|held| !held.lock.lease.is_lock() && !held.lock.is_nx()) {
             return None;
         }
-        let owners = held.as_ref().map_or(&[][..], |held| &held.owners);
+        let owners = held.as_ref().map_or(&[][..], |held| &held.holders.owners);
+        let owner = held.as_ref().map_or(&[][..], |held| held.holders.first_owner());
+        let kind = held.as_ref().map_or_else(|| self.kind_without_holder(db, key), |held| held.holders.kind.name());
         let hold = held.as_ref().map(|held| held.lock).filter(|lock| lock.lease.has_begun());
         let held_ms = hold.map_or(0, |lock| lock.lease.age_ms(now));
         let expiring = hold.filter(|lock| lock.left_ms(now).is_some());
         let mut pairs = vec![
             ("key", Reply::Bulk(key.to_vec())),
             ("db", Reply::Int(db as i64)),
-            ("kind", text(held.as_ref().map_or_else(|| self.kind_without_holder(db, key), |held| held.kind.name()))),
-            ("owner", Reply::Bulk(owners.first().map_or(Vec::new(), |(owner, _)| owner.clone()))),
+            ("kind", text(kind)),
+            ("owner", Reply::Bulk(owner.to_vec())),
             ("owners", Reply::Int(owners.len() as i64)),
             ("holds", Reply::Int(owners.iter().map(|(_, holds)| *holds).fold(0, i64::saturating_add))),
-            (
-                "token",
-                held.as_ref().and_then(|held| self.token(held, &held.owners[0].0)).map_or(Reply::Nil, Reply::Int),
-            ),
+            ("token", held.as_ref().and_then(|held| self.token(held, owner)).map_or(Reply::Nil, Reply::Int)),
             ("held-ms", Reply::Int(held_ms)),
             ("renewed-ms", Reply::Int(expiring.map_or(held_ms, |lock| lock.lease.renewed_ms(now, lock.deadline)))),
             ("left-ms", item.map_or(Reply::Int(0), |item| left_ms(item, now))),
         ];
-        pairs.extend(client_fields(hold.and_then(|lock| self.monitor.clients.find(self.engine, lock.lease.client()))));
+        pairs.extend(client_fields(hold.and_then(|lock| self.client(self.hold_of(lock, owner)))));
         pairs.push(("waiters", Reply::Int(waiters as i64)));
         if is_detailed {
             pairs.push(("waiting", Reply::Array(waiting.into_iter().map(|waiter| waiter.reply(now)).collect())));
-            let holders = held.iter().flat_map(|held| held.owners.iter().map(|(owner, _)| self.holder(held, owner)));
+            let holders = held.iter().flat_map(|held| owners.iter().map(|(owner, _)| self.holder(held, owner)));
             pairs.push(("holders", Reply::Array(holders.collect())));
         }
         Some(map(pairs))
@@ -93,19 +72,26 @@ impl LockView<'_> {
     }
 
     fn holder(self, held: &Held<'_>, owner: &[u8]) -> Reply {
-        let Held { lock, .. } = *held;
-        let name = as_shared(lock.value).map(|_| hold_key(lock.key, owner));
-        let lease = name.and_then(|key| self.engine.replica.state.key_as_lock(lock.db, &key)).unwrap_or(lock);
-        map(vec![
+        let hold = self.hold_of(held.lock, owner);
+        let mut pairs = vec![
             ("owner", Reply::Bulk(owner.to_vec())),
             ("token", self.token(held, owner).map_or(Reply::Nil, Reply::Int)),
-            ("left-ms", left_ms(lease, self.engine.replica.now)),
-        ])
+            ("left-ms", left_ms(hold, self.engine.replica.now)),
+        ];
+        // Without hold keys, the server knows only the client of one holder.
+        let is_known = hold.key != held.lock.key || held.holders.owners.len() == 1;
+        pairs.extend(client_fields(self.client(hold).filter(|_| is_known)));
+        map(pairs)
+    }
+
+    pub(super) fn client(self, hold: HeldLock<'_>) -> Option<ClientLabel> {
+        self.monitor.clients.find(self.engine, hold.lease.client())
     }
 
     /// The fencing token of one holder; `None` if it has none.
-    fn token(self, Held { lock, kind, .. }: &Held<'_>, owner: &[u8]) -> Option<i64> {
+    fn token(self, Held { lock, holders }: &Held<'_>, owner: &[u8]) -> Option<i64> {
         let state = &self.engine.replica.state;
+        let ShownKind::Known(kind) = holders.kind else { return None };
         match kind {
             LockKind::Redisson => match self.value(lock.db, &redisson::token_counter(lock.key))? {
                 Value::String(token) => token.as_int(),

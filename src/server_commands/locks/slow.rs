@@ -4,9 +4,11 @@
 use super::clients::ClientLabel;
 use super::digest::digest;
 use super::fields::{client_fields, text};
+use super::readable::ShowsOwner;
 use crate::limits::SLOW_LOCKS_MAX;
-use crate::lock::quoted;
-use crate::lock::view::attempts::FailedAttempts;
+use crate::lock::view::attempts::{Attempts, FailedAttempts};
+use crate::lock::view::shown::OwnerSource;
+use crate::lock::{Origin, quoted};
 use crate::reply::Reply;
 use crate::time::Millis;
 use std::collections::VecDeque;
@@ -22,14 +24,20 @@ pub(super) enum SlowKind {
 #[derive(Debug, Clone)]
 pub(super) struct Owner {
     pub(super) name: Vec<u8>,
-    /// Whether the name is the value of a string key, or would be if the owner got the lock.
-    pub(super) is_value: bool,
+    pub(super) source: OwnerSource,
 }
 
 impl Owner {
+    /// An owner that has failed to take a lock.
+    pub(super) fn waiting(name: &[u8], attempts: &Attempts) -> Self {
+        let source = if attempts.owner_is_value { OwnerSource::String(Origin::Unknown) } else { OwnerSource::Lock };
+        Self { name: name.to_vec(), source }
+    }
+
     /// The name for the log and for metrics, which must not contain the value of a key.
     pub(super) fn redacted(&self) -> Vec<u8> {
-        if self.is_value { digest(&self.name).into_bytes() } else { self.name.clone() }
+        let is_harmless = self.source == OwnerSource::Lock || self.name.is_empty();
+        if is_harmless { self.name.clone() } else { digest(&self.name).into_bytes() }
     }
 }
 
@@ -127,12 +135,11 @@ impl SlowLockLog {
     }
 
     /// The reply of LOCKS SLOW: at most `count` entries. First come those that have not ended: the holds for which
-    /// others wait, then the waits, then other holds, which may last long on purpose. `shows_value` gets a key and
-    /// an owner that is its value.
+    /// others wait, then the waits, then other holds, which may last long on purpose.
     pub(super) fn reply(
         &self,
         count: usize,
-        shows_value: impl Fn(&[u8], &[u8]) -> bool,
+        shows_owner: impl ShowsOwner,
         now: Millis,
         attempts: &FailedAttempts,
     ) -> Reply {
@@ -143,6 +150,7 @@ impl SlowLockLog {
             SlowKind::Hold => 2,
         });
         let entries = ongoing.into_iter().chain(&self.ended).take(count);
-        Reply::Array(entries.map(|slow| slow.reply(now, !shows_value(&slow.key, &slow.owner.name))).collect())
+        let redacts = |slow: &SlowEntry| !shows_owner(&slow.key, &slow.owner.name, slow.owner.source);
+        Reply::Array(entries.map(|slow| slow.reply(now, redacts(slow))).collect())
     }
 }

@@ -5,6 +5,7 @@
 use super::clients::ClientLabel;
 use super::monitor::LockMonitor;
 use crate::engine::Engine;
+use crate::keyspace::HeldLock;
 use crate::limits::{LOCK_OWNERS_MAX, REMEMBERED_CLIENTS_MAX};
 use crate::lock::claim::Claim;
 use crate::lock::deadlock::Wait;
@@ -12,6 +13,7 @@ use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::redisson;
 use crate::lock::libraries::registry::registries_of;
 use crate::lock::request::Mode;
+use crate::lock::shared::{as_shared, hold_key};
 use crate::lock::view::attempts::Attempts;
 use crate::lock::{self, LockName, NAME_BYTES_MAX};
 use crate::pubsub::Kind;
@@ -42,6 +44,12 @@ pub(super) struct LockView<'a> {
 impl<'a> LockView<'a> {
     pub(super) fn value(self, db: usize, key: &[u8]) -> Option<&'a Value> {
         self.engine.replica.state.value(db, key)
+    }
+
+    /// The item that has the lease and the client of a holder: its hold key if it shares the lock, or else the lock.
+    pub(super) fn hold_of(self, lock: HeldLock<'a>, owner: &[u8]) -> HeldLock<'a> {
+        let name = as_shared(lock.value).map(|_| hold_key(lock.key, owner));
+        name.and_then(|name| self.engine.replica.state.key_as_lock(lock.db, &name)).unwrap_or(lock)
     }
 
     /// The keys for which owners wait, each with their number. O(number of waiters).

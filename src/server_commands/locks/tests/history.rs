@@ -131,7 +131,7 @@ fn each_shared_hold_has_one_entry_under_the_key_of_its_lock() {
         W: LOCKS LIST
         W~ [["key", "42", "db", :0, "kind", "shared", "owner", "a", "owners", :4, .*"waiters", :0]]
         W: LOCKS GET 42
-        W~ .*"holders", [["owner", "a", "token", :17.*, "left-ms", :9000], ["owner", "b", "token", :17.*, "left-ms", :500], .*
+        W~ .*"holders", [["owner", "a", "token", :17.*, "left-ms", :9000, .*], ["owner", "b", "token", :17.*, "left-ms", :500, .*], .*
         advance 501
         C.close
         A: UNLOCK 42 a

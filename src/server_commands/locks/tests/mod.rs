@@ -1,6 +1,9 @@
 //! LOCKS as clients see it.
 
+mod clients;
 mod history;
+mod names;
+mod search;
 mod strings;
 mod waits;
 
@@ -20,6 +23,12 @@ fn redisson_lock(key: &str, owner: &str) -> String {
 fn ask(stage: &mut Stage, client: &str, request: &str) -> String {
     stage.send(client, split(request));
     stage.next_reply(client).expect("a reply")
+}
+
+fn send(stage: &mut Stage, client: &str, requests: &[&str]) {
+    for request in requests {
+        assert!(!ask(stage, client, request).starts_with('-'), "{request}");
+    }
 }
 
 /// The sorted keys of the entries that the client `A` gets.
@@ -62,7 +71,7 @@ fn locks_of_redisson_and_strings_are_shown() {
         D: LOCKS LIST MATCH my* BY AGE
         D~ [["key", "my-lock", .*]]
         D: LOCKS GET orders:42
-        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400]]]
+        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400, "client-id", :1, .*"billing"]]]
         D: LOCKS GET other
         D~ ["key", "other", "db", :0, "kind", "string", "owner", "token-b", .*
         D: LOCKS GET nosuch
@@ -146,7 +155,7 @@ fn locks_of_lock_show_their_token_and_their_queue() {
         D= nil
         advance 900
         E: LOCKS GET orders:42
-        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100]]]
+        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100, .*]]]
         E: UNLOCK orders:42 worker-c
         E= :0
         C= nil

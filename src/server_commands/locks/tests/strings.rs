@@ -1,14 +1,8 @@
 //! Which strings count as locks.
 
-use super::{ask, listed};
+use super::{ask, listed, send};
 use crate::journal::Memory;
 use crate::transcript::{Scratch, Stage, config_of};
-
-fn send(stage: &mut Stage, client: &str, requests: &[&str]) {
-    for request in requests {
-        assert!(!ask(stage, client, request).starts_with('-'), "{request}");
-    }
-}
 
 /// Creates keys of each origin. Returns those that are locks.
 fn create_keys(stage: &mut Stage) -> [&'static str; 7] {
@@ -78,7 +72,7 @@ fn a_lock_without_a_ttl_never_expires() {
         B: SETNX lock:job b
         B= :0
         C: LOCKS GET lock:job
-        C~ .*"held-ms", :16000, "renewed-ms", :16000, "left-ms", :-1, "client-id", :1, .*"waiters", :1, .*"holders", [["owner", "a", "token", nil, "left-ms", :-1]]]
+        C~ .*"held-ms", :16000, "renewed-ms", :16000, "left-ms", :-1, "client-id", :1, .*"waiters", :1, .*"holders", [["owner", "a", "token", nil, "left-ms", :-1, "client-id", :1,
         C: LOCKS SLOW
         C~ [["what", "hold", "key", "lock:job", .*
         A: PEXPIRE lock:job 5000

@@ -71,7 +71,7 @@ fn a_group_of_locks_shows_each_owner() {
         A: EVAL "redis.call('HSET', 'g', unpack(ARGV)) redis.call('PEXPIRE', 'g', 500) redis.call('PTTL', 'g')" 0 {locks}
         A= nil
         A: LOCKS GET g
-        A~ .*"kind", "redisson-multi", "owner", "{OWNER}", "owners", :2, "holds", :3, .*"waiters", :0, .*["owner", "{OTHER}", "token", nil, "left-ms", :500]]]
+        A~ .*"kind", "redisson-multi", "owner", "{OWNER}", "owners", :2, "holds", :3, .*"waiters", :0, .*["owner", "{OTHER}", "token", nil, "left-ms", :500, "client-id", :0,
         "#
     ));
 }
