@@ -77,6 +77,16 @@ limits! {
         /// An owner keeps its place in the queue for this time after its last `LOCK` has ended, so that it can send the
         /// next one. Later it starts at the end.
         const LOCK_PLACE_KEPT_MS: i64 = 1000;
+        /// An owner that waits with `QUEUE` has this time to repeat its request when its turn comes. Then all places of
+        /// its channel are suspended, so that a frozen process delays the others only once.
+        const LOCK_TURN_MS: i64 = 1000;
+        /// The channel of `QUEUE`. A longer one gets an error, because each place stores it.
+        const QUEUE_CHANNEL_BYTES_MAX: usize = 256;
+        /// A nested owner. The search for deadlocks treats a longer one as not nested, because it copies each enclosing
+        /// owner.
+        const NESTED_OWNER_BYTES_MAX: usize = KB;
+        /// The enclosing owners of one wait. The search for deadlocks ignores the outer ones, for the same reason.
+        const ENCLOSING_OWNERS_MAX: usize = 16;
         /// The keys of one `MLOCK` or `MUNLOCK`. More get an error, because all are in one journal entry.
         const MLOCK_KEYS_MAX: usize = 128;
         /// A place in the queue is written to the journal when it is this old, so that short waits cost nothing. A

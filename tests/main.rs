@@ -30,6 +30,7 @@ mod migration;
 mod node_failures;
 mod planned_changes;
 mod process;
+mod queued_waits;
 mod recipes;
 mod reference;
 mod saving;

@@ -1,4 +1,4 @@
-//! What many waiters cost holdfast: for each grant, and in the search for deadlocks. Each waiter has a connection.
+//! What many waiters cost holdfast: for each grant, and in the search for deadlocks.
 
 use crate::load::{Batch, Crowd, Script, histogram};
 use crate::moments::put_first;
@@ -70,6 +70,30 @@ fn grant_cpu_us(server: &Server, queue: &Queue, waiters: usize, rounds: usize) -
     Ok(median(&(0..rounds).map(round).collect::<io::Result<Vec<_>>>()?))
 }
 
+/// Like [`grant_cpu_us`], for waiters that share one connection and one subscription. A round has `grants` grants.
+fn queued_grant_cpu_us(server: &Server, waiters: usize, grants: usize, rounds: usize) -> io::Result<f64> {
+    const CHANNEL: &[u8] = b"holdfast_queue:bench";
+    let server = server.fresh()?;
+    let (mut talk, mut messages) = (server.talk()?, server.talk()?);
+    let lock = |index| batch(&[b"LOCK", b"a", &owner(index), b"PX", b"600000", b"QUEUE", b"0", CHANNEL]).bytes;
+    messages.ask(&[b"SUBSCRIBE", CHANNEL])?;
+    talk.ask_all(waiters, |index, out| out.extend(lock(index)))?;
+    let mut holders = (0..waiters).cycle();
+    let round = |_| {
+        let before = server.cpu_seconds();
+        for holder in holders.by_ref().take(grants) {
+            talk.send(&[batch(&[b"UNLOCK", b"a", &owner(holder)]).bytes, lock(holder)].concat())?;
+            messages.reply()?;
+            talk.send(&lock((holder + 1) % waiters))?;
+            if [talk.reply()?, talk.reply()?, talk.reply()?].map(|reply| reply[0]) != *b":$:" {
+                return Err(io::Error::other("the lock did not go to the next owner"));
+            }
+        }
+        Ok((server.cpu_seconds() - before) * 1e6 / grants as f64)
+    };
+    Ok(median(&(0..rounds).map(round).collect::<io::Result<Vec<_>>>()?))
+}
+
 /// Returns a table that compares `many` waiters with a tenth of them.
 pub(crate) fn compare_grants(server: &Server, many: usize, rounds: usize) -> io::Result<String> {
     let few = many / 10;
@@ -79,6 +103,9 @@ pub(crate) fn compare_grants(server: &Server, many: usize, rounds: usize) -> io:
         let long = grant_cpu_us(server, queue, many, rounds)?;
         let _ = writeln!(table, "| {} | {short:.2} | {long:.2} ({:.2}x) |", queue.name, long / short);
     }
+    let queued = |waiters| queued_grant_cpu_us(server, waiters, TURNS as usize * many, rounds);
+    let (short, long) = (queued(few)?, queued(many)?);
+    let _ = writeln!(table, "| `QUEUE`, all on two connections | {short:.2} | {long:.2} ({:.2}x) |", long / short);
     Ok(table)
 }
 

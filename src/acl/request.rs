@@ -33,14 +33,19 @@ impl<'a> AclRequest<'a> {
 
     /// The positions of channels or, for PSUBSCRIBE, of patterns. Unsubscribing requires no right.
     pub(super) fn channels(&self) -> Range<usize> {
-        if self.spec.group != Group::PubSub {
-            return 0..0;
-        }
-        match self.spec.name {
-            "publish" | "spublish" => 1..self.argv.len().min(2),
-            "subscribe" | "psubscribe" | "ssubscribe" => 1..self.argv.len(),
+        match (self.spec.group, self.spec.name) {
+            (Group::PubSub, "publish" | "spublish") => 1..self.argv.len().min(2),
+            (Group::PubSub, "subscribe" | "psubscribe" | "ssubscribe") => 1..self.argv.len(),
+            (Group::Generic, "lock" | "mlock") => self.queue_channel().map_or(0..0, |at| at..at + 1),
             _ => 0..0,
         }
+    }
+
+    /// The position of the channel in `key owner .. QUEUE ms channel`. Only options and numbers lie between the owner
+    /// and QUEUE.
+    fn queue_channel(&self) -> Option<usize> {
+        let first_option = self.keys().last()?.0 + 2;
+        (first_option + 2..self.argv.len()).find(|at| self.argv[at - 2].eq_ignore_ascii_case(b"queue"))
     }
 
     pub(super) fn names_patterns(&self) -> bool {

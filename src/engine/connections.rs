@@ -52,6 +52,7 @@ impl Engine {
     /// Removes all state of a connection that was closed or reset, except its watched keys and pending messages.
     fn remove_client(&mut self, session: &Arc<Session>, now: Millis) {
         let (local, lock_sessions) = (&mut self.local, &mut self.replica.state.sessions);
+        local.leave_queue_channels(session.id, &[], now);
         local.clients.remove(session.id);
         local.waiters.remove(session.id, now, &mut local.timer);
         let ending = match session.flags() {

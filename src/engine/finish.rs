@@ -46,6 +46,8 @@ impl Engine {
             let keys = std::mem::take(&mut self.replica.recorder.freed_registry_locks);
             keys.iter().for_each(|key| self.local.announce_registry_lock(key));
         }
+        #[cfg(test)]
+        self.assert_lock_invariants();
         self.local.clients.end_invalidations(self.replica.recorder.ticket());
         self.deliver_messages(self.replica.recorder.ticket());
     }

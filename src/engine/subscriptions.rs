@@ -236,6 +236,9 @@ impl ServerContext<'_> {
     fn unsubscribe(&mut self, kind: Kind, out: &mut dyn Sink) -> ServerResult {
         let id = self.client.session.id;
         let verb = verbs(kind).1;
+        if kind == Kind::Channel {
+            self.engine.local.leave_queue_channels(id, &self.args[1..], self.engine.replica.now);
+        }
         if self.args.len() > 1 {
             for name in &self.args[1..] {
                 self.engine.local.clients.unsubscribe(&self.client.session, kind, name);

@@ -15,6 +15,7 @@
 //! | A *place*: a request in the *queue* of each of its keys | `queue/` | the leader | a planned change of the leader |
 //! | Its *claim*: owner, keys and mode | `claim.rs` | a place | everything, once it is a second old |
 //! | A *call*: a connection that waits for an owner | `queue/` | a place | a planned change of the leader |
+//! | Or a *contact*: the channel on which it listens | `queue/` | a place | a planned change of the leader |
 //!
 //! A lock is free if its key is missing. So each command can take or end a lock, and a lock of LOCK, of Redisson and of
 //! `SET NX` exclude each other. Only LOCK and MLOCK know the queue.
@@ -25,20 +26,24 @@
 //!    or, if it is shared, that has only shared holds and fewer than its limit. A renewal never waits, and keeps its
 //!    token.
 //! 2. **A grant** (`queue/`) goes to a request that fits all of its locks and is first in all of their queues. All
-//!    calls of that owner get the same tokens. If Redisson's clients wait too, their turn alternates with these grants
+//!    calls of that owner get the same tokens. An owner with a contact is invited to repeat its request instead. If
+//!    *outsiders* wait too, which are clients without a place, their turn alternates with these grants
 //!    (`libraries/turns.rs`).
 //! 3. **A place** belongs to an owner, and lasts one second longer than its last call. So a client that repeats its
-//!    request keeps its place.
+//!    request keeps its place. With a contact, it lasts as long as the owner has asked for and listens.
 //! 4. **A deadlock** (`deadlock/`) that only the order of the queues causes ends, because one request overtakes. Of
-//!    requests with NODEADLOCK, the youngest of a cycle is refused. All other cycles are reported.
+//!    requests with NODEADLOCK, the youngest of a cycle is refused. All other cycles are reported, also those
+//!    through nested owners (`nesting.rs`).
 //! 5. **A session** (`sessions.rs`) keeps its holds from expiring. A hold is released when its last session has ended.
 //!    Without its sessions, as after a crash, it lasts for one more lease, in which its owner can take it again.
 //!
 //! # Invariants
 //!
+//! In tests, and so in the simulator, `engine/lock/invariants.rs` asserts these after each entry.
+//!
 //! - A hold ends only by a command, by the end of its last session, or after its deadline has passed.
 //! - A later hold has a larger token than each earlier one, under any key.
-//! - Each call belongs to a place, and each place without a call has a timer.
+//! - Each call belongs to a place, and each place without a call has a timer or a contact.
 //! - An owner has at most one place in a queue, and two places have the same order in all queues.
 //! - Each hold of a session has a token with [`Token::session`](crate::keyspace::Token::session). The keyspace reports
 //!   each hold that it deletes or changes, so sessions never search for them.
@@ -51,8 +56,11 @@
 pub(crate) mod claim;
 pub(crate) mod deadlock;
 mod format;
+#[cfg(test)]
+pub(crate) mod invariants;
 pub(crate) mod libraries;
 mod names;
+pub(crate) mod nesting;
 pub(crate) mod queue;
 pub(crate) mod request;
 pub(crate) mod sessions;

@@ -20,13 +20,15 @@ pub(crate) enum Mode {
 
 /// What a request does if the owner does not hold all of its locks yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Acquire {
+pub(crate) enum Acquire<'a> {
     /// Takes the locks if it can have all of them now.
     Try,
     /// XX: takes no lock.
     Never,
     /// BLOCK: waits until it can have all, for at most this number of milliseconds. `None` for no limit.
     Block(Option<i64>),
+    /// QUEUE: replies at once, and waits for a message on the channel, for this time. `None` for no limit.
+    Queue { ttl_ms: Option<i64>, channel: &'a [u8] },
     /// The owner has waited, and the queue has granted the locks to it.
     Granted,
 }
@@ -40,7 +42,7 @@ pub(crate) struct LockRequest<'a> {
     pub(crate) owner: &'a [u8],
     pub(crate) mode: Mode,
     pub(crate) lease: Lease,
-    pub(crate) acquire: Acquire,
+    pub(crate) acquire: Acquire<'a>,
     /// NODEADLOCK: the owner releases nothing while this request waits, and prefers an error to a deadlock.
     pub(crate) refuses_deadlock: bool,
 }

@@ -53,7 +53,7 @@ impl HoldId {
     }
 }
 
-type SessionId = u64;
+pub(crate) type SessionId = u64;
 
 #[derive(Debug, Clone, Copy)]
 enum Phase {
@@ -344,8 +344,14 @@ impl Sessions {
         self.phases_of(hold).filter_map(client).collect()
     }
 
+    /// Whether this session no longer keeps its holds.
+    #[cfg(test)]
+    pub(super) fn is_over(&self, id: SessionId) -> bool {
+        self.by_id.get(&id).is_none_or(|session| matches!(session.phase, Phase::Ended { .. }))
+    }
+
     /// Newest first, because those are most likely open.
-    fn sessions_of(&self, hold: HoldId) -> impl Iterator<Item = SessionId> {
+    pub(crate) fn sessions_of(&self, hold: HoldId) -> impl Iterator<Item = SessionId> {
         self.by_hold.range((hold, 0)..=(hold, SessionId::MAX)).rev().map(|(_, id)| *id)
     }
 

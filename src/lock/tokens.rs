@@ -55,7 +55,7 @@ impl Tokens {
         self.0.is_empty()
     }
 
-    pub(crate) fn handles(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn handles(&self) -> impl ExactSizeIterator<Item = u32> {
         self.0.keys().copied()
     }
 

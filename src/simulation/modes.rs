@@ -2,6 +2,7 @@
 //!
 //! Each job takes its keys with one MLOCK or one after the other. In even seeds all jobs lock in the order of the keys,
 //! so none may be refused or hang. In odd seeds they lock in any order, with NODEADLOCK, and give up after the error.
+//! Every other worker waits with QUEUE, and ignores some messages. In some ordered seeds, the owners of a job nest.
 
 use super::World;
 use crate::journal::NodeId;
@@ -18,7 +19,11 @@ const LEASE_MS: i64 = 600_000;
 const PATIENCE_US: i64 = 1_500_000;
 /// Faults happen and jobs begin until then. All jobs must have ended soon after.
 const FAULTS_END_US: i64 = 5_000_000;
-const END_US: i64 = 40_000_000;
+const END_US: i64 = 60_000_000;
+/// A queued worker repeats its request after this time without a message.
+const REPEAT_US: i64 = 3_000_000;
+/// The end of the name of a connection whose messages arrive as replies.
+pub(super) const LISTENER: &str = ".listener";
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Mode {
@@ -32,12 +37,16 @@ struct Worker {
     /// Rises with each connection, so that late replies are recognised.
     connection: u64,
     server: NodeId,
-    owner: u64,
+    /// The owner of each request of the job so far, or one for all.
+    owners: Vec<String>,
+    queues: bool,
+    is_subscribed: bool,
+    /// A message has come since the last request.
+    is_invited: bool,
     /// The requests that the job still needs. Without any, it releases its locks.
     requests: VecDeque<(Vec<usize>, Mode)>,
     /// The holds of which it knows, by key.
     holds: BTreeMap<usize, (Mode, u64)>,
-    has_job: bool,
     /// The largest token of which any worker knew when this one first sent its request.
     token_floor: Option<u64>,
     next_us: i64,
@@ -48,6 +57,7 @@ struct Workload {
     world: World,
     workers: Vec<Worker>,
     is_ordered: bool,
+    nests: bool,
     last_owner: u64,
     last_token: u64,
     grants: usize,
@@ -63,14 +73,15 @@ pub(super) fn play(seed: u64) {
         world.pass(100);
     }
     world.pass(100);
-    let workers = (0..WORKERS).map(|_| Worker { server: leader, deadline_us: i64::MAX, ..Worker::default() }).collect();
-    Workload { world, workers, is_ordered: seed.is_multiple_of(2), last_owner: 0, last_token: 0, grants: 0 }.run();
+    let worker = |nth| Worker { server: leader, queues: nth % 2 == 1, deadline_us: i64::MAX, ..Worker::default() };
+    let (workers, is_ordered, nests) = ((0..WORKERS).map(worker).collect(), seed.is_multiple_of(2), seed % 4 == 2);
+    Workload { world, workers, is_ordered, nests, last_owner: 0, last_token: 0, grants: 0 }.run();
 }
 
 impl Workload {
     fn run(&mut self) {
         let mut next_fault_us = self.world.now_us + 1_000_000;
-        while self.world.now_us < FAULTS_END_US || self.workers.iter().any(|worker| worker.has_job) {
+        while self.world.now_us < FAULTS_END_US || self.workers.iter().any(|worker| !worker.owners.is_empty()) {
             assert!(self.world.now_us < END_US, "a request is neither granted nor refused");
             let next_us = self.workers.iter().map(|worker| worker.next_us.min(worker.deadline_us)).min();
             self.world.run(next_us.unwrap_or(END_US).clamp(self.world.now_us + 1, END_US));
@@ -107,16 +118,21 @@ impl Workload {
         self.last_owner += 1;
         let worker = &mut self.workers[nth];
         worker.requests = keys.chunks(size).map(|keys| (keys.to_vec(), mode())).collect();
-        (worker.owner, worker.has_job) = (self.last_owner, true);
+        worker.owners.push(self.last_owner.to_string());
     }
 
     /// Sends the next request of a worker. After nil or a lost connection, that is the same one again.
     fn send(&mut self, nth: usize) {
-        if !self.workers[nth].has_job && self.world.now_us < FAULTS_END_US {
+        if self.workers[nth].owners.is_empty() && self.world.now_us < FAULTS_END_US {
             self.begin_job(nth);
         }
         let worker = &mut self.workers[nth];
-        worker.next_us = i64::MAX;
+        (worker.next_us, worker.is_invited) = (i64::MAX, false);
+        let Some(owner) = worker.owners.last() else { return };
+        let name = format!("{nth}.{}", worker.connection);
+        if worker.queues && !std::mem::replace(&mut worker.is_subscribed, true) {
+            self.world.request(worker.server, &format!("{name}{LISTENER}"), &format!("SUBSCRIBE holdfast_queue:{nth}"));
+        }
         let names = |keys: &[usize]| keys.iter().fold(keys.len().to_string(), |text, key| format!("{text} k{key}"));
         let text = match worker.requests.front() {
             Some((keys, mode)) => {
@@ -126,36 +142,50 @@ impl Workload {
                     Mode::Shared => "SHARED".to_owned(),
                     Mode::Permit => format!("SHARED LIMIT {LIMIT}"),
                 };
-                format!("MLOCK {} {} PX {LEASE_MS} BLOCK 1000 NODEADLOCK {mode}", names(keys), worker.owner)
+                let wait = if worker.queues { &format!("QUEUE 10000 holdfast_queue:{nth}") } else { "BLOCK 1000" };
+                format!("MLOCK {} {owner} PX {LEASE_MS} {wait} NODEADLOCK {mode}", names(keys))
             }
-            None if worker.has_job => {
+            None => {
                 worker.holds.clear();
-                format!("MUNLOCK {} {}", names(&KEYS), worker.owner)
+                format!("MUNLOCK {} {owner}", names(&KEYS))
             }
-            None => return,
         };
         worker.deadline_us = self.world.now_us + PATIENCE_US;
-        self.world.request(worker.server, &format!("{nth}.{}", worker.connection), text.trim_end());
+        self.world.request(worker.server, &name, text.trim_end());
     }
 
     fn reconnect(&mut self, nth: usize) {
         let worker = &mut self.workers[nth];
         (worker.connection, worker.server) = (worker.connection + 1, worker.server % 3 + 1);
+        worker.is_subscribed = false;
         (worker.next_us, worker.deadline_us) = (self.world.now_us + 20_000, i64::MAX);
     }
 
     fn reply(&mut self, name: &str, text: Option<String>) {
         let (nth, connection) = name.split_once('.').expect("a worker and its connection");
         let nth: usize = nth.parse().expect("a number");
-        if self.workers[nth].connection.to_string() != connection {
+        if self.workers[nth].connection.to_string() != connection.trim_end_matches(LISTENER) {
+            return;
+        }
+        if name.ends_with(LISTENER) && text.is_none() && self.workers[nth].deadline_us < i64::MAX {
+            // An owner has one request in flight.
+            (self.workers[nth].is_subscribed, self.workers[nth].is_invited) = (false, true);
             return;
         }
         let Some(text) = text else { return self.reconnect(nth) };
         let worker = &mut self.workers[nth];
+        if name.ends_with(LISTENER) {
+            worker.is_invited |= self.world.random.random_bool(0.9);
+            if worker.is_invited && worker.token_floor.is_some() && worker.deadline_us == i64::MAX {
+                worker.next_us = self.world.now_us;
+            }
+            return;
+        }
         (worker.next_us, worker.deadline_us) = (self.world.now_us, i64::MAX);
         match text.as_bytes()[0] {
+            b'n' if worker.queues && !worker.is_invited => worker.next_us += REPEAT_US,
             b'n' => return,
-            b':' => worker.has_job = false,
+            b':' => drop(worker.owners.pop()),
             b'[' => self.take(nth, &text),
             _ => {
                 assert!(text.starts_with("-DEADLOCK") && !self.is_ordered, "worker {nth} gets {text}");
@@ -186,6 +216,10 @@ impl Workload {
             assert!(holds.iter().enumerate().all(fits), "the key {key} has the holds {holds:?}");
         }
         self.grants += 1;
+        let Worker { owners, requests, .. } = &mut self.workers[nth];
+        if self.nests && !requests.is_empty() {
+            owners.push(format!("{}~~inner", owners[owners.len() - 1]));
+        }
     }
 
     fn fault(&mut self) {
@@ -227,4 +261,33 @@ fn the_order_of_long_waits_survives_the_crash_of_the_leader() {
         assert_eq!(world.ask(new, "admin", &format!("UNLOCK k {owner}")).as_deref(), Some(":1"));
         assert_eq!(world.ask(new, "admin", &format!("LOCKCHECK k {next}")).as_deref(), Some("+OK"));
     }
+}
+
+#[test]
+fn queued_places_keep_their_channel_in_a_planned_change_and_their_order_in_a_crash() {
+    let mut world = World::new(1);
+    world.old_until_us.values_mut().for_each(|until_us| *until_us = 0);
+    let first = world.wait_for_leader(None);
+    world.pass(2000);
+    let ask = |world: &mut World, node: NodeId, owner: &str| {
+        let request = format!("LOCK k {owner} PX 60000 SHARED LIMIT 1 QUEUE 60000 holdfast_queue:p");
+        world.ask(node, &format!("{owner}{}", world.now_us), &request).expect("a reply") != "nil"
+    };
+    assert!(world.ask(first, LISTENER, "SUBSCRIBE holdfast_queue:p").is_some());
+    assert_eq!(["holder", "a", "b", "c"].map(|owner| ask(&mut world, first, owner)), [true, false, false, false]);
+
+    world.transfer_leadership(first, first % 3 + 1);
+    let second = world.wait_for_leader(Some(first));
+    world.pass(3000);
+    assert_eq!(world.replies, []);
+    world.request(second, "admin", "UNLOCK k holder");
+    world.pass(400);
+    let message = r#"["message", "holdfast_queue:p", "a"]"#;
+    assert!(std::mem::take(&mut world.replies).contains(&(LISTENER.to_owned(), Some(message.to_owned()))));
+    assert_eq!(["b", "a"].map(|owner| ask(&mut world, second, owner)), [false, true]);
+
+    world.crash(second, 1.0);
+    let third = world.wait_for_leader(Some(second));
+    assert_eq!(world.ask(third, "again", "UNLOCK k a").as_deref(), Some(":1"));
+    assert_eq!(["c", "b"].map(|owner| ask(&mut world, third, owner)), [false, true]);
 }

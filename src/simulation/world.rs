@@ -517,7 +517,8 @@ impl Server {
     fn take_replies(&mut self) -> Vec<(String, Option<String>)> {
         let replies = |client: &mut String| Some((client.clone(), Some(self.stage.next_reply(client)?)));
         let replies: Vec<_> = self.waiting.iter_mut().filter_map(replies).collect();
-        self.waiting.retain(|client| replies.iter().all(|(replied, _)| replied != client));
+        let listens = |client: &str| client.ends_with(super::modes::LISTENER);
+        self.waiting.retain(|client| listens(client) || replies.iter().all(|(replied, _)| replied != client));
         replies
     }
 }

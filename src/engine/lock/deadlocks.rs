@@ -3,15 +3,18 @@
 //! It runs about once a second while owners wait, and examines only waits that are a second old. So requests pay
 //! nothing for it. It works in slices, between which the engine serves other clients.
 
+use crate::command::CommandError;
 use crate::engine::Engine;
 use crate::keyspace::State;
 use crate::limits::{DEADLOCK_STEPS_MAX, DEADLOCK_WAIT_MS_MIN, DEADLOCKS_MAX};
 use crate::lock::claim::Order;
 use crate::lock::deadlock::{Cycle, Wait, WaitGraph, describe};
 use crate::lock::queue::Place;
+use crate::lock::request::LockRequest;
 use crate::reply::Sink;
-use crate::request::ClientId;
+use crate::request::{Argv, ClientId};
 use crate::resp::Encoder;
+use crate::session::Client;
 use crate::time::Millis;
 
 /// The time between two searches. It is no multiple of the usual timeouts of BLOCK, so that an owner which repeats its
@@ -66,7 +69,7 @@ impl DeadlockSearch {
 }
 
 fn wait_of(order: Order, place: &Place, now: Millis) -> Wait {
-    let asked = if place.is_calling() { now } else { place.claim.since };
+    let asked = if place.is_reachable() { now } else { place.claim.since };
     let (claim, is_promised) = (place.claim.clone(), place.is_promised());
     Wait { claim, client: place.client, asked, order: Some(order), is_promised }
 }
@@ -185,19 +188,36 @@ impl Engine {
         cycle.rotate_left(youngest);
         // The error shows holds that may not be committed yet.
         self.replica.recorder.touch_all();
-        for client in self.local.waiters.locks_mut().remove(cycle[0].wait.order.expect("a promise has a place")) {
+        let order = cycle[0].wait.order.expect("a promise has a place");
+        for client in self.local.waiters.locks_mut().refuse(order, &cycle) {
             self.refuse_call(client, &cycle);
         }
         self.notify(|observer, engine| observer.deadlock_refused(engine, &cycle));
         self.finish_command();
     }
 
+    /// Fails with DEADLOCK if the request repeats a queued wait that the search has refused.
+    pub(super) fn check_refusal(
+        &mut self,
+        client: &Client,
+        argv: Argv<'_>,
+        request: &LockRequest<'_>,
+    ) -> Result<(), CommandError> {
+        let Some(cycle) = self.local.waiters.locks_mut().take_refusal(request) else { return Ok(()) };
+        self.replica.recorder.touch_all();
+        Err(CommandError::Owned(self.deadlock_error(client.user.as_deref(), argv, &cycle)))
+    }
+
+    fn deadlock_error(&self, user: Option<&[u8]>, argv: Argv<'_>, cycle: &Cycle) -> String {
+        let caller = self.local.rights.users.of(user).zip(self.lookup(argv).ok());
+        let may_read = |key: &[u8]| caller.is_some_and(|(user, row)| user.may_read(row.id, key));
+        format!("DEADLOCK {}", describe(cycle, may_read))
+    }
+
     fn refuse_call(&mut self, client: ClientId, cycle: &Cycle) {
         let Some(blocked) = self.local.waiters.get(client) else { return };
         let user = blocked.session.info.lock().user.clone();
-        let caller = self.local.rights.users.of(user.as_deref()).zip(self.lookup(&blocked.request.argv()).ok());
-        let may_read = |key: &[u8]| caller.is_some_and(|(user, row)| user.may_read(row.id, key));
-        let text = format!("DEADLOCK {}", describe(cycle, may_read));
+        let text = self.deadlock_error(user.as_deref(), &blocked.request.argv(), cycle);
         self.local.stats.error(text.as_bytes());
         let mut reply = Vec::new();
         Encoder::new(&mut reply, blocked.resp3).error(text.as_bytes());

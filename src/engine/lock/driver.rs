@@ -91,17 +91,17 @@ impl Engine {
             _ if only_renews => LockChange::Renew { adds_connection: self.adds_connection(client, request) },
             Acquire::Granted if actions.iter().all(Option::is_some) => LockChange::Grant,
             Acquire::Granted | Acquire::Never => return Ok(false),
-            Acquire::Try | Acquire::Block(_) => match self.local.waiters.locks().admits(request, &actions) {
-                Ok(true) => LockChange::Take,
-                Ok(false) => return Ok(false),
-                Err(OtherRequestWaits) => return Err(OTHER_REQUEST),
-            },
+            Acquire::Try | Acquire::Block(_) | Acquire::Queue { .. } => {
+                match self.local.waiters.locks().admits(request, &actions) {
+                    Ok(true) => LockChange::Take,
+                    Ok(false) => return Ok(false),
+                    Err(OtherRequestWaits) => return Err(OTHER_REQUEST),
+                }
+            }
         };
         self.check_lock_change(change, request)?;
         if matches!(change, LockChange::Take) {
-            // If the owner waits for these locks again, its place is the last one.
-            let calls = self.local.waiters.locks_mut().leave(db, keys[0], owner);
-            debug_assert!(calls.is_none_or(|calls| calls.is_empty()), "only the queue grants to an owner with a call");
+            self.local.waiters.locks_mut().admitted(request);
         }
         let session = (lease == Lease::Session).then_some(client);
         let terms = Terms { owner, is_shared: mode.is_shared(), deadline, session };
@@ -135,7 +135,7 @@ impl Engine {
     /// get the next turn.
     pub(super) fn begin_release(&mut self, db: usize, key: &[u8]) -> DbHandle<'_> {
         if !self.redisson_wakeups(db, key).is_empty() {
-            self.local.waiters.locks_mut().releasing_for_redisson(db, key);
+            self.local.waiters.locks_mut().releasing_for_outsiders(db, key);
         }
         self.replica.recorder.begin_command();
         self.replica.db_handle(db)
@@ -201,7 +201,7 @@ impl Engine {
         let state = match is_held {
             true => KeyState::Held,
             false if wakeups.is_empty() => KeyState::Free,
-            false => KeyState::AwaitedByRedisson,
+            false => KeyState::AwaitedByOutsiders,
         };
         let may_grant = self.may_grant_locks();
         let (queues, is_open) = self.local.waiters.locks_and_openness();
@@ -214,7 +214,7 @@ impl Engine {
                     self.local.send_wakeups(&wakeups);
                 }
             }
-            Some(Next::Redisson) => {
+            Some(Next::Outsiders) => {
                 self.local.send_wakeups(&wakeups);
                 self.local.timer.request_any(self.local.waiters.locks().next_timer());
             }
@@ -227,10 +227,8 @@ impl Engine {
         let may_grant = self.may_grant_locks();
         let (queues, is_open) = self.local.waiters.locks_and_openness();
         let granted = queues.overtake(order, &mut Server { replica: &mut self.replica, is_open, may_grant });
-        if let Some(calls) = granted {
-            self.grant_locks(calls);
-            self.finish_command();
-        }
+        self.grant_locks(granted.unwrap_or_default());
+        self.finish_command();
     }
 
     /// Whether the server can write a lock that it grants: clients are not paused, and the disk has enough space.

@@ -1,11 +1,14 @@
 //! LOCK, UNLOCK and their forms for several keys. [`lock`](crate::lock) has their rules; `driver.rs` passes events to
 //! it and carries out its decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
-//! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, and `check.rs` has the commands that only
-//! read.
+//! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, `invitations.rs` serves the channels of
+//! QUEUE, and `check.rs` has the commands that only read.
 
 mod check;
 mod deadlocks;
 mod driver;
+#[cfg(test)]
+pub(super) mod invariants;
+mod invitations;
 mod parse;
 mod places;
 #[cfg(test)]
@@ -37,9 +40,11 @@ const LOCK: ServerCommand = ServerCommand::engine(
     Spec {
         keys: &[KeySpec::one(1, TAKES)],
         since: "7.2.4",
-        summary: "Takes or renews a lock, and returns its fencing token. With BLOCK, waits until the lock is free.",
+        summary: "Takes or renews a lock, and returns its fencing token. With BLOCK, waits until the lock is free. \
+                  With QUEUE, a message announces the turn of the owner.",
         complexity: "O(log(N)) where N is the number of clients that wait for the lock.",
-        syntax: "key owner lease=<PX milliseconds | EX seconds | SESSION> condition=[XX | BLOCK milliseconds] \
+        syntax: "key owner lease=<PX milliseconds | EX seconds | SESSION> \
+                 condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
                  sharing=[SHARED [LIMIT count]] [NODEADLOCK]",
         ..Spec::new("lock", -4, Group::Generic, Flags::WRITE.union(Flags::BLOCKING))
     },
@@ -53,7 +58,8 @@ const MLOCK: ServerCommand = ServerCommand::engine(
         summary: "Takes or renews several locks, all or none, and returns their fencing tokens.",
         complexity: "O(K*log(N)) where K is the number of keys and N the number of clients that wait.",
         syntax: "numkeys key [key ...] owner lease=<PX milliseconds | EX seconds | SESSION> \
-                 condition=[XX | BLOCK milliseconds] sharing=[SHARED [LIMIT count]] [NODEADLOCK]",
+                 condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
+                 sharing=[SHARED [LIMIT count]] [NODEADLOCK]",
         ..Spec::new("mlock", -5, Group::Generic, Flags::WRITE.union(Flags::BLOCKING).union(Flags::MOVABLEKEYS))
             .needs_level(2)
     },
@@ -66,6 +72,9 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
         let option = if request.mode.is_shared() { "shared" } else { "nodeadlock" };
         cx.engine.levels().check(option, FeatureLevel::TWO)?;
     }
+    if matches!(request.acquire, Acquire::Queue { .. }) {
+        cx.engine.levels().check("queue", FeatureLevel::THREE)?;
+    }
     if request.lease == Lease::Session {
         cx.client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE | SessionFlags::SESSION_LOCK);
     }
@@ -77,18 +86,19 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
         return Ok(Flow::Next);
     }
     if request.acquire != Acquire::Never {
+        cx.engine.check_refusal(cx.client, cx.args, &request)?;
         count_refusal(cx, &request);
     }
     match request.acquire {
         Acquire::Block(ttl_ms) if cx.context == Context::Direct => {
             cx.wait_for_locks(&request, ttl_ms);
-            Ok(Flow::Blocked)
+            return Ok(Flow::Blocked);
         }
-        _ => {
-            out.nil();
-            Ok(Flow::Next)
-        }
+        Acquire::Queue { ttl_ms, channel } => cx.engine.enqueue(cx.client.session.id, &request, channel, ttl_ms)?,
+        _ => {}
     }
+    out.nil();
+    Ok(Flow::Next)
 }
 
 fn count_refusal(cx: &mut ServerContext<'_>, &LockRequest { db, keys, owner, .. }: &LockRequest<'_>) {

@@ -3,13 +3,16 @@
 use crate::command::CommandError;
 use crate::command::args::{self, is};
 use crate::engine::blocking::timeout_ms;
-use crate::limits::{LOCK_ARGUMENT_BYTES_MAX, MLOCK_KEYS_MAX};
+use crate::limits::{LOCK_ARGUMENT_BYTES_MAX, MLOCK_KEYS_MAX, QUEUE_CHANNEL_BYTES_MAX};
+use crate::lock::queue::CHANNEL_PREFIX;
 use crate::lock::request::{Acquire, Lease, LockRequest, Mode};
 use crate::lock::shared::can_share_both;
 use crate::lock::{NAME_BYTES_MAX, is_valid_owner};
 use crate::request::Argv;
 
 const INVALID_OWNER: CommandError = CommandError::Text("ERR invalid owner");
+const INVALID_CHANNEL: CommandError =
+    CommandError::Text("ERR the channel of QUEUE must begin with 'holdfast_queue:' and have at most 256 bytes");
 
 /// How a command names its keys, and how it replies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,21 +58,23 @@ pub(super) fn request(form: Form, db: usize, argv: Argv<'_>) -> Result<LockReque
     let (mut lease, mut acquire, mut limit, mut is_shared, mut refuses_deadlock) = (None, None, None, false, false);
     let mut options = options.iter();
     while let Some(option) = options.next() {
-        let mut number = || options.next().copied().ok_or(CommandError::Syntax);
+        let mut value = || options.next().copied().ok_or(CommandError::Syntax);
         let is_invalid = if is(option, "px") {
-            lease.replace(Lease::Ms(lease_ms(number()?, 1)?)).is_some()
+            lease.replace(Lease::Ms(lease_ms(value()?, 1)?)).is_some()
         } else if is(option, "ex") {
-            lease.replace(Lease::Ms(lease_ms(number()?, 1000)?)).is_some()
+            lease.replace(Lease::Ms(lease_ms(value()?, 1000)?)).is_some()
         } else if is(option, "session") {
             lease.replace(Lease::Session).is_some()
         } else if is(option, "xx") {
             acquire.replace(Acquire::Never).is_some()
         } else if is(option, "block") {
-            acquire.replace(Acquire::Block(timeout_ms(number()?)?)).is_some()
+            acquire.replace(Acquire::Block(timeout_ms(value()?)?)).is_some()
+        } else if is(option, "queue") {
+            acquire.replace(Acquire::Queue { ttl_ms: timeout_ms(value()?)?, channel: value()? }).is_some()
         } else if is(option, "shared") {
             std::mem::replace(&mut is_shared, true)
         } else if is(option, "limit") {
-            limit.replace(holder_limit(number()?)?).is_some()
+            limit.replace(holder_limit(value()?)?).is_some()
         } else if is(option, "nodeadlock") {
             std::mem::replace(&mut refuses_deadlock, true)
         } else {
@@ -86,7 +91,23 @@ pub(super) fn request(form: Form, db: usize, argv: Argv<'_>) -> Result<LockReque
     };
     let (lease, acquire) = (lease.ok_or(CommandError::Syntax)?, acquire.unwrap_or(Acquire::Try));
     let request = LockRequest { db, keys, owner, mode, lease, acquire, refuses_deadlock };
+    if let Acquire::Queue { channel, .. } = acquire {
+        check_queue(&request, channel)?;
+    }
     check_names(&request).map(|()| request)
+}
+
+fn check_queue(request: &LockRequest<'_>, channel: &[u8]) -> Result<(), CommandError> {
+    if request.lease == Lease::Session {
+        return Err(CommandError::Text("ERR QUEUE needs PX or EX, not SESSION"));
+    }
+    if !channel.starts_with(CHANNEL_PREFIX) || channel.len() > QUEUE_CHANNEL_BYTES_MAX {
+        return Err(INVALID_CHANNEL);
+    }
+    if request.keys.iter().chain([&request.owner]).any(|name| name.len() > NAME_BYTES_MAX) {
+        return Err(CommandError::Text("ERR the key or the owner of QUEUE is longer than 4096 bytes"));
+    }
+    Ok(())
 }
 
 /// Parses the length of a lease, in units of `unit_ms` milliseconds.

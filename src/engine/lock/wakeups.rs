@@ -7,6 +7,7 @@ use crate::keyspace::DbHandle;
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::registry::registries_of;
 use crate::lock::libraries::wakeups::{Wakeup, missed_message};
+use crate::lock::queue::CHANNEL_PREFIX;
 use crate::pubsub::Kind;
 use crate::session::{Session, SessionFlags};
 use std::sync::Arc;
@@ -57,6 +58,10 @@ impl Local {
         channel: &[u8],
         session: &Arc<Session>,
     ) {
+        if kind == Kind::Channel && channel.starts_with(CHANNEL_PREFIX) {
+            self.waiters.locks_mut().subscribed(channel);
+            return self.timer.request_any(self.waiters.locks().next_timer());
+        }
         let Some((awaited, name)) = Awaited::of_subscription(channel, kind == Kind::Pattern) else { return };
         let to = Subscription { session, kind, name: channel };
         let unix_ms = keys.now.0.saturating_add(keys.state.wall_offset_ms());

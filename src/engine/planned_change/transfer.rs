@@ -242,6 +242,7 @@ impl Engine {
         let (queues, now) = (self.local.waiters.locks_mut(), self.replica.now);
         handover.plain_places.into_iter().for_each(|place| queues.import_plain(place, now));
         handover.places.iter().for_each(|place| queues.import(place, now));
+        self.resume_queued_places();
         for wait in handover.waits {
             let Some(session) = sessions.get(&wait.client) else { continue };
             self.run_again(

@@ -103,6 +103,8 @@ impl ScriptQuota {
 pub(super) enum LockChange {
     /// It takes a lock without a wait.
     Take,
+    /// An owner gets a place without a call. Unlike calls, such places are not limited by `maxclients`.
+    Enqueue,
     /// The first owner in the queue gets the lock.
     Grant,
     /// The holder renews the lock. `adds_connection` says that a session lock would have too many connections.
@@ -198,8 +200,8 @@ impl Engine {
     pub(super) fn check_lock_change(&mut self, change: LockChange, request: &LockRequest<'_>) -> CommandResult {
         let LockRequest { db, keys, owner, mode, .. } = *request;
         let memory_level_max = match change {
-            LockChange::Take if !self.has_changed_data() => Level::Normal,
-            LockChange::Take | LockChange::Renew { adds_connection: true } => Level::Tight,
+            LockChange::Take | LockChange::Enqueue if !self.has_changed_data() => Level::Normal,
+            LockChange::Take | LockChange::Enqueue | LockChange::Renew { adds_connection: true } => Level::Tight,
             LockChange::Grant if owner.len() > SHORT_TOKEN_BYTES => Level::Tight,
             LockChange::Grant | LockChange::Renew { .. } => Level::Exhausted,
         };
@@ -221,7 +223,7 @@ impl Engine {
             {
                 Err(Full::no_space().into())
             }
-            LockChange::Grant | LockChange::Renew { .. } => Ok(()),
+            LockChange::Enqueue | LockChange::Grant | LockChange::Renew { .. } => Ok(()),
         }
     }
 

@@ -86,6 +86,8 @@ pub(crate) struct Waiters {
     deadlock_search: DeadlockSearch,
     /// The free locks of which Redisson's clients do not know yet.
     wakeups: Wakeups,
+    #[cfg(test)]
+    pub(super) checked_holds: super::lock::invariants::CheckedHolds,
 }
 
 /// Identifies one wait. Its client may have begun another one since.

@@ -117,6 +117,7 @@ impl Engine {
             }
         }
         self.announce_freed_locks();
+        self.local.publish_invitations();
         // Expired keys may have been deleted meanwhile.
         self.notify_of_changes(None);
         self.finish_changes();

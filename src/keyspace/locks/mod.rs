@@ -3,6 +3,8 @@
 mod clients;
 mod contention;
 mod fencing;
+#[cfg(test)]
+mod invariants;
 mod lifecycle;
 mod origin;
 mod scan;

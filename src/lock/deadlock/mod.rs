@@ -12,6 +12,8 @@
 //! 3. [`WaitGraph::probable_cycles`] looks at all waits, also those of other libraries. The server only reports these,
 //!    because an owner may have given up, or may release a lock in another thread.
 //!
+//! In 1 and 3, the wait of a [nested owner](super::nesting) also delays the owners that enclose it.
+//!
 //! A graph is filled in steps while commands run, so it may show a state that never existed. Overtaking and reporting
 //! are harmless then. Before a refusal, the caller builds the graph of the knot again, at once.
 
@@ -23,6 +25,7 @@ use super::Name;
 use super::claim::{Claim, Order};
 use super::format::{LockKind, kind_of, quoted};
 use super::libraries::redisson::WRITER_SUFFIX;
+use super::nesting::enclosing_owners;
 use super::shared::{as_shared, owners};
 use crate::limits::DEADLOCK_WAITS_SHOWN_MAX;
 use crate::request::ClientId;
@@ -47,7 +50,7 @@ pub(crate) struct Wait {
     pub(crate) is_promised: bool,
 }
 
-/// One step of a cycle: a wait, one of its keys, and a holder of that key, which is the owner of the next step.
+/// One step of a cycle: a wait, one of its keys, and a holder of that key, which the next step delays.
 #[derive(Debug, Clone)]
 pub(crate) struct Edge {
     pub(crate) wait: Wait,
@@ -87,8 +90,15 @@ pub(crate) struct WaitGraph {
 
 struct WaitNode {
     wait: Wait,
-    owner: usize,
+    /// The owners that it delays: its own, then the enclosing ones.
+    delayed: SmallVec<[usize; 2]>,
     needs: Range<usize>,
+}
+
+impl WaitNode {
+    fn owner(&self) -> usize {
+        self.delayed[0]
+    }
 }
 
 /// One key of one wait.
@@ -101,6 +111,7 @@ struct Need {
 
 #[derive(Default)]
 struct Owner {
+    /// Also those of nested owners.
     waits: SmallVec<[usize; 2]>,
     holds: SmallVec<[usize; 2]>,
 }
@@ -124,17 +135,20 @@ impl WaitGraph {
             Some(thread) => thread.into(),
             None => Arc::clone(owner),
         };
-        let entry = self.owners.entry(name);
-        let owner = entry.index();
-        entry.or_default().waits.push(index);
+        let mut delayed = SmallVec::new();
+        for name in std::iter::once(name).chain(enclosing_owners(owner).map(Name::from)) {
+            let entry = self.owners.entry(name);
+            delayed.push(entry.index());
+            entry.or_default().waits.push(index);
+        }
         for key in keys {
             let entry = self.locks.entry((*db, Arc::clone(key)));
             let need = Need { wait: index, lock: entry.index(), tolerated_holds: Some(mode.tolerated_holds()) };
             entry.or_default().needs.push(self.needs.len());
             self.needs.push(need);
         }
-        self.steps += keys.len();
-        self.waits.push(WaitNode { wait, owner, needs: first_need..self.needs.len() });
+        self.steps += keys.len() + delayed.len() - 1;
+        self.waits.push(WaitNode { wait, delayed, needs: first_need..self.needs.len() });
     }
 
     /// Reads the holders of the next lock. Returns false if none is left. `value_of` returns the value of a key.
@@ -166,9 +180,9 @@ impl WaitGraph {
         holders.iter().for_each(|holder| self.owners[*holder].holds.push(index));
         for need in needs.iter().filter(|_| !holders.is_empty()) {
             let need = &mut self.needs[*need];
-            let WaitNode { wait, owner, .. } = &self.waits[need.wait];
+            let node @ WaitNode { wait, .. } = &self.waits[need.wait];
             let has_mode = if wait.claim.mode.is_shared() { is_shared } else { kind == Some(LockKind::Lock) };
-            if wait.order.is_some() && has_mode && holders.binary_search(owner).is_ok() {
+            if wait.order.is_some() && has_mode && holders.binary_search(&node.owner()).is_ok() {
                 need.tolerated_holds = None;
             } else if !is_shared {
                 need.tolerated_holds = Some(0);
@@ -184,7 +198,7 @@ impl WaitGraph {
         }
     }
 
-    /// A measure of the work so far: the keys of all waits, the locks, and their holders.
+    /// A measure of the work so far: the keys and enclosing owners of all waits, the locks, and their holders.
     pub(crate) fn steps(&self) -> usize {
         self.steps
     }
@@ -211,7 +225,7 @@ impl WaitGraph {
             .collect();
         let overtakes = |node: &&WaitNode| {
             !self.needs[node.needs.clone()].iter().any(|need| reduction.is_unmet(need))
-                && self.owners[node.owner].holds.iter().any(|lock| is_awaited[*lock])
+                && node.delayed.iter().flat_map(|owner| &self.owners[*owner].holds).any(|lock| is_awaited[*lock])
         };
         reduction.stuck().map(|wait| &self.waits[wait]).filter(overtakes).filter_map(|node| node.wait.order).collect()
     }
@@ -249,11 +263,12 @@ impl WaitGraph {
     }
 
     fn edges(&self, needs: &[usize]) -> Cycle {
-        let owner_of = |need| Arc::clone(self.owners.get_index(self.wait_of(need).owner).expect("an index").0);
+        let name_of = |owner| Arc::clone(self.owners.get_index(owner).expect("an index").0);
         let edge = |(need, next): (&usize, &usize)| {
-            let ((_, key), _) = self.locks.get_index(self.needs[*need].lock).expect("an index");
-            let wait = self.wait_of(*need).wait.clone();
-            Edge { wait, key: Arc::clone(key), owner: owner_of(*need), holder: owner_of(*next) }
+            let ((_, key), lock) = self.locks.get_index(self.needs[*need].lock).expect("an index");
+            let holder = self.wait_of(*next).delayed.iter().find(|owner| lock.holders.binary_search(owner).is_ok());
+            let (node, holder) = (self.wait_of(*need), name_of(*holder.expect("the next wait delays a holder")));
+            Edge { wait: node.wait.clone(), key: Arc::clone(key), owner: name_of(node.owner()), holder }
         };
         let mut cycle: Cycle = needs.iter().zip(needs.iter().cycle().skip(1)).map(edge).collect();
         let oldest = (0..cycle.len()).min_by_key(|at| (cycle[*at].wait.claim.since, &cycle[*at].owner));

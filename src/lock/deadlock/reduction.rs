@@ -1,6 +1,7 @@
 //! [`Reduction`]: removes from a graph each wait that can end, and finds the cycles in the rest.
 
-use super::{Need, Wait, WaitGraph};
+use super::{Need, Wait, WaitGraph, WaitNode};
+use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
 /// Which waits count, and what they wait for. The owners of all other waits release their holds.
@@ -22,15 +23,21 @@ impl Rule {
             Self::All => true,
         }
     }
+
+    /// The owners that release nothing during a wait. An owner promises that only for itself.
+    fn delayed(self, node: &WaitNode) -> &[usize] {
+        if self == Self::Promised { &node.delayed[..1] } else { &node.delayed }
+    }
 }
 
 pub(super) struct Reduction<'a> {
     graph: &'a WaitGraph,
+    rule: Rule,
     /// For each wait: whether it remains.
     is_stuck: Vec<bool>,
     /// For each wait: the locks that it does not fit, plus the queues in which it is not first.
     obstacles: Vec<usize>,
-    /// For each owner: its waits that remain.
+    /// For each owner: the remaining waits that delay it.
     wait_counts: Vec<usize>,
     /// For each lock: its holders with a wait that remains.
     holder_counts: Vec<usize>,
@@ -43,14 +50,16 @@ pub(super) struct Reduction<'a> {
 impl<'a> Reduction<'a> {
     pub(super) fn of(graph: &'a WaitGraph, rule: Rule) -> Self {
         let is_stuck: Vec<_> = graph.waits.iter().map(|node| rule.counts(&node.wait)).collect();
-        let count_waits = |waits: &[usize]| waits.iter().filter(|wait| is_stuck[**wait]).count();
-        let wait_counts: Vec<_> = graph.owners.values().map(|owner| count_waits(&owner.waits)).collect();
+        let mut wait_counts = vec![0; graph.owners.len()];
+        for node in graph.waits.iter().filter(|node| rule.counts(&node.wait)) {
+            rule.delayed(node).iter().for_each(|owner| wait_counts[*owner] += 1);
+        }
         let count_holders = |holders: &[usize]| holders.iter().filter(|holder| wait_counts[**holder] > 0).count();
         let holder_counts = graph.locks.values().map(|lock| count_holders(&lock.holders)).collect();
         let heads = vec![0; if rule == Rule::InOrder { graph.locks.len() } else { 0 }];
         let obstacles = vec![0; graph.waits.len()];
         let mut reduction =
-            Self { graph, is_stuck, obstacles, wait_counts, holder_counts, heads, grantable: Vec::new() };
+            Self { graph, rule, is_stuck, obstacles, wait_counts, holder_counts, heads, grantable: Vec::new() };
         reduction.run();
         reduction
     }
@@ -77,11 +86,10 @@ impl<'a> Reduction<'a> {
                     self.advance_head(lock);
                 }
             }
-            self.wait_counts[node.owner] -= 1;
-            if self.wait_counts[node.owner] > 0 {
-                continue;
-            }
-            for &lock in &graph.owners[node.owner].holds {
+            let delayed = self.rule.delayed(node);
+            delayed.iter().for_each(|owner| self.wait_counts[*owner] -= 1);
+            let freed: SmallVec<[_; 2]> = delayed.iter().filter(|owner| self.wait_counts[**owner] == 0).collect();
+            for &lock in freed.into_iter().flat_map(|owner| &graph.owners[*owner].holds) {
                 self.holder_counts[lock] -= 1;
                 let state = (lock, self.holder_counts[lock]);
                 let later = &unmet[unmet.partition_point(|(lock, holds, _)| (*lock, *holds) < state)..];
@@ -127,10 +135,12 @@ impl<'a> Reduction<'a> {
         self.graph.waits[wait].needs.clone().filter(|need| self.is_unmet(&self.graph.needs[*need]))
     }
 
-    /// The stuck waits of the holders of a lock.
+    /// The stuck waits that delay the holders of a lock.
     fn waits_of_holders(&self, lock: usize) -> impl Iterator<Item = usize> {
-        let waits = self.graph.locks[lock].holders.iter().flat_map(|holder| &self.graph.owners[*holder].waits);
-        waits.copied().filter(|wait| self.is_stuck[*wait])
+        self.graph.locks[lock].holders.iter().flat_map(move |holder| {
+            let delays = move |wait: &usize| self.rule.delayed(&self.graph.waits[*wait]).contains(holder);
+            self.graph.owners[*holder].waits.iter().copied().filter(|wait| self.is_stuck[*wait]).filter(delays)
+        })
     }
 
     /// Cycles of needs, each of which waits for the owner of the next. They have no wait in common, and there is one

@@ -8,26 +8,34 @@
 //! The caller reports each changed key. When the command has ended, it takes these locks with
 //! [`Queues::next_changed`], and calls [`Queues::serve`] for each one.
 //!
-//! `place.rs` has the life of a place, `table.rs` the indexes, and `succession.rs` what the next leader gets.
+//! *Outsiders* wait for a lock without a place, and take it with another command. They share one turn.
+//!
+//! This file has the events, and `grants.rs` the decisions. `place.rs` has the life of a place, `invitations.rs` the
+//! waits without a call, `table.rs` the indexes, and `succession.rs` what the next leader gets.
 
+mod grants;
+#[cfg(test)]
+mod invariants;
+mod invitations;
 mod place;
 mod succession;
 mod table;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use place::Place;
+pub(crate) use grants::{KeyState, Next, OtherRequestWaits, Surroundings};
+pub(crate) use invitations::{CHANNEL_PREFIX, Message};
+pub(crate) use place::{Contact, Place};
 pub(crate) use succession::{HandedClaim, HandedPlace};
 
 use super::claim::{Claim, Order};
-use super::request::{Action, LockRequest, Occupancy};
+use super::request::LockRequest;
 use super::{LockName, Name};
-use crate::limits::LOCK_PLACE_KEPT_MS;
 use crate::request::ClientId;
 use crate::shrink::Shrink;
 use crate::time::Millis;
 use ahash::AHashMap;
-use place::{Presence, is_plain};
+use place::Presence;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use succession::Durability;
@@ -41,81 +49,60 @@ pub(crate) struct Queues {
     calls: AHashMap<ClientId, Order>,
     /// Locks that the server could not grant.
     postponed: BTreeSet<(usize, Name)>,
-    /// The ends of the turns of Redisson's clients.
+    /// The ends of the turns of the outsiders.
     turn_ends: BTreeSet<(Millis, usize, Name)>,
+    /// What the caller has not published yet.
+    messages: Vec<Message>,
     durability: Durability,
     last_order: Order,
 }
-
-/// What [`Queues::serve`] must know about the rest of the server.
-pub(crate) trait Surroundings {
-    /// The holds of a lock, seen from `owner`.
-    fn occupancy(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Occupancy;
-
-    /// Whether the connection can still get a reply.
-    fn is_open(&self, client: ClientId) -> bool;
-
-    /// Whether the server can write a new hold. If not, the lock waits for [`Queues::resume`].
-    fn may_grant(&self) -> bool;
-
-    fn now(&self) -> Millis;
-}
-
-/// The state of the lock whose queue is served.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum KeyState {
-    Held,
-    Free,
-    /// Free, and clients of Redisson subscribe to its channel.
-    AwaitedByRedisson,
-}
-
-/// The next holder of a lock.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Next {
-    /// The owner of these calls, which has left the queues. The caller runs the request of each, and replies.
-    Owner(BTreeSet<ClientId>),
-    /// The clients of Redisson. The caller wakes them.
-    Redisson,
-}
-
-/// The owner has a place for one of the keys, but with another mode or other keys.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct OtherRequestWaits;
 
 /// Events.
 impl Queues {
     /// A client begins to wait, after [`Queues::admits`] has returned no error. Its owner gets the last place if it has
     /// none.
     pub(crate) fn begin_call(&mut self, client: ClientId, request: &LockRequest<'_>, now: Millis) {
-        let known = self.order_of(request.db, request.keys[0], request.owner);
-        let order = known.unwrap_or_else(|| {
+        let newest = self.last_order;
+        let order = self.renew_place(client, request, Presence::Calling, None, now);
+        let earlier = self.calls.insert(client, order);
+        assert!(earlier.is_none(), "a client that waits sends no second request");
+        if order <= newest && request.mode.is_shared() {
+            // Its limit may be larger than that of the other calls of its owner.
+            self.table.mark_keys_changed(order);
+        }
+    }
+
+    /// Gives the place of an owner the terms of its latest request. An owner without a place gets the last one.
+    fn renew_place(
+        &mut self,
+        client: ClientId,
+        request: &LockRequest<'_>,
+        presence: Presence,
+        contact: Option<Contact>,
+        now: Millis,
+    ) -> Order {
+        let order = self.order_of(request.db, request.keys[0], request.owner).unwrap_or_else(|| {
             self.last_order += 1;
-            self.table.insert(self.last_order, Place::new(Claim::of(request, now), client, Presence::Calling));
+            self.table.insert(self.last_order, Place::new(Claim::of(request, now), client, presence));
             self.last_order
         });
         self.table.update(order, |place| {
             debug_assert!(place.claim.is_repeated_by(request), "an owner waits for a lock with one request");
-            (place.client, place.presence) = (client, Presence::Calling);
+            (place.client, place.presence, place.contact) = (client, presence, contact);
             (place.claim.mode, place.refuses_deadlock) = (request.mode, request.refuses_deadlock);
-            place.calls.insert(client);
-            self.durability.call_began(order, place);
+            place.calls.extend(place.is_calling().then_some(client));
+            self.durability.owner_came(order, place);
         });
-        let earlier = self.calls.insert(client, order);
-        assert!(earlier.is_none(), "a client that waits sends no second request");
-        if known.is_some() && request.mode.is_shared() {
-            // Its limit may be larger than that of the other calls of its owner.
-            self.mark_keys_changed(order);
-        }
+        order
     }
 
-    /// A client no longer waits. Its owner keeps its place for [`LOCK_PLACE_KEPT_MS`]. No effect if it has no call.
+    /// A client no longer waits. Its owner keeps its place for a second. No effect if it has no call.
     pub(crate) fn end_call(&mut self, client: ClientId, now: Millis) {
         let Some(order) = self.calls.remove(&client) else { return };
         self.table.update(order, |place| {
             place.calls.remove(&client);
             if place.calls.is_empty() {
-                place.presence = Presence::BetweenCalls { until: Millis(now.0 + LOCK_PLACE_KEPT_MS) };
+                place.presence = Presence::between_calls(now);
             }
         });
     }
@@ -128,7 +115,7 @@ impl Queues {
     }
 
     /// Ends a place. Returns its calls, to which the caller must reply.
-    pub(crate) fn remove(&mut self, order: Order) -> BTreeSet<ClientId> {
+    fn remove(&mut self, order: Order) -> BTreeSet<ClientId> {
         let Some(place) = self.table.remove(order) else { return BTreeSet::new() };
         self.durability.place_ended(order, &place);
         for client in &place.calls {
@@ -151,9 +138,9 @@ impl Queues {
         }
     }
 
-    /// An owner is about to release the lock while Redisson's clients wait for it. They get a turn even if no owner
+    /// An owner is about to release the lock while the outsiders wait for it. They get a turn even if no owner
     /// waits. Otherwise the owner could take the lock again before they notice that it is free.
-    pub(crate) fn releasing_for_redisson(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn releasing_for_outsiders(&mut self, db: usize, key: &[u8]) {
         self.table.queue_or_new(db, &key.into(), 0);
     }
 
@@ -164,15 +151,15 @@ impl Queues {
         }
     }
 
-    /// Time has passed: ends places, and turns of Redisson's clients.
+    /// Time has passed: ends places, and turns of the outsiders.
     pub(crate) fn run_timers(&mut self, now: Millis, mut is_free: impl FnMut(usize, &[u8]) -> bool) {
         while let Some((_, order)) = self.table.next_timer().filter(|(at, _)| *at <= now) {
-            match self.table.place(order).and_then(Place::presence_after_timer) {
-                Some(presence) => {
-                    self.table.update(order, |place| place.presence = presence);
-                    self.mark_keys_changed(order);
+            match self.table.place(order).expect("each timer has a place").presence {
+                Presence::Awaited { kept_until, .. } => {
+                    self.set_presence(order, Presence::Absent { until: kept_until })
                 }
-                None => drop(self.remove(order)),
+                Presence::Invited { .. } => self.suspend_channel_of(order),
+                _ => drop(self.remove(order)),
             }
         }
         while self.turn_ends.first().is_some_and(|(at, ..)| *at <= now)
@@ -180,7 +167,7 @@ impl Queues {
         {
             let Some(queue) = self.table.queue_mut(db, &key) else { continue };
             queue.turns.timed_out(at);
-            // Without a place, `serve` would only give Redisson's clients one turn after the other.
+            // Without a place, `serve` would only give the outsiders one turn after the other.
             if queue.head().is_some() {
                 self.key_changed(db, &key);
             } else if is_free(db, &key) {
@@ -190,11 +177,10 @@ impl Queues {
         self.durability.run_timer(&mut self.table, now);
     }
 
-    fn mark_keys_changed(&mut self, order: Order) {
-        let Some(Claim { db, keys, .. }) = self.table.place(order).map(|place| place.claim.clone()) else { return };
-        for key in keys {
-            self.key_changed(db, &key);
-        }
+    /// Changes a presence in a way that may give a lock to another place.
+    fn set_presence(&mut self, order: Order, presence: Presence) {
+        self.table.update(order, |place| place.presence = presence);
+        self.table.mark_keys_changed(order);
     }
 
     fn drop_if_empty(&mut self, db: usize, key: &[u8]) {
@@ -202,126 +188,6 @@ impl Queues {
             self.postponed.remove(&(db, queue.key));
         }
     }
-}
-
-/// Decisions.
-impl Queues {
-    /// Whether the queues let a new request take its locks. `actions` says for each key what the request would do;
-    /// `None` if it does not fit.
-    ///
-    /// # Errors
-    /// The owner waits for one of the keys with another request.
-    #[inline]
-    pub(crate) fn admits(
-        &self,
-        request: &LockRequest<'_>,
-        actions: &[Option<Action>],
-    ) -> Result<bool, OtherRequestWaits> {
-        if self.is_empty() {
-            return Ok(actions.iter().all(Option::is_some));
-        }
-        let own = request.keys.iter().find_map(|key| self.order_of(request.db, key, request.owner));
-        let order = match own.and_then(|order| Some((order, self.table.place(order)?))) {
-            Some((_, place)) if !place.claim.is_repeated_by(request) => return Err(OtherRequestWaits),
-            // All calls of an owner get their locks together, from `serve`.
-            Some((_, place)) if place.is_calling() => return Ok(false),
-            Some((order, place)) => rank(order, place),
-            None => Order::MAX,
-        };
-        let is_plain = is_plain(request.mode, request.keys.len());
-        let mut keys = request.keys.iter().zip(actions);
-        Ok(keys.all(|(key, action)| self.allows(request.db, key, *action, (order, is_plain))))
-    }
-
-    /// Whether a request with this rank, which is plain or not, may carry out `action` on one lock.
-    fn allows(&self, db: usize, key: &[u8], action: Option<Action>, (rank, is_plain): (Order, bool)) -> bool {
-        match action {
-            Some(Action::Take) => self.table.queue(db, key).is_none_or(|queue| queue.admits(rank, is_plain)),
-            Some(Action::Renew) => true,
-            None => false,
-        }
-    }
-
-    /// Removes and returns the lock that changed first.
-    pub(crate) fn next_changed(&mut self) -> Option<(usize, Name)> {
-        self.table.next_changed()
-    }
-
-    /// Chooses the next holder of a lock: Redisson's clients if it is their turn, or else the first owner. `None` if
-    /// nothing changes. After a grant the lock counts as changed again, because the next owner may fit, too.
-    pub(crate) fn serve(
-        &mut self,
-        (db, key): (usize, &[u8]),
-        state: KeyState,
-        surroundings: &mut impl Surroundings,
-    ) -> Option<Next> {
-        let queue = self.table.queue_mut(db, key).filter(|queue| !queue.turns.is_running())?;
-        if state == KeyState::AwaitedByRedisson && (queue.head().is_none() || queue.turns.is_due()) {
-            self.turn_ends.insert((queue.turns.begin(surroundings.now()), db, Arc::clone(&queue.key)));
-            return Some(Next::Redisson);
-        }
-        while let Some(head) = self.table.queue(db, key).and_then(|queue| queue.head()) {
-            if self.end_closed_calls(head, surroundings) {
-                continue;
-            }
-            if !self.is_grantable(head, surroundings) {
-                break;
-            }
-            if surroundings.may_grant() {
-                return Some(Next::Owner(self.grant(head)));
-            }
-            self.postponed.insert((db, key.into()));
-            return None;
-        }
-        if state != KeyState::Held {
-            self.drop_if_empty(db, key);
-        }
-        // The first owner may be waiting for another lock, which one of Redisson's clients holds.
-        (state == KeyState::AwaitedByRedisson).then_some(Next::Redisson)
-    }
-
-    /// Lets a place go first, because the places before it wait for its owner. If it gets its locks now, returns its
-    /// calls as [`Next::Owner`] does. Otherwise its next call may take them.
-    pub(crate) fn overtake(
-        &mut self,
-        order: Order,
-        surroundings: &mut impl Surroundings,
-    ) -> Option<BTreeSet<ClientId>> {
-        self.table.place(order)?;
-        self.end_closed_calls(order, surroundings);
-        self.table.update(order, |place| place.overtakes = true);
-        (self.is_grantable(order, surroundings) && surroundings.may_grant()).then(|| self.grant(order))
-    }
-
-    /// Ends the calls of connections that are being closed. Returns whether the place had any.
-    fn end_closed_calls(&mut self, order: Order, surroundings: &impl Surroundings) -> bool {
-        let calls = self.table.place(order).into_iter().flat_map(|place| &place.calls);
-        let closed: Vec<_> = calls.copied().filter(|client| !surroundings.is_open(*client)).collect();
-        closed.iter().for_each(|client| self.end_call(*client, surroundings.now()));
-        !closed.is_empty()
-    }
-
-    fn is_grantable(&self, order: Order, surroundings: &mut impl Surroundings) -> bool {
-        let Some(place) = self.table.place(order).filter(|place| place.is_calling()) else { return false };
-        let Claim { db, keys, owner, mode, .. } = &place.claim;
-        keys.iter().all(|key| {
-            let action = mode.action(surroundings.occupancy(*db, key, owner));
-            self.allows(*db, key, action, (rank(order, place), place.is_plain()))
-        })
-    }
-
-    fn grant(&mut self, order: Order) -> BTreeSet<ClientId> {
-        let Claim { db, keys, .. } = self.table.place(order).expect("the place is grantable").claim.clone();
-        for key in &keys {
-            self.table.queue_mut(db, key).expect("each key of a place has a queue").turns.granted();
-        }
-        self.remove(order)
-    }
-}
-
-/// The position of a place for [`Queues::allows`].
-fn rank(order: Order, place: &Place) -> Order {
-    if place.overtakes { 0 } else { order }
 }
 
 /// Queries.
@@ -337,10 +203,10 @@ impl Queues {
         !self.calls.is_empty()
     }
 
-    /// Whether [`Queues::next_changed`] has a lock.
+    /// Whether [`Queues::next_changed`] has a lock, or [`Queues::take_messages`] a message.
     #[inline]
     pub(crate) fn has_changes(&self) -> bool {
-        self.table.has_changes()
+        self.table.has_changes() || !self.messages.is_empty()
     }
 
     /// Whether a lock waits for [`Queues::resume`], or a place for [`Queues::review_places`].
@@ -384,6 +250,12 @@ impl Queues {
     /// Whether an owner has a place in the queue of a lock.
     pub(crate) fn has_place(&self, db: usize, key: &[u8], owner: &[u8]) -> bool {
         self.order_of(db, key, owner).is_some()
+    }
+
+    /// The place that the owner of a request has for one of its keys.
+    fn place_of(&self, request: &LockRequest<'_>) -> Option<(Order, &Place)> {
+        let order = request.keys.iter().find_map(|key| self.order_of(request.db, key, request.owner))?;
+        Some((order, self.table.place(order)?))
     }
 
     /// The place of an owner in the queue of a lock.

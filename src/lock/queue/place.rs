@@ -3,9 +3,15 @@
 //! ```text
 //! Awaited ── 2 s ──> Absent ── lock-session-timeout ──> removed
 //!    └───── call ──────┴──> Calling <──> BetweenCalls ── 1 s ──> removed
+//!
+//! QUEUE ──> Queued ── its turn ──> Invited ── 1 s ──> Suspended, with all places of its channel
+//!             └── no subscriber ──────┴──> BetweenCalls ── a subscriber ──> Queued
 //! ```
 
+use crate::limits::LOCK_PLACE_KEPT_MS;
+use crate::lock::Name;
 use crate::lock::claim::Claim;
+use crate::lock::deadlock::Edge;
 use crate::lock::request::Mode;
 use crate::request::ClientId;
 use crate::time::Millis;
@@ -22,6 +28,25 @@ pub(super) enum Presence {
     Awaited { until: Millis, kept_until: Millis },
     /// The owner has not come in time. It may still come.
     Absent { until: Millis },
+    /// The owner listens on its channel.
+    Queued,
+    /// The owner has got a message, and its locks stay free for its next request.
+    Invited { until: Millis },
+    /// An owner of its channel has missed a turn, or this wait was refused. It gets no turn until its next request.
+    Suspended,
+}
+
+impl Presence {
+    pub(super) fn between_calls(now: Millis) -> Self {
+        Self::BetweenCalls { until: Millis(now.0 + LOCK_PLACE_KEPT_MS) }
+    }
+}
+
+/// Where an owner without a call learns of its turn, and until when it waits for that.
+pub(crate) struct Contact {
+    pub(crate) channel: Name,
+    /// `None` for no limit.
+    pub(crate) until: Option<Millis>,
 }
 
 /// Which later requests a place keeps from its keys.
@@ -47,7 +72,11 @@ pub(crate) struct Place {
     /// Invariant: it is empty unless the presence is [`Presence::Calling`].
     pub(super) calls: BTreeSet<ClientId>,
     pub(super) presence: Presence,
-    /// Whether the latest call has the option NODEADLOCK.
+    /// Set if the latest request has the option QUEUE.
+    pub(super) contact: Option<Contact>,
+    /// The deadlock with which the next request of a queued owner is refused.
+    pub(super) refusal: Option<Box<[Edge]>>,
+    /// Whether the latest request has the option NODEADLOCK.
     pub(super) refuses_deadlock: bool,
     /// Whether it need not be first, because the places before it wait for its owner.
     pub(super) overtakes: bool,
@@ -57,19 +86,36 @@ pub(crate) struct Place {
 
 impl Place {
     pub(super) fn new(claim: Claim, client: ClientId, presence: Presence) -> Self {
-        let calls = BTreeSet::new();
-        Self { claim, client, calls, presence, refuses_deadlock: false, overtakes: false, is_durable: false }
+        Self {
+            claim,
+            client,
+            calls: BTreeSet::new(),
+            presence,
+            contact: None,
+            refusal: None,
+            refuses_deadlock: false,
+            overtakes: false,
+            is_durable: false,
+        }
     }
 
     pub(super) fn is_plain(&self) -> bool {
         is_plain(self.claim.mode, self.claim.keys.len())
     }
 
+    pub(super) fn channel(&self) -> Option<&Name> {
+        self.contact.as_ref().map(|contact| &contact.channel)
+    }
+
     pub(super) fn blocks(&self) -> Blocks {
         match self.presence {
             Presence::BetweenCalls { .. } if self.is_plain() => Blocks::NonPlain,
-            Presence::Calling | Presence::BetweenCalls { .. } | Presence::Awaited { .. } => Blocks::All,
-            Presence::Absent { .. } => Blocks::Nobody,
+            Presence::Calling
+            | Presence::BetweenCalls { .. }
+            | Presence::Awaited { .. }
+            | Presence::Queued
+            | Presence::Invited { .. } => Blocks::All,
+            Presence::Absent { .. } | Presence::Suspended => Blocks::Nobody,
         }
     }
 
@@ -77,18 +123,17 @@ impl Place {
     pub(super) fn timer(&self) -> Option<Millis> {
         match self.presence {
             Presence::Calling => None,
-            Presence::BetweenCalls { until } | Presence::Awaited { until, .. } | Presence::Absent { until } => {
-                Some(until)
-            }
+            Presence::Queued | Presence::Suspended => self.contact.as_ref()?.until,
+            Presence::BetweenCalls { until }
+            | Presence::Awaited { until, .. }
+            | Presence::Absent { until }
+            | Presence::Invited { until } => Some(until),
         }
     }
 
-    /// The presence after [`Place::timer`]; `None` if the place ends.
-    pub(super) fn presence_after_timer(&self) -> Option<Presence> {
-        match self.presence {
-            Presence::Awaited { kept_until, .. } => Some(Presence::Absent { until: kept_until }),
-            _ => None,
-        }
+    /// Whether the owner would learn of its turn now: by the reply to a call, or by a message.
+    pub(crate) fn is_reachable(&self) -> bool {
+        matches!(self.presence, Presence::Calling | Presence::Queued | Presence::Invited { .. })
     }
 
     /// Whether a connection waits for the reply.
@@ -98,11 +143,11 @@ impl Place {
 
     /// Whether the owner has asked this server for the locks, and has not given up as far as the server knows.
     pub(crate) fn is_waiting(&self) -> bool {
-        matches!(self.presence, Presence::Calling | Presence::BetweenCalls { .. })
+        self.is_reachable() || matches!(self.presence, Presence::BetweenCalls { .. })
     }
 
     /// Whether the owner has promised to release nothing now.
     pub(crate) fn is_promised(&self) -> bool {
-        self.refuses_deadlock && self.is_calling()
+        self.refuses_deadlock && self.is_reachable()
     }
 }

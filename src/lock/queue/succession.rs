@@ -4,10 +4,10 @@
 //! on these effects: if one is missing, an owner loses its position, or others wait for two seconds.
 
 use super::Queues;
-use super::place::{Place, Presence};
+use super::place::{Contact, Place, Presence};
 use super::table::Table;
-use crate::limits::{LOCK_PLACE_AWAITED_MS, LOCK_PLACE_DURABLE_MS, LOCK_PLACE_KEPT_MS, NAME_BYTES_MAX};
-use crate::lock::claim::{Claim, Order, StoredPlaces};
+use crate::limits::{LOCK_PLACE_AWAITED_MS, LOCK_PLACE_DURABLE_MS, NAME_BYTES_MAX};
+use crate::lock::claim::{Claim, Order, StoredPlaces, number};
 use crate::lock::request::Mode;
 use crate::request::{ClientId, Owned};
 use crate::time::Millis;
@@ -28,7 +28,7 @@ pub(super) struct Durability {
 }
 
 impl Durability {
-    pub(super) fn call_began(&mut self, order: Order, place: &mut Place) {
+    pub(super) fn owner_came(&mut self, order: Order, place: &mut Place) {
         if order <= self.last_old {
             self.make_durable(order, place);
         } else if self.next_timer.is_none() {
@@ -55,13 +55,18 @@ impl Durability {
         }
     }
 
-    /// An owner without a call has probably given up, so its place becomes durable only with its next call.
+    /// An owner that is not reachable has probably given up, so its place becomes durable only when it comes again.
     fn make_durable(&mut self, order: Order, place: &mut Place) {
         let is_short = place.claim.keys.iter().chain([&place.claim.owner]).all(|name| name.len() <= NAME_BYTES_MAX);
-        if place.is_calling() && is_short && !std::mem::replace(&mut place.is_durable, true) {
+        if place.is_reachable() && is_short && !std::mem::replace(&mut place.is_durable, true) {
             self.unwritten.push(order);
         }
     }
+}
+
+/// Whether the owner has asked this server for the place.
+fn has_come(place: &Place) -> bool {
+    place.is_waiting() || place.contact.is_some()
 }
 
 /// The journal.
@@ -109,7 +114,7 @@ impl Queues {
             self.last_order = self.last_order.max(order);
             if !is_enabled {
                 self.durability.unwritten.push(order);
-            } else if !self.table.place(order).is_some_and(Place::is_waiting) {
+            } else if !self.table.place(order).is_some_and(has_come) {
                 let place = Place::new(claim.clone(), 0, Presence::Awaited { until, kept_until });
                 self.replace(order, Place { is_durable: true, ..place });
             }
@@ -122,7 +127,7 @@ impl Queues {
         place.is_durable |= self.table.remove(order).is_some_and(|same| same.is_durable);
         let Claim { db, keys, owner, .. } = &place.claim;
         let earlier: Vec<_> = keys.iter().filter_map(|key| self.order_of(*db, key, owner)).collect();
-        if earlier.iter().any(|order| self.table.place(*order).is_some_and(Place::is_calling)) {
+        if earlier.iter().any(|order| self.table.place(*order).is_some_and(Place::is_reachable)) {
             return self.durability.place_ended(order, &place);
         }
         earlier.into_iter().for_each(|order| drop(self.remove(order)));
@@ -136,8 +141,40 @@ impl Queues {
 pub(crate) struct HandedClaim {
     db: usize,
     client: ClientId,
-    /// The effect that would store the place.
+    /// The effect that would store the place. The next leader runs a call again, but not a request with QUEUE. So from
+    /// feature level 3 on, the rest of such a request comes first: `QUEUE channel until-ms tolerated-holds nodeadlock`.
     effect: Owned,
+}
+
+const QUEUE: &[u8] = b"QUEUE";
+
+impl HandedClaim {
+    fn of(order: Order, place: &Place) -> Self {
+        let Place { claim, client, contact, refuses_deadlock, .. } = place;
+        let effect = claim.log(order, |effect| {
+            let Some(Contact { channel, until }) = contact else { return Owned::new(effect) };
+            let until = until.map(|until| until.0.to_string()).unwrap_or_default();
+            let (holds, promise) = (claim.mode.tolerated_holds().to_string(), refuses_deadlock.to_string());
+            Owned::new(&[&[QUEUE, channel, until.as_bytes(), holds.as_bytes(), promise.as_bytes()], effect].concat())
+        });
+        Self { db: claim.db, client: *client, effect }
+    }
+
+    fn to_place(&self, now: Millis) -> Option<(Order, Place)> {
+        let read = |effect: &[&[u8]]| {
+            let (order, claim) = Claim::from_effect(self.db, effect)?;
+            Some((order, Place::new(claim, self.client, Presence::between_calls(now))))
+        };
+        let words = self.effect.argv();
+        let [QUEUE, channel, until, holds, promise, effect @ ..] = &words[..] else { return read(&words) };
+        let (order, mut place) = read(effect)?;
+        if let Mode::Shared { limit } = &mut place.claim.mode {
+            *limit = number::<usize>(holds)?.saturating_add(1);
+        }
+        place.contact = Some(Contact { channel: Arc::from(*channel), until: number(until).map(Millis) });
+        place.refuses_deadlock = *promise == b"true";
+        Some((order, place))
+    }
 }
 
 /// A place in a cluster of feature level 1, where all requests are exclusive and for one key.
@@ -150,23 +187,20 @@ pub(crate) struct HandedPlace {
     waiting_since_ms: i64,
 }
 
-/// The handover. An imported place is one whose call has just ended.
+/// The handover. An imported place is one whose call or subscription has just ended.
 impl Queues {
     /// The places whose owners have come to this server, first to last.
     fn handed_places(&self) -> impl Iterator<Item = (Order, &Place)> {
-        self.table.places(..).filter(|(_, place)| place.is_waiting())
+        self.table.places(..).filter(|(_, place)| has_come(place))
     }
 
     pub(crate) fn export(&self) -> Vec<HandedClaim> {
-        let export = |(order, Place { claim, client, .. }): (Order, &Place)| {
-            claim.log(order, |effect| HandedClaim { db: claim.db, client: *client, effect: Owned::new(effect) })
-        };
-        self.handed_places().map(export).collect()
+        self.handed_places().map(|(order, place)| HandedClaim::of(order, place)).collect()
     }
 
     pub(crate) fn import(&mut self, handed: &HandedClaim, now: Millis) {
-        if let Some((order, claim)) = Claim::from_effect(handed.db, &handed.effect.argv()) {
-            self.import_claim(order, claim, handed.client, now);
+        if let Some((order, place)) = handed.to_place(now) {
+            self.replace(order, place);
         }
     }
 
@@ -186,11 +220,6 @@ impl Queues {
         let HandedPlace { db, key, owner, client, waiting_since_ms } = place;
         let (keys, since) = ([Arc::from(key)].into(), Millis(waiting_since_ms));
         let claim = Claim { db, keys, owner: owner.into(), mode: Mode::Exclusive, since };
-        self.import_claim(self.last_order + 1, claim, client, now);
-    }
-
-    fn import_claim(&mut self, order: Order, claim: Claim, client: ClientId, now: Millis) {
-        let presence = Presence::BetweenCalls { until: Millis(now.0 + LOCK_PLACE_KEPT_MS) };
-        self.replace(order, Place::new(claim, client, presence));
+        self.replace(self.last_order + 1, Place::new(claim, client, Presence::between_calls(now)));
     }
 }

@@ -1,4 +1,4 @@
-//! [`Table`]: all places, indexed by order, by key and by timer. It keeps these indexes equal, and decides nothing.
+//! [`Table`]: all places, indexed by order, key, channel and timer. It keeps these indexes equal, and decides nothing.
 
 use super::place::{Blocks, Place};
 use crate::lock::Name;
@@ -19,8 +19,31 @@ pub(super) struct Table {
     queue_count: usize,
     /// [`Place::timer`] of each place that has one.
     timers: BTreeSet<(Millis, Order)>,
+    channels: Channels,
     /// The locks whose next holder may have changed, in the order of their first change.
     changed: VecDeque<(usize, Name)>,
+}
+
+/// The places of each channel that has any.
+#[derive(Default)]
+#[cfg_attr(test, derive(Debug, PartialEq))]
+struct Channels(BTreeMap<Name, BTreeSet<Order>>);
+
+impl Channels {
+    fn insert(&mut self, channel: Option<&Name>, order: Order) {
+        if let Some(channel) = channel {
+            self.0.entry(Arc::clone(channel)).or_default().insert(order);
+        }
+    }
+
+    fn remove(&mut self, channel: Option<&Name>, order: Order) {
+        let Some(channel) = channel else { return };
+        let orders = self.0.get_mut(channel).expect("the index has the channel of each place");
+        orders.remove(&order);
+        if orders.is_empty() {
+            self.0.remove(channel);
+        }
+    }
 }
 
 /// The places of one lock.
@@ -51,7 +74,7 @@ impl Queue {
         self.blocking_all.first().copied()
     }
 
-    /// Whether no place keeps the lock from a request with this order, and it is not the turn of Redisson's clients.
+    /// Whether no place keeps the lock from a request with this order, and it is not the turn of the outsiders.
     pub(super) fn admits(&self, order: Order, is_plain: bool) -> bool {
         let is_first = |places: &BTreeSet<Order>| places.first().is_none_or(|first| *first >= order);
         !self.turns.is_running() && is_first(&self.blocking_all) && (is_plain || is_first(&self.blocking_non_plain))
@@ -90,6 +113,7 @@ impl Table {
             queue.set_blocking(order, blocks, true);
         }
         self.timers.extend(place.timer().map(|at| (at, order)));
+        self.channels.insert(place.channel(), order);
         let earlier = self.places.insert(order, place);
         assert!(earlier.is_none(), "each place has its own order");
     }
@@ -97,13 +121,17 @@ impl Table {
     /// Changes a place, except its keys and its owner.
     pub(super) fn update<T>(&mut self, order: Order, change: impl FnOnce(&mut Place) -> T) -> T {
         let place = self.places.get_mut(&order).expect("the place exists");
-        let (blocks, timer) = (place.blocks(), place.timer());
+        let (blocks, timer, channel) = (place.blocks(), place.timer(), place.channel().cloned());
         let result = change(place);
         debug_assert_eq!(place.is_calling(), !place.calls.is_empty(), "the presence agrees with the calls");
         if let Some(at) = timer {
             self.timers.remove(&(at, order));
         }
         self.timers.extend(place.timer().map(|at| (at, order)));
+        if channel.as_ref() != place.channel() {
+            self.channels.remove(channel.as_ref(), order);
+            self.channels.insert(place.channel(), order);
+        }
         for key in place.claim.keys.iter().filter(|_| place.blocks() != blocks) {
             let queue = self.queues[place.claim.db].get_mut(key).expect("each key of a place has a queue");
             queue.set_blocking(order, blocks, false);
@@ -118,6 +146,7 @@ impl Table {
         if let Some(at) = place.timer() {
             self.timers.remove(&(at, order));
         }
+        self.channels.remove(place.channel(), order);
         for key in &place.claim.keys {
             let queue = self.queue_mut(place.claim.db, key).expect("each key of a place has a queue");
             queue.by_owner.remove(&place.claim.owner);
@@ -126,6 +155,15 @@ impl Table {
             self.mark_changed(place.claim.db, key);
         }
         Some(place)
+    }
+
+    /// The places of a channel, first to last.
+    pub(super) fn orders_of_channel(&self, channel: &[u8]) -> Vec<Order> {
+        self.channels.0.get(channel).into_iter().flatten().copied().collect()
+    }
+
+    pub(super) fn channels(&self) -> impl Iterator<Item = &Name> {
+        self.channels.0.keys()
     }
 
     /// The earliest timer, and its place.
@@ -154,7 +192,7 @@ impl Table {
         self.queues.iter().enumerate().flat_map(|(db, queues)| queues.keys().map(move |key| (db, key)))
     }
 
-    /// The queue of a lock. A new one begins with this number of grants before the turn of Redisson's clients.
+    /// The queue of a lock. A new one begins with this number of grants before the turn of the outsiders.
     pub(super) fn queue_or_new(&mut self, db: usize, key: &Name, grants: u32) -> &mut Queue {
         if self.queues.len() <= db {
             self.queues.resize_with(db + 1, AHashMap::new);
@@ -188,6 +226,15 @@ impl Table {
         true
     }
 
+    /// Marks all locks of a place.
+    pub(super) fn mark_keys_changed(&mut self, order: Order) {
+        let claim = &self.places[&order].claim;
+        let (db, keys) = (claim.db, claim.keys.clone());
+        for key in keys {
+            self.mark_changed(db, &key);
+        }
+    }
+
     #[inline]
     pub(super) fn has_changes(&self) -> bool {
         !self.changed.is_empty()
@@ -207,5 +254,26 @@ impl Shrink for Table {
     fn shrink_if_sparse(&mut self) {
         self.queues.iter_mut().for_each(Shrink::shrink_if_sparse);
         self.changed.shrink_if_sparse();
+    }
+}
+
+#[cfg(test)]
+impl Table {
+    /// The indexes have all places and nothing else. So an owner has at most one place in a queue, and two places have
+    /// the same order in all queues.
+    pub(super) fn assert_indexes(&self) {
+        let (mut timers, mut channels) = (BTreeSet::new(), Channels::default());
+        for (order, place) in self.places(..) {
+            timers.extend(place.timer().map(|at| (at, order)));
+            channels.insert(place.channel(), order);
+            for key in &place.claim.keys {
+                let queue = self.queue(place.claim.db, key).expect("each key of a place has a queue");
+                assert_eq!(queue.order_of(&place.claim.owner), Some(order), "an owner has one place in a queue");
+                assert_eq!(queue.blocking_all.contains(&order), place.blocks() == Blocks::All);
+                assert_eq!(queue.blocking_non_plain.contains(&order), place.blocks() == Blocks::NonPlain);
+                assert!(queue.orders().chain(queue.head()).all(|order| self.places.contains_key(&order)));
+            }
+        }
+        assert_eq!((&timers, &channels), (&self.timers, &self.channels));
     }
 }

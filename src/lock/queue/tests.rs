@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::lock::claim::StoredPlaces;
-use crate::lock::request::{Acquire, Lease, Mode};
+use crate::lock::request::{Acquire, Lease, Mode, Occupancy};
 use std::collections::BTreeMap;
 
 /// Queues, and the locks that they have granted. Each owner is a letter, and each key is a digit.
@@ -18,7 +18,7 @@ struct World {
     holds: BTreeMap<Vec<u8>, Occupancy>,
     closed: Vec<ClientId>,
     is_disk_full: bool,
-    redisson_waits: bool,
+    outsiders_wait: bool,
     now: i64,
 }
 
@@ -64,11 +64,11 @@ impl Locks {
         }
         let mut granted = String::new();
         while let Some((db, key)) = self.queues.next_changed() {
-            let free = if self.world.redisson_waits { KeyState::AwaitedByRedisson } else { KeyState::Free };
+            let free = if self.world.outsiders_wait { KeyState::AwaitedByOutsiders } else { KeyState::Free };
             let state = if self.world.holds.contains_key(&*key) { KeyState::Held } else { free };
             match self.queues.serve((db, &key), state, &mut self.world) {
                 Some(Next::Owner(calls)) => calls.iter().for_each(|client| granted.push(self.hold(*client))),
-                Some(Next::Redisson) => granted.push('R'),
+                Some(Next::Outsiders) => granted.push('R'),
                 None => {}
             }
         }
@@ -168,7 +168,7 @@ fn a_grant_that_cannot_be_written_waits() {
 fn turns_of_redisson_alternate_with_grants_and_become_rare_if_it_misses_them() {
     for (uses_turns, expected) in [(true, "aRbRcRdReRfRgRh"), (false, "aRbcRdefgRh")] {
         let (mut locks, mut order) = (Locks::waiting("abcdefgh"), String::new());
-        locks.world.redisson_waits = true;
+        locks.world.outsiders_wait = true;
         while locks.queues.has_calls() {
             order += &locks.free("1");
             if order.ends_with('R') {
@@ -187,7 +187,7 @@ fn turns_of_redisson_alternate_with_grants_and_become_rare_if_it_misses_them() {
 fn redisson_is_woken_for_a_free_lock_whose_first_owner_waits_for_another() {
     let mut locks = Locks::default();
     locks.world.holds.insert(b"2".to_vec(), Occupancy::Exclusive);
-    locks.world.redisson_waits = true;
+    locks.world.outsiders_wait = true;
     locks.wait('a', Mode::Exclusive, "12");
     assert_eq!([locks.free("1"), locks.advance(100), locks.free("2")], ["R", "", "a"]);
 }

@@ -5,6 +5,7 @@ mod deadlocks;
 mod model;
 mod modes_model;
 mod places;
+mod queued;
 mod redisson;
 mod registry;
 mod session;

@@ -1,7 +1,7 @@
 //! Random requests of all modes for several keys, compared with a naive model of the queue.
 //!
-//! A run is shorter than a second, so no place ends and no search for deadlocks runs. `model.rs` has places and
-//! sessions, and `simulation/modes.rs` deadlocks and changes of the leader.
+//! A run is shorter than a second, so no place ends, no turn is missed and no search for deadlocks runs. `model.rs` has
+//! places and sessions, and `simulation/modes.rs` missed turns, deadlocks and changes of the leader.
 
 use crate::config::Config;
 use crate::journal::Flaky;
@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const OWNERS: usize = 6;
 const KEYS: usize = 3;
+const CHANNELS: usize = 2;
 
 #[derive(Debug, Clone)]
 struct Request {
@@ -21,6 +22,8 @@ struct Request {
     lease_ms: i64,
     /// 0 for no limit.
     wait_ms: Option<i64>,
+    /// Set if it waits with QUEUE instead of BLOCK.
+    channel: Option<usize>,
 }
 
 impl Request {
@@ -36,6 +39,8 @@ enum Step {
     Repeat(usize),
     Unlock(usize, usize),
     Delete(usize),
+    /// A channel gets a subscriber, or loses it.
+    Toggle(usize),
     Advance(i64),
     Restart,
 }
@@ -44,12 +49,15 @@ fn step() -> impl Strategy<Value = Step> {
     let keys = prop::collection::btree_set(0..KEYS, 1..=2);
     let limit = prop_oneof![Just(None), Just(Some(OWNERS)), (1..3_usize).prop_map(Some)];
     let wait_ms = prop_oneof![Just(None), Just(Some(0)), (1..20_i64).prop_map(Some)];
-    let request = |(owner, keys, limit, lease_ms, wait_ms)| Request { owner, keys, limit, lease_ms, wait_ms };
+    let wait = prop_oneof![(wait_ms, Just(None)), (Just(None), (0..CHANNELS).prop_map(Some))];
+    let request =
+        |(owner, keys, limit, lease_ms, (wait_ms, channel))| Request { owner, keys, limit, lease_ms, wait_ms, channel };
     prop_oneof![
-        20 => (0..OWNERS, keys, limit, 1..100_i64, wait_ms).prop_map(request).prop_map(Step::Lock),
+        20 => (0..OWNERS, keys, limit, 1..100_i64, wait).prop_map(request).prop_map(Step::Lock),
         6 => (0..OWNERS).prop_map(Step::Repeat),
         12 => (0..OWNERS, 0..KEYS).prop_map(|(owner, key)| Step::Unlock(owner, key)),
         1 => (0..KEYS).prop_map(Step::Delete),
+        4 => (0..CHANNELS).prop_map(Step::Toggle),
         8 => (1..12_i64).prop_map(Step::Advance),
         1 => Just(Step::Restart),
     ]
@@ -68,6 +76,7 @@ struct Place {
     request: Request,
     /// When the call ends; `None` between calls.
     deadline: Option<i64>,
+    is_invited: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -86,6 +95,9 @@ struct Model {
     hold_count: usize,
     queue: Vec<Place>,
     replies: BTreeMap<usize, Reply>,
+    subscribed: [bool; CHANNELS],
+    /// Channel and owner.
+    messages: Vec<(usize, usize)>,
 }
 
 impl Model {
@@ -93,9 +105,15 @@ impl Model {
         self.queue.iter().any(|place| place.request.owner == owner && place.deadline.is_some())
     }
 
+    fn is_queued(&self, place: &Place) -> bool {
+        place.request.channel.is_some_and(|channel| self.subscribed[channel])
+    }
+
     /// The rule: a request fits all its locks, and no place among the first `position` keeps one from it.
     fn is_grantable(&self, request: &Request, position: usize) -> bool {
-        let blocks = |place: &Place| place.deadline.is_some() || !(place.request.is_plain() && request.is_plain());
+        let blocks = |place: &Place| {
+            place.deadline.is_some() || self.is_queued(place) || !(place.request.is_plain() && request.is_plain())
+        };
         request.keys.iter().filter(|key| !self.holds.contains_key(&(**key, request.owner))).all(|key| {
             let holds: Vec<_> = self.holds.range((*key, 0)..(*key + 1, 0)).map(|(_, hold)| hold).collect();
             let shares = |limit| holds.len() < limit && holds.iter().all(|hold| hold.is_shared);
@@ -131,8 +149,10 @@ impl Model {
         } else if self.is_grantable(&request, position.unwrap_or(self.queue.len())) {
             position.map(|at| self.queue.remove(at));
             self.grant(&request);
-        } else if let Some(ms) = request.wait_ms {
-            let place = Place { request, deadline: Some(if ms == 0 { i64::MAX } else { self.now + ms }) };
+        } else if request.wait_ms.is_some() || request.channel.is_some() {
+            self.replies.extend(request.channel.map(|_| (*owner, Reply::Nil)));
+            let deadline = request.wait_ms.map(|ms| if ms == 0 { i64::MAX } else { self.now + ms });
+            let place = Place { request, deadline, is_invited: false };
             match position {
                 Some(at) => self.queue[at] = place,
                 None => self.queue.push(place),
@@ -156,6 +176,15 @@ impl Model {
         while let Some(at) = (0..self.queue.len()).find(|at| is_next(self, *at)) {
             let place = self.queue.remove(at);
             self.grant(&place.request);
+        }
+        for at in 0..self.queue.len() {
+            let place = &self.queue[at];
+            if !self.is_queued(place) {
+                self.queue[at].is_invited = false;
+            } else if !place.is_invited && self.is_grantable(&place.request, at) {
+                self.messages.extend(place.request.channel.map(|channel| (channel, place.request.owner)));
+                self.queue[at].is_invited = true;
+            }
         }
     }
 
@@ -190,10 +219,11 @@ impl Pair {
     fn apply(&mut self, step: Step) {
         match step {
             Step::Lock(request) if !self.model.is_calling(request.owner) => {
-                let Request { owner, keys, limit, lease_ms, wait_ms } = &request;
+                let Request { owner, keys, limit, lease_ms, wait_ms, channel } = &request;
                 let names: String = keys.iter().map(|key| format!("k{key} ")).collect();
                 let mode = limit.map_or(String::new(), |limit| format!(" SHARED LIMIT {limit}"));
                 let wait = wait_ms.map_or(String::new(), |ms| format!(" BLOCK {ms}"));
+                let wait = channel.map_or(wait, |channel| format!(" QUEUE 0 holdfast_queue:{channel}"));
                 let command = if keys.len() == 1 { "LOCK" } else { "MLOCK 2" };
                 self.stage.play(&format!("c{owner}: {command} {names}o{owner} PX {lease_ms}{wait}{mode}"));
                 self.model.lock(request);
@@ -212,6 +242,13 @@ impl Pair {
                 self.ask(&format!("DEL k{key}"));
                 self.model.holds.retain(|(held, _), _| *held != key);
             }
+            Step::Toggle(channel) => {
+                self.model.subscribed[channel] ^= true;
+                let verb = if self.model.subscribed[channel] { "subscribe" } else { "unsubscribe" };
+                self.stage.play(&format!("s{channel}: {verb} holdfast_queue:{channel}"));
+                self.journal.commit_all();
+                self.stage.play(&format!("s{channel}~ [\"{verb}"));
+            }
             Step::Advance(ms) => {
                 self.stage.advance(ms);
                 (0..ms).for_each(|_| self.model.advance_one_ms());
@@ -221,15 +258,29 @@ impl Pair {
                 self.stage.engine.tick();
                 (0..OWNERS).for_each(|owner| self.stage.play(&format!("c{owner}.close")));
                 self.stage.play("admin.close");
+                (0..CHANNELS).for_each(|channel| self.stage.play(&format!("s{channel}.close")));
+                self.model.subscribed.fill(false);
                 self.model.queue.clear();
             }
         }
         self.model.serve();
     }
 
-    /// Compares the replies since the last call, and the holds.
+    fn check_messages(&mut self) {
+        let mut messages = Vec::new();
+        for channel in 0..CHANNELS {
+            messages.extend(std::iter::from_fn(|| self.stage.next_reply(&format!("s{channel}"))));
+        }
+        messages.sort_unstable();
+        self.model.messages.sort_unstable();
+        let text = |(channel, owner)| format!(r#"["message", "holdfast_queue:{channel}", "o{owner}"]"#);
+        assert_eq!(messages, self.model.messages.drain(..).map(text).collect::<Vec<_>>());
+    }
+
+    /// Compares the replies and messages since the last call, and the holds.
     fn check(&mut self) {
         self.journal.commit_all();
+        self.check_messages();
         let newest = self.tokens.values().copied().max().unwrap_or(0);
         for owner in 0..OWNERS {
             match (self.model.replies.remove(&owner), self.stage.next_reply(&format!("c{owner}"))) {
