@@ -198,6 +198,9 @@ limits! {
         const TLS_INTERMEDIATES_MAX: usize = 4;
         /// A file with certificates or a key. The server refuses a larger one, because all clients wait while it reads.
         const TLS_FILE_BYTES_MAX: u64 = 16 * MB as u64;
+        /// The validity that the certificate of the server has left. With less, the log, the page and `holdfast status`
+        /// warn, so that there is time to replace it.
+        const TLS_VALID_DAYS_MIN: i64 = 14;
     }
 
     "Requests and replies" {

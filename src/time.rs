@@ -235,6 +235,13 @@ pub fn log_stamp() -> String {
     jiff::Timestamp::now().to_zoned_datetime(zone.clone()).strftime("%d %b %Y %H:%M:%S%.3f").to_string()
 }
 
+/// A Unix time for people: `2026-12-01 10:20 UTC`.
+pub(crate) fn utc_text(unix_s: i64) -> String {
+    // Certificates without an end name the last second of the year 9999, which `jiff` cannot represent.
+    let time = jiff::Timestamp::from_second(unix_s).unwrap_or(jiff::Timestamp::MAX);
+    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
+}
+
 /// Not by `Instant` or `SystemTime`: they read the same clocks, but computing a difference takes longer than that.
 pub(crate) fn read_us(clock: ClockId) -> i64 {
     let now = clock_gettime(clock).expect("every system has this clock");

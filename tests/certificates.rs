@@ -46,8 +46,14 @@ impl Certificates {
 
     /// Signs a new certificate for `localhost`, in the files `NAME.crt` and `NAME.key`.
     pub(crate) fn issue(&self, name: &str) -> Identity {
+        self.issue_until(name, 5000)
+    }
+
+    /// Like [`Certificates::issue`], valid until `year` begins. The authority expires in 4096.
+    pub(crate) fn issue_until(&self, name: &str, year: i32) -> Identity {
         let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
+        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let certificate = params.signed_by(&key, &self.authority).expect("a certificate");
         self.write(&format!("{name}.crt"), &certificate.pem());
         self.write(&format!("{name}.key"), &key.serialize_pem());

@@ -29,6 +29,7 @@ fn wait_for_offset(source: &mut Connection, client: &mut Connection) {
         info(client, "master_link_status") == "up"
             && info(client, "slave_repl_offset") == info(source, "master_repl_offset")
     });
+    wait_for("the status has no lag", || client.ask("INFO nodes").contains(",state=following,lag_ms="));
 }
 
 fn wait_for_error(client: &mut Connection, text: &str) {

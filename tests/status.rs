@@ -1,8 +1,8 @@
-//! `holdfast status`, `/nodes` and the metrics of a cluster while it loses nodes.
+//! `holdfast status`, `/nodes` and the metrics of a cluster that loses nodes, follows a Redis or has certificates.
 
 use crate::certificates::Certificates;
 use crate::cluster::Cluster;
-use crate::harness::{Connection, Server, command, free_port, send_signal, suspend, wait_for};
+use crate::harness::{Connection, Scratch, Server, command, free_port, send_signal, suspend, wait_for};
 use crate::http::request;
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -156,4 +156,61 @@ fn node_without_a_cluster_answers_over_tls() {
     cluster.make_leader(1);
     // Without `tls-cluster`, a follower forwards no client that uses TLS.
     wait_for_status(&words, 0, "healthy: 3 of 3 nodes reachable");
+}
+
+#[test]
+fn each_node_says_that_it_follows_a_redis_and_fails_only_the_check_for_writes() {
+    let (cluster, http) = start("status-source", &[]);
+    let (mut admin, source) = (cluster.connect_to_leader(), free_port());
+    let get = |port: u16, path: &str| request(port, &format!("GET {path}"), "Host: localhost\r\n");
+    wait_for("the feature level", || admin.ask(&format!("REPLICAOF 127.0.0.1 {source}")) == "+OK");
+    let summary = format!(
+        "healthy: 3 of 3 nodes reachable; refuses all locks as a replica of 127.0.0.1:{source} (interrupted, lag unknown)"
+    );
+    for (node, port) in http.into_iter().enumerate() {
+        wait_for_status(&format!("--url 127.0.0.1:{}", cluster.ports[node].0), 0, &summary);
+        wait_for("the source on the page", || get(port, "/nodes").contains(&summary));
+        wait_for("a refusal", || get(port, "/writablez").contains("follows a Redis"));
+        assert!(get(port, "/writablez").starts_with("HTTP/1.1 503"));
+        wait_for("readiness", || get(port, "/readyz").starts_with("HTTP/1.1 200"));
+        assert!(get(port, "/metrics").contains("\nholdfast_following 1\n"));
+    }
+    assert_eq!(admin.ask("REPLICAOF NO ONE FORCE"), "+OK");
+    wait_for("writable nodes", || http.iter().all(|port| get(*port, "/writablez").starts_with("HTTP/1.1 200")));
+}
+
+#[test]
+fn log_and_status_have_the_expiry_of_the_certificate_in_use() {
+    let (certificates, dir) = (Certificates::new(), Scratch::new("status-expiry"));
+    let tls = certificates.args(free_port(), "no");
+    let options: Vec<_> = tls.iter().map(String::as_str).chain(["--dir", dir.text(), "--logfile", "log"]).collect();
+    let server = Server::start(&options);
+    let url = format!("--url 127.0.0.1:{}", server.port);
+    let log = || std::fs::read_to_string(dir.path().join("log")).unwrap_or_default();
+    wait_for("the date of the authority", || log().contains("It is valid until 4096-01-01 00:00 UTC"));
+    certificates.issue_until("server", 2020);
+    let (_, table) = status(&url);
+    assert!(table.ends_with("4096-01-01 00:00 UTC\n") && !table.contains("The certificate"), "{table}");
+    assert_eq!(server.connect().ask(&format!("CONFIG SET tls-cert-file {}", certificates.path("server.crt"))), "+OK");
+    wait_for("a warning", || log().contains("expired on 2020-01-01 00:00 UTC"));
+    let (code, table) = status(&url);
+    assert!(code == 0 && table.contains(&format!("127.0.0.1:{} expired on 2020-01-01", server.port)), "{table}");
+}
+
+#[test]
+fn status_and_metrics_have_the_renewed_certificate_of_each_node() {
+    const START_OF_2100_S: i64 = 4_102_444_800;
+    let certificates = Certificates::new();
+    let files = certificates.args(0, "no").split_off(2);
+    let (cluster, http) =
+        start("status-renewal", &[files, vec!["--tls-cluster".to_owned(), "yes".to_owned()]].concat());
+    cluster.leader();
+    certificates.issue_until("server", 2100);
+    wait_for("the new dates", || {
+        let url = format!("--url 127.0.0.1:{}", cluster.ports[0].0);
+        let status = wait_for_status(&url, 0, "healthy: 3 of 3 nodes reachable");
+        cluster.ports.iter().all(|(port, _)| entry(&status, *port)["certificate-expires-at"] == START_OF_2100_S)
+    });
+    let metrics = request(http[1], "GET /metrics", "Host: localhost\r\n");
+    assert!(metrics.contains(&format!("_certificate_expiry_timestamp_seconds {START_OF_2100_S}\n")), "{metrics}");
 }

@@ -37,3 +37,17 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="HoldfastNoMajority", alertstate="firing"})
         eval_time: 2m
         exp_samples: [{ labels: '{instance="a"}', value: 1 }]
+
+  - name: only a certificate in its last 14 days or after them raises an alert
+    interval: 15s
+    input_series:
+      - { series: 'holdfast_certificate_expiry_timestamp_seconds{instance="plain"}', values: 0x8 }
+      - { series: 'holdfast_certificate_expiry_timestamp_seconds{instance="expired"}', values: 60x8 }
+      - { series: 'holdfast_certificate_expiry_timestamp_seconds{instance="soon"}', values: 1209600x8 }
+      - { series: 'holdfast_certificate_expiry_timestamp_seconds{instance="later"}', values: 1210000x8 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="HoldfastCertificateExpired", instance="expired"}', value: 1 }
+          - { labels: '{alertname="HoldfastCertificateExpiresSoon", instance="soon"}', value: 1 }

@@ -9,6 +9,7 @@ use super::outcome::{Exit, Outcome};
 use crate::limits::CLI_SERVER_TIMEOUT;
 use crate::net::tls::Connector;
 use crate::status::{ClusterStatus, Health, NodeStatus, Role, info_field};
+use crate::time::Clock;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -28,6 +29,9 @@ const COLUMNS: &[Column<Cell>] = &[
     ("LEVEL", Align::Right, |node| Some(node.feature_level?.to_string())),
     ("LAG", Align::Right, |node| Some(node.lag?.to_string())),
 ];
+
+/// Only if a node uses TLS.
+const CERTIFICATE: Column<Cell> = ("CERTIFICATE-EXPIRES", Align::Left, |node| Some(node.certificate?.to_string()));
 
 /// Asks all addresses at once. A node that has a leader decides, because another one may only be cut off.
 pub(super) async fn run(arguments: StatusArguments) -> Result<Outcome, Outcome> {
@@ -50,10 +54,14 @@ pub(super) async fn run(arguments: StatusArguments) -> Result<Outcome, Outcome> 
 }
 
 fn show(status: &ClusterStatus, as_json: bool) -> Outcome {
+    let clock = Clock::system();
     let output = if as_json {
-        format!("{:#}\n", status.to_json())
+        format!("{:#}\n", status.to_json(&clock))
     } else {
-        format!("{}\n{}", status.summary(), table(COLUMNS, &status.nodes.iter().collect::<Vec<_>>()))
+        let has_certificates = status.nodes.iter().any(|node| node.certificate.is_some());
+        let columns = [COLUMNS, has_certificates.then_some(CERTIFICATE).as_slice()].concat();
+        let lines = [vec![status.summary()], status.warnings(&clock)].concat().join("\n");
+        format!("{lines}\n{}", table(&columns, &status.nodes.iter().collect::<Vec<_>>()))
     };
     let code = match status.health() {
         Health::Healthy => 0,

@@ -9,7 +9,7 @@ use super::{Cluster, PeerStream, Purpose};
 use crate::journal::NodeId;
 use crate::limits::PEER_SILENCE_MAX;
 use crate::replication::{FeatureLevel, NodeHandle};
-use crate::status::{ClusterStatus, Health, NodeStatus, Role, VERSION};
+use crate::status::{ClusterStatus, Health, NodeStatus, OwnStatus, Role, VERSION};
 use borsh::{BorshDeserialize, BorshSerialize};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -37,6 +37,9 @@ struct Report {
     is_loading: bool,
     /// Empty unless it leads.
     followers: BTreeMap<NodeId, Follower>,
+    /// Follows the other fields if both nodes support feature level 3.
+    #[borsh(skip)]
+    own: Option<OwnStatus>,
 }
 
 /// What the leader knows about another node.
@@ -59,6 +62,7 @@ struct Contact {
 #[derive(Default)]
 pub(super) struct Reports {
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
+    own: Mutex<OwnStatus>,
     /// See [`Cluster::leader_changes`].
     pub(super) leader_changes: AtomicU64,
 }
@@ -67,6 +71,11 @@ impl Cluster {
     /// How often this node has seen a leader of a new term since its start, without the first one.
     pub(crate) fn leader_changes(&self) -> u64 {
         self.reports.leader_changes.load(Ordering::Relaxed)
+    }
+
+    /// Keeps what only the engine knows for the next reports.
+    pub(crate) fn set_own_status(&self, own: OwnStatus) {
+        *self.reports.own.lock() = own;
     }
 
     /// The cluster as this node sees it. Waits neither for the engine nor for another node.
@@ -95,6 +104,7 @@ impl Cluster {
                 role: if leader == Some(node) { Role::Leader } else { role },
                 is_reachable: node == self.node || contact.answers && follower.is_none_or(|it| it.is_online),
                 is_loading: report_of(node).is_some_and(|report| report.is_loading),
+                certificate: contact.report.as_ref().and_then(|report| report.own.as_ref()?.certificate),
                 version: contact.report.map(|report| report.version),
                 feature_level: contact.level.map(|level| level.0),
                 lag: match leader {
@@ -106,7 +116,9 @@ impl Cluster {
         });
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_by(|one, other| one.address.cmp(&other.address));
-        ClusterStatus { seen_by, term: log.leader().term, nodes }
+        // Each node knows the source, but only the leader knows the lag.
+        let informed = leader.into_iter().chain([self.node]).find_map(|node| report_of(node)?.own.as_ref());
+        ClusterStatus { seen_by, term: log.leader().term, nodes, source: informed.and_then(|own| own.source.clone()) }
     }
 
     /// The number of the last committed entry of `node`: 0 if its version sends no reports, `None` if it does not
@@ -127,13 +139,19 @@ impl Cluster {
             committed: log.map_or(0, NodeHandle::committed),
             is_loading: log.is_none_or(NodeHandle::is_loading),
             followers: followers.collect(),
+            own: Some(self.reports.own.lock().clone()),
         }
     }
 
     /// Sends reports until the other node closes the connection.
     pub(super) async fn send_reports(&self, mut stream: PeerStream) -> io::Result<()> {
         loop {
-            send(&mut stream, &self.report()).await?;
+            let report = self.report();
+            if stream.peer_level().min(self.levels.own.supported) >= FeatureLevel::THREE {
+                send(&mut stream, &(&report, &report.own)).await?;
+            } else {
+                send(&mut stream, &report).await?;
+            }
             sleep(REPORT_PAUSE).await;
         }
     }
@@ -174,8 +192,12 @@ impl Cluster {
         loop {
             let frame = timeout(PEER_SILENCE_MAX, read_frame(&mut stream, REPORT_BYTES_MAX)).await??;
             self.signs_of_life.note(node);
-            let report = Some(Report::deserialize(&mut &frame[..])?);
-            let contact = Contact { answers: true, level: Some(stream.peer_level()), report };
+            let mut rest = &frame[..];
+            let mut report = Report::deserialize(&mut rest)?;
+            if !rest.is_empty() {
+                report.own = Option::deserialize(&mut rest)?;
+            }
+            let contact = Contact { answers: true, level: Some(stream.peer_level()), report: Some(report) };
             self.reports.contacts.lock().insert(node, contact);
         }
     }

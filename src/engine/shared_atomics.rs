@@ -46,6 +46,8 @@ pub struct SharedAtomics {
     /// `cluster-always-master`.
     always_says_master: AtomicBool,
     cluster_enabled: AtomicBool,
+    /// The Unix time at which the certificate in use expires; 0 without one.
+    certificate_expiry_s: AtomicI64,
 }
 
 impl SharedAtomics {
@@ -71,6 +73,14 @@ impl SharedAtomics {
             self.saves_on_shutdown[signal].store(super::shutdown::wants_save(config, options), Ordering::Relaxed);
             self.ends_at_once[signal].store(options.contains(ShutdownOptions::NOW), Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn certificate_expiry_s(&self) -> Option<i64> {
+        Some(self.certificate_expiry_s.load(Ordering::Relaxed)).filter(|unix_s| *unix_s != 0)
+    }
+
+    pub(crate) fn set_certificate_expiry_s(&self, unix_s: Option<i64>) {
+        self.certificate_expiry_s.store(unix_s.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// `cluster-enabled`.

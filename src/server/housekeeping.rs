@@ -1,6 +1,7 @@
 //! Tasks that run without a request: expiry and time-outs, a check of all connections once a second, sending
 //! replies that the journal has committed, and starting the link to a source.
 
+use super::certificate_expiry;
 use super::following::start_links;
 use crate::cluster::Cluster;
 use crate::config::OutputLimits;
@@ -8,6 +9,7 @@ use crate::engine::Engine;
 use crate::limits::TLS_HANDSHAKE_TIMEOUT;
 use crate::net::Shared;
 use crate::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
+use crate::server_commands::own_status;
 use crate::session::{SessionFlags, Verdict};
 use crate::time::{Clock, Millis};
 use std::io;
@@ -52,6 +54,7 @@ pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>, link_re
     });
     tokio::spawn(check_connections(Arc::clone(shared), cluster.clone()));
     tokio::spawn(follow_journal(Arc::clone(shared), cluster));
+    tokio::spawn(certificate_expiry::repeat_warnings(Arc::clone(shared)));
     tokio::spawn(start_links(Arc::clone(shared), link_requests));
     Ok(())
 }
@@ -111,6 +114,7 @@ async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
             limits = Some(engine.config().client_output_buffer_limit);
             if let Some(cluster) = &cluster {
                 cluster.follow_level(engine);
+                cluster.set_own_status(own_status(engine));
                 must_leave = cluster.check_disk(engine);
             }
         });

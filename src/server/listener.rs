@@ -2,13 +2,14 @@
 //! clear error.
 
 use super::acceptor::{Acceptor, ClosableListener, ListeningSocket, Protocol};
+use super::certificate_expiry;
 use super::early_clients::EarlyClients;
 use super::process::StartError;
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::engine::ListenError;
 use crate::net::Shared;
-use crate::net::tls::{PeerTls, PortTls};
+use crate::net::tls::{PeerTls, PortTls, expiry_s};
 use parking_lot::Mutex;
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use std::io;
@@ -25,6 +26,7 @@ use tokio::task::AbortHandle;
 pub(super) struct BoundListeners {
     tcp: Vec<(ListenAddress, Vec<std::net::TcpListener>)>,
     tls: Option<PortTls>,
+    certificate_expiry_s: Option<i64>,
     unix: Option<(std::os::unix::net::UnixListener, PathBuf)>,
 }
 
@@ -75,7 +77,7 @@ impl BoundListeners {
         if tcp.iter().all(|(_, sockets)| sockets.is_empty()) && unix.is_none() {
             return Err(StartError::Other("Configured to not listen anywhere, exiting.".to_owned()));
         }
-        Ok(Self { tcp, tls, unix })
+        Ok(Self { tcp, tls, certificate_expiry_s: expiry_s(config), unix })
     }
 
     /// Accepts clients on another thread until [`BoundListeners::serve`] is called.
@@ -99,6 +101,7 @@ impl BoundListeners {
         threads: &[Handle],
         handle: &ListenerHandle,
     ) -> io::Result<()> {
+        certificate_expiry::note_loaded(shared, self.certificate_expiry_s);
         let acceptor = Acceptor::new(shared, cluster, threads, self.tls);
         early_clients.finish()?.into_iter().try_for_each(|client| acceptor.accept_early(client))?;
         let mut listeners = Vec::new();
@@ -257,6 +260,9 @@ impl ListenerHandle {
         })?;
         if let (Some(cluster), Some(tls)) = (&active.acceptor.cluster, peer_tls) {
             cluster.set_tls(tls);
+        }
+        if renew_tls {
+            certificate_expiry::note_loaded(&active.acceptor.shared, expiry_s(config));
         }
         Ok(())
     }

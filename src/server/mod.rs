@@ -5,6 +5,7 @@
 
 mod abort;
 mod acceptor;
+mod certificate_expiry;
 mod certificate_renewal;
 mod config_check;
 mod early_clients;

@@ -22,7 +22,7 @@ mod server;
 mod slowlog;
 mod sync_stream;
 
-pub(crate) use cluster::{Shard, ShardNode, describe_nodes_with, describe_shard_with};
+pub(crate) use cluster::{Shard, ShardNode, describe_nodes_with, describe_shard_with, own_status};
 pub use debug::digest_of_node;
 pub use info::report;
 pub(crate) use locks::{DeadlockCounts, PAGE_CLIENT_NAME, deadlock_counts};

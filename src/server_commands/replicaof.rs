@@ -7,6 +7,7 @@ use crate::engine::{Context, Engine, Flow, ServerCommand, ServerContext, ServerR
 use crate::keyspace::{Source, SourceProgress};
 use crate::number;
 use crate::reply::Sink;
+use crate::status::SourceStatus;
 
 pub(super) const COMMANDS: &[ServerCommand] = &[REPLICAOF, SLAVEOF];
 
@@ -79,6 +80,23 @@ pub(super) fn write_role(engine: &Engine, source: &Source, out: &mut dyn Sink) {
         (Some(_), Some(_)) => b"connected",
     });
     out.int(shown_offset(engine));
+}
+
+/// `None` unless this server follows a source. Only the leader knows the lag and the errors of the link.
+pub(super) fn source_status(engine: &Engine) -> Option<SourceStatus> {
+    let Source { host, port, progress } = engine.replica.state.source.as_ref()?;
+    let link = Some(engine.local.following.status()).filter(|_| engine.leads());
+    let state = match progress {
+        SourceProgress::Stopped { .. } => "stopped",
+        _ if link.is_some_and(|link| link.error.is_some()) => "interrupted",
+        SourceProgress::At(_) => "following",
+        SourceProgress::Loading | SourceProgress::Outdated => "loading",
+    };
+    Some(SourceStatus {
+        address: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
+        state: state.to_owned(),
+        lag_ms: link.and_then(|link| link.last_stored).map(|at| engine.replica.clock.now().since(at).max(0)),
+    })
 }
 
 /// Writes the first lines of INFO replication.

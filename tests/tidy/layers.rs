@@ -23,7 +23,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("value", &["number", "shrink"]),
     ("lock", &["glob", "shrink", "time", "request", "value"]),
     ("quota", &[]),
-    ("status", &[]),
+    ("status", &["time"]),
     ("rdb", &["number", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),

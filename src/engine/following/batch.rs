@@ -37,6 +37,7 @@ impl Engine {
             return Stored::Later;
         }
         self.local.following.status.error = None;
+        self.local.following.status.last_stored = Some(self.replica.now);
         let offset_before = source.position().map(|position| position.offset);
         source.progress = match self.apply_source_changes(&batch.changes) {
             Ok(()) => batch.progress.clone(),

@@ -39,6 +39,8 @@ pub(crate) struct Following {
 pub(crate) struct LinkStatus {
     /// When the link last passed a batch; `None` while it has no connection.
     pub(crate) last_batch: Option<Millis>,
+    /// When the engine last stored a batch of this link.
+    pub(crate) last_stored: Option<Millis>,
     /// Why the last connection has failed, or why a batch waits.
     pub(crate) error: Option<String>,
 }

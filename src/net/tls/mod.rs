@@ -1,9 +1,11 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
 //! between two nodes of a cluster, `connector` one of a subcommand, `source` one to the source of REPLICAOF.
-//! `https` accepts clients of the HTTP port. `pacing` lets other tasks run between handshakes.
+//! `https` accepts clients of the HTTP port. `pacing` lets other tasks run between handshakes. `expiry`
+//! reads how long the own certificate is valid.
 
 mod certificates;
 mod connector;
+mod expiry;
 mod https;
 mod pacing;
 mod peers;
@@ -12,6 +14,7 @@ mod source;
 
 use certificates::server_config;
 pub(crate) use connector::Connector;
+pub(crate) use expiry::expiry_s;
 pub(crate) use https::PortTls;
 use pacing::YieldingReader;
 pub(crate) use pacing::pace;

@@ -5,7 +5,7 @@ use crate::keyspace::{BOUNDS_MS, Histogram};
 use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCK_SERIES_MAX};
 use crate::quota::Levels;
 use crate::server_commands::{DeadlockCounts, LockMetrics};
-use crate::status::{ClusterStatus, NodeStatus};
+use crate::status::{ClusterStatus, NodeStatus, OwnStatus};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
@@ -25,6 +25,7 @@ pub(super) struct Figures {
     pub(super) levels: Levels,
     pub(super) deadlocks: DeadlockCounts,
     pub(super) cluster: ClusterStatus,
+    pub(super) own: OwnStatus,
     pub(super) leader_changes: u64,
     pub(super) dropped_handovers: u64,
     pub(super) used_bytes: u64,
@@ -136,6 +137,13 @@ impl Writer<'_> {
         Ok(())
     }
 
+    fn own(&mut self, OwnStatus { certificate, source }: &OwnStatus) -> fmt::Result {
+        let help = "1 while this server follows a Redis and refuses all locks, otherwise 0";
+        self.gauge("following", help, source.is_some().into())?;
+        let help = "The Unix time at which the certificate of this node, or its authority, expires; 0 without TLS";
+        self.gauge("certificate_expiry_timestamp_seconds", help, certificate.map_or(0, |expiry| expiry.unix_s as u64))
+    }
+
     fn resources(&mut self, figures: &Figures) -> fmt::Result {
         self.gauge("memory_used_bytes", "Memory that counts for maxmemory", figures.used_bytes)?;
         self.gauge("memory_resident_bytes", "Memory of the process that is in RAM", figures.resident_bytes)?;
@@ -187,6 +195,7 @@ impl Collector for Metrics {
         out.write("journal_sync_seconds", "Time that syncs of the journal took", &seconds)?;
         out.write("journal_lag_entries", "Entries that are not committed yet", &ConstGauge::new(server.lag as i64))?;
         out.cluster(&self.figures)?;
+        out.own(&self.figures.own)?;
         out.resources(&self.figures)?;
         let help = "Holds and waits that last longer than lock-log-slower-than";
         let mut slow = out.0.encode_descriptor("slow_lock_seconds", help, None, MetricType::Gauge)?;

@@ -137,3 +137,19 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has {{ humanizePercentage $value }} of maxclients'
           description: At maxclients, holdfast refuses new connections. Check that clients close their connections.
+
+      - alert: HoldfastCertificateExpiresSoon
+        expr: (holdfast_certificate_expiry_timestamp_seconds > 0) - time() > 0 < 14 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}'
+          description: Replace it, or its authority if that expires first. Otherwise new TLS connections will fail.
+
+      - alert: HoldfastCertificateExpired
+        expr: (holdfast_certificate_expiry_timestamp_seconds > 0) <= time()
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The certificate of {{ $labels.instance }} has expired'
+          description: New TLS connections fail, also those between nodes. Replace it before you restart a node.

@@ -11,9 +11,10 @@ use crate::lock::view::shown::ShownKind;
 use crate::net::Shared;
 use crate::platform::process::resident_bytes;
 use crate::server::acceptor::Acceptor;
-use crate::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics};
+use crate::server::certificate_expiry;
+use crate::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics, own_status};
 use crate::session::Client;
-use crate::status::ClusterStatus;
+use crate::status::{ClusterStatus, OwnStatus};
 use base64ct::{Base64, Encoding};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -90,7 +91,7 @@ pub(super) async fn respond(
     acceptor: Arc<Acceptor>,
 ) -> Result<HttpResponse, Infallible> {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
-    if lacks_certificate && !(reads && matches!(request.uri().path(), "/healthz" | "/readyz")) {
+    if lacks_certificate && !(reads && matches!(request.uri().path(), "/healthz" | "/readyz" | "/writablez")) {
         return Ok(plain(StatusCode::FORBIDDEN, "Only the health checks work without a client certificate"));
     }
     let result = tokio::time::timeout(HTTP_COMMAND_TIMEOUT, route(request, peer, &acceptor)).await;
@@ -120,6 +121,7 @@ async fn route(
     match (&method, &*path) {
         (&Method::GET, "/healthz") => return Ok(plain(StatusCode::OK, "ok")),
         (&Method::GET, "/readyz") => return ready(peer, acceptor).await,
+        (&Method::GET, "/writablez") => return writable(peer, acceptor).await,
         _ => {}
     }
     match (&method, &*path) {
@@ -177,11 +179,16 @@ async fn page(headers: &HeaderMap, peer: SocketAddr, acceptor: &Arc<Acceptor>) -
 fn nodes(headers: &HeaderMap, peer: SocketAddr, acceptor: &Acceptor) -> Result<HttpResponse, HttpResponse> {
     check_right_to_metrics(headers, peer, &acceptor.shared)?;
     check_host(headers, user_has_password(headers, &acceptor.shared))?;
-    Ok(typed(StatusCode::OK, "application/json", status(acceptor).to_json().to_string()))
+    Ok(typed(StatusCode::OK, "application/json", status(acceptor).to_json(&acceptor.shared.clock).to_string()))
 }
 
 fn status(acceptor: &Acceptor) -> ClusterStatus {
-    acceptor.cluster.as_deref().map_or_else(ClusterStatus::of_single_server, Cluster::status)
+    if let Some(cluster) = &acceptor.cluster {
+        return cluster.status();
+    }
+    let mut own = OwnStatus { certificate: certificate_expiry::current(&acceptor.shared), source: None };
+    acceptor.shared.try_with_engine(|engine| own = own_status(engine));
+    ClusterStatus::of_single_server().with_own(own)
 }
 
 /// `None` if the server runs no commands now.
@@ -231,6 +238,7 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
         levels: engine.quota_levels(),
         deadlocks: deadlock_counts(engine),
         dropped_handovers: engine.dropped_handovers(),
+        own: own_status(engine),
         used_bytes: engine.used_memory().saturating_sub(engine.journal.memory_bytes()),
         maxmemory_bytes: engine.config().maxmemory_bytes,
         ..Figures::default()
@@ -300,6 +308,16 @@ async fn ready(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpRespons
         }
         _ => Ok(plain(StatusCode::OK, "ready")),
     }
+}
+
+/// Like [`ready`], but also fails while the server follows a Redis. The response names no address: it needs no login.
+async fn writable(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<HttpResponse, HttpResponse> {
+    ready(peer, acceptor).await?;
+    if read_engine(acceptor, |engine| engine.replica.state.has_source())? {
+        let reason = "This server follows a Redis, and refuses all locks until REPLICAOF NO ONE";
+        return Err(plain(StatusCode::SERVICE_UNAVAILABLE, reason));
+    }
+    Ok(plain(StatusCode::OK, "writable"))
 }
 
 async fn connect(peer: SocketAddr, acceptor: &Arc<Acceptor>) -> Result<CommandClient, HttpResponse> {

@@ -14,7 +14,8 @@ pub(crate) use shard::{Shard, ShardNode};
 use crate::command::{Categories, Command, CommandError, Flags, Group, Spec};
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult, WaitId};
 use crate::reply::Sink;
-use crate::status::ClusterStatus;
+use crate::server_commands::replicaof::source_status;
+use crate::status::{CertificateExpiry, ClusterStatus, OwnStatus};
 use crate::time::Millis;
 use slot_scan::SlotScan;
 use std::collections::VecDeque;
@@ -42,12 +43,13 @@ pub(crate) fn describe_nodes_with(engine: &mut Engine, status: impl Fn() -> Clus
 }
 
 pub(super) fn status(engine: &mut Engine) -> ClusterStatus {
-    engine
-        .local
-        .observer::<ClusterMode>()
-        .status
-        .as_ref()
-        .map_or_else(ClusterStatus::of_single_server, |status| status())
+    let of_cluster = engine.local.observer::<ClusterMode>().status.as_ref().map(|status| status());
+    of_cluster.unwrap_or_else(ClusterStatus::of_single_server).with_own(own_status(engine))
+}
+
+pub(crate) fn own_status(engine: &Engine) -> OwnStatus {
+    let certificate = engine.local.atomics.certificate_expiry_s().map(|unix_s| CertificateExpiry { unix_s });
+    OwnStatus { certificate, source: source_status(engine) }
 }
 
 /// The function of a command that works only with `cluster-enabled yes`.

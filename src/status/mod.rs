@@ -3,7 +3,15 @@
 //!
 //! It measures nothing: `cluster/reports.rs` fills it.
 
+mod certificate;
+mod source;
+
+pub(crate) use certificate::CertificateExpiry;
+pub(crate) use source::SourceStatus;
+
 use crate::limits::NODE_LAG_ENTRIES_MAX;
+use crate::time::Clock;
+use borsh::{BorshDeserialize, BorshSerialize};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -46,6 +54,15 @@ pub(crate) struct NodeStatus {
     pub(crate) feature_level: Option<u16>,
     /// The entries of the leader that it lacks. Without a leader: those of the reachable node that has committed most.
     pub(crate) lag: Option<u64>,
+    /// Also `None` if it uses no TLS.
+    pub(crate) certificate: Option<CertificateExpiry>,
+}
+
+/// What a node knows about itself apart from Raft. Nodes of different versions exchange it.
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
+pub(crate) struct OwnStatus {
+    pub(crate) certificate: Option<CertificateExpiry>,
+    pub(crate) source: Option<SourceStatus>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -56,6 +73,8 @@ pub(crate) struct ClusterStatus {
     pub(crate) term: u64,
     /// Empty until the node belongs to a cluster.
     pub(crate) nodes: Vec<NodeStatus>,
+    /// The Redis server that the cluster follows. Meanwhile it refuses all writes.
+    pub(crate) source: Option<SourceStatus>,
 }
 
 impl Health {
@@ -92,7 +111,7 @@ impl NodeStatus {
         }
     }
 
-    fn fields(&self) -> [(&'static str, Value); 7] {
+    fn fields(&self) -> [(&'static str, Value); 8] {
         [
             ("id", json!(self.id)),
             ("address", json!(self.address)),
@@ -101,12 +120,13 @@ impl NodeStatus {
             ("version", json!(self.version)),
             ("feature-level", json!(self.feature_level)),
             ("lag", json!(self.lag)),
+            ("certificate-expires-at", json!(self.certificate.map(|expiry| expiry.unix_s))),
         ]
     }
 
-    /// Reads `name=value,..`. Unknown names are ignored, because a later version may add some.
+    /// Unknown names are ignored, because a later version may add some.
     fn from_info(text: &str) -> Option<Self> {
-        let fields: HashMap<&str, &str> = text.split(',').filter_map(|field| field.split_once('=')).collect();
+        let fields = parse_info_line(text);
         let text = |name| fields.get(name).map(|value| (*value).to_owned());
         let (role, state) = (*fields.get("role")?, *fields.get("state")?);
         Some(Self {
@@ -118,6 +138,8 @@ impl NodeStatus {
             version: text("version"),
             feature_level: fields.get("feature_level").and_then(|level| level.parse().ok()),
             lag: fields.get("lag").and_then(|lag| lag.parse().ok()),
+            certificate: text("certificate_expires_at")
+                .and_then(|at| Some(CertificateExpiry { unix_s: at.parse().ok()? })),
         })
     }
 }
@@ -128,6 +150,12 @@ impl ClusterStatus {
         let version = Some(VERSION.to_owned());
         let server = NodeStatus { role: Role::Leader, is_reachable: true, version, lag: Some(0), ..Default::default() };
         Self { nodes: vec![server], ..Self::default() }
+    }
+
+    /// Adds the present state of the node that describes the cluster. It must be the leader.
+    pub(crate) fn with_own(mut self, OwnStatus { certificate, source }: OwnStatus) -> Self {
+        self.nodes.iter_mut().filter(|node| node.id == self.seen_by).for_each(|node| node.certificate = certificate);
+        Self { source, ..self }
     }
 
     pub(crate) fn leader(&self) -> Option<&NodeStatus> {
@@ -167,10 +195,22 @@ impl ClusterStatus {
         for node in others {
             let _ = write!(text, ", a {} is {}", node.role.name(), node.state());
         }
+        if let Some(source) = &self.source {
+            let _ = write!(text, "; refuses all locks as a {}", source.summary());
+        }
         text
     }
 
-    pub(crate) fn to_json(&self) -> Value {
+    /// A sentence for each certificate that has expired or expires soon.
+    pub(crate) fn warnings(&self, clock: &Clock) -> Vec<String> {
+        let warning = |node: &NodeStatus| {
+            let (name, warning) = (node.address.as_deref().unwrap_or("this server"), node.certificate?.warning(clock)?);
+            Some(format!("The certificate of {name} {warning}."))
+        };
+        self.nodes.iter().filter_map(warning).collect()
+    }
+
+    pub(crate) fn to_json(&self, clock: &Clock) -> Value {
         let nodes: Vec<Value> = self.nodes.iter().map(|node| node.fields().into_iter().collect()).collect();
         json!({
             "state": self.health().name(),
@@ -180,6 +220,8 @@ impl ClusterStatus {
             "voters": self.voters(),
             "reachable-voters": self.reachable_voters(),
             "nodes": nodes,
+            "source": self.source.as_ref().map(|source| source.fields().into_iter().collect::<Value>()),
+            "warnings": self.warnings(clock),
         })
     }
 
@@ -190,12 +232,10 @@ impl ClusterStatus {
             let _ = write!(text, "nodes_seen_by:{id}\r\n");
         }
         for (n, node) in self.nodes.iter().enumerate() {
-            let known = node.fields().into_iter().filter(|(_, value)| !value.is_null());
-            let fields = known.map(|(name, value)| {
-                let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                format!("{}={value}", name.replace('-', "_"))
-            });
-            let _ = write!(text, "node{n}:{}\r\n", fields.collect::<Vec<_>>().join(","));
+            let _ = write!(text, "node{n}:{}\r\n", info_line(node.fields()));
+        }
+        if let Some(source) = &self.source {
+            let _ = write!(text, "nodes_source:{}\r\n", source.to_info());
         }
         text
     }
@@ -207,8 +247,22 @@ impl ClusterStatus {
             seen_by: info_field(text, "nodes_seen_by").map(str::to_owned),
             term: info_field(text, "nodes_term")?.parse().ok()?,
             nodes: nodes.map(NodeStatus::from_info).collect::<Option<_>>()?,
+            source: info_field(text, "nodes_source").and_then(SourceStatus::from_info),
         })
     }
+}
+
+/// `name=value,..`, without the values that are unknown.
+fn info_line(fields: impl IntoIterator<Item = (&'static str, Value)>) -> String {
+    let known = fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| {
+        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        format!("{}={value}", name.replace('-', "_"))
+    });
+    known.collect::<Vec<_>>().join(",")
+}
+
+fn parse_info_line(text: &str) -> HashMap<&str, &str> {
+    text.split(',').filter_map(|field| field.split_once('=')).collect()
 }
 
 /// The value of the line `name:value` in a reply to INFO.
@@ -227,7 +281,7 @@ mod tests {
             let fields: Vec<_> = fields.map(|(name, value)| format!("{name}={value}")).collect();
             NodeStatus::from_info(&fields.join(",")).expect("a node")
         };
-        ClusterStatus { seen_by: Some("a".to_owned()), term: 7, nodes: nodes.iter().map(node).collect() }
+        ClusterStatus { seen_by: Some("a".to_owned()), term: 7, nodes: nodes.iter().map(node).collect(), source: None }
     }
 
     #[test]
@@ -250,6 +304,8 @@ mod tests {
     fn status_survives_info() {
         let mut status = cluster(&["leader online 0", "follower unreachable", "learner loading 5"]);
         (status.nodes[0].address, status.nodes[0].feature_level) = (Some("[::1]:7000".to_owned()), Some(2));
+        status.nodes[1].certificate = Some(CertificateExpiry { unix_s: 1_700_000_000 });
+        status.source = Some(SourceStatus { address: "[::1]:1".into(), state: "following".into(), lag_ms: Some(7) });
         for status in [status, ClusterStatus::of_single_server(), cluster(&[])] {
             assert_eq!(ClusterStatus::from_info(&status.to_info()), Some(status));
         }
