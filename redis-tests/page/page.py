@@ -350,6 +350,50 @@ def a_search_finds_keys(browser):
 
 
 @test
+def a_search_finds_owners_and_clients(browser):
+    with open_page(browser) as window:
+        window.lock("orders:1", "worker-1")
+        window.lock("orders:2", "worker-2", client="shipping")
+        for field, typed, key in (("owner", "er-1", "orders:1"), ("client", "ship", "orders:2")):
+            window.page.get_by_label("Search by").select_option(field)
+            window.page.get_by_label(f"Search {field}s").fill("none")
+            window.sees(f"No {field} matches “none”.")
+            window.page.get_by_label(f"Search {field}s").fill(typed)
+            window.sees(key)
+            window.shows_rows(1)
+
+
+@test
+def locks_in_other_formats_are_shown_and_released_with_a_password_in_the_url(browser):
+    with open_page(browser) as window:
+        client = window.client("shop")
+        symfony = ("ZADD", "invoice", 1, "q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=", 1, "__write__")
+        for request in (symfony, ("HSET", "lock:stock", "node7-thread3", 2), ("SADD", "lock:readers", "a")):
+            client.ask(*request)
+            client.ask("PEXPIRE", request[1], LEASE_MS)
+        client.ask("CONFIG", "SET", "requirepass", "secret")
+        window.page.goto(window.page.url.replace("://", "://default:secret@"))
+        window.row("lock:readers").filter(has_text="unknown format").filter(has_text="shop").wait_for()
+        window.assert_readable("other formats")
+        for key in ("invoice", "lock:stock"):
+            window.ask_to_release(key)
+            window.answer("Release lock")
+            window.sees(f"Released {key}.")
+            assert not client.ask("EXISTS", key)
+        window.select("History")
+        window.row("invoice").filter(has_text="q83vEjRW").filter(has_text="forced").wait_for()
+
+
+@test
+def the_page_names_the_redis_that_the_server_follows(browser):
+    with open_page(browser) as window:
+        port = free_port()
+        window.ask("REPLICAOF", "127.0.0.1", port)
+        window.sees(f"follows the Redis at 127.0.0.1:{port}, and refuses all locks")
+        window.assert_readable("following")
+
+
+@test
 def a_lock_is_released_after_a_question(browser):
     with open_page(browser) as window:
         window.show_lock("orders:42", "worker-1")
