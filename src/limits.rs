@@ -135,6 +135,13 @@ limits! {
         const REMEMBERED_CLIENTS_MAX: usize = 10_000;
         /// The names of these owners and their keys together. `LOCKS` does not show further waiters.
         const REMEMBERED_OWNER_BYTES_MAX: usize = 16 * MB;
+        /// The holds whose clients a leader passes on in a planned change, apart from session locks. Those with waiters
+        /// come first. Others get their client with the next renewal, because all requests wait for the change.
+        const HANDED_HOLDS_MAX: usize = 25_000;
+        /// The keys of these holds together.
+        const HANDED_HOLD_BYTES_MAX: usize = 2 * MB;
+        /// The keys among which the leader searches for these holds.
+        const HANDOVER_SEARCHED_KEYS_MAX: usize = 500_000;
         /// The deadlocks that last, and the refused ones, which `LOCKS DEADLOCKS` keeps. It omits the others, so that
         /// its memory is bounded.
         const DEADLOCKS_MAX: usize = 100;

@@ -19,6 +19,7 @@ mod following;
 mod forwarding;
 mod full_disk;
 mod harness;
+mod holders;
 mod http;
 mod loading;
 mod lock_warnings;

@@ -331,8 +331,9 @@ def each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browser):
             window.sees("2 locks held, 1 owner waiting")
         window.ask("SET", "blocklist:10.0.0.9", 1, "EX", 900)
         Connection(sentinels[0]).ask("FAILOVER")
-        # Only a new leader does not know the client.
-        window.row("lock:job").filter(has_text="unknown").filter(has_text="never expires").wait_for()
+        page.reload()
+        window.row("lock:job").filter(has_text="127.0.0.1:").filter(has_text="never expires").wait_for()
+        window.row("orders:42").filter(has_text="billing").wait_for()
         window.sees("2 locks held, 1 owner waiting")
 
 

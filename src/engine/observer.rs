@@ -9,6 +9,7 @@ use crate::config::Config;
 use crate::journal::Entry;
 use crate::keyspace::LockEvent;
 use crate::lock::deadlock::{Cycle, Wait};
+use crate::lock::view::clients::HandedHolds;
 use crate::request::Argv;
 use crate::session::{Client, Session};
 use crate::time::Millis;
@@ -66,6 +67,14 @@ pub(crate) trait Observer: Any + Send {
 
     /// This server begins to lead its cluster. While it followed, nothing was reported about changes.
     fn leadership_began(&mut self) {}
+
+    /// Which client has which hold, for the handover of a planned change.
+    fn export_holds(&self, _: &Engine) -> Vec<HandedHolds> {
+        Vec::new()
+    }
+
+    /// Gets what [`Observer::export_holds`] returned on the leader before this one, after its sessions.
+    fn import_holds(&mut self, _: &mut Engine, _: &[HandedHolds]) {}
 
     /// Something happened to locks that the recorder reports. `call` is what did it; `None` for a deadline that passed,
     /// or for a client that had waited.

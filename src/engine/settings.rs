@@ -32,6 +32,8 @@ impl Local {
     pub(super) fn set_config(&mut self, config: Config, replica: &mut Replica) {
         self.config = Settings(config);
         self.copy_settings(replica);
+        // An observer may have work now, such as the search for the keys that match a new pattern of `lock-names`.
+        self.timer.request(replica.now);
     }
 
     /// Updates all copies of settings.

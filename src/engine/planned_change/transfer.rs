@@ -18,6 +18,7 @@ use crate::engine::waiters::HandedWait;
 use crate::journal::{Journal, NodeId, WriteClass};
 use crate::lock::queue::{HandedClaim, HandedPlace};
 use crate::lock::sessions::HandedLock;
+use crate::lock::view::clients::HandedHolds;
 use crate::replication::FeatureLevel;
 use crate::replication::mistake::{Mistake, is_made};
 use crate::request::{Argv, ClientId};
@@ -43,18 +44,36 @@ pub(crate) struct Handover {
     plain_places: Vec<HandedPlace>,
     /// The blocked commands, oldest first.
     waits: Vec<HandedWait>,
-    /// From feature level 2 on: the places. A handover is the end of its message, so older ones can lack this field.
-    #[borsh(serialize_with = "write_unless_empty", deserialize_with = "read_unless_missing")]
+    additions: Additions,
+}
+
+/// What later feature levels have added. A handover is the end of its message, so empty lists at its end are omitted.
+struct Additions {
+    /// From feature level 2 on.
     places: Vec<HandedClaim>,
+    /// From feature level 3 on.
+    holds: Vec<HandedHolds>,
 }
 
-fn write_unless_empty(places: &[HandedClaim], writer: &mut impl Write) -> io::Result<()> {
-    if places.is_empty() { Ok(()) } else { places.serialize(writer) }
+impl BorshSerialize for Additions {
+    fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
+        match (&self.places[..], &self.holds[..]) {
+            ([], []) => Ok(()),
+            (places, []) => places.serialize(writer),
+            both => both.serialize(writer),
+        }
+    }
 }
 
-fn read_unless_missing(reader: &mut impl Read) -> io::Result<Vec<HandedClaim>> {
-    let mut rest = Vec::new();
-    if reader.read_to_end(&mut rest)? == 0 { Ok(Vec::new()) } else { borsh::from_slice(&rest) }
+impl BorshDeserialize for Additions {
+    fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
+        Ok(Self { places: read_unless_missing(reader)?, holds: read_unless_missing(reader)? })
+    }
+}
+
+fn read_unless_missing<T: BorshDeserialize>(reader: &mut impl Read) -> io::Result<Vec<T>> {
+    let mut first = [0];
+    if reader.read(&mut first)? == 0 { Ok(Vec::new()) } else { Vec::deserialize_reader(&mut first.chain(reader)) }
 }
 
 /// How two nodes name an entry.
@@ -165,6 +184,7 @@ impl Engine {
         self.local.handovers.is_exported = true;
         let (id, waiters) = (self.local.random.random(), &self.local.waiters);
         let has_claims = self.replica.state.feature_level >= FeatureLevel::TWO;
+        let holds = self.local.observers.iter().flat_map(|observer| observer.export_holds(self));
         Some(Handover {
             term: self.replica.term(),
             entry: *Numbering::with_peer(level).current_entries(&*self.journal).end(),
@@ -172,7 +192,14 @@ impl Engine {
             session_locks: self.replica.state.export_session_locks(),
             plain_places: if has_claims { Vec::new() } else { waiters.locks().export_plain() },
             waits: waiters.export(),
-            places: if has_claims { waiters.locks().export() } else { Vec::new() },
+            additions: Additions {
+                places: if has_claims { waiters.locks().export() } else { Vec::new() },
+                holds: if self.replica.state.feature_level >= FeatureLevel::THREE {
+                    holds.collect()
+                } else {
+                    Vec::new()
+                },
+            },
         })
     }
 
@@ -236,12 +263,13 @@ impl Engine {
         // This server does not know which keys the clients cache.
         self.local.clients.invalidate_all();
         self.finish_command();
+        self.notify(|observer, engine| observer.import_holds(engine, &handover.additions.holds));
         for lock in &handover.session_locks {
             self.replica.state.import_session_lock(lock, |client| sessions.contains_key(&client), self.replica.now);
         }
         let (queues, now) = (self.local.waiters.locks_mut(), self.replica.now);
         handover.plain_places.into_iter().for_each(|place| queues.import_plain(place, now));
-        handover.places.iter().for_each(|place| queues.import(place, now));
+        handover.additions.places.iter().for_each(|place| queues.import(place, now));
         self.resume_queued_places();
         for wait in handover.waits {
             let Some(session) = sessions.get(&wait.client) else { continue };

@@ -1,6 +1,7 @@
 //! Finds locks among the keys: one by name, or all of them in small steps.
 
 use crate::keyspace::{Db, LeaseInfo, State};
+use crate::lock::shared::is_hold_key;
 use crate::lock::view::lease_info::NEVER;
 use crate::lock::view::shown::ShownHolders;
 use crate::lock::{self, LockNames, Origin};
@@ -117,6 +118,20 @@ impl State {
             }
         }
         false
+    }
+
+    /// Among the first `count` keys of the databases that have locks: the locks and their hold keys, and then the other
+    /// strings that `SET .. NX` created.
+    pub(crate) fn holds_among_first(&self, count: usize) -> impl Iterator<Item = HeldLock<'_>> {
+        let items = move |has_any: fn(&Db) -> bool| {
+            let dbs = self.dbs.iter().enumerate().filter(move |(_, db)| has_any(db));
+            dbs.flat_map(|(index, db)| db.items.iter().map(move |(handle, item)| (index, handle, item))).take(count)
+        };
+        let locks = items(|db| db.lock_count > 0)
+            .filter(|(.., item)| item.lease.is_lock() || item.lease.has_begun() && is_hold_key(item.key.as_bytes()));
+        let others = items(|db| db.unlisted_nx_count > 0)
+            .filter(|(.., item)| !item.lease.is_lock() && item.lease.origin() == Origin::Nx);
+        locks.chain(others).map(|(db, handle, _)| self.item_as_lock(db, handle))
     }
 
     /// Checks again which of the next `count` handles have locks. Returns false when the scan is complete. Such a scan

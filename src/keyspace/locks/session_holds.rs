@@ -132,8 +132,9 @@ impl State {
             && let Some(stored) = self.dbs[lock.db].deadline(hold.item())
         {
             // A session lock has no renewal that would name its client.
-            let client = lock.clients.iter().flatten().copied().find(|client| has_come(*client));
-            self.dbs[lock.db].items[hold.item()].lease.set_client(client.unwrap_or(0));
+            if let Some(client) = lock.clients.iter().flatten().find(|client| has_come(**client)) {
+                self.dbs[lock.db].items[hold.item()].lease.set_client(*client);
+            }
             self.sessions.import(hold, stored, &lock.clients, has_come, now);
         }
     }

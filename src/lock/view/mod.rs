@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod attempts;
+pub(crate) mod clients;
 pub(crate) mod history;
 pub(crate) mod lease_info;
 pub(crate) mod shown;

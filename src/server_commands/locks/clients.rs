@@ -2,45 +2,18 @@
 
 use crate::engine::Engine;
 use crate::limits::{REMEMBERED_CLIENTS_MAX, SHOWN_NAME_BYTES_MAX};
-use crate::lock::quoted;
+use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::lease_info::CLIENT_BITS;
 use crate::request::ClientId;
 use crate::session::Session;
 use ahash::AHashMap;
 use std::collections::VecDeque;
-use std::fmt;
-use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
-/// A client, as CLIENT LIST shows it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct ClientLabel {
-    pub(super) id: ClientId,
-    pub(super) addr: String,
-    pub(super) name: Vec<u8>,
-    /// `None` for the default user.
-    pub(super) user: Option<Arc<[u8]>>,
-    /// Equal for clients with the same `lib-name`.
-    pub(super) library_hash: u64,
-}
-
-impl ClientLabel {
-    fn of(session: &Session, name_bytes_max: usize) -> Self {
-        let info = session.info.lock();
-        let name = info.name[..info.name.len().min(name_bytes_max)].to_vec();
-        let library_hash = ahash::RandomState::with_seeds(0, 0, 0, 0).hash_one(&info.lib_name);
-        Self { id: session.id, addr: info.addr.clone(), name, user: info.user.clone(), library_hash }
-    }
-
-    pub(super) fn user_name(&self) -> &[u8] {
-        self.user.as_deref().unwrap_or(b"default")
-    }
-}
-
-/// For the log.
-impl fmt::Display for ClientLabel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "client {} {}", self.addr, quoted(&self.name))
-    }
+fn label_of(session: &Session) -> ClientLabel {
+    let info = session.info.lock();
+    let (user, library_hash) = (info.user.as_deref().map(Vec::from), xxh3_64(&info.lib_name));
+    ClientLabel { id: session.id, addr: info.addr.clone(), name: info.name.clone(), user, library_hash }
 }
 
 /// Finds the labels of all clients: the engine knows the connected ones, this struct those that have disconnected.
@@ -56,9 +29,17 @@ pub(super) struct ClientLabels {
 impl ClientLabels {
     /// Remembers a client that disconnects.
     pub(super) fn add_disconnected(&mut self, session: &Session) {
-        self.newest = self.newest.max(session.id);
-        if self.disconnected.insert(session.id, ClientLabel::of(session, SHOWN_NAME_BYTES_MAX)).is_none() {
-            self.order.push_back(session.id);
+        self.remember(label_of(session));
+    }
+
+    /// Remembers a client that has no connection to this server.
+    pub(super) fn remember(&mut self, mut client: ClientLabel) {
+        let id = client.id;
+        self.newest = self.newest.max(id);
+        client.name.truncate(SHOWN_NAME_BYTES_MAX);
+        client.name.shrink_to_fit();
+        if self.disconnected.insert(id, client).is_none() {
+            self.order.push_back(id);
         }
         if self.order.len() > REMEMBERED_CLIENTS_MAX
             && let Some(oldest) = self.order.pop_front()
@@ -78,7 +59,7 @@ impl ClientLabels {
 
     /// The client with this id; `None` if it is unknown.
     pub(super) fn get(&self, engine: &Engine, id: ClientId) -> Option<ClientLabel> {
-        let connected = engine.local.clients.sessions().get(&id).map(|session| ClientLabel::of(&session, usize::MAX));
+        let connected = engine.local.clients.sessions().get(&id).map(|session| label_of(&session));
         connected.or_else(|| self.disconnected.get(&id).cloned())
     }
 }

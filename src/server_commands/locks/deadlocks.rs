@@ -1,12 +1,13 @@
 //! [`DeadlockLog`]: what the [search](crate::lock::deadlock) has found, for LOCKS DEADLOCKS, the log and the metrics.
 
-use super::clients::{ClientLabel, ClientLabels};
+use super::clients::ClientLabels;
 use super::fields::{client_fields, text};
 use crate::engine::Engine;
 use crate::limits::{DEADLOCKS_MAX, LOCK_OWNERS_MAX, REFUSED_DEADLOCK_KEPT_MS};
 use crate::lock::deadlock::{Cycle, Edge, Wait, describe};
 use crate::lock::shorten_owner;
 use crate::lock::view::attempts::FailedAttempts;
+use crate::lock::view::clients::ClientLabel;
 use crate::reply::Reply;
 use crate::time::Millis;
 use std::collections::VecDeque;

@@ -3,7 +3,6 @@
 //! No command says that it forces a release, and the holder may release its lock on any connection of its pool. So the
 //! server compares the two clients, and checks whether the request names the owner.
 
-use super::clients::ClientLabel;
 use super::history::{NewEntry, Participants};
 use super::monitor::LockMonitor;
 use super::slow::{Owner, SlowEntry, SlowKind};
@@ -13,6 +12,7 @@ use crate::lock::libraries::redisson::is_redisson_owner;
 use crate::lock::libraries::symfony;
 use crate::lock::quoted;
 use crate::lock::view::activity::{EndDetails, Stored};
+use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::history::{HoldNote, Outcome};
 use crate::session::ip_of;
 use crate::time::Millis;

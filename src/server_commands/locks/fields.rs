@@ -1,6 +1,6 @@
 //! The parts that the replies of all subcommands have in common.
 
-use super::clients::ClientLabel;
+use crate::lock::view::clients::ClientLabel;
 use crate::reply::Reply;
 
 pub(super) fn text(text: &str) -> Reply {

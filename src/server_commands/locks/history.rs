@@ -1,11 +1,12 @@
 //! LOCKS HISTORY: the holds that have ended. Each class of holds has a ring of its own, so that frequent ones do not
 //! replace rare ones. The recorder has the ring of the fast holds without waiters.
 
-use super::clients::{ClientLabel, ClientLabels};
+use super::clients::ClientLabels;
 use super::fields::{client_fields, map, text};
 use super::search::Search;
 use crate::engine::Engine;
 use crate::limits::LONG_HOLD_MS_MIN;
+use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::history::{EndedHold, HoldNote, Outcome, Remembered, Ring};
 use crate::reply::Reply;
 use std::cmp::Reverse;

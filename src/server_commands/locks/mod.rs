@@ -7,6 +7,7 @@ mod deadlocks;
 mod digest;
 mod endings;
 mod fields;
+mod handover;
 mod held;
 mod history;
 mod list;

@@ -16,6 +16,7 @@ use crate::lock::libraries::redisson::script_owner;
 use crate::lock::libraries::registry::{REGISTRY_WAIT_MS, is_registry_owner};
 use crate::lock::shared::hold_key;
 use crate::lock::view::attempts::{Attempts, FailedAttempts, Retries};
+use crate::lock::view::clients::HandedHolds;
 use crate::lock::view::shown::ShownHolders;
 use crate::lock::view::top_locks::TopLocks;
 use crate::lock::{LockName, LockNames, Origin};
@@ -339,6 +340,14 @@ impl Observer for LockMonitor {
         // A slice at a time, so that clients of a new leader do not wait until all keys are checked.
         self.recheck = Some(LockCursor::default());
         self.next_slice = Some(Millis(0));
+    }
+
+    fn export_holds(&self, engine: &Engine) -> Vec<HandedHolds> {
+        LockView { engine, monitor: self }.export_holds()
+    }
+
+    fn import_holds(&mut self, engine: &mut Engine, holds: &[HandedHolds]) {
+        holds.iter().for_each(|of_client| self.import_client(engine, of_client));
     }
 
     fn client_left(&mut self, session: &Session) {

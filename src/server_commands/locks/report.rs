@@ -1,6 +1,5 @@
 //! Describes one key for LOCKS LIST and LOCKS GET: its holders and its waiters.
 
-use super::clients::ClientLabel;
 use super::fields::{client_fields, map, text};
 use super::held::Held;
 use super::readable::ShowsOwner;
@@ -9,6 +8,7 @@ use crate::keyspace::HeldLock;
 use crate::lock::LockKind;
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::libraries::redisson;
+use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::shown::ShownKind;
 use crate::reply::Reply;
 use crate::time::Millis;

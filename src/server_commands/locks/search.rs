@@ -1,10 +1,10 @@
 //! [`Search`]: the options MATCH, OWNER and CLIENT of LOCKS LIST and LOCKS HISTORY.
 
-use super::clients::ClientLabel;
 use crate::command::CommandError;
 use crate::command::args::is;
 use crate::glob;
 use crate::lock::NAME_BYTES_MAX;
+use crate::lock::view::clients::ClientLabel;
 
 /// Patterns that must all match. A missing one matches everything.
 #[derive(Default)]

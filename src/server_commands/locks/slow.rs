@@ -1,12 +1,12 @@
 //! The log of slow locks: holds and waits of at least `lock-log-slower-than`. It lists all that have not ended yet, and
 //! the newest ones that have.
 
-use super::clients::ClientLabel;
 use super::digest::digest;
 use super::fields::{client_fields, text};
 use super::readable::ShowsOwner;
 use crate::limits::SLOW_LOCKS_MAX;
 use crate::lock::view::attempts::{Attempts, FailedAttempts};
+use crate::lock::view::clients::ClientLabel;
 use crate::lock::view::shown::OwnerSource;
 use crate::lock::{Origin, quoted};
 use crate::reply::Reply;

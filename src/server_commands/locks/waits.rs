@@ -2,7 +2,6 @@
 //!
 //! The sources are the queue of LOCK, the queue of Redisson's fair lock, failed attempts, and subscriptions.
 
-use super::clients::ClientLabel;
 use super::monitor::LockMonitor;
 use crate::engine::Engine;
 use crate::keyspace::HeldLock;
@@ -15,6 +14,7 @@ use crate::lock::libraries::registry::registries_of;
 use crate::lock::request::Mode;
 use crate::lock::shared::{as_shared, hold_key};
 use crate::lock::view::attempts::Attempts;
+use crate::lock::view::clients::ClientLabel;
 use crate::lock::{self, LockName, NAME_BYTES_MAX};
 use crate::pubsub::Kind;
 use crate::request::ClientId;
@@ -54,14 +54,19 @@ impl<'a> LockView<'a> {
 
     /// The keys for which owners wait, each with their number. O(number of waiters).
     pub(super) fn awaited(self) -> impl Iterator<Item = (LockName, usize)> {
+        let counted = self.maybe_awaited().into_iter().map(move |(db, key)| (self.count_waiters(db, &key), db, key));
+        counted.filter_map(|(count, db, key)| (count > 0).then_some(((db, key), count)))
+    }
+
+    /// The keys for which owners wait or have just waited.
+    pub(super) fn maybe_awaited(self) -> IndexSet<LockName, ahash::RandomState> {
         let tried = self.monitor.attempts.iter().map(|(key, _, attempts)| (attempts.db, key));
         let names: IndexSet<_, ahash::RandomState> =
             tried.chain(self.subscribed_keys().take(REMEMBERED_CLIENTS_MAX)).collect();
         let mut names: IndexSet<LockName, ahash::RandomState> =
             names.into_iter().map(|(db, key)| (db, key.into())).collect();
         names.extend(self.engine.local.waiters.locks().locks().take(REMEMBERED_CLIENTS_MAX));
-        let counted = names.into_iter().map(move |(db, key)| (self.count_waiters(db, &key), db, key));
-        counted.filter_map(|(count, db, key)| (count > 0).then_some(((db, key), count)))
+        names
     }
 
     /// The database and the key for which each subscriber of a channel of Redisson waits.

@@ -1,0 +1,41 @@
+//! What the view knows about clients. Nodes of different versions exchange these types, from feature level 3 on.
+
+use crate::lock::LockName;
+use crate::lock::format::quoted;
+use crate::request::ClientId;
+use borsh::{BorshDeserialize, BorshSerialize};
+use std::fmt;
+
+/// A client, as CLIENT LIST shows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct ClientLabel {
+    pub(crate) id: ClientId,
+    pub(crate) addr: String,
+    pub(crate) name: Vec<u8>,
+    /// `None` for the default user.
+    pub(crate) user: Option<Vec<u8>>,
+    /// Equal for clients with the same `lib-name`, on all nodes.
+    pub(crate) library_hash: u64,
+}
+
+impl ClientLabel {
+    pub(crate) fn user_name(&self) -> &[u8] {
+        self.user.as_deref().unwrap_or(b"default")
+    }
+}
+
+/// For the log.
+impl fmt::Display for ClientLabel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "client {} {}", self.addr, quoted(&self.name))
+    }
+}
+
+/// The holds of one client, for the next leader.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(crate) struct HandedHolds {
+    /// It may have disconnected. `None` if it is unknown: the next leader may remember an outdated one.
+    pub(crate) client: Option<ClientLabel>,
+    /// Locks and hold keys.
+    pub(crate) keys: Vec<LockName>,
+}
