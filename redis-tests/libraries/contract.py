@@ -25,6 +25,17 @@ def takes_and_hands_over(stage):
     assert stage.ask("EXISTS", key) == 0
 
 
+def hears_of_its_turn(stage):
+    """A library that only repeats its requests, every five seconds, needs longer than the limit."""
+    key, end = stage.key(), time.monotonic() + LIMIT_S
+    for _ in range(15):
+        stage.take(key)
+        task = stage.enqueue(key)
+        stage.ask("UNLOCK", key, "other")
+        task.held().release()
+    assert time.monotonic() < end
+
+
 def gives_up_at_its_limit(stage):
     key = stage.key()
     holder = stage.driver.lock(key, wait_s=0).held()
@@ -209,18 +220,21 @@ def serve(grants, count):
 
 
 def holds_and_waits_share_ten_connections(stage):
-    driver, keys = stage.driver, [stage.key() for _ in range(100 if stage.is_short else 10_000)]
-    holders = [task.held() for task in [driver.lock(key, ttl_s=60) for key in keys]]
-    waiters = [driver.lock(key) for key in keys]
-    stage.wait_for_waiters(keys[-1], 1)
+    """In steps, so that no limit depends on how fast a driver starts its threads."""
+    driver, steps = stage.driver, []
+    for _ in range(1 if stage.is_short else 50):
+        keys = [stage.key() for _ in range(100)]
+        holders = [task.held() for task in [driver.lock(key, ttl_s=60) for key in keys]]
+        steps.append((keys, holders, [driver.lock(key) for key in keys]))
+        stage.wait_for_waiters(keys[-1], 1)
     if not stage.is_short:
         stage.wait_for_renewal(keys[-1])
-    assert all(task.is_quiet() for task in holders + waiters)
-    for start in range(0, len(keys), 500):
+    for keys, holders, waiters in steps:
         assert 0 < driver.connections() <= 10, f"{driver.connections()} connections"
-        release_all(holders[start:start + 500])
-        release_all([task.held() for task in waiters[start:start + 500]])
-    assert stage.ask("EXISTS", *keys) == 0
+        assert all(task.is_quiet() for task in holders + waiters), "a hold or a wait has ended"
+        release_all(holders)
+        release_all([task.held() for task in waiters])
+        assert stage.ask("EXISTS", *keys) == 0
 
 
 def release_all(tasks):
@@ -265,7 +279,7 @@ def finished_program_ends_without_closing(stage):
 
 
 QUICK = [takes_and_hands_over, readers_share_and_a_writer_waits, semaphore_admits_its_limit, takes_all_keys_or_none,
-         release_reports_a_deleted_key, refuses_bad_requests, nested_request_for_a_held_key_fails,
+         release_reports_a_deleted_key, refuses_bad_requests, nested_request_for_a_held_key_fails, hears_of_its_turn,
          cancellation_at_the_grant_leaves_no_lock, burst_of_tasks_gets_one_key, observer_follows_an_election]
 # These also hold on a server without QUEUE.
 BASIC = [*QUICK, gives_up_at_its_limit, signals_a_deleted_or_replaced_key, holds_and_waits_share_ten_connections]

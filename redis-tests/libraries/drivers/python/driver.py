@@ -90,7 +90,7 @@ class Threads:
 
     def report_losses(self):
         while True:
-            time.sleep(0.1)
+            time.sleep(0.1 + len(self.held) / 2000)
             for name, lock in self.held.copy().items():
                 if lock.lost.is_set():
                     del self.held[name]
