@@ -17,6 +17,8 @@ const (
 	failoverPause = 50 * time.Millisecond
 	// After whole rounds of failures, the timeout grows up to this factor, so that a slow cluster still serves.
 	maxTimeoutFactor = 3
+	// The longer timeout lasts this long after the last failure. Under overload, each move would add to the load.
+	failureMemory = 30 * time.Second
 	// Each observer needs a connection, and must never take the last one from the renewals.
 	poolSize = 4096
 )
@@ -31,7 +33,8 @@ type nodes struct {
 
 	mu         sync.Mutex
 	moves      int
-	failures   int // since the last success
+	failures   int // recent ones
+	failedAt   time.Time
 	lastErr    error
 	hasContact bool // a server has replied, so the addresses are right
 }
@@ -83,6 +86,9 @@ func nodesAt(urls string, config *Config) (*nodes, error) {
 func (n *nodes) current() visit {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if time.Since(n.failedAt) > failureMemory {
+		n.failures = 0
+	}
 	factor := min(1+n.failures/len(n.clients), maxTimeoutFactor)
 	return visit{n.clients[n.moves%len(n.clients)], time.Duration(factor) * n.timeout, n.moves}
 }
@@ -90,7 +96,7 @@ func (n *nodes) current() visit {
 func (n *nodes) succeeded() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.failures, n.lastErr, n.hasContact = 0, nil, true
+	n.lastErr, n.hasContact = nil, true
 }
 
 // failed moves to the next node, unless another connection has already ended this visit.
@@ -104,7 +110,7 @@ func (n *nodes) failed(v visit, err error) {
 	if v.number == n.moves {
 		n.moves++
 		n.failures++
-		n.lastErr = err
+		n.lastErr, n.failedAt = err, time.Now()
 	}
 }
 

@@ -163,7 +163,8 @@ func (ws *waits) keepWaiting(w *waiter, r reply) (time.Duration, error) {
 	if w.method == polling {
 		return pollInterval, nil
 	}
-	return repeatInterval, nil
+	// Above 1,000 waits the repetitions slow down, so that new requests do not wait for them.
+	return min(repeatInterval*time.Duration(max(len(ws.byOwner)/1000, 1)), placeTTL/2), nil
 }
 
 func (ws *waits) add(claim *claim) *waiter {

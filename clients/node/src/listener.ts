@@ -55,10 +55,14 @@ export class Listener {
                 connection.subscribe(this.channel, onMessage, () => pingNow()),
             );
             this.#audience.onHint('');
-            for (;;) {
+            for (let { number } = visit; ; ) {
                 await new Promise<void>((resolve) => later(PING_INTERVAL_MS, (pingNow = resolve)));
-                if (!this.#audience.needsHints() || visit.number !== this.#nodes.current().number) return;
-                await within(visit.timeoutMs, connection.send(['PING'])).catch((error) => {
+                if (!this.#audience.needsHints()) return;
+                const current = this.#nodes.current();
+                // A Sentinel or cluster client subscribes again unnoticed, so another failure is the only sign of that.
+                if (current.number !== number) this.#audience.onHint('');
+                number = current.number;
+                await within(current.timeoutMs, connection.send(['PING'])).catch((error) => {
                     // A refused PING is a sign of life, too.
                     if (!asError(error).message.startsWith('NOPERM')) throw error;
                 });

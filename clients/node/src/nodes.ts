@@ -4,6 +4,8 @@ import { type LockError, isFromServer, translate } from './errors.js';
 export const FAILOVER_PAUSE_MS = 50;
 /** After whole rounds of failures, the timeout grows up to this factor, so that a slow cluster still serves. */
 const MAX_TIMEOUT_FACTOR = 3;
+/** The longer timeout lasts this long after the last failure. Under overload, each move would add to the load. */
+const FAILURE_MEMORY_MS = 30_000;
 
 /** The stay at one node. */
 export interface Visit {
@@ -23,7 +25,8 @@ export class Nodes {
     readonly #endpoints: readonly Endpoint[];
     readonly #timeoutMs: number;
     #moves = 0;
-    #failuresInARow = 0;
+    #recentFailures = 0;
+    #failedAt = 0;
 
     constructor(endpoints: readonly Endpoint[], timeoutMs = 2000) {
         this.#endpoints = endpoints;
@@ -31,8 +34,9 @@ export class Nodes {
     }
 
     current(): Visit {
+        if (performance.now() - this.#failedAt > FAILURE_MEMORY_MS) this.#recentFailures = 0;
         const count = this.#endpoints.length;
-        const factor = Math.min(1 + Math.floor(this.#failuresInARow / count), MAX_TIMEOUT_FACTOR);
+        const factor = Math.min(1 + Math.floor(this.#recentFailures / count), MAX_TIMEOUT_FACTOR);
         return {
             number: this.#moves,
             open: this.#endpoints[this.#moves % count]!,
@@ -41,7 +45,6 @@ export class Nodes {
     }
 
     succeeded(): void {
-        this.#failuresInARow = 0;
         this.failure = undefined;
         this.hasContact = true;
     }
@@ -51,7 +54,8 @@ export class Nodes {
         this.hasContact ||= isFromServer(error);
         if (visit.number !== this.#moves) return;
         this.#moves++;
-        this.#failuresInARow++;
+        this.#recentFailures++;
+        this.#failedAt = performance.now();
         this.failure = error;
     }
 

@@ -157,7 +157,7 @@ export class Waits implements Audience {
             this.#watchLimit(waiter);
         }
         if (again || method === 'block') this.#ask(waiter, again ?? this.#ordinary);
-        else this.#repeatAfter(waiter, method === 'queue' ? REPEAT_MS : POLL_MS);
+        else this.#repeatAfter(waiter, method === 'queue' ? this.#repeatPauseMs() : POLL_MS);
         this.#listener.start();
     }
 
@@ -209,6 +209,11 @@ export class Waits implements Audience {
 
     #repeatAfter(waiter: Waiter, pauseMs: number): void {
         waiter.repetition = later(pauseMs, () => this.#ask(waiter, this.#ordinary));
+    }
+
+    /** Above 1,000 waits the repetitions slow down, so that new requests do not wait for them. */
+    #repeatPauseMs(): number {
+        return Math.min(REPEAT_MS * Math.max(this.#byOwner.size / 1000, 1), PLACE_TTL_MS / 2);
     }
 
     #first(claim: Claim): Waiter | undefined {

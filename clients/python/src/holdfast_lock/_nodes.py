@@ -6,11 +6,14 @@ from typing import NamedTuple
 import redis
 
 from ._addresses import Address
+from ._dispatcher import now
 from ._errors import LockError, is_from_server, translate
 
 FAILOVER_PAUSE_S = 0.05
 # After whole rounds of failures, the timeout grows up to this factor, so that a slow cluster still serves.
 _MAX_TIMEOUT_FACTOR = 3
+# The longer timeout lasts this long after the last failure. Under overload, each move would add to the load.
+_FAILURE_MEMORY_S = 30.0
 
 
 class Visit(NamedTuple):
@@ -25,18 +28,21 @@ class Nodes:
     def __init__(self, addresses: Sequence[Address], timeout: float) -> None:
         self._addresses, self._timeout = addresses, timeout
         self._moves = 0
-        self._failures = 0  # since the last success
+        self._failures = 0  # recent ones
+        self._failed_at = 0.0
         self._has_contact = False
         self.failure: Exception | None = None
         self.is_closed = False
 
     def current(self) -> Visit:
+        if now() - self._failed_at > _FAILURE_MEMORY_S:
+            self._failures = 0
         count = len(self._addresses)
         factor = min(1 + self._failures // count, _MAX_TIMEOUT_FACTOR)
         return Visit(self._moves, self._addresses[self._moves % count], factor * self._timeout)
 
     def succeeded(self) -> None:
-        self._failures, self.failure, self._has_contact = 0, None, True
+        self.failure, self._has_contact = None, True
 
     def failed(self, visit: Visit, error: Exception) -> None:
         """Moves to the next node, unless another connection has already ended this visit."""
@@ -44,7 +50,7 @@ class Nodes:
         if visit.number == self._moves:
             self._moves += 1
             self._failures += 1
-            self.failure = error
+            self.failure, self._failed_at = error, now()
 
     def is_hopeless(self, attempts: int) -> bool:
         """Whether the client is closed, or no server has ever replied although a request tried each address twice."""

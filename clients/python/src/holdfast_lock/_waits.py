@@ -141,7 +141,7 @@ class Waits:
         elif again or waiter.method is Method.BLOCK:
             self._ask(waiter, again or self._ordinary)
         else:
-            self._repeat_after(waiter, _POLL_S if waiter.method is Method.POLL else _REPEAT_S)
+            self._repeat_after(waiter, _POLL_S if waiter.method is Method.POLL else self._repeat_pause())
         self._listener.start()
 
     def _on_limit(self, waiter: Waiter) -> None:
@@ -197,6 +197,10 @@ class Waits:
 
     def _repeat_after(self, waiter: Waiter, pause: float) -> None:
         waiter.repetition.set(now() + pause, partial(self._ask, waiter, self._ordinary))
+
+    def _repeat_pause(self) -> float:
+        """Above 1,000 waits the repetitions slow down, so that new requests do not wait for them."""
+        return min(_REPEAT_S * max(len(self._by_owner) / 1000, 1), _PLACE_TTL_S / 2)
 
     def _first(self, claim: Claim) -> Waiter | None:
         return next(iter(self._lines.get(claim.line, ())), None)
