@@ -12,7 +12,6 @@ mod data_limit;
 mod directory;
 mod discovery;
 mod durability;
-mod example_lock;
 mod exchange;
 mod export;
 mod following;

@@ -138,6 +138,9 @@ class Downloads:
 
         def make():
             shutil.copytree(workspace, copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
+            # The relative paths of dependencies start at the original.
+            manifest = copy / "Cargo.toml"
+            manifest.write_text(manifest.read_text().replace('path = "../', f'path = "{workspace}/../'))
             shutil.copytree(tests, copy / member / "tests")
             for file, old, new in patches:
                 self.patch(copy / member / "tests" / file, old, new)

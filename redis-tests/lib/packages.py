@@ -8,6 +8,9 @@ from lib.downloads import Downloads
 
 SOURCES = ROOT / "clients"
 BUILT = ("node_modules", "dist", "target", "__pycache__")
+# Arguments of Maven that put the dependencies of a project beside its jar.
+COPY_JARS = ("org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", "-DincludeScope=runtime",
+             "-DoutputDirectory=target")
 
 
 class Packages(Downloads):
@@ -21,6 +24,17 @@ class Packages(Downloads):
         if not link.exists():
             link.write_text(f"{SOURCES / 'python' / 'src'}\n")
         return python
+
+    def java_project(self):
+        """Returns a built copy of the Java library. Its class path is `target/*` there."""
+        source, folder = SOURCES / "java", self.home / "java"
+
+        def make():
+            self.fetch(["mvn", "-B", "-q", "-DskipTests", "package", *COPY_JARS], cwd=copy_source("java", folder),
+                       env={"JDK_JAVA_OPTIONS": "-XX:TieredStopAtLevel=1"})
+
+        self._once(folder, digest(source / "pom.xml", *source.glob("src/**/*.java")), make)
+        return folder / "java"
 
     def node_tarball(self):
         source, folder = SOURCES / "node", self.home / "tarball"

@@ -1,7 +1,4 @@
-//! Holds a lock with docs/examples/holdfast_lock.rs. See `lock-helpers` in redis-tests/clients.
-
-#[path = "../../../../../../docs/examples/holdfast_lock.rs"]
-mod holdfast_lock;
+//! Holds a lock with `Lock::acquire` of clients/rust. See `lock-helpers` in redis-tests/clients.
 
 use holdfast_lock::{Lock, Lost};
 use std::error::Error;

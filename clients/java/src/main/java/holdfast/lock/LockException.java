@@ -1,0 +1,85 @@
+package holdfast.lock;
+
+import java.util.List;
+import java.util.Objects;
+
+/** Why a lock was not taken, kept or released. Other errors of the server, such as OOM, have no subclass. */
+public sealed class LockException extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    LockException(String message, Throwable cause) {
+        super(message, cause);
+    }
+
+    /** Another owner held the lock until the end of the wait. */
+    public static final class Busy extends LockException {
+        private static final long serialVersionUID = 1;
+
+        Busy(List<String> keys) {
+            super("the lock " + keys + " is busy", null);
+        }
+    }
+
+    /** The lock was lost before its release, so another owner may have worked at the same time. */
+    public static final class Lost extends LockException {
+        private static final long serialVersionUID = 1;
+
+        Lost(List<String> keys) {
+            super("the lock " + keys + " was lost", null);
+        }
+    }
+
+    /** The request would wait for a lock that encloses it. */
+    public static final class Deadlock extends LockException {
+        private static final long serialVersionUID = 1;
+
+        Deadlock(List<String> keys) {
+            super("deadlock: an enclosing lock holds " + keys, null);
+        }
+    }
+
+    /** No node with a leader has answered in time. */
+    public static final class Unavailable extends LockException {
+        private static final long serialVersionUID = 1;
+
+        Unavailable(Throwable cause) {
+            super("no server: " + Objects.toString(cause.getMessage(), "the connection was closed"), cause);
+        }
+    }
+
+    /** The login has failed, or the user lacks a right. */
+    public static final class Denied extends LockException {
+        private static final long serialVersionUID = 1;
+
+        Denied(String reply, Throwable cause) {
+            super("access denied: " + reply, cause);
+        }
+    }
+
+    /** The key holds data instead of a lock. */
+    public static final class WrongType extends LockException {
+        private static final long serialVersionUID = 1;
+
+        WrongType(Throwable cause) {
+            super("the key holds data", cause);
+        }
+    }
+
+    /** The server does not know the commands of holdfast. */
+    public static final class NotHoldfast extends LockException {
+        private static final long serialVersionUID = 1;
+
+        NotHoldfast(Throwable cause) {
+            super("this server is not holdfast", cause);
+        }
+    }
+
+    /** The client or the observer is closed. */
+    public static final class Closed extends LockException {
+        private static final long serialVersionUID = 1;
+
+        Closed() {
+            super("the client or the observer is closed", null);
+        }
+    }
+}

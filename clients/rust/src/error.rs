@@ -1,0 +1,90 @@
+//! [`Error`], and what the errors of redis-rs mean for a lock.
+
+use redis::{ErrorKind, RedisError};
+use std::fmt::{self, Display, Formatter};
+
+/// Why a lock was not taken, kept or released.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Error {
+    /// Another owner held the lock until the end of the wait.
+    Busy,
+    /// The lock was lost before its release, so another owner may have worked at the same time.
+    Lost,
+    /// The request would wait for a lock that [encloses](crate::Acquire::inside) it.
+    Deadlock,
+    /// No node with a leader has answered in time.
+    Unavailable(RedisError),
+    /// The login has failed, or the user lacks a right.
+    Denied(RedisError),
+    /// The key holds data instead of a lock.
+    WrongType,
+    /// The server does not know the commands of holdfast.
+    NotHoldfast,
+    /// An argument is invalid. Nothing was sent.
+    Invalid(String),
+    /// Any other error of the server, such as `OOM`, or of redis-rs.
+    Redis(RedisError),
+}
+
+impl Display for Error {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Busy => f.write_str("the lock is busy"),
+            Self::Lost => f.write_str("the lock was lost"),
+            Self::Deadlock => f.write_str("deadlock: an enclosing lock holds the key"),
+            Self::Unavailable(cause) => write!(f, "no server: {cause}"),
+            Self::Denied(cause) => write!(f, "access denied: {cause}"),
+            Self::WrongType => f.write_str("the key holds data"),
+            Self::NotHoldfast => f.write_str("this server is not holdfast"),
+            Self::Invalid(reason) => f.write_str(reason),
+            Self::Redis(cause) => cause.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<RedisError> for Error {
+    fn from(error: RedisError) -> Self {
+        match reply_of(&error) {
+            _ if is_temporary(&error) => Self::Unavailable(error),
+            _ if error.kind() == ErrorKind::AuthenticationFailed => Self::Denied(error),
+            ("NOAUTH" | "WRONGPASS" | "NOPERM" | "DENIED", _) => Self::Denied(error),
+            ("WRONGTYPE", _) => Self::WrongType,
+            ("ERR", text) if text.starts_with("unknown command") => Self::NotHoldfast,
+            _ => Self::Redis(error),
+        }
+    }
+}
+
+/// The first word of an error reply, which is empty for other errors, and the rest.
+fn reply_of(error: &RedisError) -> (&str, &str) {
+    (error.code().unwrap_or_default(), error.detail().unwrap_or_default())
+}
+
+/// Whether another node, or a later attempt, may succeed.
+pub(crate) fn is_temporary(error: &RedisError) -> bool {
+    match reply_of(error) {
+        ("READONLY" | "LOADING" | "BUSY" | "CLUSTERDOWN" | "MASTERDOWN" | "TRYAGAIN" | "NOREPLICAS", _) => true,
+        ("", _) => !matches!(error.kind(), ErrorKind::AuthenticationFailed | ErrorKind::InvalidClientConfig),
+        // redis-rs drops the first word of a reply to SELECT.
+        (_, text) => ["max number of clients", "(no leader", "This node stops"].iter().any(|it| text.contains(it)),
+    }
+}
+
+/// Whether the server is too old for `QUEUE`, or the user may not use its channel.
+pub(crate) fn refuses_queue(error: &RedisError) -> bool {
+    match reply_of(error) {
+        ("ERR", text) => text.starts_with("syntax error") || text.starts_with("'queue' needs feature level"),
+        (code, text) => code == "NOPERM" && text.contains("channels"),
+    }
+}
+
+pub(crate) fn timed_out() -> RedisError {
+    std::io::Error::from(std::io::ErrorKind::TimedOut).into()
+}
+
+pub(crate) fn runtime_ended() -> RedisError {
+    (ErrorKind::InvalidClientConfig, "the runtime in which the client was created has ended").into()
+}

@@ -1,0 +1,29 @@
+//! A client library for holdfast. Begin with [`Locks`].
+//!
+#![doc = include_str!("../README.md")]
+
+mod acquire;
+mod claim;
+mod client;
+mod clock;
+mod election;
+mod error;
+mod guard;
+mod nesting;
+mod nodes;
+mod pipeline;
+mod standalone;
+mod subscriber;
+mod waits;
+
+pub use acquire::Acquire;
+pub use client::Locks;
+pub use election::{Leader, Observer};
+pub use error::Error;
+pub use guard::LockGuard;
+pub use standalone::{Lock, Lost};
+
+/// Locks a mutex of this crate. No code of the user runs under one, so poison carries no information.
+fn enter<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
