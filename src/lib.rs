@@ -66,6 +66,7 @@
 //! - [`journal`]: the log of effects. **Invariant:** no keys, no clients, no Raft decision; appending an entry never
 //!   waits for the disk.
 //! - `replication`: one Raft group on that log. **Invariant:** no sockets, no threads; only it uses the crate `raft`.
+//! - `agent_protocol`: how a request through `holdfast agent` runs once. **Invariant:** no sockets, no clock.
 //!
 //! ## The data set
 //!
@@ -96,6 +97,7 @@
 //!
 //! ## Programs
 //!
+//! - `agent`: the process `holdfast agent`. **Invariant:** it moves bytes; `agent_protocol` decides.
 //! - [`cli`]: the subcommands `holdfast lock`, `locks` and `status`. **Invariant:** they are clients, and know a server
 //!   only by its replies.
 //! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints and exits.
@@ -206,6 +208,8 @@
 //!   when the table grows or shrinks, and growth never moves more than one segment.
 
 pub mod acl;
+mod agent;
+mod agent_protocol;
 pub mod cli;
 mod cluster;
 pub mod command;

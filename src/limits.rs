@@ -409,6 +409,39 @@ limits! {
         const SENTINEL_SUBSCRIPTIONS_MAX: usize = 100;
     }
 
+    "holdfast agent" {
+        /// The unconfirmed replies that the servers keep for one connection. If a fault loses more, and one of these
+        /// requests or a later one has written, the agent closes the connection.
+        const RECEIPT_BYTES_MAX: usize = 64 * KB;
+        /// The same before the login, and while the disk is too full for new data, so that releases still fit.
+        const RECEIPT_REDUCED_BYTES_MAX: usize = 256;
+        /// The servers keep the receipts of a connection for at least this time after its last write.
+        const RECEIPT_KEPT_MS: i64 = 60_000;
+        /// The receipts of all connections. Above this, the leader forgets the older half early.
+        const RECEIPTS_BYTES_MAX: usize = 32 * MB;
+        /// The receipts of all connections also take at most `maxmemory` divided by this.
+        const RECEIPTS_MAXMEMORY_DIVISOR: usize = 16;
+        /// The requests that restore a connection: about 50 bytes and the name for each channel and session lock. With
+        /// more, the connection closes after a fault.
+        const AGENT_STATE_BYTES_MAX: usize = RECEIPT_BYTES_MAX / 2;
+        /// The leader remembers up to so many connections that it has closed on purpose, so that no agent continues
+        /// them.
+        const DISMISSED_LINKS_MAX: usize = 1 << 16;
+        /// The agent sends so many requests of a connection without their replies. Further ones wait.
+        const AGENT_OPEN_REQUESTS_MAX: usize = 1024;
+        /// Further requests also wait once those without a reply have this size.
+        const AGENT_OPEN_REQUEST_BYTES_MAX: usize = MB;
+        /// The input of a connection that waits in the agent. A longer request closes the connection.
+        const AGENT_INPUT_BYTES_MAX: usize = 1024 * MB;
+        /// The agent passes a longer reply on in parts. A fault before the last part closes the connection.
+        const AGENT_WHOLE_REPLY_BYTES_MAX: usize = MB;
+        /// The requests of a new client that has closed its sending side wait so long for a leader. It may have given
+        /// them up.
+        const AGENT_HALF_CLOSED_MS: i64 = 500;
+        /// The agent leaves a node that is silent for this time while another node answers.
+        const AGENT_SILENCE_MS: i64 = 300;
+    }
+
     "Following a Redis server" {
         /// The time to connect to the source of `REPLICAOF`, and for each step of the TLS handshake.
         const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,6 +16,7 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
        holdfast lock [OPTIONS] KEY [KEY ...] -- COMMAND [ARG ...]
        holdfast locks [OPTIONS]
        holdfast status [OPTIONS]
+       holdfast agent [--listen ADDRESS] --url URL,URL,...
        holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...]
 
   CONFIG_FILE       settings in the format of redis.conf
@@ -35,6 +36,8 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   locks             list the locks of a server, one line for each. For its options, run holdfast locks --help
   status            show each node of a cluster with its role, version and lag. For its options and exit codes, run
                     holdfast status --help
+  agent             be one Redis server for an application beside it, which then notices no crash of a node. For its
+                    options, run holdfast agent --help
   export-aof DIR    write the data of a server with these settings into the directory DIR, as an append-only file for
                     redis-server 7. DIR must not contain one yet. Nothing else is changed
 

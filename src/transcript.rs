@@ -14,12 +14,14 @@
 //!
 //! Replies: `+status -error :int "bulk" nil *nil [a, b] >[push] {k: v} ~[set] ,1.5 #t #f`.
 
+mod agent;
 mod busy;
 mod connections;
 mod handover;
 mod scratch;
 mod text;
 
+pub(crate) use agent::{AgentClient, Link, request_bytes};
 pub(crate) use busy::WhenSlow;
 pub(crate) use handover::MovingConnection;
 pub(crate) use scratch::Scratch;

@@ -1,8 +1,8 @@
 //! The URL of a server. No message contains a URL as the user wrote it, because it can have a password.
 
+use crate::net::endpoint::Socket;
 use percent_encoding::percent_decode_str;
 use std::fmt;
-use std::path::PathBuf;
 
 const DEFAULT_PORT: u16 = 6379;
 
@@ -13,12 +13,6 @@ pub(super) struct Address {
     pub(super) user: Option<Vec<u8>>,
     pub(super) password: Option<Vec<u8>>,
     pub(super) db: u32,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Socket {
-    Tcp { host: String, port: u16, uses_tls: bool },
-    Unix(PathBuf),
 }
 
 impl Address {
@@ -76,11 +70,7 @@ fn split_port(text: &str) -> Result<(&str, u16), &'static str> {
 
 impl fmt::Display for Address {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.socket {
-            Socket::Tcp { host, port, .. } if host.contains(':') => write!(out, "[{host}]:{port}"),
-            Socket::Tcp { host, port, .. } => write!(out, "{host}:{port}"),
-            Socket::Unix(path) => path.display().fmt(out),
-        }
+        self.socket.fmt(out)
     }
 }
 

@@ -7,6 +7,9 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+/// The start of the flags of `holdfast agent` that are also settings of the server.
+const SHARED_FLAGS: &str = "http-";
+
 const EXIT_CODES: &str = "\
 COMMAND gets the variables HOLDFAST_KEY, HOLDFAST_OWNER and HOLDFAST_TOKEN (the fencing token).
 
@@ -35,6 +38,9 @@ pub(super) enum Subcommand {
     /// Show each node of a cluster with its role, version and lag, also without a leader
     #[command(after_help = STATUS_CODES)]
     Status(StatusArguments),
+    /// Be one Redis server for an application: it notices no crash of a node, and each request runs once
+    #[command(after_help = super::agent::HELP)]
+    Agent(super::agent::AgentArguments),
     /// A process that `holdfast lock` starts
     #[command(hide = true)]
     LockGuard(Job),
@@ -157,13 +163,15 @@ impl Subcommand {
     /// `None` for a command line of the server. The error is a usage error, or the help.
     ///
     /// The first argument can also be a config file. If that file exists, only a valid subcommand with further
-    /// arguments counts. The server has always refused those, because none begins with the name of a setting.
+    /// arguments counts. The server has always refused those, because each has a word that is no setting.
     pub(super) fn parse(args: &[OsString]) -> Option<Result<Self, Outcome>> {
         let (name, rest) = args.split_first()?;
         Self::command().find_subcommand(name)?;
         let parsed = Self::try_parse_from([OsStr::new("holdfast")].into_iter().chain(args.iter().map(AsRef::as_ref)));
         let is_config_file = Path::new(name).metadata().is_ok_and(|file| !file.is_dir());
-        if is_config_file && (rest.is_empty() || parsed.as_ref().is_err_and(clap::Error::use_stderr)) {
+        let mut flags = rest.iter().filter_map(|word| word.to_str()?.strip_prefix("--"));
+        let fits_server = rest.is_empty() || name == "agent" && flags.all(|flag| flag.starts_with(SHARED_FLAGS));
+        if is_config_file && (fits_server || parsed.as_ref().is_err_and(clap::Error::use_stderr)) {
             return None;
         }
         Some(parsed.map_err(|error| {
@@ -185,7 +193,7 @@ impl Job {
     }
 }
 
-fn seconds(text: &str) -> Result<Duration, &'static str> {
+pub(super) fn seconds(text: &str) -> Result<Duration, &'static str> {
     // The bound, 31 years, keeps all sums of times from overflowing.
     let seconds = text.parse().ok().filter(|seconds| (0.0..=1e9).contains(seconds));
     seconds.map(Duration::from_secs_f64).ok_or("expected a number of seconds, such as 30 or 0.5")
@@ -208,7 +216,7 @@ mod tests {
         for subcommand in Subcommand::command().get_subcommands() {
             let aliases = subcommand.get_arguments().filter_map(clap::Arg::get_all_aliases).flatten();
             for flag in subcommand.get_arguments().filter_map(clap::Arg::get_long).chain(aliases) {
-                if flag == "help" {
+                if flag == "help" || subcommand.get_name() == "agent" && flag.starts_with(SHARED_FLAGS) {
                     continue;
                 }
                 let args = [format!("--{flag}").into(), "1".into()];

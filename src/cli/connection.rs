@@ -1,15 +1,15 @@
 //! One connection to a server, in RESP2. It has no timeouts, and repeats nothing.
 
-use super::address::{Address, Socket};
+use super::address::Address;
 use crate::config::ConfigError;
+use crate::net::endpoint::Stream;
 use crate::net::tls::Connector;
 use bytes::BytesMut;
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::extend_encode_borrowed;
 use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
 use std::io;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The name and the arguments of a command.
 pub(super) type Request = Vec<Vec<u8>>;
@@ -43,10 +43,6 @@ impl Failure {
         text
     }
 }
-
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 pub(super) struct Connection {
     stream: Box<dyn Stream>,
@@ -87,7 +83,7 @@ impl Connection {
     }
 
     async fn connect(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
-        Ok(Self { stream: connect(&address.socket, tls).await.map_err(Failure::unreachable)?, input: Vec::new() })
+        Ok(Self { stream: address.socket.connect(tls).await.map_err(Failure::unreachable)?, input: Vec::new() })
     }
 
     /// Sends a request and reads its reply. If the future is dropped, the connection must be dropped, too.
@@ -139,19 +135,4 @@ fn check_login(reply: Result<OwnedFrame, Failure>) -> Result<(), Failure> {
 /// Whether the server sends this error to a new connection, whatever its request, and then closes it.
 fn refuses_connection(error: &str) -> bool {
     error.starts_with("DENIED") || error.starts_with("ERR max number of clients")
-}
-
-async fn connect(socket: &Socket, tls: Option<&Connector>) -> io::Result<Box<dyn Stream>> {
-    Ok(match socket {
-        Socket::Unix(path) => Box::new(UnixStream::connect(path).await?),
-        Socket::Tcp { host, port, uses_tls } => {
-            let stream = TcpStream::connect((host.as_str(), *port)).await?;
-            stream.set_nodelay(true)?;
-            if *uses_tls {
-                Box::new(tls.expect("the client has loaded the certificates").connect(host, stream).await?)
-            } else {
-                Box::new(stream)
-            }
-        }
-    })
 }

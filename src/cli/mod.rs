@@ -5,6 +5,7 @@
 //! `system` has the calls that only Linux offers. Nothing here prints or exits: a subcommand returns an [`Outcome`].
 
 mod address;
+mod agent;
 mod arguments;
 mod client;
 mod columns;
@@ -27,6 +28,7 @@ pub fn run(args: &[OsString]) -> Option<Outcome> {
         Subcommand::Lock(arguments) => block_on(lock::run(arguments)),
         Subcommand::Locks(arguments) => block_on(table::run(arguments)),
         Subcommand::Status(arguments) => block_on(status::run(arguments)),
+        Subcommand::Agent(arguments) => block_on(agent::run(arguments)),
         Subcommand::LockGuard(job) => block_on(lock::guard::run(job)),
         Subcommand::LockExec(job) => Err(lock::exec::run(&job)),
     });

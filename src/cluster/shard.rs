@@ -7,12 +7,18 @@ use crate::server_commands::{Shard, ShardNode, describe_nodes_with, describe_sha
 use std::sync::Arc;
 
 impl Cluster {
-    /// Lets the commands CLUSTER and INFO of `engine` ask this node for the members.
+    /// Lets the commands CLUSTER and INFO of `engine`, and agents, ask this node for the members.
     pub(crate) fn describe_shard_to(self: &Arc<Self>, engine: &mut Engine) {
         let cluster = Arc::clone(self);
         describe_shard_with(engine, move || cluster.shard());
         let cluster = Arc::clone(self);
         describe_nodes_with(engine, move || cluster.status());
+        let cluster = Arc::clone(self);
+        engine.local.links.describe_cluster_with(move || {
+            let Shard { id, leader, followers } = cluster.shard()?;
+            let members = followers.into_iter().chain([leader]).map(|node| (node.address.host, node.address.port));
+            Some((id as u64, members.collect()))
+        });
     }
 
     /// The shard while this node leads; `None` if it is no member.

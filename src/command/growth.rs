@@ -37,13 +37,14 @@ pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResu
     if recorder.counts_growth() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
 }
 
-/// The approximate size of all keys in a snapshot. O(number of keys and elements).
+/// The approximate size of all keys and receipts in a snapshot. O(number of keys and elements).
 pub fn data_bytes(state: &State) -> usize {
-    state.sum_over_keys(|key, value, attribute_count| {
+    let key_bytes = state.sum_over_keys(|key, value, attribute_count| {
         // The effect for a token is about as long as that for a deadline.
         let attribute_bytes = Effects::bytes_of(&[b"PEXPIREAT", key, &[0; 13]]);
         Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value) + attribute_count * attribute_bytes
-    })
+    });
+    key_bytes + state.receipts.bytes()
 }
 
 /// The approximate size of the value in a snapshot.

@@ -2,7 +2,7 @@
 
 use super::{Flags, Spec, find};
 use crate::journal::Entry;
-use crate::keyspace::{SOURCE_EFFECT, State};
+use crate::keyspace::{FORGET_EFFECT, RECEIPT_EFFECT, SOURCE_EFFECT, State};
 use crate::lock::claim::PLACE_EFFECT;
 use crate::rdb;
 use crate::replication::FeatureLevel;
@@ -22,6 +22,8 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (super::hash::stored_deadlines::EFFECT, FeatureLevel::TWO),
     (PLACE_EFFECT, FeatureLevel::TWO),
     (SOURCE_EFFECT, FeatureLevel::TWO),
+    (RECEIPT_EFFECT, FeatureLevel::THREE),
+    (FORGET_EFFECT, FeatureLevel::THREE),
 ];
 
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.

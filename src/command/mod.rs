@@ -157,6 +157,9 @@ pub(crate) fn apply_effects<'a>(
         if state.apply_token(db, &argv) || state.places.apply(db, &argv) || state.apply_source(&argv) {
             continue;
         }
+        if state.receipts.apply(&argv) {
+            continue;
+        }
         if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {
             let keys = state.db_handle(recorder, db, at);
             hash::stored_deadlines::apply(keys, key, words).ok_or("invalid deadlines of fields")?;

@@ -33,6 +33,8 @@ pub struct Packer {
     effects: Effects,
     /// They are copied last, because that may take time, and the engine waits for [`Packer::begin`].
     scripts: Vec<StoredScript>,
+    /// The effects of the entries with the receipts.
+    receipts: Vec<Effects>,
     /// See [`Packer::up_to`].
     level: FeatureLevel,
 }
@@ -54,17 +56,30 @@ impl Packer {
         if let Some(source) = &state.source {
             Source::log(Some(source), |effect| effects.push(0, effect));
         }
-        Self { at, effects, scripts: state.scripts.all(), level: FeatureLevel::SUPPORTED }
+        let mut receipts = Vec::<Effects>::new();
+        state.receipts.log_all(|effect| {
+            if receipts.last().is_none_or(|last| last.as_bytes().len() >= ENTRY_BYTES) {
+                receipts.push(Effects::default());
+            }
+            receipts.last_mut().expect("it was just added").push(0, effect);
+        });
+        Self { at, effects, scripts: state.scripts.all(), receipts, level: FeatureLevel::SUPPORTED }
     }
 
-    /// Omits the marks of keys that need a higher level. They are no data.
+    /// Omits the marks of keys and the receipts if they need a higher level. They are no data.
     pub(crate) fn up_to(self, level: FeatureLevel) -> Self {
         Self { level, ..self }
     }
 
     /// A packer for keys that belong to no State. Its entries have no time.
     pub(crate) fn for_keys() -> Self {
-        Self { at: Millis::default(), effects: Effects::default(), scripts: Vec::new(), level: FeatureLevel::SUPPORTED }
+        Self {
+            at: Millis::default(),
+            effects: Effects::default(),
+            scripts: Vec::new(),
+            receipts: Vec::new(),
+            level: FeatureLevel::SUPPORTED,
+        }
     }
 
     /// The size of the effects that are in no entry yet.
@@ -112,7 +127,8 @@ impl Packer {
 
     /// Returns the last entries. The only one may be empty.
     pub fn finish(self) -> impl Iterator<Item = Entry> {
-        let Self { at, mut effects, scripts, .. } = self;
+        let Self { at, mut effects, scripts, receipts, level } = self;
+        let receipts = receipts.into_iter().filter(move |_| level >= FeatureLevel::THREE);
         let mut scripts = scripts.into_iter();
         let mut is_finished = false;
         std::iter::from_fn(move || {
@@ -129,6 +145,7 @@ impl Packer {
             }
             Some(Entry { at, effects: std::mem::take(&mut effects) })
         })
+        .chain(receipts.map(move |effects| Entry { at, effects }))
     }
 }
 

@@ -35,10 +35,16 @@ impl From<CommandError> for Refusal {
 }
 
 impl Engine {
-    /// Runs or queues the request if it is allowed; otherwise writes the error to `out`.
-    pub(crate) fn admit(&mut self, client: &mut Client, argv: Argv<'_>, out: &mut dyn Sink) -> Flow {
+    /// Runs or queues the request if it is allowed; otherwise writes the error to `out`. Also returns the command if
+    /// it has run: then the caller must finish it.
+    pub(super) fn admit(
+        &mut self,
+        client: &mut Client,
+        argv: Argv<'_>,
+        out: &mut dyn Sink,
+    ) -> (Flow, Option<&'static Row>) {
         if let Some(closed) = refuse_http(client, argv) {
-            return closed;
+            return (closed, None);
         }
         let admitted = self.lookup(argv).map_err(Refusal::from).and_then(|row| {
             client.command = Some(row.id as u32);
@@ -47,26 +53,26 @@ impl Engine {
         });
         let row = match admitted {
             Ok(row) => row,
-            Err(Refusal::Paused) => return Flow::Paused,
+            Err(Refusal::Paused) => return (Flow::Paused, None),
             Err(Refusal::Error(error)) => {
                 let row = self.local.commands.resolve(argv);
                 client.command = row.map(|row| row.id as u32);
                 self.count_refusal(argv, &error);
                 ConnectionContext { client, args: argv, context: Context::Direct, runner: Runner::Engine(self) }
                     .refuse(row, &error, out);
-                return Flow::Next;
+                return (Flow::Next, None);
             }
         };
         if !self.local.clients.tracking().is_empty() {
             self.limit_tracking_table();
         }
         if queue(client, row, argv, out) {
-            return Flow::Next;
+            return (Flow::Next, None);
         }
         if self.local.atomics.is_cluster_enabled() {
             self.count_cross_slot(client, row, argv);
         }
-        self.call_and_finish(client, row, argv, out)
+        (self.call(client, row, argv, Context::Direct, out), Some(row))
     }
 
     /// Counts a refused request in the statistics of errors and of its command.

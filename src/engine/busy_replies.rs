@@ -1,6 +1,7 @@
 //! Executes requests while a slow script holds the engine, as redis-server 7.0.15 does.
 
 use super::admission::{check_connection, check_subscribed, refuse_http};
+use super::agent::concerns_agent;
 use super::busy_handler::{BusyHandler, RunningScript};
 use super::commands::{Context, Flow, Function, Row, ServerFunction};
 use super::connection_command::{ConnectionContext, ConnectionFunction, Runner};
@@ -32,8 +33,22 @@ impl BusyHandler {
         // Stays locked until the request has run, so that `end_script` waits for it and returns all deferred changes.
         let mut running = self.running.lock();
         let running = running.as_mut()?;
+        if concerns_agent(client, argv) {
+            return Some(self.execute_for_agent(running, client, argv, reply));
+        }
+        Some(self.run_request(running, client, argv, reply).0)
+    }
+
+    /// Also returns the command, if it has run.
+    pub(super) fn run_request(
+        &self,
+        running: &mut RunningScript,
+        client: &mut Client,
+        argv: Argv<'_>,
+        reply: &mut Vec<u8>,
+    ) -> (Flow, Option<&'static Row>) {
         if let Some(closed) = refuse_http(client, argv) {
-            return Some(closed);
+            return (closed, None);
         }
         let mut out = Encoder::new(reply, client.resp3);
         let mut cx = ConnectionContext {
@@ -42,22 +57,22 @@ impl BusyHandler {
             context: Context::Direct,
             runner: Runner::BusyHandler(self, running),
         };
-        let flow = match self.check(&mut cx) {
-            Ok((row, _)) if queue(cx.client, row, argv, &mut out) => Flow::Next,
-            Ok((_, run)) => run(&mut cx, &mut out).unwrap_or_else(|error| {
-                out.error(&error.wire_text());
-                Flow::Next
-            }),
+        let outcome = match self.check(&mut cx) {
+            Ok((row, _)) if queue(cx.client, row, argv, &mut out) => (Flow::Next, None),
+            Ok((row, run)) => {
+                let flow = run(&mut cx, &mut out).inspect_err(|error| out.error(&error.wire_text()));
+                (flow.unwrap_or(Flow::Next), Some(row))
+            }
             Err(error) => {
                 cx.refuse(self.commands.resolve(argv), &error, &mut out);
-                Flow::Next
+                (Flow::Next, None)
             }
         };
         if client.is_muted() {
             out.drop_unkept();
         }
         client.end_request();
-        Some(flow)
+        outcome
     }
 
     /// Returns the function of the command if it may run now. The order of the checks is that of Redis 7.0.15.

@@ -22,20 +22,6 @@ pub(crate) const JOURNAL_LOST: &str = "ERR The journal lost entries";
 const SLOW_MS: i64 = 10;
 
 impl Engine {
-    /// Runs the admitted request of a client, and finishes it.
-    #[inline]
-    pub(super) fn call_and_finish(
-        &mut self,
-        client: &mut Client,
-        row: &'static Row,
-        argv: Argv<'_>,
-        out: &mut dyn Sink,
-    ) -> Flow {
-        let flow = self.call(client, row, argv, Context::Direct, out);
-        self.finish_command();
-        flow
-    }
-
     /// Runs a command of the running script. The script is finished later, with all its changes.
     #[inline]
     pub(super) fn call_in_script(
@@ -50,7 +36,7 @@ impl Engine {
 
     /// Runs a command that has passed the checks, and writes its reply or error to `out`. Notifies of its changes, so
     /// that the next command of the same script or transaction sees their effects.
-    fn call(
+    pub(super) fn call(
         &mut self,
         client: &mut Client,
         row: &'static Row,

@@ -114,7 +114,8 @@ impl ConnectionContext<'_> {
     /// Removes all watches of the client.
     pub(crate) fn unwatch(&mut self) {
         let watched = std::mem::take(&mut self.client.watched);
-        if !watched.is_empty() {
+        // A connection that has come from another leader has only the flag.
+        if !watched.is_empty() || self.client.session.has(SessionFlags::WATCH_BROKEN) {
             self.apply(Deferred::Unwatch(Arc::clone(&self.client.session), watched));
         }
     }

@@ -31,6 +31,9 @@ impl Engine {
     /// Removes all state of a closed connection.
     pub fn disconnect(&mut self, client: &mut Client) {
         self.local.clients.unwatch(client);
+        if client.session.is_link() {
+            self.local.links.remove(&client.session);
+        }
         self.remove_client(&client.session, self.replica.clock.now());
         client.session.unaccount(&self.local.atomics.client_bytes);
         if self.local.clients.running() == 0 && self.replica.state.sessions.has_ended() && self.leads() {
@@ -44,7 +47,7 @@ impl Engine {
     /// Closes another connection. From now on it gets no message and is not served any more, even before its I/O thread
     /// has closed the socket.
     pub(crate) fn kill(&mut self, session: &Arc<Session>) {
-        session.set_flags(SessionFlags::KILLED);
+        session.set_flags(SessionFlags::KILLED | SessionFlags::DISMISSED);
         self.remove_client(session, self.replica.clock.now());
         self.wake(session);
     }
@@ -71,6 +74,7 @@ impl Engine {
     pub(super) fn close_connections(&mut self, after_replies: bool) {
         self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
         self.local.waiters = Waiters::default();
+        self.local.links.forget_counts();
         for session in self.local.clients.close_all(after_replies) {
             self.remove_client(&session, self.replica.now);
         }
@@ -105,6 +109,7 @@ impl Engine {
                 self.remove_client(&session, self.replica.now);
                 self.local.clients.messages_mut().drop_receiver(&session);
             }
+            Deferred::Link(session) => self.add_link(session),
             Deferred::Denial(denial) => self.log_denial(denial, None),
             Deferred::Disconnect(session, watched) => {
                 let mut client = Client::new(session, false);

@@ -15,6 +15,8 @@ pub(crate) enum Deferred {
     Reset(Arc<Session>, WatchedKeys),
     /// A refused request that must be added to ACL LOG.
     Denial(Denial),
+    /// The connection has become the link of an agent.
+    Link(Arc<Session>),
     /// The connection was closed.
     Disconnect(Arc<Session>, WatchedKeys),
 }

@@ -1,5 +1,6 @@
 //! [`Local`]: the parts of the engine that belong to this process. The journal does not contain them.
 
+use super::agent::Links;
 use super::busy_handler::BusyHandler;
 use super::clients::Clients;
 use super::cluster_settings::NodeSettings;
@@ -69,6 +70,7 @@ pub(crate) struct Local {
     pub(crate) identity: Identity,
 
     pub(crate) clients: Clients,
+    pub(crate) links: Links,
     pub(crate) waiters: Waiters,
     pub(crate) scripts: Scripts,
     pub(crate) persistence: Persistence,
@@ -109,6 +111,7 @@ impl Local {
         let mut local = Self {
             commands,
             identity: Identity::random(&mut random, clock.now()),
+            links: Links::new(random.random()),
             random,
             clients: Clients::new(sessions, Arc::clone(&atomics)),
             waiters: Waiters::default(),

@@ -26,6 +26,7 @@
 //! - Time passes: `timers.rs`. A connection ends: `connections.rs`. The server ends: `shutdown.rs`.
 //! - The journal loses entries, or another node leads: `recovery.rs`; if that is planned, `planned_change/`.
 //! - The cluster changes a setting, a user or its feature level: `cluster_settings.rs`.
+//! - A request comes through `holdfast agent`: `agent/`.
 //! - The server follows a Redis server: `following/`.
 //! - The data or the journal are replaced: `persistence/load.rs`, `persistence/log_control.rs`.
 //! - A request arrives during a slow script: `busy_handler.rs`, `busy_replies.rs`, `deferred.rs`. Commands that also
@@ -38,6 +39,7 @@
 //! [`server_commands`](crate::server_commands) and [`command`](crate::command). `observer.rs` notifies them of events.
 
 mod admission;
+pub(crate) mod agent;
 pub(crate) mod blocking;
 pub(crate) mod blocking_sorted;
 pub(crate) mod blocking_stream;
@@ -218,6 +220,20 @@ impl Engine {
         if self.local.pause.delay_if_transferring(client) {
             return Flow::Paused;
         }
+        if agent::concerns_agent(client, argv) {
+            return self.execute_for_agent(client, argv);
+        }
+        let reply_bytes_max = self.begin_request(client);
+        let mut reply = std::mem::take(&mut client.reply);
+        let start = reply.len();
+        let (flow, called) = self.run_request(client, argv, &mut reply, reply_bytes_max);
+        self.finish_request(client, called.is_some(), reply, start);
+        flow
+    }
+
+    /// Does what is due before a request. Returns the maximum length of its reply.
+    #[inline(always)]
+    fn begin_request(&mut self, client: &Client) -> usize {
         let begins_turn = self.turn_start_us.is_none();
         self.read_clock();
         if self.local.waiters.locks().has_calls() && self.leads() {
@@ -233,10 +249,21 @@ impl Engine {
         self.replica.recorder.take_ticket();
         self.dirty_before = self.replica.recorder.dirty;
         self.local.quota.begin_request();
-        let mut reply = std::mem::take(&mut client.reply);
-        let start = reply.len();
-        let mut out = Encoder::new(&mut reply, client.resp3).up_to(start.saturating_add(reply_bytes_max));
-        let flow = self.admit(client, argv, &mut out);
+        reply_bytes_max
+    }
+
+    /// Runs, queues or refuses a request, and appends its reply. Also returns the command, if it has run.
+    #[inline(always)]
+    fn run_request(
+        &mut self,
+        client: &mut Client,
+        argv: Argv<'_>,
+        reply: &mut Vec<u8>,
+        reply_bytes_max: usize,
+    ) -> (Flow, Option<&'static Row>) {
+        let len_max = reply.len().saturating_add(reply_bytes_max);
+        let mut out = Encoder::new(reply, client.resp3).up_to(len_max);
+        let (flow, called) = self.admit(client, argv, &mut out);
         if client.is_muted() {
             out.drop_unkept();
         }
@@ -247,13 +274,27 @@ impl Engine {
         if flow != Flow::Paused {
             client.end_request();
         }
-        self.local.clients.end_request(&mut reply, start);
-        client.reply = reply;
         if !self.local.clients.tracking().is_empty() {
             self.local.clients.end_caching(client, self.local.commands);
         }
+        (flow, called)
+    }
+
+    /// Appends the entry of a request, sends its messages, and gives `reply` back to the client. The output of this
+    /// request begins at `start`.
+    #[inline(always)]
+    fn finish_request(&mut self, client: &mut Client, has_run: bool, mut reply: Vec<u8>, start: usize) {
+        if has_run {
+            self.finish_command();
+        }
+        self.local.clients.end_request(&mut reply, start);
+        client.reply = reply;
         client.ticket = client.ticket.max(self.replica.recorder.take_ticket());
-        flow
+    }
+
+    #[inline]
+    fn must_log_in(&self, client: &Client) -> bool {
+        !client.authenticated && self.local.rights.users.asks_for_password()
     }
 
     /// Moves the replies of a turn into the outbox of the client. The engine must have stayed locked since the first
@@ -281,7 +322,7 @@ impl Engine {
         self.storage().throttle_client(client);
         let ticket =
             if client.reply.is_empty() { None } else { self.pending_ticket(std::mem::take(&mut client.ticket)) };
-        let must_log_in = !client.authenticated && self.local.rights.users.asks_for_password();
+        let must_log_in = self.must_log_in(client);
         let outbox_bytes = self.local.clients.end_turn(client, ticket, must_log_in, now);
         if self.local.atomics.limits_clients() {
             client.session.account(&self.local.atomics.client_bytes);
@@ -350,9 +391,7 @@ impl Engine {
             return Flow::Paused;
         }
         self.local.stats.error(b"ERR");
-        if !client.is_muted() {
-            Encoder::new(&mut client.reply, client.resp3).error(&error.wire_text());
-        }
+        agent::write_protocol_error(&client.session, error, client.is_muted(), &mut client.reply);
         Flow::Close
     }
 

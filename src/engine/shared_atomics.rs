@@ -91,7 +91,7 @@ impl SharedAtomics {
 
     /// The address of the master that ROLE, INFO and HELLO show to this client; `None` if its node says `master`.
     pub(crate) fn shown_master(&self, session: &Session) -> Option<IpAddr> {
-        session.forwarded_to().filter(|_| !self.always_says_master.load(Ordering::Relaxed))
+        session.forwarded_to().filter(|_| !session.is_link() && !self.always_says_master.load(Ordering::Relaxed))
     }
 
     /// Allows the next measurement at once: the memory usage of connections may have fallen since the last one.

@@ -166,6 +166,7 @@ impl Engine {
             self.serve_disk_waits();
             self.evict_clients(None);
             self.limit_tracking_table();
+            self.tend_links();
             self.log_time_if_idle();
         }
     }

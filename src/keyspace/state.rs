@@ -1,6 +1,7 @@
 //! [`State`]: all that the journal can rebuild. These are the databases, the libraries of functions, the offset
 //! between wall time and server time, and what the nodes of a cluster share.
 
+use super::Receipts;
 use super::cluster_settings::ClusterSettings;
 use super::db::Db;
 use super::db_handle::DbHandle;
@@ -49,6 +50,8 @@ pub struct State {
     pub(crate) feature_level: FeatureLevel,
     /// The Redis server that this one follows.
     pub(crate) source: Option<Source>,
+    /// The replies that agents may lack.
+    pub(crate) receipts: Receipts,
 }
 
 impl State {
@@ -73,6 +76,7 @@ impl State {
             cluster_settings: ClusterSettings::default(),
             feature_level: FeatureLevel::ZERO,
             source: None,
+            receipts: Receipts::default(),
         }
     }
 
@@ -212,7 +216,7 @@ impl State {
     }
 
     /// Takes over what RDB images lack from the State that this one replaces: the fencing tokens and the sessions of
-    /// unchanged locks, the places, and the scripts and settings of a cluster.
+    /// unchanged locks, the places, the receipts, and the scripts and settings of a cluster.
     pub fn keep_unsaved_data(&mut self, mut before: Self) {
         self.raise_last_token(before.last_token);
         for (db, key, value, _) in before.all() {
@@ -225,6 +229,7 @@ impl State {
         self.attach_sessions(before.detach_sessions());
         (self.scripts, self.cluster_settings) = (before.scripts, before.cluster_settings);
         (self.feature_level, self.places, self.source) = (before.feature_level, before.places, before.source);
+        self.receipts = before.receipts;
     }
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
@@ -259,6 +264,7 @@ impl PartialEq for State {
             && self.feature_level == other.feature_level
             && self.places == other.places
             && self.source == other.source
+            && self.receipts == other.receipts
             && self.dbs.iter().zip(&other.dbs).all(|(a, b)| a.len() == b.len())
             && self.all().all(|(db, key, value, deadline)| {
                 let other_db = &other.dbs[db];

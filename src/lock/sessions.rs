@@ -313,6 +313,11 @@ impl Sessions {
         self.by_client.get(&client).is_some_and(|id| !self.by_id[id].holds.is_empty())
     }
 
+    /// The holds of this client; `None` if it has no session.
+    pub(crate) fn holds_of(&self, client: ClientId) -> Option<&BTreeSet<HoldId>> {
+        self.by_client.get(&client).map(|id| &self.by_id[id].holds)
+    }
+
     /// Whether unusually many connections have this hold, and that of `client` is none of them.
     pub(crate) fn is_crowded_without(&self, hold: HoldId, client: ClientId) -> bool {
         self.sessions_of(hold).nth(SESSIONS_PER_LOCK_MAX - 1).is_some()

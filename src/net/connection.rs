@@ -13,6 +13,7 @@ use super::Shared;
 use super::leaving::{Departure, LeavingConnection};
 use super::link::{Flushed, Link, MAX_IDLE_BUFFER_BYTES};
 use super::stream::Reader;
+use crate::agent_protocol::control::BYE;
 use crate::limits::{LOGIN_REDUCED_INPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::resp::Parser;
 use crate::session::{Attachment, Client, Resumption, Session, SessionFlags};
@@ -346,6 +347,10 @@ impl Connection {
     /// waited for the reply to LOCK, or for the end of a pause: after a timeout, libraries repeat a request on a new
     /// connection.
     fn note_given_up_request(&self) {
+        // The requests after a blocked one are not parsed.
+        if self.input.ends_with(BYE) {
+            self.session().set_flags(SessionFlags::CLIENT_LEFT);
+        }
         if self.last_turn_ran_lock && self.link.has_output() || self.session().has(SessionFlags::PAUSED) {
             self.session().set_flags(SessionFlags::INTERRUPTED);
         }

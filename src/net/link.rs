@@ -3,6 +3,7 @@
 use super::Shared;
 use super::limiter::ClientPermit;
 use super::stream::{Writer, has_left};
+use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
 use crate::session::{Session, SessionFlags};
 use crate::time::Millis;
 use std::io;
@@ -84,8 +85,10 @@ impl Link {
                 Ok(count) => {
                     shared.count_output(count);
                     outbox.advance(count);
-                    // A client that receives a long reply is not idle.
-                    self.session.activity.touch(now);
+                    // A client that receives a long reply is not idle. One whose agent receives a stamp is.
+                    if count != STAMP_FRAME_BYTES || !self.session.is_link() {
+                        self.session.activity.touch(now);
+                    }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.full.store(true, Ordering::Relaxed);

@@ -44,6 +44,10 @@ impl Drains {
         now: Millis,
         has_output: bool,
     ) -> Option<Step> {
+        if session.is_link() {
+            // The agent continues the connection through another node.
+            return Some(Step::Close);
+        }
         let (is_delayed, drained_ms) = (session.has(SessionFlags::PAUSED), now.since(start));
         let is_quiet = match is_anonymous_subscriber(session) {
             // Messages do not count: a new subscriber gets those that it needs.
@@ -74,6 +78,7 @@ impl Drains {
     pub(crate) fn delays_writes_of(&self, session: &Session) -> bool {
         !self.delays.is_empty()
             && !session.has(SessionFlags::DRAINING)
+            && !session.is_link()
             && is_anonymous(session)
             && session.ip().is_some_and(|ip| self.delays.contains_key(&ip))
     }

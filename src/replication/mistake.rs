@@ -3,6 +3,30 @@
 /// A mistake in replication or in a planned change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
+    /// The receipt of a write is not in the entry of that write, but in a later one.
+    ReceiptInLaterEntry,
+    /// A receipt omits the replies to earlier requests that have changed nothing.
+    OmitReads,
+    /// A receipt omits the changes of the connection's state.
+    OmitState,
+    /// The reply to a blocked command gets no receipt.
+    ServeWithoutReceipt,
+    /// PUBLISH gets no receipt.
+    PublishAsRead,
+    /// ATTACH leaves the earlier link of the connection open.
+    KeepEarlierLink,
+    /// The agent sends the first requests of a connection without waiting for the answer to ATTACH.
+    SendBeforeAttached,
+    /// ATTACH returns receipts that are not committed.
+    SendUncommittedReceipts,
+    /// A leader answers ATTACH without waiting for the other nodes.
+    AttachUnconfirmed,
+    /// A missing row of receipts always means that no request has written.
+    IgnoreHorizon,
+    /// ATTACH sends the new stamp before the replies from the receipts.
+    StampFirst,
+    /// ATTACH accepts a row of receipts that lacks replies.
+    AcceptGap,
     /// After a leader was deposed, later commits release its replies, though their entries were replaced.
     RevealAfterDeposition,
     /// A new leader runs commands before an entry of its own is committed.

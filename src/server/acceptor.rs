@@ -135,7 +135,7 @@ impl ListeningSocket {
 }
 
 /// The process may have no file descriptors left. Without a pause the task would use a whole core until one is free.
-async fn pause_after(error: &io::Error) {
+pub(crate) async fn pause_after(error: &io::Error) {
     tracing::warn!(limited = true, "Error accepting a connection: {error}");
     tokio::time::sleep(Duration::from_millis(50)).await;
 }

@@ -121,7 +121,11 @@ async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
         let Some(limits) = limits else { continue };
         for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
             for link in ids.iter().filter_map(|id| shared.link(*id)) {
-                if must_leave || breaks_limit(&shared, &link, &limits, now, stood_still) {
+                if must_leave {
+                    // Unlike after `interrupt`, an agent continues the connection on the next leader.
+                    link.session.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED);
+                    link.wake();
+                } else if breaks_limit(&shared, &link, &limits, now, stood_still) {
                     link.session.interrupt();
                     link.wake();
                 } else if now.since(link.session.last_active()) > IDLE_BUFFER_MS {

@@ -21,9 +21,10 @@ mod migrate_client;
 mod process;
 mod readiness;
 mod signals;
-mod supervisor;
+pub(crate) mod supervisor;
 mod title;
 
+pub(crate) use acceptor::pause_after;
 pub use config_check::{check_config, config_warnings, read_command_line};
 pub use export::export_aof;
 pub use logging::{flush_log, start_log};

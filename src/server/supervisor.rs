@@ -7,12 +7,12 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
 pub(super) const LOADING: &str = "STATUS=Loading the data";
-pub(super) const READY: &str = "READY=1\nSTATUS=Ready to accept connections";
+pub(crate) const READY: &str = "READY=1\nSTATUS=Ready to accept connections";
 /// Sent only when the server exits on request. Otherwise the service manager sees a failure.
-pub(super) const STOPPING: &str = "STOPPING=1";
+pub(crate) const STOPPING: &str = "STOPPING=1";
 
 /// Sends `state` to the service manager that listens on `socket`. Does nothing without a service manager.
-pub(super) fn notify(socket: Option<&Path>, state: &str) {
+pub(crate) fn notify(socket: Option<&Path>, state: &str) {
     if let Some(socket) = socket
         && let Err(error) = send(socket, state)
     {

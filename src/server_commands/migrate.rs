@@ -265,8 +265,6 @@ impl Observer for Migration {
             Err(TryRecvError::Empty | TryRecvError::Disconnected) => TIMED_OUT,
         };
         let result = delete_migrated(engine, &pending.transfer, &reply);
-        engine.notify_of_changes(Some(pending.session.id));
-        engine.finish_command();
         let mut text = Vec::new();
         let mut out = Encoder::new(&mut text, pending.resp3);
         match result {
@@ -278,9 +276,12 @@ impl Observer for Migration {
                 out.error(&error);
             }
         }
-        if !pending.muted {
+        let text = engine.late_reply(&pending.session, if pending.muted { &[] } else { &text }, true);
+        engine.notify_of_changes(Some(pending.session.id));
+        engine.finish_command();
+        if !text.is_empty() {
             let ticket = engine.pending_ticket(engine.replica.recorder.ticket());
-            pending.session.outbox.lock().push(&text, ticket);
+            pending.session.outbox.lock().push_raw(&text, ticket);
         }
         pending.session.clear_flags(SessionFlags::BLOCKED);
         let mut paused = engine.local.pause.set_migrating(false);

@@ -149,6 +149,7 @@ impl Client {
         self.user = user.map(Arc::from);
         self.authenticated = authenticated;
         self.session.assign_flags(SessionFlags::NOT_LOGGED_IN, !authenticated);
+        self.session.set_flags(SessionFlags::USER_CHOSEN);
         self.session.info.lock().user = self.user.clone();
     }
 

@@ -4,14 +4,16 @@
 //! queue. All threads share [`Session`]: they put messages into its [`Outbox`], CLIENT LIST reads its [`ClientInfo`],
 //! and CLIENT KILL sets one of its [`SessionFlags`]. Reading the [`Registry`] of sessions needs no lock of the engine.
 //!
-//! Lock order: engine, then outbox.
+//! Lock order: engine, then the state of a link, then outbox.
 
+mod agent_link;
 mod attachment;
 mod client;
 mod client_info;
 mod memory;
 mod outbox;
 
+pub(crate) use agent_link::{AgentLink, LinkState};
 pub(crate) use attachment::{Attachment, HandoverId, ResumeError, Resumption};
 pub use client::{Client, Muted, SyncOptions, Transaction, WatchedKey, WatchedKeys};
 pub(crate) use client_info::ip_of;
@@ -25,8 +27,8 @@ use crate::time::Millis;
 use dashmap::DashMap;
 use parking_lot::Mutex;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 bitflags::bitflags! {
     /// The state of a connection that all threads can read and change.
@@ -89,6 +91,18 @@ bitflags::bitflags! {
     }
 }
 
+/// The flags that only the link of an agent needs.
+impl SessionFlags {
+    /// The server closes the connection on purpose, so the agent must not continue it on another link.
+    pub(crate) const DISMISSED: Self = Self::from_bits_retain(1 << 29);
+    /// The client of the agent has left.
+    pub(crate) const CLIENT_LEFT: Self = Self::from_bits_retain(1 << 30);
+    /// The running request has logged in, or was RESET.
+    pub(crate) const USER_CHOSEN: Self = Self::from_bits_retain(1 << 31);
+}
+
+const _: () = assert!(SessionFlags::all().bits() < SessionFlags::DISMISSED.bits(), "each flag has its own bit");
+
 /// The shared half of a connection.
 pub struct Session {
     /// The client id.
@@ -103,6 +117,7 @@ pub struct Session {
     pub info: Mutex<ClientInfo>,
     flags: AtomicU32,
     attachment: Mutex<Attachment>,
+    agent_link: OnceLock<Box<Mutex<AgentLink>>>,
     /// The bytes of requests that were read and have not run.
     query_buffer_bytes: AtomicUsize,
     /// The memory for the request with which the client was last blocked.
@@ -124,6 +139,7 @@ impl Session {
             info: Mutex::new(info),
             flags: AtomicU32::new(0),
             attachment: Mutex::default(),
+            agent_link: OnceLock::new(),
             query_buffer_bytes: AtomicUsize::new(0),
             blocked_request_bytes: AtomicUsize::new(0),
             accounted: AtomicUsize::new(0),
@@ -190,7 +206,7 @@ impl Session {
 
     /// Marks the connection to be closed, although its client has not left: see [`SessionFlags::INTERRUPTED`].
     pub fn interrupt(&self) {
-        self.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED);
+        self.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED | SessionFlags::DISMISSED);
     }
 
     /// Clears flags.

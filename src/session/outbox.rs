@@ -2,6 +2,7 @@
 //!
 //! The output is sent in order, up to the first byte whose ticket the journal has not committed.
 
+use crate::agent_protocol::frame::write_message;
 use crate::config::OutputLimit;
 use crate::journal::Ticket;
 use crate::time::Millis;
@@ -35,14 +36,27 @@ pub struct Outbox {
     /// Bytes sent since the connection began.
     total_sent: u64,
     soft_since: Option<Millis>,
+    /// The connection is the link of an agent.
+    has_frames: bool,
     /// Whether the session is in a list of sessions that a thread will flush. A thread that adds a message puts the
     /// session into such a list unless this is set; a thread that takes the session out of the list clears it.
     pub flush_scheduled: bool,
 }
 
 impl Outbox {
-    /// Adds bytes. `ticket` is what they depend on, `None` if that is committed already.
+    /// Adds bytes. `ticket` is what they depend on, `None` if that is committed already. On the link of an agent,
+    /// they answer no request.
     pub fn push(&mut self, bytes: &[u8], ticket: Option<Ticket>) {
+        self.delay(ticket);
+        if self.has_frames { write_message(bytes, |part| self.extend(part)) } else { self.extend(bytes) }
+    }
+
+    pub(super) fn use_frames(&mut self) {
+        self.has_frames = true;
+    }
+
+    /// Like [`Outbox::push`], for bytes that have their frames already if the connection needs any.
+    pub(crate) fn push_raw(&mut self, bytes: &[u8], ticket: Option<Ticket>) {
         self.delay(ticket);
         self.extend(bytes);
     }

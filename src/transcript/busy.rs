@@ -43,7 +43,7 @@ impl Scene {
             let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
             let mut reply = Vec::new();
             self.busy_handler.execute(client, &argv, &mut reply).expect("the script runs");
-            client.session.outbox.lock().push(&reply, None);
+            client.session.outbox.lock().push_raw(&reply, None);
         }
     }
 }

@@ -31,7 +31,12 @@ const MODULES: &[(&str, &[&str])] = &[
     ("tracking", &["shrink", "reply", "request"]),
     ("journal", &["platform", "time"]),
     ("replication", &["time", "journal"]),
-    ("keyspace", &["event", "shrink", "time", "request", "wheel", "value", "lock", "journal", "replication"]),
+    // `replication` has the mistakes that the simulator plants.
+    ("agent_protocol", &["time", "reply", "request", "resp", "replication"]),
+    (
+        "keyspace",
+        &["event", "shrink", "time", "request", "wheel", "value", "lock", "journal", "replication", "agent_protocol"],
+    ),
     // `journal` declares `Entry`, which `apply` runs as commands.
     (
         "command",
@@ -55,7 +60,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("exchange", &["number", "time", "resp", "value", "rdb", "script", "journal", "keyspace", "command"]),
     // `resp` splits the rules in a selector into words.
     ("acl", &["glob", "time", "reply", "request", "resp", "command"]),
-    ("session", &["time", "request", "config", "journal"]),
+    ("session", &["time", "request", "config", "journal", "agent_protocol"]),
     ("planned_change", &["time", "resp", "journal", "replication", "session"]),
     (
         "engine",
@@ -79,6 +84,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "tracking",
             "journal",
             "replication",
+            "agent_protocol",
             "keyspace",
             "command",
             "replica",
@@ -100,12 +106,12 @@ const MODULES: &[(&str, &[&str])] = &[
         &[
             "platform",
             "time",
-            "reply",
             "request",
             "resp",
             "config",
             "journal",
             "replication",
+            "agent_protocol",
             "session",
             "planned_change",
             "engine",
@@ -154,8 +160,10 @@ const MODULES: &[(&str, &[&str])] = &[
             "cluster",
         ],
     ),
+    // `server` has the log, and the protocol of systemd.
+    ("agent", &["time", "config", "agent_protocol", "net", "server"]),
     // `net` reads certificates, and `config` has the texts of system errors.
-    ("cli", &["platform", "time", "config", "status", "net"]),
+    ("cli", &["platform", "time", "config", "status", "net", "agent"]),
     ("main", &["config", "server", "cli"]),
 ];
 
@@ -176,11 +184,15 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
     RestrictedWord { word: "mlua", allowed_in: &["src/script/"], why: "the Lua module hides its VM" },
     RestrictedWord {
         word: "tokio",
-        allowed_in: &["src/net/", "src/cluster/", "src/server/", "src/cli/"],
+        allowed_in: &["src/net/", "src/cluster/", "src/server/", "src/agent/", "src/cli/"],
         why: "all other modules run without an async runtime",
     },
     RestrictedWord { word: "raft", allowed_in: &["src/replication/"], why: "no other module makes a Raft decision" },
-    RestrictedWord { word: "hyper", allowed_in: &["src/server/http/"], why: "all other clients speak RESP" },
+    RestrictedWord {
+        word: "hyper",
+        allowed_in: &["src/server/http/", "src/agent/http.rs"],
+        why: "all other clients speak RESP",
+    },
     RestrictedWord {
         word: "rustls",
         allowed_in: &["src/net/tls/"],
@@ -205,6 +217,8 @@ const FORBIDDEN_WORDS: &[(&str, &[&str])] = &[
     ("lock", SOCKET_WORDS),
     ("replication", &["net"]),
     ("replication", SOCKET_WORDS),
+    ("agent_protocol", &["Engine", "Clock", "net"]),
+    ("agent_protocol", SOCKET_WORDS),
     ("planned_change", &["Engine", "engine", "Clock"]),
     ("planned_change", SOCKET_WORDS),
 ];

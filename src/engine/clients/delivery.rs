@@ -5,6 +5,7 @@
 
 use super::Clients;
 use super::messages::{EncodedMessage, PendingMessage, PendingMessages};
+use crate::agent_protocol::frame::write_message;
 use crate::event::EventClasses;
 use crate::journal::Ticket;
 use crate::keyspace::Event;
@@ -28,6 +29,14 @@ pub(in crate::engine) struct OwnMessages {
     pub(super) client: ClientId,
     pub(in crate::engine) before_reply: Vec<u8>,
     pub(in crate::engine) after_reply: Vec<u8>,
+}
+
+fn add_own_message(session: &Session, own: &mut Vec<u8>, text: &[u8]) {
+    if session.is_link() {
+        write_message(text, |part| own.extend_from_slice(part))
+    } else {
+        own.extend_from_slice(text)
+    }
 }
 
 impl Clients {
@@ -92,12 +101,13 @@ impl Clients {
     }
 
     /// Sends output to a blocked client. A wait can end before the turn in which it began: the replies to the earlier
-    /// requests of that turn are not in the outbox yet, and must come first. They wait for the ticket, too.
+    /// requests of that turn are not in the outbox yet, and must come first. They wait for the ticket, too. For the
+    /// link of an agent, the output must have frames.
     pub(in crate::engine) fn send_to_blocked(&mut self, session: &Session, output: &[u8], ticket: Option<Ticket>) {
         if session.id == self.running.client {
             self.running.after_reply.extend_from_slice(output);
         } else {
-            session.outbox.lock().push(output, ticket);
+            session.outbox.lock().push_raw(output, ticket);
         }
     }
 
@@ -107,7 +117,7 @@ impl Clients {
         let text = self.messages.write(false, |out| out.status(line));
         for monitor in monitors {
             if monitor.id == self.running.client {
-                self.running.after_reply.extend_from_slice(&self.messages.bytes[text.clone()]);
+                add_own_message(monitor, &mut self.running.after_reply, &self.messages.bytes[text.clone()]);
             } else {
                 self.messages.address(monitor, text.clone());
             }
@@ -183,7 +193,7 @@ impl Clients {
             if let Some(own) = self.own_message_buffer(session.id, after_reply) {
                 // One command can serve thousands of blocked clients, each of which causes messages.
                 if (own.len() as u64) < limit.hard_bytes {
-                    own.extend_from_slice(text);
+                    add_own_message(&session, own, text);
                 } else if !session.has(SessionFlags::KILLED) {
                     self.closed.for_output += 1;
                     session.interrupt();

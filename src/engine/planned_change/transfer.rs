@@ -26,7 +26,7 @@ use crate::session::{Client, Muted, Session, SessionFlags};
 use crate::time::Millis;
 use borsh::{BorshDeserialize, BorshSerialize};
 use rand::Rng;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -270,6 +270,10 @@ impl Engine {
         let (queues, now) = (self.local.waiters.locks_mut(), self.replica.now);
         handover.plain_places.into_iter().for_each(|place| queues.import_plain(place, now));
         handover.additions.places.iter().for_each(|place| queues.import(place, now));
+        // An agent sends the waits of its clients again, in any order.
+        let waiting = handover.waits.iter().map(|wait| wait.client);
+        let absent: BTreeSet<_> = waiting.filter(|client| !sessions.contains_key(client)).collect();
+        queues.await_owners(|client| absent.contains(&client), now, self.local.config.lock_session_timeout_ms);
         self.resume_queued_places();
         for wait in handover.waits {
             let Some(session) = sessions.get(&wait.client) else { continue };

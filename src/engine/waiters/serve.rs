@@ -185,16 +185,16 @@ impl Engine {
     /// Ends the wait of a client that was served: appends the effects to the journal, and sends the reply and all
     /// messages that the changes cause.
     pub(in crate::engine) fn end_wait_with_messages(&mut self, id: ClientId, reply: &[u8]) {
-        let Some(session) = self.local.waiters.by_client.get(&id).map(|blocked| Arc::clone(&blocked.session)) else {
-            return;
-        };
+        let Some(blocked) = self.local.waiters.by_client.get(&id) else { return };
+        let (session, reply) = (Arc::clone(&blocked.session), if blocked.silent { &[] } else { reply });
+        let reply = self.late_reply(&session, reply, true);
         self.local.clients.serve(Some(id));
         self.notify_of_changes(Some(id));
         self.finish_changes();
         let ticket = self.replica.recorder.ticket();
         let served = self.local.clients.serve(Some(0));
         self.send_to_blocked_client(&session, &served.before_reply, ticket);
-        self.end_wait(id, reply, ticket);
+        self.end_wait(id, &reply, ticket);
         self.send_to_blocked_client(&session, &served.after_reply, ticket);
     }
 
@@ -208,14 +208,12 @@ impl Engine {
         }
     }
 
-    /// Ends a wait and sends `reply`, which waits for `ticket`.
+    /// Ends a wait and sends the result of [`Engine::late_reply`], which waits for `ticket`.
     fn end_wait(&mut self, id: ClientId, reply: &[u8], ticket: Position) {
         let Some(blocked) = self.local.waiters.remove(id, self.replica.now, &mut self.local.timer) else {
             return;
         };
-        if !blocked.silent {
-            self.send_to_blocked_client(&blocked.session, reply, ticket);
-        }
+        self.send_to_blocked_client(&blocked.session, reply, ticket);
         blocked.session.clear_flags(SessionFlags::BLOCKED);
         self.wake(&blocked.session);
         if self.local.clients.count_late_reply(&blocked.session, reply.len()) {
@@ -239,8 +237,11 @@ impl Engine {
             return;
         };
         let mut reply = Vec::new();
-        write(blocked, &mut Encoder::new(&mut reply, blocked.resp3));
-        let seen = blocked.seen;
+        if !blocked.silent {
+            write(blocked, &mut Encoder::new(&mut reply, blocked.resp3));
+        }
+        let (session, seen) = (Arc::clone(&blocked.session), blocked.seen);
+        let reply = self.late_reply(&session, &reply, false);
         self.end_wait(id, &reply, seen);
     }
 

@@ -56,9 +56,14 @@ impl State {
     }
 
     fn describe_hold(&self, hold: HoldId) -> (LockName, u64) {
+        let (db, key, token) = self.read_hold(hold);
+        ((db, key.into()), token)
+    }
+
+    fn read_hold(&self, hold: HoldId) -> (usize, &[u8], u64) {
         let db = &self.dbs[hold.db()];
         let token = db.tokens.get(hold.item()).expect("each hold of a session has a token");
-        ((hold.db(), db.items[hold.item()].key.as_bytes().into()), token.number)
+        (hold.db(), db.items[hold.item()].key.as_bytes(), token.number)
     }
 
     /// Takes some locks from the sessions that have ended. The caller must release them.
@@ -115,6 +120,11 @@ impl State {
         let moves = holds.into_iter().map(|(hold, (db, key), token)| (hold, self.same_hold(db, &key, token)));
         sessions.move_holds(moves);
         self.sessions = sessions;
+    }
+
+    /// The database, key and token of each session lock of one client.
+    pub(crate) fn session_locks_of(&self, client: ClientId) -> impl ExactSizeIterator<Item = (usize, &[u8], u64)> {
+        self.sessions.holds_of(client).map(|holds| holds.iter()).unwrap_or_default().map(|hold| self.read_hold(*hold))
     }
 
     /// The locks of all sessions, for the next leader.

@@ -121,6 +121,16 @@ impl Queues {
         }
     }
 
+    /// Treats the places of these clients as [`Queues::restore`] does, because a handover has lacked their connections.
+    pub(crate) fn await_owners(&mut self, is_absent: impl Fn(ClientId) -> bool, now: Millis, kept_ms: i64) {
+        let (until, kept_until) = (Millis(now.0 + LOCK_PLACE_AWAITED_MS), Millis(now.0 + kept_ms));
+        let has_lost_call = |place: &Place| !place.is_calling() && place.contact.is_none() && is_absent(place.client);
+        let absent = self.table.places(..).filter(|(_, place)| has_lost_call(place));
+        for order in absent.map(|(order, _)| order).collect::<Vec<_>>() {
+            self.table.update(order, |place| place.presence = Presence::Awaited { until, kept_until });
+        }
+    }
+
     /// Adds a place of an earlier leader. It replaces those that its owner has in the same queues: they have ended,
     /// but the journal did not get that.
     fn replace(&mut self, order: Order, mut place: Place) {

@@ -1,11 +1,11 @@
 //! Parses the requests of one turn, and runs them on the engine or on the busy handler.
 
 use super::Connection;
+use crate::engine::agent::write_protocol_error;
 use crate::engine::{Flow, Turn};
 use crate::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_OUTPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
 use crate::planned_change::drain::delay_drained_batch;
-use crate::reply::Sink;
-use crate::resp::{Encoder, Limits, Parsed, Parser, ProtocolError};
+use crate::resp::{Limits, Parsed, Parser, ProtocolError};
 use crate::session::SessionFlags;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -60,7 +60,9 @@ impl Connection {
                 let unsent = turn.finish(&mut self.client);
                 shared.unlock(engine, self.session(), done.0 == Stopped::TurnLimit);
                 self.queue_replies(unsent);
-                self.last_turn_ran_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE);
+                // `AGENT BYE` is no request of the client.
+                self.last_turn_ran_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE)
+                    || self.last_turn_ran_lock && self.session().has(SessionFlags::CLIENT_LEFT);
                 if self.last_turn_ran_lock {
                     self.session().clear_flags(SessionFlags::NEEDS_KEEPALIVE);
                     self.link.shorten_keepalive(&shared);
@@ -189,7 +191,7 @@ impl Connection {
                     }
                 }
                 Err(error) => {
-                    Encoder::new(&mut reply, self.client.resp3).error(&error.wire_text());
+                    write_protocol_error(self.session(), &error, false, &mut reply);
                     self.close_after_protocol_error();
                     break Stopped::Suspended;
                 }
@@ -198,7 +200,7 @@ impl Connection {
             parsed = next;
         };
         let mut outbox = self.session().outbox.lock();
-        outbox.push(&reply, None);
+        outbox.push_raw(&reply, None);
         let unsent = outbox.len();
         drop(outbox);
         if self.must_log_in() && unsent > LOGIN_OUTPUT_BYTES_MAX {

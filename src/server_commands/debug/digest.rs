@@ -25,7 +25,7 @@ pub(super) fn of_state(state: &State) -> String {
 }
 
 /// The digest of everything that the nodes of a cluster share: also deadlines, fencing tokens, libraries, scripts,
-/// settings and users.
+/// settings, users and receipts.
 pub(super) fn of_shared_state(state: &State) -> String {
     let mut all = hash(&[b"last token", &state.last_token().to_le_bytes()]);
     mix(&mut all, &hash(&[b"wall offset", &state.wall_offset_ms().to_le_bytes()]));
@@ -49,6 +49,7 @@ pub(super) fn of_shared_state(state: &State) -> String {
     for change in state.cluster_settings.changes() {
         mix(&mut all, &hash(&change.to_effect()));
     }
+    state.receipts.log_all(|effect| mix(&mut all, &hash(effect)));
     hex(&all)
 }
 

@@ -1,0 +1,124 @@
+//! The requests `AGENT ..`, which the agent sends for itself.
+//!
+//! They are no commands: they need no login, have no number, and reach no ACL rule, MONITOR, SLOWLOG or statistics.
+//! Agents and servers of different versions exchange them, so a change needs a new word.
+
+use super::frame::{ReplyFlags, Stamp};
+use crate::reply::Sink;
+use crate::request::Argv;
+use crate::resp::Encoder;
+use borsh::{BorshDeserialize, BorshSerialize};
+use sha2::{Digest, Sha256};
+
+/// The first word. In any other spelling, it is an unknown command.
+pub(crate) const NAME: &[u8] = b"AGENT";
+
+/// The bytes of [`Control::Bye`].
+pub(crate) const BYE: &[u8] = b"*2\r\n$5\r\nAGENT\r\n$3\r\nBYE\r\n";
+
+/// The random secret that opens the receipts of one connection. It has no `Debug`, so that it reaches no log.
+#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
+pub(crate) struct ConnectionId(pub(crate) [u8; 16]);
+
+/// What a server stores of a [`ConnectionId`].
+pub(crate) type IdHash = u128;
+
+impl ConnectionId {
+    pub(crate) fn hash(self) -> IdHash {
+        IdHash::from_le_bytes(*Sha256::digest(self.0).first_chunk().expect("a digest has 32 bytes"))
+    }
+}
+
+/// Begins a link.
+#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Attach {
+    pub(crate) id: ConnectionId,
+    /// The agent has the replies to so many requests.
+    pub(crate) answered: u64,
+    /// So many requests may have reached a server. Unless it is 0, the link begins by restoring the connection.
+    pub(crate) sent: u64,
+    /// The newest that the agent has got. The receipts of the unanswered requests are newer.
+    pub(crate) stamp: Stamp,
+}
+
+/// Ends the requests that restore the connection.
+#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Resume {
+    /// Those of the last reply.
+    pub(crate) flags: ReplyFlags,
+    /// How long the next request has been blocked on earlier links.
+    pub(crate) waited_ms: u32,
+}
+
+/// A session lock of the connection.
+#[derive(Clone, Copy)]
+pub(crate) struct Hold<'a> {
+    pub(crate) db: usize,
+    pub(crate) key: &'a [u8],
+    pub(crate) token: u64,
+}
+
+/// A request `AGENT ..`.
+pub(crate) enum Control<'a> {
+    /// Asks who leads. Only on a connection that is no link.
+    Leader,
+    Attach(Attach),
+    /// A part of the state of a connection: the server writes it, and the agent sends it back.
+    Hold(Hold<'a>),
+    Resume(Resume),
+    /// The agent has the replies to so many requests.
+    Ack(u64),
+    /// The client has left. After any other end of a link, its session locks stay for `lock-session-timeout`.
+    Bye,
+}
+
+impl<'a> Control<'a> {
+    /// `None` if the request is invalid.
+    #[inline]
+    pub(crate) fn parse(argv: Argv<'a>) -> Option<Self> {
+        match argv[1..] {
+            [b"ACK", number] => Some(Self::Ack(u64::from_le_bytes(number.try_into().ok()?))),
+            [b"LEADER"] => Some(Self::Leader),
+            [b"ATTACH", fields] => borsh::from_slice(fields).ok().filter(Attach::is_valid).map(Self::Attach),
+            [b"HOLD", fields, key] => {
+                borsh::from_slice(fields).ok().map(|(db, token)| Self::Hold(Hold { db, key, token }))
+            }
+            [b"RESUME", fields] => borsh::from_slice(fields).ok().map(Self::Resume),
+            [b"BYE"] => Some(Self::Bye),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Leader => write_request(out, &[NAME, b"LEADER"]),
+            Self::Attach(attach) => write_request(out, &[NAME, b"ATTACH", &encode(attach)]),
+            Self::Hold(Hold { db, key, token }) => {
+                // Each LOCK .. SESSION writes this, so the constant part is not encoded again.
+                out.extend_from_slice(b"*4\r\n$5\r\nAGENT\r\n$4\r\nHOLD\r\n$16\r\n");
+                out.extend_from_slice([*db as u64, *token].map(u64::to_le_bytes).as_flattened());
+                out.extend_from_slice(b"\r\n");
+                Encoder::new(out, false).bulk(key);
+            }
+            Self::Resume(resume) => write_request(out, &[NAME, b"RESUME", &encode(resume)]),
+            Self::Ack(number) => write_request(out, &[NAME, b"ACK", &number.to_le_bytes()]),
+            Self::Bye => out.extend_from_slice(BYE),
+        }
+    }
+}
+
+impl Attach {
+    /// Whether the server can count on from these numbers.
+    fn is_valid(&self) -> bool {
+        self.answered <= self.sent && self.sent < u64::MAX / 2
+    }
+}
+
+pub(super) fn encode(fields: &impl BorshSerialize) -> Vec<u8> {
+    borsh::to_vec(fields).expect("a vector takes all bytes")
+}
+
+/// Appends a request in the Redis protocol.
+pub(crate) fn write_request(out: &mut Vec<u8>, argv: Argv<'_>) {
+    Encoder::new(out, false).request(argv);
+}

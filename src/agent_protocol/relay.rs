@@ -1,0 +1,335 @@
+//! [`Relay`]: the agent's side of one connection. Bytes and events go in; bytes and a [`Phase`] come out.
+//!
+//! ```text
+//! Detached ── link opened ──> Attaching ── frame Leader ──> Serving
+//!    ^                          │   └── server too old ──> Forwarding ── link lost ──> Closed
+//!    └────────── link lost ─────┴─── (also from Serving)
+//! ```
+//!
+//! This file has the events of the client, the link and the clock. `relay/answers.rs` reads what the server sends.
+
+mod answers;
+mod requests;
+mod saved_state;
+
+use super::Buffer;
+use super::control::{Attach, ConnectionId, Control};
+use super::frame::{CloseReason, Leader, Member, ReplyFlags, Stamp};
+use crate::limits::{AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX};
+use crate::replication::mistake::{Mistake, is_made};
+use crate::reply::Sink;
+use crate::resp::Encoder;
+use crate::time::Millis;
+use requests::Requests;
+use saved_state::SavedState;
+
+/// Clients recognize its beginning, which is the error of Redis, and connect again.
+const NO_LEADER: &[u8] =
+    b"-READONLY You can't write against a read only replica. (no leader in time: the request has not run)\r\n";
+
+/// How long a connection waits for a leader.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timeouts {
+    /// After this time, a request that has not run gets an error. Its client may be about to give it up.
+    pub(crate) request_ms: i64,
+    /// After this time, the connection closes.
+    pub(crate) connection_ms: i64,
+}
+
+/// What the caller must do with the link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Close it, if there is one, and open another one.
+    Detached,
+    Attaching,
+    Serving,
+    /// The server has no receipts, so the relay only copies bytes.
+    Forwarding,
+    /// Close it, send the rest of the output, and close the connection of the client.
+    Closed(CloseReason),
+}
+
+/// What has happened since the caller last took this.
+#[derive(Debug, Default)]
+pub(crate) struct Report {
+    pub(crate) replies: u64,
+    pub(crate) replies_from_receipts: u64,
+    /// Requests that had not run on an earlier link, and were sent again.
+    pub(crate) repeated_requests: u64,
+    pub(crate) members: Option<Vec<Member>>,
+}
+
+/// One connection of a client.
+pub(crate) struct Relay {
+    /// The caller sends these bytes, and removes them.
+    pub(crate) to_client: Buffer,
+    pub(crate) to_link: Buffer,
+    pub(crate) report: Report,
+    id: ConnectionId,
+    timeouts: Timeouts,
+    phase: Phase,
+    requests: Requests,
+    saved: SavedState,
+    /// See [`Attach`].
+    answered: u64,
+    sent: u64,
+    stamp: Stamp,
+    link: LinkState,
+    /// The server of the last link that has served.
+    leader: Option<Leader>,
+    /// The oldest request has reached a second leader.
+    is_second_leader: bool,
+    /// When the last link that has served was lost, or else when the client has connected.
+    detached_at: Millis,
+    answered_at: Millis,
+    /// When the oldest request was blocked, if it is.
+    blocked_at: Option<Millis>,
+    /// The client has closed its side, or the agent stops.
+    ending: Option<CloseReason>,
+}
+
+/// What ends with a link.
+#[derive(Default)]
+struct LinkState {
+    input: Buffer,
+    /// The number of the last request on this link.
+    sent: u64,
+    /// The missing bytes of a long output, of which the client has got a part.
+    passing_bytes: usize,
+    /// The relay sends no further request, and detaches as soon as that loses nothing.
+    is_leaving: bool,
+    /// The relay sends nothing more.
+    is_finished: bool,
+}
+
+/// Events.
+impl Relay {
+    pub(crate) fn new(id: ConnectionId, timeouts: Timeouts, now: Millis) -> Self {
+        let mut saved = SavedState::default();
+        saved.flags = ReplyFlags::MUST_LOG_IN;
+        Self {
+            to_client: Buffer::default(),
+            to_link: Buffer::default(),
+            report: Report::default(),
+            id,
+            timeouts,
+            phase: Phase::Detached,
+            requests: Requests::default(),
+            saved,
+            answered: 0,
+            sent: 0,
+            stamp: Stamp::default(),
+            link: LinkState::default(),
+            leader: None,
+            is_second_leader: false,
+            detached_at: now,
+            answered_at: now,
+            blocked_at: None,
+            ending: None,
+        }
+    }
+
+    pub(crate) fn receive_from_client(&mut self, bytes: &[u8], now: Millis) {
+        if self.phase == Phase::Forwarding {
+            return self.to_link.push(bytes);
+        }
+        self.requests.unparsed.push(bytes);
+        self.advance(now);
+    }
+
+    /// The client has closed at least its sending side, or the agent stops. Open requests still get their replies.
+    pub(crate) fn end(&mut self, reason: CloseReason, now: Millis) {
+        if !self.has_client_left() {
+            self.ending = Some(reason);
+        }
+        self.advance(now);
+    }
+
+    /// The client cannot be reached, but has not left.
+    pub(crate) fn abort(&mut self) {
+        self.phase = Phase::Closed(CloseReason::Client);
+    }
+
+    pub(crate) fn link_opened(&mut self) {
+        debug_assert_eq!(self.phase, Phase::Detached, "a connection has one link at a time");
+        self.phase = Phase::Attaching;
+        let attach = Attach { id: self.id, answered: self.answered, sent: self.sent, stamp: self.stamp };
+        Control::Attach(attach).write(self.to_link.end());
+        if is_made(Mistake::SendBeforeAttached) && self.sent == 0 {
+            self.phase = Phase::Serving;
+            self.send_requests();
+        }
+    }
+
+    /// The link has closed, or the caller gives it up. It has not worked `since` then.
+    pub(crate) fn link_lost(&mut self, since: Millis) {
+        let link = std::mem::take(&mut self.link);
+        self.to_link.clear();
+        if self.phase == Phase::Serving {
+            self.detached_at = since.max(self.answered_at);
+        }
+        self.phase = match (self.phase, self.ending) {
+            (Phase::Closed(_), _) => self.phase,
+            (_, Some(reason)) if link.is_finished || self.has_client_left() => Phase::Closed(reason),
+            (Phase::Forwarding, _) => Phase::Closed(CloseReason::Unprotected),
+            _ if link.passing_bytes > 0 => Phase::Closed(CloseReason::NoReceipt),
+            _ if self.saved.flags.contains(ReplyFlags::FIXED) => Phase::Closed(CloseReason::State),
+            _ => Phase::Detached,
+        };
+    }
+
+    /// Another node is better than that of the link, or no longer is.
+    pub(crate) fn prefer_other_node(&mut self, prefers: bool, now: Millis) {
+        self.link.is_leaving = prefers;
+        if prefers && self.phase == Phase::Attaching && !self.has_client_left() {
+            self.link_lost(now);
+        }
+        self.advance(now);
+    }
+
+    /// Must be called at [`Relay::deadline`].
+    pub(crate) fn check_time(&mut self, now: Millis) {
+        if self.deadline().is_some_and(|deadline| deadline <= now) {
+            self.give_up();
+        }
+    }
+
+    /// Closes the connection after this error, which includes its line end.
+    pub(crate) fn refuse(&mut self, error: &[u8]) {
+        // The client would take it for the reply to a request that may have run.
+        if self.sent == self.answered {
+            self.to_client.push(error);
+        }
+        self.phase = Phase::Closed(CloseReason::Server);
+    }
+}
+
+/// Queries.
+impl Relay {
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// When the connection stops waiting for a leader; `None` if it has one.
+    pub(crate) fn deadline(&self) -> Option<Millis> {
+        let closes_at = Millis(self.detached_at.0 + self.timeouts.connection_ms);
+        let refuses_at = self.request_deadline().filter(|_| self.sent == self.answered);
+        self.awaits_leader().then(|| refuses_at.map_or(closes_at, |at| at.min(closes_at)))
+    }
+
+    /// Since when the relay waits for a reply that a healthy server sends at once.
+    pub(crate) fn waiting_since(&self) -> Option<Millis> {
+        let arrived = self.requests.oldest_arrival().filter(|_| self.blocked_at.is_none())?;
+        Some(arrived.max(self.answered_at))
+    }
+
+    pub(crate) fn wants_client_input(&self) -> bool {
+        let is_within_request = !self.requests.unparsed.is_empty() || self.is_in_transaction();
+        let has_space = match self.phase {
+            Phase::Closed(_) => false,
+            Phase::Forwarding => self.to_link.len() < AGENT_WHOLE_REPLY_BYTES_MAX,
+            // Many clients send a whole pipeline before they read. A blocked client may leave.
+            _ if self.requests.is_full() && self.wants_link_input() && self.blocked_at.is_none() => false,
+            _ => !self.is_input_full(),
+        };
+        has_space && !self.has_client_left() && (self.ending.is_none() || is_within_request)
+    }
+
+    pub(crate) fn wants_link_input(&self) -> bool {
+        self.to_client.len() < AGENT_WHOLE_REPLY_BYTES_MAX || self.phase == Phase::Attaching
+    }
+
+    /// Whether the caller must close the sending side of the link after [`Relay::to_link`].
+    pub(crate) fn is_link_finished(&self) -> bool {
+        self.link.is_finished
+    }
+
+    fn awaits_leader(&self) -> bool {
+        matches!(self.phase, Phase::Detached | Phase::Attaching)
+    }
+
+    fn has_client_left(&self) -> bool {
+        self.ending == Some(CloseReason::Client)
+    }
+
+    fn is_in_transaction(&self) -> bool {
+        self.saved.flags.contains(ReplyFlags::IN_TRANSACTION)
+    }
+
+    fn is_input_full(&self) -> bool {
+        let must_log_in = self.saved.flags.contains(ReplyFlags::MUST_LOG_IN);
+        self.requests.unparsed.len() >= if must_log_in { LOGIN_INPUT_BYTES_MAX } else { AGENT_INPUT_BYTES_MAX }
+    }
+
+    /// From then on, the oldest request must not begin on a new link.
+    fn request_deadline(&self) -> Option<Millis> {
+        let ms = if self.has_client_left() { AGENT_HALF_CLOSED_MS } else { self.timeouts.request_ms };
+        self.waiting_since().map(|since| Millis(since.0 + ms))
+    }
+}
+
+/// Decisions.
+impl Relay {
+    /// Does what has become possible after an event.
+    fn advance(&mut self, now: Millis) {
+        self.requests.parse(now);
+        match (self.phase, self.ending) {
+            (Phase::Serving, _) if !self.link.is_finished => self.serve(now),
+            (Phase::Forwarding, Some(_)) => self.link.is_finished = true,
+            // Only a new client may have closed its sending side and still wait. Any other has given up.
+            (Phase::Detached | Phase::Attaching, Some(reason))
+                if self.requests.is_empty() || self.has_client_left() && self.leader.is_some() =>
+            {
+                self.phase = Phase::Closed(reason);
+            }
+            _ => {}
+        }
+    }
+
+    fn serve(&mut self, now: Millis) {
+        let loses_state = self.saved.flags.intersects(ReplyFlags::FIXED | ReplyFlags::WATCHES);
+        if self.link.is_leaving && !loses_state && self.ending.is_none() {
+            if self.link.sent == self.answered && self.link.passing_bytes == 0 {
+                self.link_lost(now);
+            }
+            return;
+        }
+        self.send_requests();
+        let is_idle = self.requests.is_empty() && self.link.passing_bytes == 0;
+        if is_idle && (self.requests.error.is_some() || self.is_input_full()) {
+            if let Some(error) = self.requests.error {
+                Encoder::new(self.to_client.end(), false).error(&error.wire_text());
+            }
+            self.phase = Phase::Closed(CloseReason::Protocol);
+            return;
+        }
+        let has_sent_all = match self.ending {
+            None => return,
+            Some(CloseReason::Client) => !self.requests.is_full() && self.requests.error.is_none(),
+            // Until the replies are there, the connection can still continue on another link.
+            Some(_) => is_idle && self.requests.unparsed.is_empty() && !self.is_in_transaction(),
+        };
+        self.link.is_finished = has_sent_all || self.blocked_at.is_some();
+        if self.link.is_finished && self.has_client_left() {
+            Control::Bye.write(self.to_link.end());
+        }
+    }
+
+    fn send_requests(&mut self) {
+        let last = self.answered + self.requests.len() as u64;
+        if self.link.sent < last {
+            Control::Ack(self.answered).write(self.to_link.end());
+            let unsent = self.requests.after((self.link.sent - self.answered) as usize);
+            unsent.for_each(|request| self.to_link.push(request));
+            (self.link.sent, self.sent) = (last, last);
+        }
+    }
+
+    /// No leader has served in time. Requests that have certainly not run get an error.
+    fn give_up(&mut self) {
+        if self.sent == self.answered && !self.saved.flags.intersects(ReplyFlags::MUTED | ReplyFlags::SKIPS) {
+            (0..self.requests.len()).for_each(|_| self.to_client.push(NO_LEADER));
+        }
+        self.phase = Phase::Closed(CloseReason::NoLeader);
+    }
+}

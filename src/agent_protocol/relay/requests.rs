@@ -1,0 +1,86 @@
+//! [`Requests`]: the input of a client, split into the requests that have no reply yet.
+
+use crate::agent_protocol::{Buffer, control};
+use crate::limits::{AGENT_OPEN_REQUEST_BYTES_MAX, AGENT_OPEN_REQUESTS_MAX};
+use crate::resp::{Limits, Parsed, Parser, ProtocolError};
+use crate::time::Millis;
+use std::collections::VecDeque;
+
+/// Replaces a request `AGENT ..` of a client. The server refuses it as an unknown command, in its order.
+const UNKNOWN_COMMAND: &[u8] = b"*1\r\n$5\r\nagent\r\n";
+/// An idle connection keeps space for so many requests.
+const IDLE_REQUESTS: usize = 8;
+
+struct Request {
+    bytes: Box<[u8]>,
+    arrived: Millis,
+}
+
+#[derive(Default)]
+pub(super) struct Requests {
+    /// The input after the open requests.
+    pub(super) unparsed: Buffer,
+    parser: Parser,
+    /// Why `unparsed` does not begin with a request.
+    pub(super) error: Option<ProtocolError>,
+    open: VecDeque<Request>,
+    open_bytes: usize,
+}
+
+impl Requests {
+    pub(super) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Whether further requests must wait for replies.
+    pub(super) fn is_full(&self) -> bool {
+        self.open.len() >= AGENT_OPEN_REQUESTS_MAX || self.open_bytes >= AGENT_OPEN_REQUEST_BYTES_MAX
+    }
+
+    pub(super) fn oldest_arrival(&self) -> Option<Millis> {
+        self.open.front().map(|request| request.arrived)
+    }
+
+    /// The open requests, without the `skipped` oldest ones.
+    pub(super) fn after(&self, skipped: usize) -> impl Iterator<Item = &[u8]> {
+        self.open.range(skipped..).map(|request| &*request.bytes)
+    }
+
+    /// Opens the complete requests in `unparsed`, up to the limits. It counts them with the parser of the server.
+    pub(super) fn parse(&mut self, now: Millis) {
+        while !self.unparsed.is_empty() && !self.is_full() && self.error.is_none() {
+            match self.parser.parse(&self.unparsed, &Limits::default()) {
+                Ok(Parsed::Incomplete) => return,
+                Ok(Parsed::Empty { consumed }) => self.unparsed.advance(consumed),
+                Ok(Parsed::Request { consumed }) => {
+                    let name = &self.parser.source(&self.unparsed)[self.parser.args()[0].clone()];
+                    let bytes = if name == control::NAME { UNKNOWN_COMMAND } else { &self.unparsed[..consumed] };
+                    self.open_bytes += bytes.len();
+                    self.open.push_back(Request { bytes: bytes.into(), arrived: now });
+                    self.unparsed.advance(consumed);
+                }
+                Err(error) => self.error = Some(error),
+            }
+        }
+    }
+
+    pub(super) fn take_oldest(&mut self) -> Option<Box<[u8]>> {
+        let Request { bytes, .. } = self.open.pop_front()?;
+        self.open_bytes -= bytes.len();
+        if self.open.is_empty() {
+            self.open.shrink_to(IDLE_REQUESTS);
+        }
+        Some(bytes)
+    }
+
+    pub(super) fn replace_oldest(&mut self, bytes: &[u8]) {
+        if let Some(oldest) = self.open.front_mut() {
+            self.open_bytes = self.open_bytes - oldest.bytes.len() + bytes.len();
+            oldest.bytes = bytes.into();
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! [`SavedState`]: what restores a connection on another link. The agent does not interpret these requests.
+
+use crate::agent_protocol::Buffer;
+use crate::agent_protocol::control::{Control, Resume};
+use crate::agent_protocol::frame::ReplyFlags;
+
+#[derive(Default)]
+pub(super) struct SavedState {
+    /// Those of the last reply.
+    pub(super) flags: ReplyFlags,
+    login: Box<[u8]>,
+    /// The requests that the server has written.
+    state: Box<[u8]>,
+    /// MULTI and the queued requests.
+    transaction: Buffer,
+}
+
+impl SavedState {
+    /// `request` has got a reply with these flags and this note.
+    pub(super) fn update(&mut self, request: Box<[u8]>, flags: ReplyFlags, note: &[u8]) {
+        self.flags = flags;
+        if !flags.contains(ReplyFlags::IN_TRANSACTION) {
+            self.transaction.clear();
+        } else if flags.contains(ReplyFlags::QUEUED) {
+            self.transaction.push(&request);
+        }
+        if flags.contains(ReplyFlags::LOGIN) {
+            self.login = request;
+        }
+        if flags.contains(ReplyFlags::NEW_STATE) {
+            self.state = note.into();
+        }
+    }
+
+    /// Appends all that restores the connection. See [`Resume::waited_ms`].
+    pub(super) fn write(&self, waited_ms: u32, out: &mut Buffer) {
+        [&*self.login, &self.state, &self.transaction].into_iter().for_each(|requests| out.push(requests));
+        Control::Resume(Resume { flags: self.flags, waited_ms }).write(out.end());
+    }
+}

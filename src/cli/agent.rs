@@ -1,0 +1,72 @@
+//! The command line of `holdfast agent`. The module [`agent`] is the process.
+
+use super::address::Address;
+use super::arguments::{Servers, seconds};
+use super::client::Client;
+use super::outcome::{Exit, Outcome};
+use crate::agent::{self, ListenAddress, Options};
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+pub(super) const HELP: &str = "\
+Run one agent beside each application, and give the application only the address of --listen. It logs in as before.
+The agent has no user: it ignores REDISCLI_AUTH, and its URLs name no user, password or database.
+
+Exit code: 0 after SIGTERM or SIGINT, 64 for wrong usage, 69 if it cannot listen.
+
+Example:
+  holdfast agent --listen 127.0.0.1:6379 --url redis://a,redis://b,redis://c";
+
+#[derive(Debug, Args)]
+pub(super) struct AgentArguments {
+    #[arg(help = "Where the application connects: IP:PORT, or unix://PATH. Repeat it for several addresses")]
+    #[arg(long, value_name = "ADDRESS", env = "HOLDFAST_AGENT_LISTEN", value_delimiter = ',')]
+    #[arg(default_value = "127.0.0.1:6379")]
+    listen: Vec<ListenAddress>,
+    /// Allow an address that other machines can reach. They are served only if the servers need a password
+    #[arg(long, env = "HOLDFAST_AGENT_ALLOW_REMOTE_CLIENTS", value_parser = BoolishValueParser::new())]
+    allow_remote_clients: bool,
+    /// How long a request waits for a leader. Keep it below the timeout of the client
+    #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_REQUEST_TIMEOUT", value_parser = seconds)]
+    #[arg(default_value = "2.5")]
+    request_timeout: Duration,
+    /// How long a connection waits for a leader. Keep it within lock-session-timeout
+    #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_CONNECTION_TIMEOUT", value_parser = seconds)]
+    #[arg(default_value = "10")]
+    connection_timeout: Duration,
+    /// Serve /healthz, /readyz and /metrics on this port, without a password
+    #[arg(long, value_name = "PORT", env = "HOLDFAST_AGENT_HTTP_PORT")]
+    http_port: Option<u16>,
+    /// The address for --http-port
+    #[arg(long, value_name = "IP", env = "HOLDFAST_AGENT_HTTP_BIND", default_value = "127.0.0.1")]
+    http_bind: IpAddr,
+    #[command(flatten)]
+    servers: Servers,
+}
+
+pub(super) async fn run(arguments: AgentArguments) -> Result<Outcome, Outcome> {
+    let AgentArguments { listen, request_timeout, connection_timeout, servers, .. } = arguments;
+    let (addresses, tls) = Client::new(&servers)?.into_parts();
+    let has_login = |address: Address| address.user.is_some() || address.password.is_some() || address.db != 0;
+    if servers.urls.iter().flat_map(|url| Address::parse(url)).any(has_login) {
+        return Err(Exit::Usage.because("the agent has no user, password or database: give them to the application"));
+    }
+    if let Some(open) = listen.iter().find(|address| !address.is_local() && !arguments.allow_remote_clients) {
+        return Err(Exit::Usage.because(format_args!(
+            "other machines can reach {open}, and the servers see only the address of the agent. Listen on 127.0.0.1, \
+             or add --allow-remote-clients and give the servers a password"
+        )));
+    }
+    if request_timeout.is_zero() || request_timeout > connection_timeout {
+        return Err(Exit::Usage.because("--request-timeout must be above 0, and at most --connection-timeout"));
+    }
+    let nodes: Vec<_> = addresses.into_iter().map(|address| address.socket).collect();
+    if let Some(own) = nodes.iter().find(|node| listen.iter().any(|own| own.to_string() == node.to_string())) {
+        return Err(Exit::Usage.because(format_args!("{own} is the address of the agent: name the nodes with --url")));
+    }
+    let http = arguments.http_port.filter(|port| *port != 0).map(|port| SocketAddr::new(arguments.http_bind, port));
+    let ended = agent::run(Options { listen, nodes, tls, request_timeout, connection_timeout, http }).await;
+    ended.map(|()| Outcome::default()).map_err(|error| Exit::Unavailable.because(error))
+}
