@@ -5,6 +5,7 @@
 //! limit on the memory of the process. It writes each case to a file first: after an abort or a hang, that file has the
 //! cause, and `FUZZ_INPUT=FILE` runs it again.
 
+mod agent;
 mod parsers;
 
 use crate::engine::limit_allocator;
@@ -129,12 +130,13 @@ impl Target {
 }
 
 macro_rules! tests_of {
-    ($($name:ident),*) => {$(
+    ($module:ident: $($name:ident),*) => {$(
         #[test]
         fn $name() {
-            parsers::$name().test(stringify!($name));
+            $module::$name().test(stringify!($name));
         }
     )*};
 }
 
-tests_of!(payload, image, append_only_file, replication_stream, hyperloglog, config_file, acl_file);
+tests_of!(agent: agent_requests, agent_frames, receipts);
+tests_of!(parsers: payload, image, append_only_file, replication_stream, hyperloglog, config_file, acl_file);

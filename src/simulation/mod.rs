@@ -6,11 +6,13 @@
 //! messages, slow disks, clocks that run at different speeds, and nodes that are lost, replaced, added or removed.
 //! `modes.rs` adds clients that wait for shared locks and for several keys, and run into deadlocks.
 //! `planned.rs` changes the leader and stops nodes after such faults, with clients that never connect again.
+//! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
 //! `cargo test simulation` plays a few seeds. `seeds.rs` says how to choose others.
 
 mod acknowledgements;
+mod agents;
 mod founding;
 mod handovers;
 mod leases;

@@ -35,6 +35,7 @@ fn play_all(next: &AtomicU64, end: u64, until_s: i64, results: &Mutex<Results>) 
             return;
         }
         let played = catch_unwind(|| {
+            super::agents::play(seed);
             super::modes::play(seed);
             super::planned::play(seed);
             play(seed)

@@ -21,6 +21,7 @@ use std::sync::Arc;
 mod planned;
 mod routes;
 mod schedule;
+mod stages;
 mod upgrade;
 
 const NODES: Range<NodeId> = 1..4;

@@ -1,0 +1,191 @@
+//! Mistakes in the protocol of the agent. For each there is a schedule that passes, and that fails if it is made.
+//!
+//! `engine/agent/tests.rs` has [`Mistake::ReceiptInLaterEntry`], which needs a journal that splits a batch.
+
+use super::{forget_receipts, upgrade};
+use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
+use crate::journal::NodeId;
+use crate::replication::mistake::{Mistake, make};
+use crate::simulation::World;
+use crate::transcript::{AgentClient, Link, request_bytes};
+
+/// The type of the messages with entries.
+const APPEND: u8 = 0;
+
+/// One client, whose agent uses `node`.
+struct Schedule {
+    world: World,
+    client: AgentClient,
+    node: NodeId,
+}
+
+impl Schedule {
+    fn new() -> Self {
+        let mut world = World::new(0);
+        let mut schedule = Self { node: upgrade(&mut world), world, client: AgentClient::new(1) };
+        schedule.replies();
+        schedule
+    }
+
+    /// The node gets the requests, and has the time to commit them. The agent reads nothing.
+    fn deliver(&mut self) {
+        for ms in [120, 0] {
+            self.world.on_node(self.node, |stage| self.client.deliver(stage));
+            self.world.pass(ms);
+        }
+    }
+
+    fn replies(&mut self) -> String {
+        for _ in 0..3 {
+            self.deliver();
+            self.client.read(usize::MAX);
+        }
+        self.client.replies().join("; ")
+    }
+
+    fn ask(&mut self, requests: &str) -> String {
+        self.client.send(requests);
+        self.replies()
+    }
+
+    /// The requests run, and the link fails before their replies arrive.
+    fn lose(&mut self, requests: &str) -> &mut Self {
+        self.client.send(requests);
+        self.deliver();
+        self.client.cut();
+        self
+    }
+
+    fn crash_leader(&mut self) -> &mut Self {
+        self.world.crash(self.node, 0.0);
+        self.client.cut();
+        self.node = self.world.wait_for_leader(Some(self.node));
+        self
+    }
+
+    fn serve(&mut self, link: &mut Link) {
+        self.world.on_node(self.node, |stage| link.serve(stage));
+    }
+
+    /// The reply to a client without an agent.
+    fn ask_directly(&mut self, request: &str) -> String {
+        self.world.ask(self.node, "other", request).expect("a reply")
+    }
+}
+
+/// `play` returns `right` without the mistake, and `wrong` with it.
+#[track_caller]
+fn reveals(mistake: Mistake, [right, wrong]: [&str; 2], play: fn(&mut Schedule) -> String) {
+    let outcomes = [Some(mistake), None].map(|mistake| {
+        make(mistake);
+        play(&mut Schedule::new())
+    });
+    assert_eq!(outcomes, [wrong, right]);
+}
+
+#[test]
+fn a_read_before_a_write_keeps_its_reply() {
+    reveals(Mistake::OmitReads, ["nil; :1", ""], |it| it.lose("GET k; INCR k").crash_leader().replies());
+}
+
+#[test]
+fn a_receipt_has_the_state_of_the_connection() {
+    reveals(Mistake::OmitState, ["+OK; :1; :2", "+OK; :1; :1"], |it| {
+        it.lose("SELECT 1; INCR k").crash_leader().ask("INCR k")
+    });
+}
+
+#[test]
+fn a_blocked_command_loses_no_element() {
+    reveals(Mistake::ServeWithoutReceipt, [r#"["l", "a"]"#, r#"["l", "b"]"#], |it| {
+        it.ask("BLPOP l 0");
+        it.ask_directly("RPUSH l a b");
+        it.crash_leader().replies()
+    });
+}
+
+#[test]
+fn a_message_arrives_once() {
+    reveals(Mistake::PublishAsRead, ["1", "2"], |it| {
+        let mut subscriber = it.world.on_node(it.node, Link::open).expect("it runs");
+        subscriber.to_server = request_bytes("SUBSCRIBE c");
+        it.serve(&mut subscriber);
+        it.lose("PUBLISH c m").replies();
+        it.serve(&mut subscriber);
+        std::iter::from_fn(|| subscriber.next_reply()).skip(1).count().to_string()
+    });
+}
+
+/// The server reads the first link only after the second one has got its reply. Returns the next count.
+fn deliver_late(it: &mut Schedule) -> String {
+    it.client.send("INCR k");
+    let mut late = it.client.cut().expect("a link");
+    it.replies();
+    it.serve(&mut late);
+    it.ask_directly("INCR k")
+}
+
+#[test]
+fn a_late_request_on_an_earlier_link_does_not_run() {
+    reveals(Mistake::KeepEarlierLink, [":2", ":3"], deliver_late);
+}
+
+#[test]
+fn a_late_attach_has_no_requests_after_it() {
+    reveals(Mistake::SendBeforeAttached, [":2", ":3"], |it| {
+        it.client.cut();
+        it.world.on_node(it.node, |stage| it.client.connect(stage));
+        deliver_late(it)
+    });
+}
+
+#[test]
+fn a_receipt_is_sent_only_after_its_commit() {
+    reveals(Mistake::SendUncommittedReceipts, ["| :1; :2", ":1| :1"], |it| {
+        it.world.lost = Some((it.node, APPEND));
+        let early = it.lose("INCR k").replies();
+        format!("{early}| {}", it.crash_leader().ask("INCR k"))
+    });
+}
+
+#[test]
+fn a_deposed_leader_does_not_say_that_a_request_has_not_run() {
+    reveals(Mistake::AttachUnconfirmed, ["", "-READONLY"], |it| {
+        let old = it.node;
+        it.world.pause(old, 10_000);
+        it.client.cut();
+        it.node = it.world.wait_for_leader(Some(old));
+        it.replies();
+        it.lose("INCR k");
+        (it.node, it.client.now.0) = (old, 3000);
+        it.replies().split(' ').take(1).collect()
+    });
+}
+
+#[test]
+fn a_forgotten_receipt_closes_the_connection() {
+    reveals(Mistake::IgnoreHorizon, ["", ":2"], |it| {
+        it.lose("INCR k").crash_leader();
+        forget_receipts(&mut it.world, it.node);
+        it.replies()
+    });
+}
+
+#[test]
+fn a_stamp_follows_the_replies_that_it_covers() {
+    reveals(Mistake::StampFirst, [":1", ":2"], |it| {
+        it.lose("INCR k").crash_leader().deliver();
+        it.client.read(STAMP_FRAME_BYTES);
+        it.client.cut();
+        forget_receipts(&mut it.world, it.node);
+        it.replies()
+    });
+}
+
+#[test]
+fn a_reply_that_no_receipt_has_closes_the_connection() {
+    reveals(Mistake::AcceptGap, ["", ":1; :2"], |it| {
+        it.ask_directly("SETRANGE long 70000 x");
+        it.lose("GET long; INCR k").crash_leader().replies()
+    });
+}
