@@ -2,6 +2,7 @@
 """Counts the instructions that the server executes for one lock cycle, with callgrind.
 
     instructions.py BINARY [BINARY ...]
+    instructions.py --agent BINARY       a direct client, and one behind `holdfast agent`
 
 Unlike times, these counts hardly depend on the load of the machine. With several binaries, the table compares each with
 the first. One client sends 16 cycles at a time. The start of the server and the kernel do not count.
@@ -13,7 +14,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from hashlib import sha1
 from pathlib import Path
 
@@ -71,7 +73,19 @@ def connect(path: str, server: subprocess.Popen[bytes]) -> socket.socket:
     return connection
 
 
-def count(binary: str, options: list[str], cycle: Cycle, cycles: int) -> int:
+@contextmanager
+def through_agent(binary: str, path: str, server: subprocess.Popen[bytes]) -> Iterator[socket.socket]:
+    connect(path, server).close()
+    command = [binary, "agent", "--listen", f"{path}-agent", "--url", f"unix://{path}", "--request-timeout", "10"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as agent:
+        try:
+            with connect(f"{path}-agent", agent) as connection:
+                yield connection
+        finally:
+            agent.terminate()
+
+
+def count(binary: str, has_agent: bool, options: list[str], cycle: Cycle, cycles: int) -> int:
     """All instructions of a server that starts, runs the cycles and ends."""
     with tempfile.TemporaryDirectory() as directory:
         profile, path = Path(directory, "profile"), f"{directory}/socket"
@@ -79,7 +93,7 @@ def count(binary: str, options: list[str], cycle: Cycle, cycles: int) -> int:
         settings = ["--port", "0", "--unixsocket", path, "--dir", directory, "--slowlog-log-slower-than", "-1"]
         with subprocess.Popen([*valgrind, binary, *settings, *options], stdout=subprocess.DEVNULL) as server:
             try:
-                with connect(path, server) as connection:
+                with through_agent(binary, path, server) if has_agent else connect(path, server) as connection:
                     ask(connection, [["SCRIPT", "LOAD", script] for script in (ACQUIRE, RELEASE, DELETE)])
                     for first in range(0, cycles, PIPELINE):
                         batch = [argv for nth in range(first, first + PIPELINE) for argv in cycle(f"lock:{nth}")]
@@ -91,11 +105,14 @@ def count(binary: str, options: list[str], cycle: Cycle, cycles: int) -> int:
         return int(total[1]) if total else sys.exit("callgrind has written no total")
 
 
-def main(binaries: list[str]) -> None:
-    print("| cycle | log |", " | ".join(binaries), "|\n|---|---|" + "---:|" * len(binaries))
+def main(arguments: list[str]) -> None:
+    columns = {binary: (binary, False) for binary in arguments}
+    if arguments[0] == "--agent":
+        columns = {"direct": (arguments[-1], False), "through the agent": (arguments[-1], True)}
+    print("| cycle | log |", " | ".join(columns), "|\n|---|---|" + "---:|" * len(columns))
     for log, options in {"no": [], "yes": ["--appendonly", "yes"]}.items():
         for name, cycle in WORKLOADS.items():
-            totals = [count(it, options, cycle, CYCLES) - count(it, options, cycle, 0) for it in binaries]
+            totals = [count(*it, options, cycle, CYCLES) - count(*it, options, cycle, 0) for it in columns.values()]
             cells = [f"{total / CYCLES:.0f} ({total / totals[0]:.3f}x)" for total in totals]
             print(f"| {name} | {log} |", " | ".join(cells), "|", flush=True)
 

@@ -7,6 +7,7 @@ import threading
 import time
 from pathlib import Path
 
+from lib.jvm import with_redisson
 from lib.nodes import Cluster
 from lib.processes import bound
 from sentinel import ELECTION_MIN_S, Program
@@ -23,13 +24,7 @@ SCAN_S = 3
 
 
 def java(version=VERSIONS[-1]):
-    """The command that runs a program with Redisson, which Maven downloads."""
-    project = HERE.parent / "redisson"
-    file = project / "target" / f"cluster-classpath-{version}"
-    subprocess.run(["mvn", "-B", "-q", "-f", project / "pom.xml", "dependency:build-classpath",
-                    f"-Dredisson.version={version}", f"-Dmdep.outputFile={file}"],
-                   check=True, timeout=300, stdout=subprocess.DEVNULL)
-    return ["java", "-Xmx256m", "-cp", file.read_text().strip()]
+    return with_redisson(version)
 
 
 class Waiters:

@@ -1,8 +1,20 @@
 """Builds and starts the programs in clients/programs/java."""
 
+import subprocess
+
 from lib import CLIENTS, ROOT
 
 OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx128m", f"-Drecipes={ROOT / 'lua'}"]
+
+
+def with_redisson(version):
+    """The command that runs a program with Redisson, which Maven downloads."""
+    project = ROOT / "redis-tests" / "redisson"
+    file = project / "target" / f"cluster-classpath-{version}"
+    subprocess.run(["mvn", "-B", "-q", "-f", project / "pom.xml", "dependency:build-classpath",
+                    f"-Dredisson.version={version}", f"-Dmdep.outputFile={file}"],
+                   check=True, timeout=300, stdout=subprocess.DEVNULL)
+    return ["java", "-Xmx256m", "-cp", file.read_text().strip()]
 
 
 class Programs:

@@ -1,0 +1,171 @@
+"""The agent as a process, and what its sockets must do."""
+
+import socket
+import subprocess
+import urllib.error
+
+from lib import BINARY, releases
+from lib.agent import PATIENT, Agent
+from lib.nodes import Cluster
+from lib.processes import free_port, listens
+from lib.resp import Connection, ErrorReply, encode
+from lib.server import Server
+from lib.waiting import LIMIT_S, wait_until
+
+
+def error_of(call, *arguments):
+    try:
+        reply = call(*arguments)
+    except (ErrorReply, ConnectionError, urllib.error.HTTPError) as error:
+        return str(error)
+    raise AssertionError(f"{arguments} returned {reply}")
+
+
+def wait_for_blocked(server, count):
+    wait_until(f"{count} clients wait", lambda: b"\nblocked_clients:%d\r" % count in server.ask("INFO", "clients"))
+
+
+def wrong_usage_is_explained(server, agent):
+    free, url = ["--listen", f"127.0.0.1:{free_port()}"], ["--url", server.address]
+    for arguments, status, text in [
+        (["--listen", f"0.0.0.0:{agent.port}", *url], 64, "--allow-remote-clients"),
+        (["--listen", "6379", *url], 64, "such as 127.0.0.1:6379"),
+        ([*free, "--url", f"redis://:hidden@{server.address}"], 64, "has no user"),
+        ([*free, "--url", free[1]], 64, "name the nodes"),
+        ([*free, *url, "--request-timeout", "11"], 64, "at most --connection-timeout"),
+        (["--listen", agent.address, *url], 69, "cannot listen"),
+    ]:
+        ended = subprocess.run([BINARY, "agent", *arguments], capture_output=True, text=True, timeout=LIMIT_S,
+                               check=False)
+        assert ended.returncode == status and text in ended.stderr and "hidden" not in ended.stderr, ended
+
+
+def long_pipelines_and_values_pass(_, agent):
+    with agent.connect() as connection:
+        value = b"v" * 3000
+        reply = b"$3000\r\n%s\r\n" % value
+        assert connection.pour(encode("ECHO", value) * 10_000, len(reply) * 10_000) == reply * 10_000
+        assert connection.ask("ECHO", value * 3000) == value * 3000
+
+
+def last_replies_arrive_before_the_close(_, agent):
+    for end, reply in [(b"", b""), (b"QUIT\r\nPING\r\n", b"+OK\r\n"),
+                       (b"*x\r\n", b"-ERR Protocol error: invalid multibulk length\r\n")]:
+        with agent.connect() as connection:
+            connection.ask("PING")
+            connection.socket.sendall(b"PING\r\n\r\n" * 2000 + end)
+            connection.socket.shutdown(socket.SHUT_WR)
+            assert connection.file.read() == b"+PONG\r\n" * 2000 + reply, end
+
+
+def a_client_that_leaves_loses_its_session_lock_and_its_wait(server, agent):
+    for blocks in (0, 1):
+        with agent.connect() as connection:
+            assert connection.ask("LOCK", "k", "a", "SESSION")
+            if blocks:
+                connection.send("BLPOP", "list", 0)
+            wait_for_blocked(server, blocks)
+        wait_until("the lock is free", lambda: not server.ask("EXISTS", "k"))
+        wait_for_blocked(server, 0)
+
+
+def a_new_client_kills_a_slow_script(server, agent):
+    server.ask("CONFIG", "SET", "busy-reply-threshold", 10)
+    with agent.connect() as connection:
+        connection.send("EVAL", "while true do end", 0)
+        wait_until("the script is killed", lambda: agent.ask("SCRIPT", "KILL"))
+        assert "killed" in error_of(connection.reply)
+
+
+def the_server_can_close_a_client(server, agent):
+    with agent.connect() as killed, agent.connect() as idle:
+        server.ask("CLIENT", "KILL", "ID", killed.ask("CLIENT", "ID"))
+        assert "closed" in error_of(killed.reply)
+        idle.ask("CONFIG", "SET", "timeout", 1)
+        assert "closed" in error_of(idle.reply)
+    assert agent.closed() == {"server": 2}, agent.closed()
+
+
+def sigterm_lets_open_requests_finish(server, agent):
+    with agent.connect() as holder, agent.connect() as writer, agent.connect() as blocked:
+        holder.ask("LOCK", "k", "a", "SESSION")
+        blocked.send("BLPOP", "list", 0)
+        wait_for_blocked(server, 1)
+        server.ask("CLIENT", "PAUSE", 1000 * LIMIT_S, "WRITE")
+        writer.send("INCR", "n")
+        wait_for_blocked(server, 2)
+        agent.process.terminate()
+        assert "closed" in error_of(holder.reply) and "closed" in error_of(blocked.reply)
+        assert not listens(agent.port) and "503" in error_of(agent.get, "/readyz")
+        server.ask("CLIENT", "UNPAUSE")
+        assert writer.reply() == 1
+        assert agent.process.wait(LIMIT_S / 2) == 0
+        assert server.ask("EXISTS", "k"), "the application may still work under its session lock"
+
+
+def without_a_leader_a_request_gets_an_error(server, _):
+    server.kill()
+    with Agent([server], "--request-timeout", 0.2) as agent:
+        assert error_of(agent.ask, "INCR", "n").startswith("READONLY")
+        assert agent.get("/healthz") == "ok\n" and "503" in error_of(agent.get, "/readyz")
+        assert agent.closed() == {"no_leader": 1}
+        server.start()
+        agent.wait_until_ready()
+        assert server.ask("GET", "n") is None
+
+
+def tls_and_a_unix_socket_work(server, _):
+    cert, key, path = (server.directory / name for name in ("cert", "key", "socket"))
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-out", cert,
+                    "-keyout", key, "-addext", "subjectAltName=DNS:localhost", "-addext", "basicConstraints=CA:FALSE"],
+                   check=True, capture_output=True)
+    port = free_port()
+    options = ["--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert]
+    own = ["--cacert", cert, "--cert", cert, "--key", key, "--listen", f"unix://{path}", *PATIENT]
+    with Server(*options) as secure, Agent([f"rediss://localhost:{port}"], *own) as agent:
+        long_pipelines_and_values_pass(secure, agent)
+        agent.kill()
+        agent.start()
+        with socket.socket(socket.AF_UNIX) as client:
+            client.connect(str(path))
+            client.sendall(b"PING\r\n")
+            assert client.recv(100) == b"+PONG\r\n"
+    assert not path.exists()
+
+
+def service(client):
+    for test in (wrong_usage_is_explained, long_pipelines_and_values_pass, last_replies_arrive_before_the_close,
+                 a_client_that_leaves_loses_its_session_lock_and_its_wait, a_new_client_kills_a_slow_script,
+                 the_server_can_close_a_client, sigterm_lets_open_requests_finish,
+                 without_a_leader_a_request_gets_an_error, tls_and_a_unix_socket_work):
+        with (client.check(test.__name__.replace("_", " ")), Server("--lock-session-timeout", 600_000) as server,
+              Agent([server], *PATIENT) as agent):
+            test(server, agent)
+
+
+def remote_clients(cluster, host):
+    """`host` is an address of this machine that is no loopback address."""
+    port = free_port()
+    with Agent(cluster.nodes, "--listen", f"{host}:{port}", "--allow-remote-clients", *PATIENT) as agent:
+        assert error_of(Connection(port, host, LIMIT_S).ask, "PING").startswith("DENIED")
+        agent.ask("CONFIG", "SET", "requirepass", "secret")
+        assert Connection(port, host, LIMIT_S).ask_all([["AUTH", "secret"], ["PING"]]) == [b"OK", b"PONG"]
+
+
+def members(client):
+    with client.check("the agent learns the members"), Cluster() as cluster:
+        cluster.wait_for_level(3)
+        known = cluster.leader()
+        known.ask("ACL", "SETUSER", "default", ">secret")
+        with Agent([known], *PATIENT) as agent, agent.connect() as connection:
+            assert connection.ask_all([["AUTH", "secret"], ["INCR", "n"]]) == [b"OK", 1]
+            known.kill()
+            assert connection.ask("INCR", "n") == 2
+            assert agent.log().count("The leader of term") == 1 + agent.metric("leader_changes_total") > 1
+    with (client.check("the agent only forwards to the last release"), Cluster([releases.program()] * 3) as cluster,
+          Agent(cluster.nodes, *PATIENT) as agent, agent.connect() as connection):
+        assert connection.ask("INCR", "n") == 1
+        assert "only forwards" in agent.log() and agent.metric("unprotected_connections") == 1
+        cluster.leader().stop()
+        assert "closed" in error_of(connection.ask, "GET", "n")
+        wait_until("the next leader answers", lambda: agent.ask("GET", "n") == b"1")

@@ -1,0 +1,46 @@
+"""Starts `holdfast agent`, and reads its metrics."""
+
+import re
+import urllib.request
+
+from lib.processes import free_port, listens
+from lib.server import Server
+from lib.waiting import LIMIT_S, wait_until
+
+# With these options, no request fails only because the machine is busy.
+PATIENT = ("--request-timeout", LIMIT_S, "--connection-timeout", LIMIT_S)
+_DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class Agent(Server):
+    """An agent on a free port. `with` starts and ends it. `nodes` are servers, or their URLs."""
+
+    def __init__(self, nodes, *options, **settings):
+        super().__init__(*options, **settings)
+        self.urls, self.http_port = [getattr(node, "address", node) for node in nodes], free_port()
+
+    def arguments(self):
+        return ["agent", "--listen", self.address, "--url", ",".join(self.urls), "--http-port", self.http_port]
+
+    def answers(self):
+        return listens(self.http_port)
+
+    def get(self, path):
+        with _DIRECT.open(f"http://127.0.0.1:{self.http_port}{path}", timeout=LIMIT_S) as response:
+            return response.read().decode()
+
+    def wait_until_ready(self):
+        wait_until("the agent has a leader", lambda: self.get("/readyz"))
+
+    def metric(self, name):
+        return int(re.search(rf"(?m)^holdfast_agent_{re.escape(name)} (\d+)", self.get("/metrics"))[1])
+
+    def closed(self):
+        """For each reason, how many connections it has closed that their clients had not left."""
+        counts = re.findall(r'reason="(\w+)"} ([1-9]\d*)', self.get("/metrics"))
+        return {reason: int(count) for reason, count in counts if reason != "client"}
+
+    def __exit__(self, error=None, *_):
+        if error:
+            print(f"the agent:\n{self.log()}")
+        super().__exit__()
