@@ -10,8 +10,10 @@ run:
 # all.
 cluster:
 	cargo build --profile quick --target-dir target
-	@echo 'Connect to any node: redis-cli -p 7001, 7002 or 7003. The log says which one leads.'
+	@echo 'Connect to the agent: redis-cli -p 7000. The nodes have the ports 7001 to 7003; the log says which one leads.'
 	@trap 'kill 0' INT; \
+	target/quick/holdfast agent --listen 127.0.0.1:7000 --url 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 2>&1 | \
+		while IFS= read -r line; do printf 'agent: %s\n' "$$line"; done & \
 	for port in 7001 7002 7003; do \
 		mkdir -p target/cluster/$$port; \
 		while true; do \
@@ -33,7 +35,7 @@ package:
 	rm -rf target/dist
 	mkdir -p target/dist/holdfast
 	cp -R target/$(PROFILE:dev=debug)/holdfast src/config/holdfast.conf src/server/holdfast.service \
-		README.md LICENSE docs target/dist/holdfast
+		docs/deploy/holdfast-agent.service README.md LICENSE docs target/dist/holdfast
 	strip target/dist/holdfast/holdfast
 	tar -czf target/dist/$(ARCHIVE).tar.gz -C target/dist holdfast
 ifneq ($(wildcard /etc/debian_version),)

@@ -1,4 +1,4 @@
-"""Each row of the table "Client settings" in docs/locks/failover.md, with the real library."""
+"""Each row of the table "Client settings" in docs/reference/direct-clients.md, with the real library."""
 
 import contextlib
 import functools

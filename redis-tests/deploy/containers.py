@@ -156,7 +156,7 @@ class Container:
     @property
     def pid(self):
         """The process that has the id 1 in the container."""
-        wait_until("the server starts", lambda: "just started" in self.log() or not self.runs())
+        wait_until("the server starts", lambda: re.search("just started|Ready to", self.log()) or not self.runs())
         assert self.runs(), self.log()
         return int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text())
 
@@ -166,10 +166,13 @@ class Container:
     def log(self):
         return self.log_file.read_text(errors="replace")
 
+    def inside(self, command):
+        enter = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--root", "--wd"]
+        return [*enter, *self.as_user(command)]
+
     def execute(self, command):
         """Like `docker exec`."""
-        enter = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--root", "--wd"]
-        return subprocess.run([*enter, *self.as_user(command)], capture_output=True, text=True, timeout=60, check=False)
+        return subprocess.run(self.inside(command), capture_output=True, text=True, timeout=60, check=False)
 
     def stop(self, grace_s):
         """Like `docker stop`, but the server must end by itself."""

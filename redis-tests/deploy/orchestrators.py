@@ -45,7 +45,9 @@ def read_compose_file(program, path, folder):
     copy = folder / "docs/deploy"
     (copy / "secrets").mkdir(0o700, parents=True)
     write_secrets(copy / "secrets", 0o644)
-    return json.loads(output(program, "-f", shutil.copy(path, copy), "config", "--format", "json"))
+    for file in path.parent.glob("compose*.yaml"):
+        shutil.copy(file, copy)
+    return json.loads(output(program, "-f", copy / path.name, "config", "--format", "json"))
 
 
 class Compose:
@@ -84,6 +86,16 @@ class Compose:
         """Where the first published port of each healthy container leads."""
         ports = {name: service["ports"][0]["target"] for name, service in self.project["services"].items()}
         return [(self.containers[name].address, ports[name]) for name in list(self.ready)]
+
+
+def expand_variables(spec, pod, found):
+    """Adds the variables of a container in this pod to `found`, and returns that."""
+    fields = {"metadata.name": pod, "metadata.namespace": NAMESPACE}
+    for variable in spec["env"]:
+        found[variable["name"]] = (
+            fields[variable["valueFrom"]["fieldRef"]["fieldPath"]] if "valueFrom" in variable
+            else re.sub(r"\$\((\w+)\)", lambda reference: found[reference[1]], variable["value"]))
+    return found
 
 
 class Kubernetes:
@@ -127,12 +139,7 @@ class Kubernetes:
                 found |= {f"{prefix}_SERVICE_PORT_{port['name'].upper()}": port["port"], f"{link}_PROTO": "tcp",
                           link: f"tcp://{address}:{port['port']}", f"{link}_PORT": port["port"],
                           f"{link}_ADDR": address}
-        fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
-        for variable in self.spec["env"]:
-            found[variable["name"]] = (
-                fields[variable["valueFrom"]["fieldRef"]["fieldPath"]] if "valueFrom" in variable
-                else re.sub(r"\$\((\w+)\)", lambda reference: found[reference[1]], variable["value"]))
-        return found
+        return expand_variables(self.spec, name, found)
 
     def new_volume(self):
         """A new ext4 file system after `fsGroup`."""

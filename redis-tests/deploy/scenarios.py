@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import redis
+import sidecars
 from containers import Container, output
 from lib.waiting import wait_until
 from orchestrators import SECRETS, Compose, Kubernetes, http_status, read_compose_file, write_secrets
@@ -119,9 +120,10 @@ def validators(client, image, programs):
         project = read_compose_file(programs["docker-compose"], image.path.with_name("compose.yaml"), folder)
         for service in project["services"].values():
             assert service["build"] == {"context": str(folder), "dockerfile": str(image.path.relative_to(image.top))}
-    for version in ("1.27", "1.37"):
-        with client.check(f"the objects match the schemas of Kubernetes {version}"):
-            path = image.path.with_name("kubernetes.yaml")
+    for name, version in [("kubernetes", "1.27"), ("kubernetes", "1.37"), ("kubernetes-application", "1.29"),
+                          ("kubernetes-application", "1.37")]:
+        with client.check(f"{name}.yaml matches the schemas of Kubernetes {version}"):
+            path = image.path.with_name(f"{name}.yaml")
             report = output(programs["kubernetes-validate"], "--strict", "-k", version, path)
             assert report.count(" passed for ") == path.read_text().count("\nkind: "), report
 
@@ -171,7 +173,7 @@ def compose(client, machine, programs):
             check_protection(container)
         held = HeldLocks(nodes)
     with step(client, machine, "compose: each container is replaced while clients work"):
-        with working(nodes):
+        with working(nodes), sidecars.counting(*sidecars.in_compose(machine, programs["docker-compose"])):
             for name in nodes.names:
                 nodes.stop(name)
                 nodes.start(name)
@@ -303,7 +305,7 @@ def kubernetes(client, machine, _):
     first_start(client, machine, nodes)
     with step(client, machine, "kubernetes: rolling update while clients work"):
         held = HeldLocks(nodes)
-        with working(nodes):
+        with working(nodes), sidecars.counting(*sidecars.in_kubernetes(machine)):
             for name in reversed(nodes.names):
                 nodes.stop(name)
                 replace(nodes, [name], 2)

@@ -64,6 +64,7 @@ SERVER = {
     "docs/operating/backup.md": "holdfast --appendonly yes --dir data",
     "docs/operating/cluster.md": CLUSTER,
     "docs/operating/members.md": CLUSTER,
+    "docs/reference/direct-clients.md": CLUSTER,
 }
 # What has happened before a section begins.
 EVENTS = {"Replace a node that has lost its files": "lose_files 3"}

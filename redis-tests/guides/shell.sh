@@ -63,7 +63,12 @@ lose_files() {
     await "node-$1" grep "CLUSTER MEET" "node-$1.log"
 }
 
-# The nodes of `make cluster`.
+start_agent() {
+    launch agent "$HOLDFAST_BIN" "$@"
+    await agent grep "The leader" agent.log
+}
+
+# The nodes and the agent of `make cluster`.
 start_ports() {
     local port
     stop
@@ -72,11 +77,13 @@ start_ports() {
             --cluster-nodes 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
     done
     for port in 7001 7002 7003; do await node-$port is_served -p $port; done
+    start_agent agent --listen 127.0.0.1:7000 --url 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
 }
 
 holdfast() {
     case $* in
     export-aof* | lock* | status* | --help | *--check-config) "$HOLDFAST_BIN" "$@" ;;
+    agent*) start_agent "$@" ;;
     --dir*"--cluster-nodes $MACHINES"*) start_machines "$@" ;;
     *) start "$HOLDFAST_BIN" "$@" ;;
     esac
