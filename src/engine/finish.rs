@@ -3,6 +3,7 @@
 
 use super::Engine;
 use crate::journal::{Position, Ticket};
+use crate::keyspace::RECEIPT_EFFECT;
 use crate::replication::mistake::{Mistake, is_made};
 
 impl Engine {
@@ -64,7 +65,8 @@ impl Engine {
                 // Redis 7.0 sends deletions of keys that SWAPDB finds expired after SWAPDB, not in a transaction with
                 // it.
                 let swaps = entry.effects.borrowed().next().is_some_and(|(_, argv)| argv[0] == b"SWAPDB");
-                entry.effects.len() > expiries + usize::from(swaps)
+                let changes = entry.effects.borrowed().filter(|(_, argv)| argv[0] != RECEIPT_EFFECT);
+                changes.count() > expiries + usize::from(swaps)
             });
             self.notify(|observer, engine| observer.entry_appended(engine, entry.as_ref(), transaction));
         }
