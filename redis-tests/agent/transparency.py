@@ -13,7 +13,7 @@ from lib.agent import PATIENT, Agent
 from lib.server import Server
 
 HERE = Path(__file__).resolve().parent
-SEEDS = 10
+SEEDS = int(os.environ.get("AGENT_SEEDS", "10"))
 # So many replies fit into a receipt.
 PIPELINE = 10
 TYPES = ["string", "incr", "list", "list-2", "list-3", "set", "zset", "hash", "stream", "stream-cgroups"]
@@ -22,7 +22,9 @@ UNITS = [*(f"unit/type/{name}" for name in TYPES), "unit/scripting", "unit/funct
 
 def compare_family(family, reference, agent):
     for seed in range(SEEDS):
-        commands = list(itertools.islice(family.commands(random.Random(seed)), compare.COMMANDS_PER_SEED))
+        # PFDEBUG is an administrative command: the agent closes the connection instead of repeating it.
+        allowed = (command for command in family.commands(random.Random(seed)) if command[0] != "PFDEBUG")
+        commands = list(itertools.islice(allowed, compare.COMMANDS_PER_SEED))
         with compare.connect(reference, seed, 2 + seed % 2) as one, compare.connect(agent, seed, 2 + seed % 2) as other:
             found = [pair for start in range(0, len(commands), PIPELINE)
                      for pair in family.exchange(other, commands[start:start + PIPELINE])]
