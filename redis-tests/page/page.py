@@ -216,7 +216,8 @@ def the_default_lock_of_redis_py_never_expires_and_can_be_released(browser):
     import redis
     with open_page(browser, "--appendonly", "yes") as window:
         assert redis.Redis(port=window.server.port).lock("lock:no-timeout").acquire()
-        window.server.restart()
+        window.server.kill()
+        window.server.start()
         window.row("lock:no-timeout").filter(has_text="never expires").wait_for()
         window.assert_readable("never expires")
         window.ask_to_release("lock:no-timeout")
@@ -508,11 +509,11 @@ def the_page_goes_on_after_a_restart(browser):
     with open_page(browser, "--appendonly", "yes") as window:
         window.lock("orders:42", "worker-1")
         window.sees("orders:42")
-        window.server.process.kill()
+        window.server.kill()
         window.sees("Not up to date. The server does not answer.")
         window.picture("restart")
         assert window.row("orders:42").is_visible(), "the page still shows what it knew"
-        window.server.restart()
+        window.server.start()
         window.page.get_by_text("Not up to date.").wait_for(state="hidden")
         window.lock("orders:43", "worker-1")
         window.sees("orders:43")
