@@ -477,6 +477,10 @@ limits! {
         const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);
         /// A shorter `--ttl` gets an error, because the lease could end before the command has started.
         const CLI_TTL_MIN: Duration = Duration::from_millis(100);
+        /// After the command has ended by itself, its other processes have this time to finish. Then they get SIGTERM.
+        const CLI_HELPER_TIME: Duration = Duration::from_secs(2);
+        /// If a process of the command still runs this long after SIGKILL, the lock is not released.
+        const CLI_KILL_TIMEOUT: Duration = Duration::from_secs(3);
     }
     "Settings, statistics and log" {
         /// The addresses in `bind`, as in Redis. More get an error.

@@ -11,6 +11,7 @@ use std::time::Duration;
 const SHARED_FLAGS: &str = "http-";
 
 const EXIT_CODES: &str = "\
+A TIME is a number of seconds, or has a unit: 500ms, 30s, 5m, 2h, 1d.
 COMMAND gets the variables HOLDFAST_KEY, HOLDFAST_OWNER and HOLDFAST_TOKEN (the fencing token).
 
 Exit code: that of COMMAND, or 128 + the signal that ended it, or
@@ -47,6 +48,9 @@ pub(super) enum Subcommand {
     /// A process that `holdfast lock` starts
     #[command(hide = true)]
     LockExec(Job),
+    /// A process that `holdfast lock` starts
+    #[command(hide = true)]
+    LockWitness,
 }
 
 #[derive(Debug, Args)]
@@ -66,20 +70,20 @@ pub(super) struct LockArguments {
     /// Give up at once if the lock is busy
     #[arg(short, long, aliases = ["nb", "nonblocking"])]
     pub(super) nonblock: bool,
-    /// Give up if the lock is still busy after this time [default: no limit]
-    #[arg(short, long, value_name = "SECONDS", value_parser = seconds)]
+    /// Give up if the lock is still busy, or no server has started, after this time [default: no limit]
+    #[arg(short, long, value_name = "TIME", value_parser = seconds)]
     pub(super) wait: Option<Duration>,
     /// The exit code after giving up
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = Exit::Busy as u8)]
     pub(super) conflict_exit_code: u8,
     /// The lease. Others wait this long if this machine fails
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "30")]
+    #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "30")]
     pub(super) ttl: Duration,
     /// The time between SIGTERM and SIGKILL, at most a third of --ttl [default: 5, or that third]
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(super) kill_after: Option<Duration>,
     /// Keep the lock for this time after the start, even if COMMAND ends earlier
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(super) hold_at_least: Option<Duration>,
     /// The start of the owner, before the process id and a random part [default: the host name]
     #[arg(long, value_name = "TEXT")]
@@ -194,14 +198,27 @@ impl Job {
 }
 
 pub(super) fn seconds(text: &str) -> Result<Duration, &'static str> {
+    const UNITS: [(&str, f64); 5] = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86400.0)];
+    let with_unit = UNITS.iter().find_map(|(name, unit)| Some((text.strip_suffix(name)?, *unit)));
+    let (number, unit) = with_unit.unwrap_or((text, 1.0));
     // The bound, 31 years, keeps all sums of times from overflowing.
-    let seconds = text.parse().ok().filter(|seconds| (0.0..=1e9).contains(seconds));
-    seconds.map(Duration::from_secs_f64).ok_or("expected a number of seconds, such as 30 or 0.5")
+    let seconds = number.parse().ok().map(|number: f64| number * unit).filter(|seconds| (0.0..=1e9).contains(seconds));
+    seconds
+        .map(Duration::from_secs_f64)
+        .ok_or("expected a number of seconds, or a time such as 500ms, 30s, 5m, 2h or 1d")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn times_can_have_a_unit() {
+        for (text, ms) in [("0.5", 500), ("100ms", 100), ("30s", 30_000), ("1.5m", 90_000), ("2h", 7_200_000)] {
+            assert_eq!(seconds(text), Ok(Duration::from_millis(ms)));
+        }
+        assert!(["", "s", "-1s", "1w", "1 s", "infs", "99999d"].iter().all(|text| seconds(text).is_err()));
+    }
 
     #[test]
     fn the_host_flag_of_redis_cli_is_a_usage_error() {

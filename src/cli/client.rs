@@ -58,6 +58,13 @@ pub(super) enum ClientError {
     Refused(String),
 }
 
+impl ClientError {
+    /// Whether the server has an older version, which lacks an option of the request.
+    pub(super) fn is_unknown_option(&self) -> bool {
+        matches!(self, Self::Refused(error) if error == "ERR syntax error")
+    }
+}
+
 impl From<ClientError> for Outcome {
     fn from(error: ClientError) -> Self {
         match error {
@@ -128,6 +135,10 @@ impl Client {
         let mut attempts = JoinSet::new();
         let (mut next_attempt_at, mut started) = (now(), 0_u64);
         let mut has_contact = self.has_answer;
+        if !has_contact {
+            // Each address gets another attempt before the client gives up early.
+            self.failures.clear();
+        }
         loop {
             let (index, sent_at, result) = tokio::select! {
                 biased;

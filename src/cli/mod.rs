@@ -10,6 +10,8 @@ mod arguments;
 mod client;
 mod columns;
 mod connection;
+mod console;
+mod entry;
 mod lock;
 mod outcome;
 mod status;
@@ -30,6 +32,7 @@ pub fn run(args: &[OsString]) -> Option<Outcome> {
         Subcommand::Status(arguments) => block_on(status::run(arguments)),
         Subcommand::Agent(arguments) => block_on(agent::run(arguments)),
         Subcommand::LockGuard(job) => block_on(lock::guard::run(job)),
+        Subcommand::LockWitness => Ok(lock::witness::run()),
         Subcommand::LockExec(job) => Err(lock::exec::run(&job)),
     });
     Some(outcome.unwrap_or_else(|failure| failure))

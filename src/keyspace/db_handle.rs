@@ -100,7 +100,8 @@ impl DbHandle<'_> {
             // A key lives through the millisecond of its deadline.
             self.recorder.stats.expiry_lag.record(self.now.since(deadline.at) - 1);
         }
-        let Item { key, value, .. } = self.remove_item(hash, handle, HoldEnd::Expired);
+        let end = self.end_of_lease(handle);
+        let Item { key, value, .. } = self.remove_item(hash, handle, end);
         self.discard(value);
         self.recorder.stats.expired += 1;
         self.recorder.log_expiry(self.db, &[b"DEL", key.as_bytes()]);

@@ -17,3 +17,16 @@ mod tests;
 pub(crate) use linux::{clock, files, process, sockets};
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub(crate) use portable::{clock, files, process, sockets};
+
+/// A process of this machine.
+#[derive(Debug, Clone)]
+pub(crate) struct Process {
+    pub(crate) id: nix::unistd::Pid,
+    /// When it has started, in any format. A later process with the same id has another text.
+    pub(crate) start: String,
+    pub(crate) parent: nix::unistd::Pid,
+    pub(crate) group: nix::unistd::Pid,
+    pub(crate) name: String,
+    /// It has ended, but its parent has not waited for it yet.
+    pub(crate) is_zombie: bool,
+}

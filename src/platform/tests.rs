@@ -46,6 +46,14 @@ fn machine_and_process_are_known() {
 }
 
 #[test]
+fn list_of_processes_has_this_one() {
+    use nix::unistd::{getpgrp, getpid, getppid};
+    let own = process::list_processes().into_iter().find(|it| it.id == getpid()).expect("it runs");
+    assert_eq!((own.parent, own.group, own.is_zombie), (getppid(), getpgrp(), false));
+    assert!(!own.name.is_empty() && !own.start.is_empty(), "{own:?}");
+}
+
+#[test]
 fn changes_of_space_and_cache_keep_the_data() {
     const LEN: usize = 700_001;
     let dir = Scratch::new();

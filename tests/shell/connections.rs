@@ -19,6 +19,15 @@ fn without_a_server_the_exit_code_is_69() {
 }
 
 #[test]
+fn wait_covers_a_server_that_starts_late() {
+    let port = free_port();
+    let early = Running::start(&mut lock(port, "-w 1m k", "echo ran"));
+    run(&mut lock(port, "-w 500ms -E 0 k", "echo ran")).assert_failure(69, "Connection refused");
+    let _server = Server::start_at(port, &["--port", &port.to_string()]);
+    early.end().assert_is(0, "ran\n");
+}
+
+#[test]
 fn password_and_user_are_checked() {
     let server = Server::start(&["--requirepass", "secret"]);
     let echo = |words: &str| lock(server.port, words, "echo ran");

@@ -1,17 +1,25 @@
 //! `holdfast lock` and `holdfast locks`, run as a user runs them.
 
 mod connections;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod descendants;
+#[cfg(target_os = "linux")]
+mod flock;
 mod list;
 mod losses;
 mod modes;
+mod nesting;
 mod runs;
 #[cfg(target_os = "linux")]
 mod terminal;
 
-use crate::harness::{Server, command, send_signal, wait_for};
+use crate::harness::{Server, send_signal, wait_for};
 use nix::sys::signal::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Duration;
 
 /// A script that prints its process id, and ends with 0 when it gets a line.
 const WAITS: &str = "echo $$; read line";
@@ -20,10 +28,20 @@ fn url(port: u16) -> String {
     format!("redis://127.0.0.1:{port}")
 }
 
+/// A program that does not depend on how the tests were started: `nohup make test &` ignores signals, and a wrapper in
+/// the foreground of a terminal takes each SIGINT for Ctrl-C.
+fn with_default_signals(program: &str) -> Command {
+    let mut command = Command::new("env");
+    // The env(1) of macOS lacks the option.
+    command.args(cfg!(target_os = "linux").then_some("--default-signal")).arg(program).process_group(0);
+    command.env_remove("HOLDFAST_OWNER").env_remove("REDISCLI_AUTH");
+    command
+}
+
 /// The program with these words as arguments, as a client of the server on `port`.
 fn client(port: u16, words: &str) -> Command {
-    let mut client = command();
-    client.args(words.split_whitespace()).env("HOLDFAST_URL", url(port)).env_remove("REDISCLI_AUTH");
+    let mut client = with_default_signals(env!("CARGO_BIN_EXE_holdfast"));
+    client.args(words.split_whitespace()).env("HOLDFAST_URL", url(port));
     client
 }
 
@@ -60,17 +78,42 @@ fn run(command: &mut Command) -> Ended {
     Running::start(command).end()
 }
 
+/// The lines of a pipe, with their ends. Each wait for one has a limit.
+struct Lines(Receiver<String>);
+
+impl Lines {
+    fn of(pipe: Option<impl Read + Send + 'static>) -> Self {
+        let (mut pipe, (sender, receiver)) = (BufReader::new(pipe.expect("a pipe")), channel());
+        std::thread::spawn(move || {
+            let mut line = String::new();
+            while pipe.read_line(&mut line).expect("text") > 0 && sender.send(std::mem::take(&mut line)).is_ok() {}
+        });
+        Self(receiver)
+    }
+}
+
+impl Iterator for Lines {
+    type Item = String;
+
+    fn next(&mut self) -> Option<String> {
+        let line = self.0.recv_timeout(Duration::from_secs(50));
+        assert_ne!(line, Err(RecvTimeoutError::Timeout), "the pipe stays open and silent");
+        line.ok()
+    }
+}
+
 /// A process with pipes. Dropping it kills the process.
 struct Running {
     child: Child,
-    output: BufReader<ChildStdout>,
+    output: Lines,
+    errors: Lines,
 }
 
 impl Running {
     fn start(command: &mut Command) -> Self {
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("it starts");
-        Self { output: BufReader::new(child.stdout.take().expect("a pipe")), child }
+        Self { output: Lines::of(child.stdout.take()), errors: Lines::of(child.stderr.take()), child }
     }
 
     /// Starts `holdfast lock` with a script whose first line of output is a process id, and returns that, too.
@@ -82,9 +125,7 @@ impl Running {
     }
 
     fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.output.read_line(&mut line).expect("text");
-        line.trim_end().to_owned()
+        self.output.next().unwrap_or_default().trim_end().to_owned()
     }
 
     fn write(&mut self, text: &str) {
@@ -103,10 +144,8 @@ impl Running {
 
     /// Waits for the end. The input stays open.
     fn end(mut self) -> Ended {
+        let (output, errors) = (self.output.by_ref().collect(), self.errors.by_ref().collect());
         wait_for("the process does not end", || self.child.try_wait().expect("a child").is_some());
-        let (mut output, mut errors) = (String::new(), String::new());
-        self.output.read_to_string(&mut output).expect("text");
-        self.child.stderr.take().expect("a pipe").read_to_string(&mut errors).expect("text");
         Ended { code: self.child.wait().expect("a child").code().unwrap_or(-1), output, errors }
     }
 }

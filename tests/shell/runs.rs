@@ -1,9 +1,8 @@
 //! A command that runs under a lock: what it gets, how it ends, and the command line.
 
-use super::{Running, WAITS, client, is_held, lock, run, state, url, wait_for_waiters};
+use super::{Running, WAITS, client, is_held, lock, run, state, url, wait_for_waiters, with_default_signals};
 use crate::harness::{Scratch, Server, command, free_port, wait_for};
 use nix::sys::signal::Signal;
-use std::process::Command;
 
 #[test]
 fn command_gets_input_and_lock_and_its_exit_code_is_returned() {
@@ -28,8 +27,11 @@ fn arguments_reach_the_command_unchanged_and_no_descriptor_leaks() {
     run(client(server.port, "lock k -- printf %s| -- --ttl $HOME *").arg("a b")).assert_is(0, "--|--ttl|$HOME|*|a b|");
     for probe in ["ls /proc/self/fd", "grep -E ^Sig(Blk|Ign) /proc/self/status"] {
         let words: Vec<_> = probe.split(' ').collect();
-        let direct = run(Command::new(words[0]).args(&words[1..]));
+        let direct = run(with_default_signals(words[0]).args(&words[1..]));
         assert_eq!(run(&mut client(server.port, &format!("lock k -- {probe}"))), direct);
+    }
+    if cfg!(not(feature = "portable")) && std::path::Path::new("/sys/kernel/mm/transparent_hugepage").exists() {
+        run(&mut lock(server.port, "k", "grep THP_enabled /proc/self/status")).assert_is(0, "THP_enabled:\t1\n");
     }
 }
 
@@ -82,17 +84,33 @@ fn hold_at_least_keeps_the_lock_after_a_short_command() {
 }
 
 #[test]
+fn end_of_hold_at_least_is_a_release_unless_a_renewal_follows() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    for words in ["job:a", "-s job:b", "job:c job:d"] {
+        run(&mut lock(server.port, &format!("--hold-at-least 1s {words}"), "true")).assert_is(0, "");
+    }
+    for options in ["PX 60000", "PX 60000 XX FINAL", "PX 1 XX"] {
+        assert!(client.ask(&format!("LOCK renewed me {options}")).starts_with(':'));
+    }
+    for options in ["PX 9 FINAL", "SESSION XX FINAL", "XX FINAL PX 9"] {
+        assert_eq!(client.ask(&format!("LOCK renewed me {options}")), "-ERR syntax error");
+    }
+    wait_for("a lock stays", || client.ask("EXISTS job:a job:b job:c job:d renewed") == ":0");
+    let history = client.ask("LOCKS HISTORY MATCH job:*");
+    assert_eq!((history.matches("\"end\"").count(), history.matches("released").count()), (4, 4), "{history}");
+    assert!(client.ask("LOCKS HISTORY MATCH renewed").contains("expired"));
+}
+
+#[test]
 fn signals_reach_the_whole_group_and_the_lock_stays() {
     let server = Server::start(&[]);
     let traps = "for s in TERM INT HUP QUIT USR1 USR2; do trap \"echo $s\" $s; done";
     let script = format!("trap : TERM INT HUP QUIT USR1 USR2; ({traps}; echo $$; until read line; do :; done)");
     let (mut wrapper, _) = Running::holding(server.port, "k", &script);
-    // A test that a script runs in the background ignores SIGINT and SIGQUIT, and so does the wrapper then.
-    let ignored = run(Command::new("sh").args(["-c", "kill -INT $$"])).code == 0;
-    let names = ["TERM", "HUP", "USR1", "USR2", "INT", "QUIT"];
-    for name in &names[..if ignored { 4 } else { 6 }] {
+    for name in ["TERM", "HUP", "USR1", "USR2", "INT", "QUIT"] {
         wrapper.signal(format!("SIG{name}").parse().expect("a signal"));
-        assert_eq!(wrapper.line(), *name);
+        assert_eq!(wrapper.line(), name);
     }
     assert!(is_held(&server, "k"));
     wrapper.finish().assert_is(0, "");
@@ -112,7 +130,7 @@ fn signal_during_the_wait_ends_it_unless_it_is_ignored() {
     waiter.signal(Signal::SIGHUP);
     waiter.end().assert_is(129, "");
     wait_for_waiters(&server, "k", 0);
-    let mut nohup = Command::new("nohup");
+    let mut nohup = with_default_signals("nohup");
     nohup.args([env!("CARGO_BIN_EXE_holdfast"), "lock", "--url", &url(server.port), "k", "--"]);
     let waiter = Running::start(nohup.args(["sh", "-c", "kill -HUP $$; echo ran"]));
     wait_for_waiters(&server, "k", 1);
@@ -130,7 +148,7 @@ fn rest_of_the_group_ends_before_the_lock_is_released() {
     wrapper.write("\n");
     wait_for("the lock stays", || !is_held(&server, "k"));
     assert_eq!(state(stubborn), None);
-    wrapper.end().assert_is(0, "");
+    wrapper.end().assert_failure(0, &format!("sleep ({stubborn})"));
 }
 
 #[test]

@@ -11,14 +11,14 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 /// bash on its own terminal. `$H` is the program under test.
-struct Shell {
+pub(super) struct Shell {
     bash: Child,
     terminal: PtyMaster,
     screen: String,
 }
 
 impl Shell {
-    fn start(server: &Server) -> Self {
+    pub(super) fn start(server: &Server) -> Self {
         let terminal =
             posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC).expect("a terminal");
         grantpt(&terminal).and_then(|()| unlockpt(&terminal)).expect("its other side");
@@ -35,13 +35,13 @@ impl Shell {
         shell
     }
 
-    fn press(&mut self, keys: &str) {
+    pub(super) fn press(&mut self, keys: &str) {
         self.terminal.write_all(keys.as_bytes()).expect("the terminal takes input");
     }
 
     /// Waits for `text`, and returns what the terminal has shown before it.
     #[track_caller]
-    fn expect(&mut self, text: &str) -> String {
+    pub(super) fn expect(&mut self, text: &str) -> String {
         let deadline = Instant::now() + Duration::from_secs(20);
         loop {
             if let Some((before, after)) = self.screen.split_once(text) {
@@ -141,4 +141,18 @@ fn ctrl_z_reaches_a_command_without_the_terminal_and_the_guard_ends_it() {
     wait_for("the command outlives its lease", || state(command).is_none());
     shell.press("fg; echo code $?\n");
     shell.expect("code 76");
+}
+
+#[test]
+fn wait_names_the_holder_and_ctrl_c_ends_it_with_its_script() {
+    let server = Server::start(&[]);
+    assert!(server.connect().ask("LOCK k worker-a PX 600000").starts_with(':'));
+    let mut shell = Shell::start(&server);
+    shell.press("bash -c '$H lock k -- true; exit 0'\n");
+    shell.expect("holdfast: waiting for k, held for ");
+    shell.expect("by worker-a");
+    shell.press("\x03");
+    shell.expect("prompt>");
+    shell.press("echo code $?\n");
+    shell.expect("code 130");
 }

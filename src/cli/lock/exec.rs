@@ -6,7 +6,7 @@ use super::terminal::Terminal;
 use crate::cli::arguments::Job;
 use crate::cli::outcome::{Exit, Outcome};
 use crate::config::ConfigError;
-use crate::platform::process::end_with_parent;
+use crate::platform::process::{allow_huge_pages, end_with_parent};
 use nix::unistd::getpgrp;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
@@ -21,6 +21,7 @@ pub(in crate::cli) fn run(job: &Job) -> Outcome {
     {
         terminal.give_to(getpgrp());
     }
+    allow_huge_pages();
     signals::unblock();
     let (program, arguments) = job.command.split_first().expect("the command is required");
     let error = Command::new(program).args(arguments).exec();

@@ -1,5 +1,7 @@
 //! Takes, renews and releases the lock of one owner. It knows no process.
 
+use super::nesting::nested_owner;
+use super::notice::announce_wait;
 use crate::cli::arguments::LockArguments;
 use crate::cli::client::{Answer, Client, ClientError, Timing};
 use crate::cli::connection::Request;
@@ -20,8 +22,8 @@ const DEFAULT_KILL_AFTER: Duration = Duration::from_secs(5);
 const BLOCK: Duration = Duration::from_secs(1);
 /// The bounds of [`Timing::patience`].
 const PATIENCE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
-/// The pause after a renewal that got an error.
-const RENEWAL_PAUSE: Duration = Duration::from_millis(200);
+/// The pause after a renewal that got an error, and between two searches for a server that has not started.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How often a grant may turn out to be too old before the wrapper gives up.
 const CONFIRMATIONS: usize = 3;
 
@@ -65,7 +67,7 @@ impl Claim {
     fn lock(&self, lease: Duration, options: &[&str]) -> Request {
         let mut request = self.request("LOCK");
         request.extend(["PX".into(), milliseconds(lease).into()]);
-        request.extend(options.iter().copied().chain(self.sharing.iter().map(String::as_str)).map(Vec::from));
+        request.extend(self.sharing.iter().map(String::as_str).chain(options.iter().copied()).map(Vec::from));
         request
     }
 
@@ -90,7 +92,7 @@ fn milliseconds(time: Duration) -> String {
 pub(super) struct Hold {
     client: Client,
     pub(super) claim: Claim,
-    ttl: Duration,
+    pub(super) ttl: Duration,
     pub(super) kill_after: Duration,
     /// When the last confirmed renewal was sent.
     renewed_at: Uptime,
@@ -119,6 +121,7 @@ impl Hold {
         };
         let prefix = arguments.owner_prefix.clone().unwrap_or_else(host_name);
         let owner = format!("{prefix}:{}:{:016x}", std::process::id(), SmallRng::from_os_rng().random::<u64>());
+        let owner = if arguments.owner_prefix.is_some() { owner } else { nested_owner(owner) };
         let client = Client::new(&arguments.servers)?;
         Ok(Self {
             client,
@@ -145,7 +148,7 @@ impl Hold {
 
     /// Takes the lock; `None` if it is still busy after `wait`. The future may be dropped.
     pub(super) async fn take(&mut self, wait: Option<Duration>) -> Result<Option<Grant>, Outcome> {
-        let wait_end = wait.map_or(Uptime::MAX, |wait| now() + wait);
+        let wait_end = wait.map(|wait| now() + wait);
         for _ in 0..CONFIRMATIONS {
             if !self.wait_for_grant(wait_end).await? {
                 return Ok(None);
@@ -160,11 +163,28 @@ impl Hold {
         Err(Exit::Lost.because("the lock was lost before the command could start: the server is too slow for --ttl"))
     }
 
-    async fn wait_for_grant(&mut self, wait_end: Uptime) -> Result<bool, ClientError> {
-        // The first request does not block, so that a missing server is noticed early.
-        let timing = self.timing(Duration::ZERO, now() + CLI_SERVER_TIMEOUT);
-        let mut answer = self.client.ask(|| self.claim.lock(self.ttl, &[]), timing).await?;
+    /// The first request. It does not block, so that a missing server is noticed early. Only a wait with an end covers
+    /// a server that starts late: otherwise a wrong address would make a job hang.
+    async fn try_lock(&mut self, wait_end: Option<Uptime>) -> Result<Answer, ClientError> {
+        loop {
+            let timing = self.timing(Duration::ZERO, now() + CLI_SERVER_TIMEOUT);
+            match (self.client.ask(|| self.claim.lock(self.ttl, &[]), timing).await, wait_end) {
+                (Err(ClientError::NoServer(_)), Some(end)) if now() < end => {
+                    sleep_until(end.min(now() + RETRY_PAUSE)).await;
+                }
+                (result, _) => return result,
+            }
+        }
+    }
+
+    async fn wait_for_grant(&mut self, wait_end: Option<Uptime>) -> Result<bool, ClientError> {
+        let mut answer = self.try_lock(wait_end).await?;
+        let wait_end = wait_end.unwrap_or(Uptime::MAX);
         let block = || wait_end.saturating_sub(now()).min(BLOCK);
+        if answer.reply == OwnedFrame::Null && !block().is_zero() {
+            let timing = self.timing(Duration::ZERO, wait_end.min(now() + CLI_SERVER_TIMEOUT));
+            announce_wait(&mut self.client, &self.claim.keys, timing).await;
+        }
         while self.claim.tokens(&answer.reply)?.is_none() {
             if block().is_zero() {
                 return Ok(false);
@@ -193,7 +213,7 @@ impl Hold {
                     Ok((Some(tokens), sent_at)) if tokens == grant.tokens => break sent_at,
                     Ok(_) => return,
                     Err(error) if is_replaced(&error) => return,
-                    Err(_) => tokio::time::sleep(RENEWAL_PAUSE).await,
+                    Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
                 }
             };
             extend(self.deadline());
@@ -210,12 +230,16 @@ impl Hold {
     /// Releases the lock or leaves the queue. If `keep_until` is in the future, makes the lease end then instead.
     pub(super) async fn release(&mut self, keep_until: Option<Uptime>, timeout: Duration) -> Release {
         let keep_until = keep_until.filter(|end| *end > now());
-        let request = || match keep_until {
-            Some(end) => self.claim.lock(end.saturating_sub(now()), &["XX"]),
+        let request = |options: &[&str]| match keep_until {
+            Some(end) => self.claim.lock(end.saturating_sub(now()), options),
             None => self.claim.request("UNLOCK"),
         };
         let timing = self.timing(Duration::ZERO, now() + timeout);
-        let was_held = match self.client.ask(request, timing).await {
+        let mut answer = self.client.ask(|| request(&["XX", "FINAL"]), timing).await;
+        if answer.as_ref().is_err_and(ClientError::is_unknown_option) {
+            answer = self.client.ask(|| request(&["XX"]), timing).await;
+        }
+        let was_held = match answer {
             Ok(Answer { reply, .. }) if keep_until.is_some() => reply != OwnedFrame::Null,
             // The first request may have released it.
             Ok(Answer { is_repeated: true, .. }) => true,

@@ -40,10 +40,15 @@ pub(super) enum Report {
     },
     /// This signal, which the guard has not sent, has suspended the command.
     Suspended(i32),
-    /// The whole group has ended in time. This is the exit code of the command.
-    Exited(u8),
-    /// The whole group has ended, after the lock was lost or not renewed in time.
-    Lost,
+    /// The group of the command has got this signal from the terminal.
+    Interrupted(i32),
+    /// The last report.
+    Ended {
+        /// The exit code of the command; `None` if the lock was lost or not renewed in time.
+        code: Option<u8>,
+        /// SIGKILL has not ended a process that had to end.
+        has_survivors: bool,
+    },
 }
 
 /// A time in a message, rounded down.

@@ -1,15 +1,16 @@
-//! When the group of the command gets SIGTERM and SIGKILL. It reads no clock and sends no signal.
+//! When the processes of the command get SIGTERM and SIGKILL. It reads no clock and sends no signal.
 
 use crate::cli::system::Uptime;
+use crate::limits::CLI_HELPER_TIME;
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// The group must get SIGTERM now.
-    Ending,
-    /// The group got SIGTERM at this moment.
+    /// The processes must get SIGTERM at this moment.
+    Ending(Uptime),
+    /// They got SIGTERM at this moment.
     Terminated(Uptime),
     Killed(Uptime),
 }
@@ -19,11 +20,12 @@ pub(super) struct Schedule {
     kill_after: Duration,
     phase: Phase,
     is_lost: bool,
+    is_interrupted: bool,
 }
 
 impl Schedule {
     pub(super) fn new(deadline: Uptime, kill_after: Duration) -> Self {
-        Self { deadline, kill_after, phase: Phase::Running, is_lost: false }
+        Self { deadline, kill_after, phase: Phase::Running, is_lost: false, is_interrupted: false }
     }
 
     /// The lease was renewed. This does not save a command that is being stopped.
@@ -33,16 +35,32 @@ impl Schedule {
         }
     }
 
-    /// The command has exited, so the rest of its group must end.
-    pub(super) fn end(&mut self) {
+    /// The command has exited, so its other processes must end.
+    pub(super) fn end(&mut self, now: Uptime) {
         if self.phase == Phase::Running {
-            self.phase = Phase::Ending;
+            self.phase = Phase::Ending(now + CLI_HELPER_TIME);
         }
+    }
+
+    /// A signal has asked the command to end. The command decides when it does.
+    pub(super) fn interrupt(&mut self) {
+        self.is_interrupted = true;
     }
 
     pub(super) fn lose(&mut self) {
         self.is_lost = true;
-        self.end();
+        self.end(Uptime::ZERO);
+    }
+
+    /// The wrapper has ended, so SIGKILL is due.
+    pub(super) fn abandon(&mut self) {
+        self.deadline = Uptime::ZERO;
+        self.lose();
+    }
+
+    /// Whether nothing has disturbed the command. Only then do its helpers get time, and its daemons stay.
+    pub(super) fn is_normal(&self) -> bool {
+        !self.is_lost && !self.is_interrupted
     }
 
     pub(super) fn is_lost(&self) -> bool {
@@ -57,13 +75,14 @@ impl Schedule {
     pub(super) fn due_at(&self) -> Uptime {
         match self.phase {
             Phase::Running => self.deadline.saturating_sub(self.kill_after),
-            Phase::Ending => Uptime::ZERO,
+            Phase::Ending(at) if self.is_normal() => at.min(self.deadline.saturating_sub(self.kill_after)),
+            Phase::Ending(_) => Uptime::ZERO,
             Phase::Terminated(at) => self.deadline.min(at + self.kill_after),
             Phase::Killed(_) => Uptime::MAX,
         }
     }
 
-    /// The signal that the group must get now.
+    /// The signal that the processes must get now.
     pub(super) fn advance(&mut self, now: Uptime) -> Option<Signal> {
         if now < self.due_at() {
             return None;
@@ -107,10 +126,21 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_or_an_exit_ends_the_group_at_once() {
+    fn a_loss_ends_the_processes_at_once() {
         assert_eq!(play(10, Schedule::lose), (vec![(10, SIGTERM), (15, SIGKILL)], true));
         assert_eq!(play(24, Schedule::lose), (vec![(22, SIGTERM), (27, SIGKILL)], true));
-        assert_eq!(play(10, Schedule::end), (vec![(10, SIGTERM), (15, SIGKILL)], false));
+        assert_eq!(play(10, Schedule::abandon), (vec![(10, SIGKILL)], true));
+    }
+
+    #[test]
+    fn helpers_get_time_only_after_a_normal_end_and_within_the_lease() {
+        assert_eq!(play(10, |it| it.end(Uptime::from_secs(10))), (vec![(12, SIGTERM), (17, SIGKILL)], false));
+        assert_eq!(play(21, |it| it.end(Uptime::from_secs(21))), (vec![(22, SIGTERM), (27, SIGKILL)], true));
+        let interrupted = |schedule: &mut Schedule| {
+            schedule.interrupt();
+            schedule.end(Uptime::from_secs(10));
+        };
+        assert_eq!(play(10, interrupted), (vec![(10, SIGTERM), (15, SIGKILL)], false));
     }
 
     #[test]
@@ -118,7 +148,7 @@ mod tests {
         let new = || Schedule::new(Uptime::from_secs(27), Duration::from_secs(5));
         let (mut late, mut too_late) = (new(), new());
         assert_eq!((late.advance(Uptime::from_secs(26)), late.due_at().as_secs()), (Some(SIGTERM), 27));
-        too_late.end();
+        too_late.end(Uptime::from_secs(27));
         assert_eq!((too_late.advance(Uptime::from_secs(27)), too_late.is_lost()), (Some(SIGKILL), true));
     }
 }

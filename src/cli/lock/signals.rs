@@ -9,11 +9,18 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 /// The signals that the command gets if the wrapper gets them.
 const PASSED_ON: [Signal; 8] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGTSTP, SIGCONT];
 
+/// The signals that ask a job to end.
+pub(super) const INTERRUPTS: [Signal; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
+
 const VALID: &str = "the signals are valid";
 
-/// Blocks the signals that are passed on, in this thread and in those that it starts.
-pub(super) fn block() {
-    SigSet::from_iter(PASSED_ON).thread_block().expect(VALID);
+/// Blocks the signals that are passed on and `others`, in this thread and in the threads and processes that it starts.
+pub(super) fn block(others: &[Signal]) {
+    PASSED_ON.iter().chain(others).copied().collect::<SigSet>().thread_block().expect(VALID);
+}
+
+pub(super) fn unless_ignored(signals: &[Signal]) -> SigSet {
+    signals.iter().copied().filter(|signal| !receives_ignored(*signal)).collect()
 }
 
 pub(super) fn unblock() {
@@ -22,8 +29,13 @@ pub(super) fn unblock() {
 
 /// Suspends this process as SIGTSTP does. Returns when it continues, or at once if no shell could continue it.
 pub(super) fn suspend() {
-    let stop = SigSet::from(SIGTSTP);
-    raise(SIGTSTP).and_then(|()| stop.thread_unblock()).and_then(|()| stop.thread_block()).expect(VALID);
+    take_default_action(SIGTSTP);
+}
+
+/// Lets a blocked signal do to this process what it does to others.
+pub(super) fn take_default_action(signal: Signal) {
+    let set = SigSet::from(signal);
+    raise(signal).and_then(|()| set.thread_unblock()).and_then(|()| set.thread_block()).expect(VALID);
 }
 
 pub(super) struct Signals(UnboundedReceiver<Signal>);
@@ -31,11 +43,16 @@ pub(super) struct Signals(UnboundedReceiver<Signal>);
 impl Signals {
     /// Receives the signals that are passed on, unless the process ignores them. No other thread may exist yet.
     pub(super) fn listen() -> Self {
-        block();
-        let awaited: SigSet = PASSED_ON.into_iter().filter(|signal| !receives_ignored(*signal)).collect();
+        block(&[]);
+        let awaited = unless_ignored(&PASSED_ON);
         let (sender, receiver) = unbounded_channel();
         std::thread::spawn(move || while awaited.wait().is_ok_and(|signal| sender.send(signal).is_ok()) {});
         Self(receiver)
+    }
+
+    /// Whether this signal has arrived since the last call of [`Signals::next`]. Discards other signals.
+    pub(super) fn has_received(&mut self, signal: Signal) -> bool {
+        std::iter::from_fn(|| self.0.try_recv().ok()).any(|received| received == signal)
     }
 
     /// The future may be dropped.

@@ -3,8 +3,10 @@
 //! To a shell, the wrapper and the command look like one job. If one of them is suspended, so is the other. No renewal
 //! is sent then, so the guard ends a job that stays suspended.
 
+use super::descendants::Descendants;
 use super::hold::{Grant, Hold, REMOVED};
 use super::link::{self, Order, Receiver, Report, Sender};
+use super::nesting;
 use super::signals::{self, Signals};
 use super::terminal::{self, Terminal};
 use crate::cli::arguments::Job;
@@ -14,7 +16,7 @@ use nix::unistd::{Pid, getpgrp};
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command};
+use std::process::Child;
 
 /// How the command has ended.
 pub(super) enum Ending {
@@ -25,7 +27,28 @@ pub(super) enum Ending {
     GuardEnded,
 }
 
+/// A signal that concerns the caller of the wrapper, too.
+#[derive(Clone, Copy)]
+pub(super) enum Interrupt {
+    /// The terminal has sent it to the group of the command, instead of that of the caller.
+    Diverted(Signal),
+    /// The wrapper has got SIGINT while its group had the terminal.
+    Typed,
+    /// The wrapper has got SIGINT from a process.
+    Sent,
+}
+
+pub(super) struct Ended {
+    pub(super) ending: Ending,
+    /// A process that had to end still runs. The guard has named it.
+    pub(super) has_survivors: bool,
+    pub(super) interrupt: Option<Interrupt>,
+    /// Finds the processes that the guard has left.
+    pub(super) descendants: Descendants,
+}
+
 pub(super) struct Supervisor {
+    descendants: Descendants,
     guard: Child,
     orders: Sender<Order>,
     reports: Receiver<Report>,
@@ -42,15 +65,16 @@ impl Supervisor {
         let (orders, reports, socket) = link::create().map_err(cannot_start)?;
         orders.send(&Order::Start { deadline: hold.deadline().into(), kill_after: hold.kill_after.into() });
         let mut guard = Job { foreground, command }.process("lock-guard");
-        describe_lock(&mut guard, hold, grant);
+        nesting::set_variables(&mut guard, &hold.claim.owner, &hold.claim.keys, &grant.tokens);
+        let descendants = Descendants::adopt();
         let guard = guard.stdin(socket).process_group(0).spawn().map_err(cannot_start)?;
-        Ok(Self { guard, orders, reports, control })
+        Ok(Self { descendants, guard, orders, reports, control })
     }
 
-    /// Keeps the lock until the command and the rest of its group have ended.
-    pub(super) async fn supervise(self, hold: &mut Hold, grant: &Grant, signals: &mut Signals) -> Ending {
-        let Self { mut guard, orders, mut reports, mut control } = self;
-        let mut is_removed = false;
+    /// Keeps the lock until the command and its other processes have ended.
+    pub(super) async fn supervise(self, hold: &mut Hold, grant: &Grant, signals: &mut Signals) -> Ended {
+        let Self { mut descendants, mut guard, orders, mut reports, mut control } = self;
+        let (mut is_removed, mut interrupt) = (false, None);
         let last_report = {
             let renewals = hold.keep(grant, |deadline| orders.send(&Order::Extend { deadline: deadline.into() }));
             let mut renewals = std::pin::pin!(renewals);
@@ -60,9 +84,18 @@ impl Supervisor {
                     report = reports.next() => match report {
                         Some(Report::Started { group }) => control.group = Some(Pid::from_raw(group)),
                         Some(Report::Suspended(signal)) => control.follow_suspension(signal, &orders),
+                        Some(Report::Interrupted(signal)) => {
+                            interrupt = Signal::try_from(signal).ok().map(Interrupt::Diverted);
+                        }
                         last => break last,
                     },
-                    signal = signals.next() => control.pass_on(signal, &orders),
+                    signal = signals.next() => {
+                        if signal == Signal::SIGINT {
+                            let is_typed = control.terminal.as_ref().is_some_and(Terminal::is_ours);
+                            interrupt.get_or_insert(if is_typed { Interrupt::Typed } else { Interrupt::Sent });
+                        }
+                        control.pass_on(signal, &orders);
+                    }
                     () = &mut renewals, if !is_removed => {
                         is_removed = true;
                         orders.send(&Order::Stop);
@@ -71,36 +104,17 @@ impl Supervisor {
             }
         };
         let ending = match last_report {
-            Some(Report::Exited(code)) => Ending::Exited(code),
+            Some(Report::Ended { code: Some(code), .. }) => Ending::Exited(code),
             Some(_) if is_removed => Ending::Lost(REMOVED.to_owned()),
             Some(_) => Ending::Lost(hold.why_overdue()),
-            None => {
-                // Fails if the group has ended.
-                let _ = control.group.map(|group| killpg(group, Signal::SIGKILL));
-                Ending::GuardEnded
-            }
+            None => Ending::GuardEnded,
         };
+        descendants.group = control.group;
         control.take_terminal_back();
         // Fails if this process ignores SIGCHLD. The system has removed the guard then.
         let _ = guard.wait();
-        ending
-    }
-}
-
-/// Sets the variables that the command gets.
-fn describe_lock(process: &mut Command, hold: &Hold, grant: &Grant) {
-    // Those of an outer `holdfast lock` with more keys.
-    for (name, _) in std::env::vars_os() {
-        let number =
-            name.to_str().and_then(|it| it.strip_prefix("HOLDFAST_KEY_").or(it.strip_prefix("HOLDFAST_TOKEN_")));
-        if number.is_some_and(|number| number.parse::<u32>().is_ok()) {
-            process.env_remove(name);
-        }
-    }
-    process.env("HOLDFAST_OWNER", &hold.claim.owner);
-    for (number, (key, token)) in (1..).zip(hold.claim.keys.iter().zip(&grant.tokens)) {
-        let suffix = if number == 1 { String::new() } else { format!("_{number}") };
-        process.env(format!("HOLDFAST_KEY{suffix}"), key).env(format!("HOLDFAST_TOKEN{suffix}"), token.to_string());
+        let has_survivors = matches!(last_report, Some(Report::Ended { has_survivors: true, .. }));
+        Ended { ending, has_survivors, interrupt, descendants }
     }
 }
 

@@ -45,7 +45,7 @@ const LOCK: ServerCommand = ServerCommand::engine(
         complexity: "O(log(N)) where N is the number of clients that wait for the lock.",
         syntax: "key owner lease=<PX milliseconds | EX seconds | SESSION> \
                  condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
-                 sharing=[SHARED [LIMIT count]] [NODEADLOCK]",
+                 sharing=[SHARED [LIMIT count]] [NODEADLOCK] [FINAL]",
         ..Spec::new("lock", -4, Group::Generic, Flags::WRITE.union(Flags::BLOCKING))
     },
     |cx, out| take_locks(cx, out, Form::OneKey),
@@ -59,7 +59,7 @@ const MLOCK: ServerCommand = ServerCommand::engine(
         complexity: "O(K*log(N)) where K is the number of keys and N the number of clients that wait.",
         syntax: "numkeys key [key ...] owner lease=<PX milliseconds | EX seconds | SESSION> \
                  condition=[XX | BLOCK milliseconds | QUEUE milliseconds channel] \
-                 sharing=[SHARED [LIMIT count]] [NODEADLOCK]",
+                 sharing=[SHARED [LIMIT count]] [NODEADLOCK] [FINAL]",
         ..Spec::new("mlock", -5, Group::Generic, Flags::WRITE.union(Flags::BLOCKING).union(Flags::MOVABLEKEYS))
             .needs_level(2)
     },
@@ -83,6 +83,9 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
         cx.client.session.set_flags(SessionFlags::NEEDS_KEEPALIVE);
     }
     if cx.engine.take_or_renew_locks(cx.client.session.id, &request, form, out)? {
+        if parse::is_final(&request, cx.args) {
+            mark_leases_final(cx, &request);
+        }
         return Ok(Flow::Next);
     }
     if request.acquire != Acquire::Never {
@@ -99,6 +102,17 @@ fn take_locks(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> Ser
     }
     out.nil();
     Ok(Flow::Next)
+}
+
+#[cold]
+fn mark_leases_final(cx: &mut ServerContext<'_>, request: &LockRequest<'_>) {
+    let mut database = cx.engine.replica.db_handle(request.db);
+    for key in request.keys {
+        database.mark_lease_final(key);
+        if request.mode.is_shared() {
+            database.mark_lease_final(&hold_key(key, request.owner));
+        }
+    }
 }
 
 fn count_refusal(cx: &mut ServerContext<'_>, &LockRequest { db, keys, owner, .. }: &LockRequest<'_>) {

@@ -77,6 +77,8 @@ pub(super) fn request(form: Form, db: usize, argv: Argv<'_>) -> Result<LockReque
             limit.replace(holder_limit(value()?)?).is_some()
         } else if is(option, "nodeadlock") {
             std::mem::replace(&mut refuses_deadlock, true)
+        } else if is(option, "final") {
+            options.len() > 0 || acquire != Some(Acquire::Never) || lease == Some(Lease::Session)
         } else {
             true
         };
@@ -108,6 +110,12 @@ fn check_queue(request: &LockRequest<'_>, channel: &[u8]) -> Result<(), CommandE
         return Err(CommandError::Text("ERR the key or the owner of QUEUE is longer than 4096 bytes"));
     }
     Ok(())
+}
+
+/// Whether `request`, which was parsed from `argv`, is a renewal with FINAL. That option comes last.
+#[inline]
+pub(super) fn is_final(request: &LockRequest<'_>, argv: Argv<'_>) -> bool {
+    request.acquire == Acquire::Never && argv.last().is_some_and(|option| is(option, "final"))
 }
 
 /// Parses the length of a lease, in units of `unit_ms` milliseconds.

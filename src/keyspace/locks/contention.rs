@@ -8,9 +8,10 @@ use crate::lock::view::history::HoldNote;
 use crate::lock::{self, LockKind, LockName, LockNames, Origin};
 use crate::request::Argv;
 use crate::shrink::Shrink;
+use crate::time::Deadline;
 use crate::value::Value;
 use ahash::AHashMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The unusual holds of one database, by the handles of their items.
 #[derive(Default)]
@@ -19,6 +20,8 @@ pub(in crate::keyspace) struct Contention {
     notes: AHashMap<u32, HoldNote>,
     /// The strings that are locks only while clients wait for them. Each has a note.
     promoted: BTreeSet<u32>,
+    /// The deadlines that `LOCK .. FINAL` has set. Each of these holds has a note.
+    pub(super) final_deadlines: BTreeMap<u32, Deadline>,
 }
 
 impl Contention {
@@ -33,6 +36,7 @@ impl Contention {
         let note = self.notes.remove(&handle)?;
         self.notes.shrink_if_sparse();
         self.promoted.remove(&handle);
+        self.final_deadlines.remove(&handle);
         Some(note)
     }
 

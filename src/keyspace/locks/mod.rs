@@ -3,6 +3,7 @@
 mod clients;
 mod contention;
 mod fencing;
+mod final_leases;
 #[cfg(test)]
 mod invariants;
 mod lifecycle;

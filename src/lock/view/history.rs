@@ -35,6 +35,8 @@ pub(crate) struct HoldNote {
     pub(crate) waited_ms: i64,
     /// Whether the lock is about to be released because its sessions have ended.
     pub(crate) is_session_closed: bool,
+    /// Whether the lock is about to be deleted because the lease of `LOCK .. FINAL` has ended.
+    pub(crate) is_planned: bool,
 }
 
 /// A hold that has ended, without its key and owner.

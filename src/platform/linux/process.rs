@@ -1,10 +1,12 @@
 //! This process and its machine: names, memory, threads, signals, children.
 
+use crate::platform::Process;
 use nix::sys::prctl;
 use nix::sys::resource::UsageWho;
 use nix::sys::signal::Signal;
+use nix::unistd::Pid;
 use std::fmt::Write;
-use std::fs::{read_dir, read_to_string};
+use std::fs::{read, read_dir, read_link, read_to_string};
 use std::io;
 use std::path::PathBuf;
 
@@ -80,10 +82,38 @@ pub(crate) fn receives_ignored(signal: Signal) -> bool {
     mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
 }
 
-/// Makes this process the parent of its descendants whose parent ends. Otherwise they stay in their process group until
-/// process 1 has waited for them, which some containers never do. Ignores errors.
-pub(crate) fn adopt_orphans() {
-    let _ = prctl::set_child_subreaper(true);
+/// The processes that this one may see. Those that start or end meanwhile may be missing.
+pub(crate) fn list_processes() -> Vec<Process> {
+    // The ids of another namespace would name other processes.
+    if read_link("/proc/self").ok() != Some(std::process::id().to_string().into()) {
+        return Vec::new();
+    }
+    let entries = read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| read_process(entry.file_name().to_str()?.parse().ok()?)).collect()
+}
+
+fn read_process(id: i32) -> Option<Process> {
+    let stat = read(format!("/proc/{id}/stat")).ok()?;
+    let stat = String::from_utf8_lossy(&stat);
+    // The name may contain any character.
+    let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
+    // The numbers are those of proc_pid_stat(5).
+    let field = |number: usize| rest.split(' ').nth(number - 3);
+    let pid = |number| field(number)?.parse().ok().map(Pid::from_raw);
+    Some(Process {
+        id: Pid::from_raw(id),
+        start: field(22)?.to_owned(),
+        parent: pid(4)?,
+        group: pid(5)?,
+        name: name.to_owned(),
+        // The state is that of the first thread, and others may still run.
+        is_zombie: field(3)? == "Z" && field(20)? == "1",
+    })
+}
+
+/// Makes this process the parent of its descendants whose parent ends. Returns whether the system does so.
+pub(crate) fn adopt_orphans() -> bool {
+    prctl::set_child_subreaper(true).is_ok()
 }
 
 /// Makes the system kill this process when its parent ends. Ignores errors.
@@ -95,4 +125,10 @@ pub(crate) fn end_with_parent() {
 /// return to the system. Ignores errors.
 pub(crate) fn avoid_huge_pages() {
     let _ = prctl::set_thp_disable(true);
+}
+
+/// Returns to the system's setting for transparent huge pages. The allocator turns them off before `main`, and another
+/// program would inherit that. Ignores errors.
+pub(crate) fn allow_huge_pages() {
+    let _ = prctl::set_thp_disable(false);
 }

@@ -1,10 +1,13 @@
 //! This process and its machine: names, memory, threads, signals, children.
 
+use crate::platform::Process;
 use nix::sys::resource::UsageWho;
 use nix::sys::signal::Signal;
 use nix::sys::utsname::uname;
+use nix::unistd::Pid;
 use std::io;
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 pub(crate) const THREAD_USAGE: Option<UsageWho> = None;
 
@@ -46,11 +49,43 @@ pub(crate) fn receives_ignored(_: Signal) -> bool {
     false
 }
 
-/// Not needed: process 1 of macOS waits for orphans.
-pub(crate) fn adopt_orphans() {}
+/// Asks ps(1), because the calls for this are not available in safe Rust.
+pub(crate) fn list_processes() -> Vec<Process> {
+    let mut ps = Command::new("/bin/ps");
+    ps.arg("-A").args(["pid=", "ppid=", "pgid=", "stat=", "lstart=", "ucomm="].into_iter().flat_map(|it| ["-o", it]));
+    ps.env_clear().stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let Ok(ps) = ps.spawn() else { return Vec::new() };
+    let ps_id = Pid::from_raw(ps.id().cast_signed());
+    let lines = ps.wait_with_output().map(|output| output.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&lines).lines().filter_map(parse_process).filter(|process| process.id != ps_id).collect()
+}
+
+fn parse_process(line: &str) -> Option<Process> {
+    /// As in `Thu Jan 1 00:00:00 1970`.
+    const DATE_WORDS: usize = 5;
+    let words: Vec<_> = line.split_whitespace().collect();
+    let ([id, parent, group, state], rest) = words.split_first_chunk()?;
+    let (start, name) = rest.split_at_checked(DATE_WORDS)?;
+    let pid = |word: &str| word.parse().ok().map(Pid::from_raw);
+    Some(Process {
+        id: pid(id)?,
+        start: start.join(" "),
+        parent: pid(parent)?,
+        group: pid(group)?,
+        name: name.join(" "),
+        is_zombie: state.starts_with('Z'),
+    })
+}
+
+/// On macOS, process 1 adopts all orphans.
+pub(crate) fn adopt_orphans() -> bool {
+    false
+}
 
 /// macOS has no such call.
 pub(crate) fn end_with_parent() {}
 
 /// macOS has no transparent huge pages.
 pub(crate) fn avoid_huge_pages() {}
+
+pub(crate) fn allow_huge_pages() {}

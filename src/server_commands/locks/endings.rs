@@ -75,7 +75,7 @@ impl LockMonitor {
             HoldEnd::Released if note.is_some_and(|note| note.is_session_closed) => Outcome::SessionClosed,
             HoldEnd::Released => Outcome::Released,
         };
-        match call.filter(|_| outcome == Outcome::Released) {
+        match call.filter(|_| outcome == Outcome::Released && !note.is_some_and(|note| note.is_planned)) {
             None => hold.ended_by = 0,
             // The holds of a shared lock end with it, and are examined themselves.
             Some(_) if is_by_holder || stored == Stored::SharedLock => {}
