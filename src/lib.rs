@@ -98,9 +98,9 @@
 //! ## Programs
 //!
 //! - `agent`: the process `holdfast agent`. **Invariant:** it moves bytes; `agent_protocol` decides.
-//! - [`cli`]: the subcommands `holdfast lock`, `locks` and `status`. **Invariant:** they are clients, and know a server
+//! - [`cli`]: `holdfast lock`, and the subcommands for operators. **Invariant:** they are clients, and know a server
 //!   only by its replies.
-//! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints and exits.
+//! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints results and exits.
 //!
 //! # How to add a command
 //!

@@ -469,12 +469,16 @@ limits! {
         const HTTP_CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
     }
 
-    "holdfast lock, locks and status" {
+    "Subcommands" {
         /// The time in which a server must answer `holdfast lock` or `holdfast status`, which otherwise exits with 69.
         /// It is longer than an election. An owner that is already in the queue waits longer by `--ttl`.
         const CLI_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
-        /// The same for `holdfast locks`, whose request makes the server read all keys.
+        /// The same for `holdfast locks`, whose request makes the server read all keys, and for `unlock` and `backup`.
         const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);
+        /// How long a subcommand waits for its other URLs, to check that all belong to one cluster.
+        const CLI_SURVEY_TIME: Duration = Duration::from_secs(2);
+        /// `holdfast backup` fails if the server is silent for this time, and `members add` if the new node is.
+        const CLI_STALL_TIMEOUT: Duration = Duration::from_secs(300);
         /// A shorter `--ttl` gets an error, because the lease could end before the command has started.
         const CLI_TTL_MIN: Duration = Duration::from_millis(100);
         /// After the command has ended by itself, its other processes have this time to finish. Then they get SIGTERM.

@@ -1,4 +1,4 @@
-//! The `holdfast` binary: starts the server or a subcommand. Only this file prints and exits.
+//! The `holdfast` binary: starts the server or a subcommand. Only this file prints results and exits.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "only this file prints")]
 
@@ -7,14 +7,22 @@ use holdfast::config::{Config, Invocation};
 use holdfast::{cli, server};
 use std::ffi::OsString;
 use std::io::{ErrorKind, Write};
+use std::path::Path;
 use std::process::ExitCode;
+
+/// As in sysexits.h.
+const EXIT_USAGE: u8 = 64;
 
 const HELP: &str = "\
 holdfast: a lock server that speaks the Redis protocol
 
 Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--restore-users] [-]
        holdfast lock [OPTIONS] KEY [KEY ...] -- COMMAND [ARG ...]
-       holdfast locks [OPTIONS]
+       holdfast locks [OPTIONS] [KEY]
+       holdfast unlock [OPTIONS] KEY
+       holdfast members [OPTIONS] [add ADDRESS | remove ADDRESS-OR-ID | reset]
+       holdfast failover [OPTIONS] [ADDRESS-OR-ID]
+       holdfast backup [OPTIONS] FILE
        holdfast status [OPTIONS]
        holdfast agent [--listen ADDRESS] --url URL,URL,...
        holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...]
@@ -31,15 +39,18 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
   --restore-users   for a node of a cluster in which no user may run ACL any more: all nodes get the users in the config
                     file or ACL file of this one. Use it for one start only
 
-  lock              run COMMAND while holding a lock of a server, as flock(1) does on one machine. For its options, run
-                    holdfast lock --help
-  locks             list the locks of a server, one line for each. For its options, run holdfast locks --help
-  status            show each node of a cluster with its role, version and lag. For its options and exit codes, run
-                    holdfast status --help
-  agent             be one Redis server for an application beside it, which then notices no crash of a node. For its
-                    options, run holdfast agent --help
+  lock              run COMMAND while holding a lock of a server, as flock(1) does on one machine
+  locks             list locks, earlier holds or deadlocks, or show one lock with its holders and its queue
+  unlock            show the holder of a lock, ask, and release its hold by force
+  members           list, add or remove the nodes of a cluster
+  failover          make another node the leader
+  backup            download all data into FILE, and check it
+  status            show each node of a cluster with its role, version and lag
+  agent             be one Redis server for an application beside it, which then notices no crash of a node
   export-aof DIR    write the data of a server with these settings into the directory DIR, as an append-only file for
                     redis-server 7. DIR must not contain one yet. Nothing else is changed
+  completions SHELL print the completion script for bash, zsh, fish, elvish or powershell
+  help [SUBCOMMAND] print this, or the options and exit codes of a subcommand
 
   -h, --help        print this and exit
   -v, --version     print the version and exit
@@ -56,7 +67,15 @@ Examples:
 ";
 
 fn main() -> ExitCode {
-    let args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    if args == ["help"] && !Path::new("help").is_file() || args == ["help", "export-aof"] {
+        args = vec!["--help".into()];
+    }
+    // A job with `-h HOST`, as for redis-cli, must not succeed without running.
+    if args.len() > 2 && args[0] == "-h" {
+        eprintln!("holdfast: -h is no host: give the server with --url after the subcommand. See `holdfast help`");
+        return ExitCode::from(EXIT_USAGE);
+    }
     if let Some(outcome) = cli::run(&args) {
         return report(&outcome);
     }

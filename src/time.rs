@@ -242,6 +242,12 @@ pub(crate) fn utc_text(unix_s: i64) -> String {
     time.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
+/// A Unix time in the local time zone: `2026-12-01 10:20:30`. `None` if it is out of range.
+pub(crate) fn local_date(unix_ms: i64) -> Option<String> {
+    let time = jiff::Timestamp::from_millisecond(unix_ms).ok()?;
+    Some(time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string())
+}
+
 /// Not by `Instant` or `SystemTime`: they read the same clocks, but computing a difference takes longer than that.
 pub(crate) fn read_us(clock: ClockId) -> i64 {
     let now = clock_gettime(clock).expect("every system has this clock");

@@ -56,6 +56,13 @@ start_machines() {
     for number in 1 2 3; do await node-$number is_served -h 127.0.0.$number; done
 }
 
+# launch_machines CONFIG_FILE: runs a node on each machine, and does not wait.
+launch_machines() {
+    local number
+    stop
+    for number in 1 2 3; do launch_node $number "$(mktemp -d "$PWD/node.XXXXXX")" "$1" --http-bind "127.0.0.$number"; done
+}
+
 # lose_files NUMBER: starts a node again with an empty directory.
 lose_files() {
     stop "node-$1"
@@ -84,6 +91,8 @@ holdfast() {
     case $* in
     export-aof* | lock* | status* | --help | *--check-config) "$HOLDFAST_BIN" "$@" ;;
     agent*) start_agent "$@" ;;
+    unlock* | members* | failover* | backup* | completions*) "$HOLDFAST_BIN" "$@" ;;
+    node.conf) launch_machines "$@" ;;
     --dir*"--cluster-nodes $MACHINES"*) start_machines "$@" ;;
     *) start "$HOLDFAST_BIN" "$@" ;;
     esac

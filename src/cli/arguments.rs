@@ -1,14 +1,11 @@
-//! The command lines of the subcommands, and the rule that tells them from those of the server.
+//! The command lines of the subcommands.
 
-use super::outcome::{Exit, Outcome};
+use super::outcome::Exit;
 use crate::limits::LOCKS_COUNT_MAX;
-use clap::{ArgAction, Args, CommandFactory, Parser, ValueEnum, value_parser};
-use std::ffi::{OsStr, OsString};
-use std::path::{Path, PathBuf};
+use clap::{Args, Parser, ValueEnum, value_parser};
+use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::Duration;
-
-/// The start of the flags of `holdfast agent` that are also settings of the server.
-const SHARED_FLAGS: &str = "http-";
 
 const EXIT_CODES: &str = "\
 A TIME is a number of seconds, or has a unit: 500ms, 30s, 5m, 2h, 1d.
@@ -28,14 +25,35 @@ Exit code:
   1  degraded: a node is lost, or lags    69  no server answers
   2  no leader                            77  wrong password, or no right to INFO";
 
+const OPERATOR_CODES: &str = "\
+Exit code:
+  0   done                                         69  no server answers, or no node leads
+  1   not done: no such lock or node, or refused   74  the backup cannot be written, or is damaged
+  64  wrong usage, or URLs of two clusters         77  wrong password, or no rights";
+
 #[derive(Debug, Parser)]
-#[command(name = "holdfast", disable_help_subcommand = true)]
+#[command(name = "holdfast")]
 pub(super) enum Subcommand {
     /// Run a command while holding a lock, and stop the command if the lock is lost
-    #[command(after_help = EXIT_CODES, disable_help_flag = true)]
+    #[command(after_help = EXIT_CODES)]
     Lock(LockArguments),
-    /// List the locks of a server, one line for each
+    /// List the locks of a server, or show one with its holders, queue and earlier holds
+    #[command(after_help = OPERATOR_CODES)]
     Locks(LocksArguments),
+    /// Show the holder of a lock, ask, and release its hold by force
+    #[command(after_help = OPERATOR_CODES)]
+    Unlock(UnlockArguments),
+    /// List, add or remove the nodes of a cluster
+    #[command(after_help = OPERATOR_CODES)]
+    Members(MembersArguments),
+    /// Make another node the leader
+    #[command(after_help = OPERATOR_CODES)]
+    Failover(FailoverArguments),
+    /// Download all data into a file, and check it
+    #[command(after_help = OPERATOR_CODES)]
+    Backup(BackupArguments),
+    /// Print the script with which a shell completes subcommands and options
+    Completions { shell: clap_complete::Shell },
     /// Show each node of a cluster with its role, version and lag, also without a leader
     #[command(after_help = STATUS_CODES)]
     Status(StatusArguments),
@@ -88,16 +106,30 @@ pub(super) struct LockArguments {
     /// The start of the owner, before the process id and a random part [default: the host name]
     #[arg(long, value_name = "TEXT")]
     pub(super) owner_prefix: Option<String>,
-    // No `-h`: a job with `-h HOST`, as for redis-cli, would succeed without running.
-    /// Print help
-    #[arg(long, action = ArgAction::Help)]
-    help: Option<bool>,
     #[command(flatten)]
     pub(super) servers: Servers,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct LocksArguments {
+    /// Only this lock
+    #[arg(value_name = "KEY", conflicts_with_all = ["pattern", "with_nx", "all"])]
+    pub(super) lock: Option<OsString>,
+    /// Only locks with a holder that matches this pattern, such as 'web-1:*'
+    #[arg(long, value_name = "PATTERN")]
+    pub(super) owner: Option<OsString>,
+    /// Only locks of a client whose name or address matches this pattern
+    #[arg(long, value_name = "PATTERN")]
+    pub(super) client: Option<OsString>,
+    /// List the holds that have ended, newest first
+    #[arg(long, conflicts_with_all = ["with_nx", "order", "all"])]
+    pub(super) history: bool,
+    /// List the owners that wait for each other
+    #[arg(long, conflicts_with_all = ["lock", "owner", "client", "history", "pattern", "with_nx", "order", "all"])]
+    pub(super) deadlocks: bool,
+    /// List all locks, however many
+    #[arg(long, conflicts_with = "count")]
+    pub(super) all: bool,
     /// Only keys that match this pattern, such as 'orders:*'
     #[arg(long = "match", value_name = "PATTERN")]
     pub(super) pattern: Option<OsString>,
@@ -107,10 +139,87 @@ pub(super) struct LocksArguments {
     /// Which locks come first
     #[arg(long, alias = "by", value_enum, ignore_case = true, default_value_t = Order::Age)]
     pub(super) order: Order,
-    /// List at most N locks [default: as many as the server allows]
+    /// List at most N rows [default: as many as one reply can have]
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..=LOCKS_COUNT_MAX))]
     pub(super) count: Option<i64>,
-    /// Print a JSON array with all fields of each lock
+    /// Print all fields as JSON
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) servers: Servers,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct UnlockArguments {
+    /// The lock, in the database of the URL
+    #[arg(value_name = "KEY")]
+    pub(super) lock: OsString,
+    /// Release only the hold of this owner [default: the only holder]
+    #[arg(long)]
+    pub(super) owner: Option<OsString>,
+    /// Do not ask
+    #[arg(short, long)]
+    pub(super) yes: bool,
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) servers: Servers,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct MembersArguments {
+    #[command(subcommand)]
+    pub(super) action: Option<MemberAction>,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) servers: Servers,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum MemberAction {
+    /// Add a node that runs with an empty directory, or replace the one at its address, and wait until it votes
+    Add {
+        #[arg(help = "HOST[:PORT][@CLUSTER-PORT], as in cluster-nodes. The default port is that of the leader")]
+        address: String,
+    },
+    /// Remove a node, which then stops
+    Remove {
+        /// The node, as `holdfast members` shows it
+        #[arg(value_name = "ADDRESS-OR-ID")]
+        node: String,
+    },
+    /// Continue with the node at the URL alone, after the loss of a majority
+    ///
+    /// The node may lack the newest locks. Stop the clients first, and start them when their leases have ended.
+    ///
+    /// The node stops. Start it again, and add new nodes. Never start the lost nodes with their old files.
+    Reset {
+        /// Do not ask
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct FailoverArguments {
+    /// The new leader [default: any other node that has all data]
+    #[arg(value_name = "ADDRESS-OR-ID")]
+    pub(super) node: Option<String>,
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) servers: Servers,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct BackupArguments {
+    /// The backup, in the format of dump.rdb. It replaces a file of this name once it is complete
+    pub(super) file: PathBuf,
+    /// Print the result as JSON
     #[arg(long)]
     pub(super) json: bool,
     #[command(flatten)]
@@ -140,16 +249,16 @@ pub(super) struct Servers {
                   cluster"
     )]
     #[arg(long = "url", value_name = "URL", env = "HOLDFAST_URL", hide_env_values = true, value_delimiter = ',')]
-    #[arg(default_value = "redis://127.0.0.1:6379")]
+    #[arg(default_value = "redis://127.0.0.1:6379", global = true)]
     pub(super) urls: Vec<String>,
     /// The authorities that sign the server's certificate [default: those of the system]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", global = true)]
     pub(super) cacert: Option<PathBuf>,
     /// The certificate of this client
-    #[arg(long, value_name = "FILE", requires = "key")]
+    #[arg(long, value_name = "FILE", requires = "key", global = true)]
     pub(super) cert: Option<PathBuf>,
     /// The private key of this client
-    #[arg(long, value_name = "FILE", requires = "cert")]
+    #[arg(long, value_name = "FILE", requires = "cert", global = true)]
     pub(super) key: Option<PathBuf>,
 }
 
@@ -161,31 +270,6 @@ pub(super) struct Job {
     pub(super) foreground: bool,
     #[arg(last = true, required = true)]
     pub(super) command: Vec<OsString>,
-}
-
-impl Subcommand {
-    /// `None` for a command line of the server. The error is a usage error, or the help.
-    ///
-    /// The first argument can also be a config file. If that file exists, only a valid subcommand with further
-    /// arguments counts. The server has always refused those, because each has a word that is no setting.
-    pub(super) fn parse(args: &[OsString]) -> Option<Result<Self, Outcome>> {
-        let (name, rest) = args.split_first()?;
-        Self::command().find_subcommand(name)?;
-        let parsed = Self::try_parse_from([OsStr::new("holdfast")].into_iter().chain(args.iter().map(AsRef::as_ref)));
-        let is_config_file = Path::new(name).metadata().is_ok_and(|file| !file.is_dir());
-        let mut flags = rest.iter().filter_map(|word| word.to_str()?.strip_prefix("--"));
-        let fits_server = rest.is_empty() || name == "agent" && flags.all(|flag| flag.starts_with(SHARED_FLAGS));
-        if is_config_file && (fits_server || parsed.as_ref().is_err_and(clap::Error::use_stderr)) {
-            return None;
-        }
-        Some(parsed.map_err(|error| {
-            if error.use_stderr() {
-                Outcome { errors: error.to_string(), ..Outcome::silent(Exit::Usage as u8) }
-            } else {
-                Outcome { output: error.to_string(), ..Outcome::default() }
-            }
-        }))
-    }
 }
 
 impl Job {
@@ -218,28 +302,5 @@ mod tests {
             assert_eq!(seconds(text), Ok(Duration::from_millis(ms)));
         }
         assert!(["", "s", "-1s", "1w", "1 s", "infs", "99999d"].iter().all(|text| seconds(text).is_err()));
-    }
-
-    #[test]
-    fn the_host_flag_of_redis_cli_is_a_usage_error() {
-        let args = ["lock", "-h", "127.0.0.1", "job", "--", "true"].map(OsString::from);
-        let outcome = Subcommand::parse(&args).expect("a subcommand").expect_err("no such flag");
-        assert!(outcome.output.is_empty() && outcome.errors.contains("'-h'"));
-    }
-
-    #[test]
-    fn no_flag_of_a_subcommand_is_a_setting_of_the_server() {
-        Subcommand::command().debug_assert();
-        for subcommand in Subcommand::command().get_subcommands() {
-            let aliases = subcommand.get_arguments().filter_map(clap::Arg::get_all_aliases).flatten();
-            for flag in subcommand.get_arguments().filter_map(clap::Arg::get_long).chain(aliases) {
-                if flag == "help" || subcommand.get_name() == "agent" && flag.starts_with(SHARED_FLAGS) {
-                    continue;
-                }
-                let args = [format!("--{flag}").into(), "1".into()];
-                let error = crate::config::Invocation::parse(&args, &mut std::io::empty()).expect_err(flag);
-                assert!(error.to_string().starts_with("Unknown command-line option"), "{flag}: {error}");
-            }
-        }
     }
 }

@@ -4,10 +4,12 @@
 //! attempt continue, and takes the first reply. So a hung node costs little time, and a slow one is never cut off.
 
 use super::address::Address;
+use super::advice::{NO_MAJORITY, explain};
 use super::arguments::Servers;
 use super::connection::{Connection, Failure, Request};
 use super::outcome::{Exit, Outcome};
 use super::system::{Uptime, now, sleep_until};
+use crate::limits::CLI_LIST_TIMEOUT;
 use crate::net::tls::Connector;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::collections::BTreeMap;
@@ -42,6 +44,15 @@ pub(super) struct Timing {
     pub(super) give_up_at: Uptime,
 }
 
+impl Timing {
+    /// For a request on which no lease depends.
+    pub(super) fn of_operator() -> Self {
+        /// Longer than most scans take, because each further attempt makes the leader scan all keys again.
+        const PATIENCE: Duration = Duration::from_secs(3);
+        Self { blocks_for: Duration::ZERO, patience: PATIENCE, give_up_at: now() + CLI_LIST_TIMEOUT }
+    }
+}
+
 pub(super) struct Answer {
     pub(super) reply: OwnedFrame,
     /// The server has run the request after this moment.
@@ -68,6 +79,9 @@ impl ClientError {
 impl From<ClientError> for Outcome {
     fn from(error: ClientError) -> Self {
         match error {
+            ClientError::NoServer(failures) if failures.contains("(no leader: ") => {
+                Exit::Unavailable.because(format_args!("no server: {failures}")).with_message(NO_MAJORITY)
+            }
             ClientError::NoServer(failures) => Exit::Unavailable.because(format_args!("no server: {failures}")),
             ClientError::Refused(error) => match error.split(' ').next() {
                 Some("NOAUTH") => Exit::NoRights.because("the server needs a password: set REDISCLI_AUTH"),
@@ -90,6 +104,8 @@ pub(super) struct Client {
     /// The last failure of each address that was tried since the last answer.
     failures: BTreeMap<usize, Failure>,
     has_answer: bool,
+    /// The name of each connection.
+    name: Option<&'static [u8]>,
 }
 
 impl Client {
@@ -107,12 +123,26 @@ impl Client {
         let identity = servers.cert.as_deref().zip(servers.key.as_deref());
         let tls = addresses.iter().any(Address::uses_tls).then(|| Connector::new(servers.cacert.as_deref(), identity));
         let tls = tls.transpose().map_err(|error| Exit::Usage.because(error))?;
-        Ok(Self { addresses, tls, next: 0, connection: None, failures: BTreeMap::new(), has_answer: false })
+        Ok(Self { addresses, tls, next: 0, connection: None, failures: BTreeMap::new(), has_answer: false, name: None })
     }
 
     /// The addresses with their logins, and what those with TLS need.
     pub(super) fn into_parts(self) -> (Vec<Address>, Option<Connector>) {
         (self.addresses, self.tls)
+    }
+
+    pub(super) fn named(self, name: &'static [u8]) -> Self {
+        Self { name: Some(name), ..self }
+    }
+
+    /// The connection of the last answer.
+    pub(super) fn into_connection(self) -> Option<Connection> {
+        self.connection
+    }
+
+    /// The database of the last answer.
+    pub(super) fn db(&self) -> u32 {
+        self.addresses[self.next].db
     }
 
     pub(super) fn address_count(&self) -> usize {
@@ -121,7 +151,10 @@ impl Client {
 
     /// What has failed since the last answer; `None` if nothing has.
     pub(super) fn failures(&self) -> Option<String> {
-        let lines = self.failures.iter().map(|(at, failure)| format!("{}: {}", self.addresses[*at], failure.text()));
+        let lines = self.failures.iter().map(|(at, failure)| {
+            let address = &self.addresses[*at];
+            if self.has_answer { format!("{address}: {}", failure.text()) } else { explain(address, failure) }
+        });
         (!self.failures.is_empty()).then(|| lines.collect::<Vec<_>>().join("; "))
     }
 
@@ -145,7 +178,7 @@ impl Client {
                 Some(ended) = attempts.join_next() => ended.expect("an attempt does not panic"),
                 // Before the limit, so that a process that was stopped for long still makes one attempt.
                 () = sleep_until(next_attempt_at) => {
-                    self.failures.entry(self.next).or_insert_with(no_reply);
+                    self.failures.entry(self.next).or_insert_with(Failure::no_reply);
                     attempts.spawn(self.attempt(make_request(), timing.blocks_for + ATTEMPT_TIMEOUT));
                     (next_attempt_at, started) = (now() + timing.blocks_for + timing.patience, started + 1);
                     continue;
@@ -179,17 +212,17 @@ impl Client {
         timeout: Duration,
     ) -> impl Future<Output = (usize, Uptime, Result<(Connection, OwnedFrame), Failure>)> + use<> {
         let (index, idle, tls) = (self.next, self.connection.take(), self.tls.clone());
-        let address = self.addresses[index].clone();
+        let (address, name) = (self.addresses[index].clone(), self.name);
         self.next = (index + 1) % self.addresses.len();
         let call = async move {
             let mut connection = match idle {
                 Some(connection) => connection,
-                None => Connection::open(&address, tls.as_ref()).await?,
+                None => Connection::open(&address, tls.as_ref(), name).await?,
             };
             let reply = connection.call(&request).await?;
             Ok((connection, reply))
         };
-        async move { (index, now(), tokio::time::timeout(timeout, call).await.unwrap_or_else(|_| Err(no_reply()))) }
+        async move { (index, now(), tokio::time::timeout(timeout, call).await.unwrap_or(Err(Failure::no_reply()))) }
     }
 
     /// Records the failure, and follows a redirection. Fails if another attempt would not help.
@@ -213,8 +246,4 @@ impl Client {
 /// Whether another node, or a later attempt, may not have this error.
 pub(super) fn is_temporary(error: &str) -> bool {
     TEMPORARY_ERRORS.iter().any(|start| error.starts_with(start))
-}
-
-fn no_reply() -> Failure {
-    Failure::Interrupted("no reply".to_owned())
 }

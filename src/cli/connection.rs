@@ -38,6 +38,14 @@ impl Failure {
         }
     }
 
+    pub(super) fn no_reply() -> Self {
+        Self::Interrupted("no reply".to_owned())
+    }
+
+    fn foreign() -> Self {
+        Self::Unreachable("the reply is not in the Redis protocol".to_owned())
+    }
+
     pub(super) fn text(&self) -> &str {
         let (Self::Unreachable(text) | Self::Interrupted(text) | Self::Refused(text)) = self;
         text
@@ -51,7 +59,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects, logs in, selects the database, and names this program. `tls` is needed if the address uses TLS.
-    pub(super) async fn open(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
+    pub(super) async fn open(address: &Address, tls: Option<&Connector>, name: Option<&[u8]>) -> Result<Self, Failure> {
         let mut connection = Self::connect(address, tls).await?;
         if let Some(login) = login(address) {
             check_login(connection.call(&login).await)?;
@@ -63,6 +71,10 @@ impl Connection {
         match connection.call(&["CLIENT", "SETINFO", "lib-name", "holdfast"].map(Vec::<u8>::from)).await {
             Err(Failure::Refused(error)) if !refuses_connection(&error) => {}
             reply => drop(reply?),
+        }
+        if let Some(name) = name {
+            // Unlike CLIENT SETNAME, this needs no right.
+            connection.call(&[b"HELLO".into(), b"2".into(), b"SETNAME".into(), name.into()]).await?;
         }
         Ok(connection)
     }
@@ -103,17 +115,49 @@ impl Connection {
     }
 
     async fn read(&mut self) -> Result<OwnedFrame, Failure> {
-        const READ_BYTES: usize = 64 * 1024;
         loop {
-            let foreign = |_| Failure::Unreachable("the reply is not in the Redis protocol".to_owned());
-            if let Some((reply, length)) = decode(&self.input).map_err(foreign)? {
+            if let Some((reply, length)) = decode(&self.input).map_err(|_| Failure::foreign())? {
                 self.input.drain(..length);
                 return if let OwnedFrame::Error(error) = reply { Err(Failure::Refused(error)) } else { Ok(reply) };
             }
-            self.input.reserve(READ_BYTES);
-            if self.stream.read_buf(&mut self.input).await.map_err(Failure::of_transfer)? == 0 {
-                return Err(Failure::Interrupted("the server has closed the connection".to_owned()));
+            self.fill().await?;
+        }
+    }
+
+    /// Sends SYNC, and returns the length of the image that follows.
+    pub(super) async fn begin_sync(&mut self) -> Result<usize, Failure> {
+        self.send([&[b"SYNC".to_vec()][..]]).await?;
+        loop {
+            let Some(end) = self.input.iter().position(|byte| *byte == b'\n') else {
+                self.fill().await?;
+                continue;
+            };
+            let line = self.read_bytes(end + 1).await?;
+            match String::from_utf8_lossy(&line).trim_end().split_at_checked(1) {
+                Some(("$", length)) => return length.parse().map_err(|_| Failure::foreign()),
+                Some(("-", error)) => return Err(Failure::Refused(error.to_owned())),
+                Some(_) => return Err(Failure::foreign()),
+                // Redis sends empty lines until its image is complete.
+                None => {}
             }
+        }
+    }
+
+    /// At least one byte, and at most `length_max`.
+    pub(super) async fn read_bytes(&mut self, length_max: usize) -> Result<Vec<u8>, Failure> {
+        if self.input.is_empty() {
+            self.fill().await?;
+        }
+        let rest = self.input.split_off(length_max.min(self.input.len()));
+        Ok(std::mem::replace(&mut self.input, rest))
+    }
+
+    async fn fill(&mut self) -> Result<(), Failure> {
+        const READ_BYTES: usize = 64 * 1024;
+        self.input.reserve(READ_BYTES);
+        match self.stream.read_buf(&mut self.input).await.map_err(Failure::of_transfer)? {
+            0 => Err(Failure::Interrupted("the server has closed the connection".to_owned())),
+            _ => Ok(()),
         }
     }
 }
@@ -134,5 +178,5 @@ fn check_login(reply: Result<OwnedFrame, Failure>) -> Result<(), Failure> {
 
 /// Whether the server sends this error to a new connection, whatever its request, and then closes it.
 fn refuses_connection(error: &str) -> bool {
-    error.starts_with("DENIED") || error.starts_with("ERR max number of clients")
+    ["DENIED", "ERR max number of clients", "READONLY", "CLUSTERDOWN"].iter().any(|start| error.starts_with(start))
 }

@@ -1,22 +1,32 @@
-//! The subcommands that are clients of a server: `holdfast lock`, `holdfast locks` and `holdfast status`.
+//! The subcommands that are clients of a server.
 //!
-//! `arguments` declares their command lines. `client` sends a request to whichever `address` answers, over a
-//! `connection`. `lock/` runs a command under a lock, `table` lists locks, and `status` nodes; `columns` aligns both.
-//! `system` has the calls that only Linux offers. Nothing here prints or exits: a subcommand returns an [`Outcome`].
+//! - **Command lines:** `arguments` declares them, and `invocation` tells them from those of the server.
+//! - **Subcommands:** `lock/` runs a command under a lock. `locks/` shows and releases locks, `status` shows the nodes,
+//!   `cluster/` changes them, and `backup` downloads the data. `agent` starts the agent.
+//! - **Servers:** `client` sends a request to whichever `address` answers, over a `connection`. `survey` asks all
+//!   addresses for their cluster, and `advice` adds the next step to a failure.
+//! - **Output:** a subcommand returns its result as an [`Outcome`]. Only `console` writes earlier, for progress and
+//!   questions. `entry` and `columns` format replies.
 
 mod address;
+mod advice;
 mod agent;
 mod arguments;
+mod backup;
 mod client;
+mod cluster;
 mod columns;
 mod connection;
 mod console;
 mod entry;
+mod invocation;
 mod lock;
+mod locks;
 mod outcome;
+mod signals;
 mod status;
+mod survey;
 mod system;
-mod table;
 
 use arguments::Subcommand;
 use outcome::Exit;
@@ -26,9 +36,14 @@ use std::ffi::OsString;
 /// Runs the subcommand that `args`, the arguments after the program's name, request. `None` if they are a command line
 /// of the server. Call it before the process has a second thread, because it blocks signals.
 pub fn run(args: &[OsString]) -> Option<Outcome> {
-    let outcome = Subcommand::parse(args)?.and_then(|subcommand| match subcommand {
+    let outcome = invocation::parse(args)?.and_then(|subcommand| match subcommand {
         Subcommand::Lock(arguments) => block_on(lock::run(arguments)),
-        Subcommand::Locks(arguments) => block_on(table::run(arguments)),
+        Subcommand::Locks(arguments) => block_on(locks::run(arguments)),
+        Subcommand::Unlock(arguments) => block_on(locks::unlock::run(arguments)),
+        Subcommand::Members(arguments) => block_on(cluster::members::run(arguments)),
+        Subcommand::Failover(arguments) => block_on(cluster::failover::run(arguments)),
+        Subcommand::Backup(arguments) => block_on(backup::run(arguments)),
+        Subcommand::Completions { shell } => Ok(invocation::completions(shell)),
         Subcommand::Status(arguments) => block_on(status::run(arguments)),
         Subcommand::Agent(arguments) => block_on(agent::run(arguments)),
         Subcommand::LockGuard(job) => block_on(lock::guard::run(job)),

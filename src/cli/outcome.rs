@@ -19,6 +19,15 @@ impl Outcome {
         Self { code, ..Self::default() }
     }
 
+    pub(super) fn with_output(output: String) -> Self {
+        Self { output, ..Self::default() }
+    }
+
+    /// A success, for a program or for a person.
+    pub(super) fn done(as_json: bool, json: &serde_json::Value, text: impl Display) -> Self {
+        Self::with_output(if as_json { format!("{json:#}\n") } else { format!("{text}\n") })
+    }
+
     /// The exit code that shells report for a process that a signal has ended.
     pub(super) fn code_of_signal(signal: nix::sys::signal::Signal) -> u8 {
         128 + signal as u8
@@ -38,6 +47,7 @@ pub(super) enum Exit {
     NoLeader = 2,
     Usage = 64,
     Unavailable = 69,
+    File = 74,
     Busy = 75,
     Lost = 76,
     NoRights = 77,
@@ -46,6 +56,9 @@ pub(super) enum Exit {
 }
 
 impl Exit {
+    /// The lock or node does not exist, or the server or the user has refused.
+    pub(super) const NOT_DONE: Self = Self::Degraded;
+
     pub(super) fn because(self, message: impl Display) -> Outcome {
         Outcome::silent(self as u8).with_message(message)
     }

@@ -1,18 +1,19 @@
 //! `holdfast status`: the reply of `INFO nodes` as a table or as JSON, and the health of the cluster as the exit code.
 
 use super::address::Address;
+use super::advice;
 use super::arguments::StatusArguments;
-use super::client::{Client, ClientError, is_temporary};
+use super::client::{ClientError, is_temporary};
 use super::columns::{Align, Column, table};
 use super::connection::{Connection, Failure};
 use super::outcome::{Exit, Outcome};
+use super::survey::Survey;
 use crate::limits::CLI_SERVER_TIMEOUT;
 use crate::net::tls::Connector;
 use crate::status::{ClusterStatus, Health, NodeStatus, Role, info_field};
 use crate::time::Clock;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// The pause before a node is asked again.
@@ -20,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 type Cell = fn(&NodeStatus) -> Option<String>;
 
-const COLUMNS: &[Column<Cell>] = &[
+pub(super) const COLUMNS: &[Column<Cell>] = &[
     ("ADDRESS", Align::Left, |node| node.address.clone()),
     ("ID", Align::Left, |node| node.id.clone()),
     ("ROLE", Align::Left, |node| Some(node.role.name().to_owned())),
@@ -33,24 +34,11 @@ const COLUMNS: &[Column<Cell>] = &[
 /// Only if a node uses TLS.
 const CERTIFICATE: Column<Cell> = ("CERTIFICATE-EXPIRES", Align::Left, |node| Some(node.certificate?.to_string()));
 
-/// Asks all addresses at once. A node that has a leader decides, because another one may only be cut off.
 pub(super) async fn run(arguments: StatusArguments) -> Result<Outcome, Outcome> {
-    let (addresses, tls) = Client::new(&arguments.servers)?.into_parts();
-    let mut questions = JoinSet::new();
-    for address in addresses {
-        let tls = tls.clone();
-        questions.spawn(async move { (ask_patiently(&address, tls.as_ref()).await, address) });
-    }
-    let (mut leaderless, mut failures) = (Vec::new(), Vec::new());
-    while let Some(ended) = questions.join_next().await {
-        match ended.expect("a question does not panic") {
-            (Ok(status), _) if status.leader().is_some() => return Ok(show(&status, arguments.json)),
-            (Ok(status), _) => leaderless.push(status),
-            (Err(failure), address) => failures.push((address, failure)),
-        }
-    }
-    let status = leaderless.iter().max_by_key(|status| status.reachable_voters());
-    status.map(|status| show(status, arguments.json)).ok_or_else(|| explain(&failures))
+    let status = Survey::of(&arguments.servers).await?.status;
+    let outcome = show(&status, arguments.json);
+    let lacks_majority = status.voters() > 0 && status.reachable_voters() <= status.voters() / 2;
+    Ok(if lacks_majority && !arguments.json { outcome.with_message(advice::NO_MAJORITY) } else { outcome })
 }
 
 fn show(status: &ClusterStatus, as_json: bool) -> Outcome {
@@ -72,7 +60,7 @@ fn show(status: &ClusterStatus, as_json: bool) -> Outcome {
 }
 
 /// The outcome if no address has described its cluster.
-fn explain(failures: &[(Address, Failure)]) -> Outcome {
+pub(super) fn explain(failures: &[(Address, Failure)]) -> Outcome {
     let mut errors = failures.iter().filter(|(_, failure)| matches!(failure, Failure::Refused(_)));
     if let Some((address, _)) = errors.clone().find(|(_, failure)| has_no_leader(failure.text())) {
         return Exit::NoLeader
@@ -81,7 +69,7 @@ fn explain(failures: &[(Address, Failure)]) -> Outcome {
     if let Some((_, failure)) = errors.find(|(_, failure)| !is_temporary(failure.text())) {
         return ClientError::Refused(failure.text().to_owned()).into();
     }
-    let lines: Vec<_> = failures.iter().map(|(address, failure)| format!("{address}: {}", failure.text())).collect();
+    let lines: Vec<_> = failures.iter().map(|(address, failure)| advice::explain(address, failure)).collect();
     ClientError::NoServer(lines.join("; ")).into()
 }
 
@@ -90,8 +78,8 @@ fn has_no_leader(error: &str) -> bool {
 }
 
 /// Asks again while the node is busy or closes the connection, as it does when the leader changes.
-async fn ask_patiently(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus, Failure> {
-    let mut last = Failure::Interrupted("no reply".to_owned());
+pub(super) async fn ask_patiently(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus, Failure> {
+    let mut last = Failure::no_reply();
     let attempts = async {
         loop {
             last = match ask(address, tls).await {
@@ -124,7 +112,7 @@ async fn ask(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus
 }
 
 /// The text of a reply, without the characters that control a terminal.
-fn text(reply: &OwnedFrame) -> String {
+pub(super) fn text(reply: &OwnedFrame) -> String {
     let OwnedFrame::BulkString(bytes) = reply else { return String::new() };
     String::from_utf8_lossy(bytes).replace(|char: char| char.is_control() && char != '\n', "")
 }

@@ -49,6 +49,9 @@ pub(super) fn explain(error: &io::Error, port: u16) -> String {
             "it closes the connection. Its log may say why. Check that `tls-cluster` is the same on all nodes"
                 .to_owned()
         }
+        _ if why.contains("UnsupportedCertificate") => {
+            format!("{why}. The certificate of each node needs the extended key usages serverAuth and clientAuth")
+        }
         _ => why,
     }
 }

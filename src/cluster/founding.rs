@@ -164,10 +164,10 @@ fn join(own: &Statement, membership: &Membership, reached: &BTreeMap<NodeId, (No
             Some(_) if own.data != EarlierData::Absent => {
                 "this node has data, and the cluster exists already. To add this node, empty its `dir`".to_owned()
             }
-            Some((address, _)) => format!(
-                "this node is no member yet. To add it, send `{}` to the Sentinel port of any member",
-                meet_command(address)
-            ),
+            Some((address, _)) => {
+                let answering = membership.nodes.keys().filter(|member| reached.contains_key(member)).count();
+                how_to_join(address, answering, membership.nodes.len())
+            }
         });
     }
     let mut membership = membership.clone();
@@ -177,6 +177,22 @@ fn join(own: &Statement, membership: &Membership, reached: &BTreeMap<NodeId, (No
         }
     }
     Decision::Join(membership)
+}
+
+/// What an administrator must do so that the node at `address` becomes a member.
+fn how_to_join(address: &NodeAddress, answering: usize, members: usize) -> String {
+    let mut text = format!(
+        "this node is no member yet. To add it, run `holdfast members add {address}` with the --url of a member, or \
+         send `{}` to the Sentinel port of any member",
+        meet_command(address)
+    );
+    if answering <= members / 2 {
+        text += &format!(
+            ". That needs a majority, but this node finds only {answering} of {members} members. If the others or \
+             their files are lost for good, see `holdfast help members reset` (CLUSTER RESET)"
+        );
+    }
+    text
 }
 
 /// The command that adds the node at `address` to a cluster.
@@ -418,6 +434,7 @@ mod tests {
         let wiped = statement(4);
         let why = reason(decision(&wiped, &[founder.clone()]));
         assert!(why.contains("send `CLUSTER MEET 10.0.0.4 6379` to the Sentinel port"), "{why}");
+        assert!(why.contains("only 1 of 3 members") && why.contains("members reset"), "{why}");
         let mut later = Statement { node: 9, ..founder.clone() };
         later.membership.as_mut().expect("a member").nodes.insert(4, address(4));
         let Decision::Join(joined) = decision(&wiped, &[founder.clone(), later]) else { panic!("it is a member") };

@@ -30,7 +30,8 @@ impl Cluster {
 
     /// The reply to `INFO nodes`.
     pub(super) fn write_status(&self, reply: &mut Vec<u8>) {
-        Encoder::new(reply, false).verbatim(b"txt", format!("# Nodes\r\n{}", self.status().to_info()).as_bytes());
+        let port = self.sentinel.port.to_info();
+        Encoder::new(reply, false).verbatim(b"txt", format!("# Nodes\r\n{}{port}", self.status().to_info()).as_bytes());
     }
 
     /// Reads the first requests of a new client at `addr`. Returns the replies if they ask for the nodes, and this node

@@ -160,7 +160,8 @@ impl Operation {
                 })
             }
             None => encode_error(&CommandError::Text(
-                "ERR No node leads the cluster. Start nodes until a majority of them runs and reaches each other",
+                "ERR No node leads the cluster. Start nodes until a majority of them runs and reaches each other. If \
+                 a majority has lost its files, CLUSTER RESET continues with one node",
             )),
         }
     }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 /// The cluster port of a node is its port plus this number, as in Redis.
 const CLUSTER_PORT_OFFSET: u16 = 10_000;
 /// The same for the Sentinel port: 26379 if the port is 6379.
-const SENTINEL_PORT_OFFSET: u16 = 20_000;
+pub(super) const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
 /// What every node of a cluster needs.
 const REQUIRED: [(&str, &[u8]); 2] = [("appendonly", b"yes"), ("appendfsync", b"always")];

@@ -25,6 +25,7 @@ mod reference;
 mod replicated;
 mod rewrite;
 mod secrets;
+mod sentinel_port;
 mod settings;
 mod source;
 mod table;
@@ -48,6 +49,7 @@ pub use error::{ConfigError, SourceLine};
 pub(crate) use following::SourceLogin;
 use implicit_save::SaveOrigin;
 pub use rewrite::replace_file;
+pub(crate) use sentinel_port::SentinelPort;
 pub use settings::{
     ClientCerts, ClientShare, Fsync, LogLevel, OutputLimit, OutputLimits, Permission, Rename, SavePoint, Settings,
     ShutdownOptions, Tls, UserLine,

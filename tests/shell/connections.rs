@@ -61,7 +61,17 @@ fn tls_checks_the_certificates_of_both_sides() {
     run(&mut echo("127.0.0.1", &format!("{ca} {own}"))).assert_failure(69, "not valid for name");
     let other_ca = format!("--cacert {} {own}", strangers.path("ca.crt"));
     run(&mut echo("localhost", &other_ca)).assert_failure(69, "invalid peer certificate");
-    run(&mut echo("localhost", &ca)).assert_failure(69, "no server");
+    run(&mut echo("localhost", &ca)).assert_failure(69, "--cert");
+    let with_tls = format!("--url rediss://localhost:{} {ca}", server.port);
+    let wrong_schemes = [
+        (client(port, "status"), "TLS, write rediss://"),
+        (lock(port, "k", "true"), "TLS, write rediss://"),
+        (client(port, &format!("members {with_tls}")), "port has no TLS"),
+        (lock(port, &format!("{with_tls} k"), "true"), "port has no TLS"),
+    ];
+    for (running, advice) in wrong_schemes.map(|(mut command, advice)| (Running::start(&mut command), advice)) {
+        running.end().assert_failure(69, advice);
+    }
     run(&mut echo("localhost", "--cacert missing.crt")).assert_failure(64, "missing.crt");
 }
 

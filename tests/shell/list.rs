@@ -52,4 +52,32 @@ fn a_list_that_may_be_incomplete_says_so() {
     let ended = run(&mut client(server.port, "locks"));
     assert_eq!((ended.code, ended.output.lines().count()), (0, 501));
     assert!(ended.errors.contains("the first 500 locks"), "{}", ended.errors);
+    let all = run(&mut client(server.port, "locks --all"));
+    assert_eq!((all.code, all.output.lines().count(), &*all.errors), (0, 502, ""));
+}
+
+#[test]
+fn one_lock_shows_its_holders_its_queue_and_its_earlier_holds() {
+    let server = Server::start(&[]);
+    let mut holder = server.connect();
+    for request in ["LOCK k1 other PX 60000", "UNLOCK k1 other", "LOCK k[1] first PX 60000", "UNLOCK k[1] first"] {
+        assert!(holder.ask(request).starts_with(':'));
+    }
+    assert!(holder.ask("LOCK k[1] second PX 600000").starts_with(':'));
+    let _waiter = Running::start(&mut lock(server.port, "--owner-prefix third k[1]", "true"));
+    wait_for_waiters(&server, "k[1]", 1);
+    let locks = |words: &str| run(&mut client(server.port, &format!("locks {words}")));
+
+    let text = locks("k[1]").output;
+    let places = ["Holders:", "second", "Queue:", "third:", "Earlier holds:", "first"].map(|part| text.find(part));
+    assert!(places[0].is_some() && places.is_sorted() && !text.contains("other"), "{text}");
+    let found = locks("k[1] --json").json();
+    assert_eq!([&found["lock"]["holders"][0]["owner"], &found["history"][0]["owner"]], ["second", "first"]);
+    let free = locks("k1");
+    assert!(free.code == 1 && free.output.contains("other") && free.errors.contains("not held"), "{free:?}");
+
+    assert_eq!(locks("--json --owner sec*").json()[0]["key"], "k[1]");
+    assert_eq!(locks("--json --owner first").json(), json!([]));
+    assert_eq!(locks("--json --history --owner other").json()[0]["key"], "k1");
+    locks("--deadlocks").assert_is(0, "No deadlocks.\n");
 }

@@ -1,10 +1,13 @@
-//! `holdfast lock` and `holdfast locks`, run as a user runs them.
+//! The subcommands, run as a user runs them.
 
+mod backup;
+mod cluster;
 mod connections;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod descendants;
 #[cfg(target_os = "linux")]
 mod flock;
+mod help;
 mod list;
 mod losses;
 mod modes;
@@ -12,6 +15,7 @@ mod nesting;
 mod runs;
 #[cfg(target_os = "linux")]
 mod terminal;
+mod unlock;
 
 use crate::harness::{Server, send_signal, wait_for};
 use nix::sys::signal::Signal;
@@ -65,6 +69,13 @@ impl Ended {
     #[track_caller]
     fn assert_failure(&self, code: i32, message: &str) {
         assert!(self.code == code && self.output.is_empty() && self.errors.contains(message), "{self:?}");
+    }
+
+    /// The output of a success.
+    #[track_caller]
+    fn json(&self) -> serde_json::Value {
+        assert_eq!(self.code, 0, "{self:?}");
+        serde_json::from_str(&self.output).expect("JSON")
     }
 
     /// Asserts the exit code and the output, and that there was no error.

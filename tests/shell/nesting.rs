@@ -1,7 +1,7 @@
 //! `holdfast lock` inside the command of another one.
 
-use super::{Running, lock, run};
-use crate::harness::Server;
+use super::{Running, WAITS, client, lock, run, wait_for_waiters};
+use crate::harness::{Server, wait_for};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_holdfast");
 
@@ -11,7 +11,7 @@ fn wait_for_the_key_of_an_enclosing_wrapper_is_announced() {
     let announces = |script: &str| {
         let mut job = Running::start(&mut lock(server.port, "a", script));
         assert!(job.line().contains("waiting for a, which an enclosing `holdfast lock` holds"));
-        super::wait_for_waiters(&server, "a", 1);
+        wait_for_waiters(&server, "a", 1);
         job.signal(nix::sys::signal::Signal::SIGTERM);
         assert_eq!(job.end().code, 143);
     };
@@ -29,4 +29,16 @@ fn default_owner_begins_with_the_enclosing_one() {
     assert!(owner("k", "outer").starts_with("outer~~"));
     assert!(owner("--owner-prefix cron k", "outer").starts_with("cron:"));
     assert!([String::new(), "x".repeat(1020)].iter().all(|enclosing| !owner("k", enclosing).contains('~')));
+}
+
+#[test]
+fn keys_in_opposite_order_are_reported_as_a_deadlock() {
+    let server = Server::start(&[]);
+    let mut jobs = [("db", "files"), ("files", "db")].map(|(outer, inner)| {
+        Running::holding(server.port, outer, &format!("{WAITS}; exec {PROGRAM} lock {inner} -- true")).0
+    });
+    jobs.iter_mut().for_each(|job| job.write("\n"));
+    wait_for("no deadlock is found", || server.connect().ask("LOCKS DEADLOCKS") != "[]");
+    let report = run(&mut client(server.port, "locks --deadlocks")).output;
+    assert!(["Deadlock found", " db ", " files "].iter().all(|part| report.contains(part)), "{report}");
 }

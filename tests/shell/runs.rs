@@ -192,7 +192,14 @@ fn help_names_the_subcommands_and_shows_no_password() {
 #[test]
 fn config_file_with_the_name_of_a_subcommand_is_still_read() {
     let dir = Scratch::new("shell-config");
-    for (name, options) in [("lock", &[][..]), ("lock", &["--masterauth", "--"]), ("locks", &[])] {
+    for (name, options) in [
+        ("lock", &[][..]),
+        ("lock", &["--masterauth", "--"]),
+        ("locks", &[]),
+        ("help", &[]),
+        ("lokcs", &[]),
+        ("backup", &["-"]),
+    ] {
         let port = free_port();
         std::fs::write(dir.path().join(name), format!("port {port}\nbind 127.0.0.1\nmaxclients 77\n")).expect("a file");
         let server = Server::spawn(port, command().arg(name).args(options).current_dir(dir.path()));

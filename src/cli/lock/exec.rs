@@ -1,10 +1,10 @@
 //! Prepares the process of the command, and then becomes the command. Code between fork and exec could do the same, but
 //! safe Rust cannot run there.
 
-use super::signals;
 use super::terminal::Terminal;
 use crate::cli::arguments::Job;
 use crate::cli::outcome::{Exit, Outcome};
+use crate::cli::signals;
 use crate::config::ConfigError;
 use crate::platform::process::{allow_huge_pages, end_with_parent};
 use nix::unistd::getpgrp;

@@ -4,10 +4,10 @@
 use super::descendants::{Descendants, POLL_INTERVAL, Processes};
 use super::link::{self, Order, Receiver, Report, Sender};
 use super::schedule::Schedule;
-use super::signals::{self, INTERRUPTS};
 use super::witness;
 use crate::cli::arguments::Job;
 use crate::cli::outcome::{Exit, Outcome};
+use crate::cli::signals::{self, INTERRUPTS};
 use crate::cli::system::{now, sleep_until};
 use crate::limits::CLI_KILL_TIMEOUT;
 use nix::errno::Errno;

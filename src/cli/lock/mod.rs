@@ -19,7 +19,6 @@ mod link;
 mod nesting;
 mod notice;
 mod schedule;
-mod signals;
 mod supervisor;
 mod terminal;
 pub(super) mod witness;
@@ -27,12 +26,12 @@ pub(super) mod witness;
 use super::arguments::LockArguments;
 use super::console;
 use super::outcome::{Exit, Outcome};
+use super::signals::{self, Signals};
 use super::system::{Uptime, now};
 use crate::limits::CLI_SERVER_TIMEOUT;
 use hold::{Grant, Hold, Release};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::getpgrp;
-use signals::Signals;
 use std::time::Duration;
 use supervisor::{Ended, Ending, Interrupt, Supervisor};
 
@@ -46,7 +45,7 @@ pub(super) async fn run(arguments: LockArguments) -> Result<Outcome, Outcome> {
     let mut interrupt = None;
     let taken = tokio::select! {
         biased;
-        signal = ending_signal(&mut signals) => {
+        signal = signals.next_ending() => {
             interrupt = (signal == Signal::SIGINT).then_some(Interrupt::Sent);
             Err(Outcome::silent(Outcome::code_of_signal(signal)))
         }
@@ -82,17 +81,6 @@ fn stop_caller(interrupt: Option<Interrupt>, mut outcome: Outcome) -> Outcome {
         signals::take_default_action(Signal::SIGINT);
     }
     outcome
-}
-
-/// Waits for a signal that would end a process without handlers.
-async fn ending_signal(signals: &mut Signals) -> Signal {
-    loop {
-        match signals.next().await {
-            Signal::SIGTSTP => signals::suspend(),
-            Signal::SIGCONT => {}
-            signal => return signal,
-        }
-    }
 }
 
 async fn finish(ended: &mut Ended, hold: &mut Hold, grant: &Grant, keep_until: Option<Uptime>) -> Outcome {

@@ -1,10 +1,10 @@
 //! The variables that the command gets, and what a `holdfast lock` inside that command learns from them.
 
+use crate::limits::NESTED_OWNER_BYTES_MAX;
+use crate::lock::nesting::SEPARATOR;
 use std::ffi::{OsStr, OsString};
 use std::process::Command;
 
-const SEPARATOR: &str = "~~";
-const NESTED_OWNER_BYTES_MAX: usize = 1024;
 const KEY: &str = "HOLDFAST_KEY";
 const OWNER: &str = "HOLDFAST_OWNER";
 const TOKEN: &str = "HOLDFAST_TOKEN";

@@ -3,9 +3,9 @@
 //! While the command has the terminal, only its group gets the signal of Ctrl-C. The command may handle the signal and
 //! exit with any code. So only another member can tell that the script around the wrapper must stop, too.
 
-use super::signals::{self, INTERRUPTS};
 use super::terminal::Terminal;
 use crate::cli::outcome::Outcome;
+use crate::cli::signals::{self, INTERRUPTS};
 use crate::cli::system::this_program;
 use crate::platform::process::end_with_parent;
 use nix::sys::signal::{Signal, kill};

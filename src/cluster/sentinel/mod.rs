@@ -16,7 +16,7 @@ use super::Cluster;
 use super::forwarding::{Stream, open, session_timeout};
 use super::operations::encode_error;
 use super::planned_change::Watcher;
-use crate::config::Config;
+use crate::config::{Config, SentinelPort};
 use crate::engine::Flow;
 use crate::journal::NodeId;
 use crate::limits::{LEADER_TIMEOUT, LOGIN_OUTPUT_BYTES_MAX, SENTINEL_ARGUMENT_BYTES_MAX, SENTINEL_ARGUMENTS_MAX};
@@ -47,12 +47,13 @@ const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// What all clients of the Sentinel port share.
 pub(super) struct Sentinel {
     pub(super) options: Options,
+    pub(super) port: SentinelPort,
     health: tokio::sync::Mutex<Health>,
 }
 
 impl Sentinel {
     pub(super) fn new(config: &Config) -> Self {
-        Self { options: Options::new(config), health: tokio::sync::Mutex::default() }
+        Self { options: Options::new(config), port: SentinelPort::of(config), health: tokio::sync::Mutex::default() }
     }
 }
 

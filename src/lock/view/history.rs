@@ -5,6 +5,9 @@ use crate::limits::{HISTORY_HOLDS_MAX, HISTORY_NAME_BYTES_MAX, NAME_BYTES_MAX};
 use crate::request::ClientId;
 use crate::time::Millis;
 
+/// The name of the connections of `holdfast unlock`. Each release on such a connection is forced.
+pub(crate) const UNLOCK_CLIENT_NAME: &[u8] = b"holdfast-unlock";
+
 /// How a hold ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {

@@ -3,6 +3,7 @@
 use super::{Page, client_buffers, human};
 use crate::REDIS_VERSION;
 use crate::config::Config;
+use crate::config::SentinelPort;
 use crate::engine::{Engine, Purpose, ScriptMemory};
 use crate::keyspace::Source;
 use crate::platform::process::{THREAD_USAGE, kernel_name, machine_memory_bytes};
@@ -302,6 +303,9 @@ pub(super) fn cluster(engine: &mut Engine, page: &mut Page) {
 
 pub(super) fn nodes(engine: &mut Engine, page: &mut Page) {
     page.put(format_args!("{}", status(engine).to_info()));
+    if engine.local.config.is_clustered() {
+        page.put(format_args!("{}", SentinelPort::of(&engine.local.config).to_info()));
+    }
 }
 
 pub(super) fn keyspace(engine: &mut Engine, page: &mut Page) {

@@ -13,7 +13,7 @@ use crate::lock::libraries::symfony;
 use crate::lock::quoted;
 use crate::lock::view::activity::{EndDetails, Stored};
 use crate::lock::view::clients::ClientLabel;
-use crate::lock::view::history::{HoldNote, Outcome};
+use crate::lock::view::history::{HoldNote, Outcome, UNLOCK_CLIENT_NAME};
 use crate::session::ip_of;
 use crate::time::Millis;
 
@@ -42,7 +42,7 @@ impl Ending<'_> {
             |holder: &ClientLabel| (&holder.user, holder.library_hash) == (&ender.user, ender.library_hash);
         let is_same_process =
             |holder: &ClientLabel| (&holder.name, ip_of(&holder.addr)) == (&ender.name, ip_of(&ender.addr));
-        if ender.name == PAGE_CLIENT_NAME {
+        if ender.name == PAGE_CLIENT_NAME || ender.name == UNLOCK_CLIENT_NAME {
             return true;
         }
         if !self.owner.is_empty() && call.argv.contains(&self.owner) {

@@ -1,5 +1,5 @@
-//! The signals of the wrapper. It blocks them and waits for them, instead of handling them: safe Rust cannot remove a
-//! handler, but the wrapper must be able to let SIGTSTP suspend it, and the command must inherit what is ignored.
+//! The signals of `holdfast lock` and `holdfast backup`. They block them and wait for them, instead of handling them:
+//! safe Rust cannot remove a handler, but SIGTSTP must be able to suspend them, and what is ignored must stay so.
 
 use crate::platform::process::receives_ignored;
 use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2};
@@ -53,6 +53,17 @@ impl Signals {
     /// Whether this signal has arrived since the last call of [`Signals::next`]. Discards other signals.
     pub(super) fn has_received(&mut self, signal: Signal) -> bool {
         std::iter::from_fn(|| self.0.try_recv().ok()).any(|received| received == signal)
+    }
+
+    /// Waits for a signal that would end a process without handlers.
+    pub(super) async fn next_ending(&mut self) -> Signal {
+        loop {
+            match self.next().await {
+                SIGTSTP => suspend(),
+                SIGCONT => {}
+                signal => return signal,
+            }
+        }
     }
 
     /// The future may be dropped.

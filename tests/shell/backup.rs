@@ -1,0 +1,63 @@
+//! `holdfast backup`.
+
+use super::{Running, client, run};
+use crate::cluster::{Cluster, SOON};
+use crate::harness::{Connection, Scratch, Server, free_port, wait_for};
+use nix::sys::signal::Signal;
+use std::net::TcpListener;
+
+#[test]
+fn backup_through_a_follower_can_be_restored() {
+    let (cluster, dir) = (Cluster::start("shell-backup-nodes", Vec::new()), Scratch::new("shell-backup"));
+    let port = cluster.ports[(cluster.leader() + 1) % 3].0;
+    run(&mut client(port, "lock -w 30 --hold-at-least 10m k -- true")).assert_is(0, "");
+    let file = dir.path().join("dump.rdb");
+    std::fs::write(&file, "older").expect("a file");
+    assert_eq!(run(client(port, "backup --json").arg(&file)).json()["keys"], 1);
+    let restored = Server::start(&["--dir", dir.text(), "--save", "3600 1"]);
+    run(&mut client(restored.port, "lock -n k -- true")).assert_is(75, "");
+}
+
+#[test]
+fn failure_keeps_the_earlier_file_and_leaves_no_other() {
+    let dir = Scratch::new("shell-backup-failure");
+    let file = dir.path().join("dump.rdb");
+    std::fs::write(&file, "older").expect("a file");
+    for (reply, code, message) in [
+        (&b"$99\r\nREDIS0010"[..], 69, "the download has failed"),
+        (b"$18\r\nREDIS0010\xffchecksum", 74, "damaged"),
+        (b"-NOPERM no right\r\n", 77, "NOPERM"),
+        (b"$99\r\n", 143, ""),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let backup = Running::start(client(listener.local_addr().expect("an address").port(), "backup").arg(&file));
+        let mut server = accept(&listener);
+        while !server.reply_within(SOON).expect("a request").contains("SYNC") {
+            server.send_raw(b"+OK\r\n");
+        }
+        server.send_raw(reply);
+        if code == 143 {
+            backup.signal(Signal::SIGTERM)
+        } else {
+            drop(server)
+        }
+        backup.end().assert_failure(code, message);
+        assert_eq!(std::fs::read_to_string(&file).expect("it stays"), "older");
+        assert_eq!(dir.path().read_dir().expect("a directory").count(), 1);
+    }
+    for target in [dir.path().to_owned(), dir.path().join("missing/file")] {
+        run(client(free_port(), "backup").arg(target)).assert_failure(74, "cannot write");
+    }
+}
+
+fn accept(listener: &TcpListener) -> Connection {
+    listener.set_nonblocking(true).expect("an option");
+    let mut accepted = None;
+    wait_for("no client connects", || {
+        accepted = listener.accept().ok();
+        accepted.is_some()
+    });
+    let (socket, _) = accepted.expect("a client");
+    socket.set_nonblocking(false).expect("an option");
+    Connection::through(Box::new(socket.try_clone().expect("a descriptor")), socket)
+}

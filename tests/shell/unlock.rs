@@ -1,0 +1,62 @@
+//! `holdfast unlock`.
+
+use super::{Running, WAITS, client, is_held, run};
+use crate::harness::Server;
+
+#[test]
+fn release_needs_a_confirmation_and_counts_as_forced() {
+    let server = Server::start(&[]);
+    let holdfast = |words: &str| run(&mut client(server.port, words));
+    let (job, _) = Running::holding(server.port, "--ttl 600 k", WAITS);
+    holdfast("unlock k").assert_failure(64, "--yes");
+    holdfast("unlock k --yes --owner other").assert_failure(1, "other is not among the holders");
+    assert!(is_held(&server, "k"));
+    let released = holdfast("unlock k --yes --json").json();
+    let hold = &holdfast("locks --history --json").json()[0];
+    assert!(hold["end"] == "forced" && hold["owner"] == released["owner"], "{hold}");
+    job.finish().assert_failure(76, "another client has released it");
+    holdfast("unlock k --yes").assert_failure(1, "k is not held in database 0");
+}
+
+#[test]
+fn only_one_holder_is_released_and_data_stay() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    for request in [
+        "ACL SETUSER oncall on nopass ~* +locks +unlock",
+        "LOCK report a PX 600000 SHARED",
+        "LOCK report b PX 600000 SHARED",
+        "SETNX stuck:lock a",
+        "SET data a",
+    ] {
+        assert!(!admin.ask(request).starts_with('-'));
+    }
+    let url = format!("oncall@127.0.0.1:{}", server.port);
+    let unlock = |words: &str| run(&mut client(server.port, &format!("unlock --url {url} -y {words}")));
+    unlock("report").assert_failure(64, "2 holders: choose one with --owner");
+    unlock("report --owner b").assert_is(0, "Released the hold of b on report.\n");
+    unlock("report").assert_is(0, "Released the hold of a on report.\n");
+    unlock("stuck:lock").assert_is(0, "Released the hold of a on stuck:lock.\n");
+    unlock("data --owner a").assert_failure(1, "not held");
+    assert_eq!(admin.ask("KEYS *"), "[\"data\"]");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn answer_applies_only_to_the_hold_that_was_shown() {
+    let server = Server::start(&[]);
+    let (mut shell, mut holder) = (super::terminal::Shell::start(&server), server.connect());
+    assert!(holder.ask("LOCK k worker-a PX 600000").starts_with(':'));
+    for (takes_again, answer, result) in
+        [(false, "\n", "nothing was changed"), (true, "y\n", "has ended meanwhile"), (false, "y\n", "Released")]
+    {
+        shell.press("$H unlock k\n");
+        assert!(shell.expect("[y/N]").contains("worker-a"));
+        if takes_again {
+            assert!(holder.ask("UNLOCK k worker-a") == ":1" && holder.ask("LOCK k worker-a PX 600000") != "nil");
+        }
+        shell.press(answer);
+        shell.expect(result);
+        assert_eq!(is_held(&server, "k"), result != "Released");
+    }
+}
