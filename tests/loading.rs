@@ -12,11 +12,11 @@ fn with_slow_log(name: &str) -> (Cluster, usize) {
     let mut cluster = Cluster::start(name, Vec::new());
     let leader = cluster.leader();
     let (mut client, mut busy) = (Connection::to(cluster.ports[leader].0), Duration::ZERO);
-    let fill = "EVAL \"for n = 1, 100000 do redis.call('sadd', 'set', 'm' .. n) end\" 0";
+    let fill = "EVAL \"for n = 1, 20000 do redis.call('sadd', 'set', 'm' .. n) end\" 0";
     assert_eq!(client.ask_within(fill, SOON).as_deref(), Some("nil"));
     while busy < Duration::from_secs(3) {
         let start = Instant::now();
-        assert_eq!(client.ask_within("SUNIONSTORE copy set set", SOON).as_deref(), Some(":100000"));
+        assert_eq!(client.ask_within("SUNIONSTORE copy set set", SOON).as_deref(), Some(":20000"));
         busy += start.elapsed();
     }
     assert_eq!(client.ask("CONFIG SET requirepass new"), "+OK");
