@@ -55,7 +55,7 @@ export class Listener {
                 connection.subscribe(this.channel, onMessage, () => pingNow()),
             );
             this.#audience.onHint('');
-            for (let { number } = visit; ; ) {
+            for (let { number } = visit; ;) {
                 await new Promise<void>((resolve) => later(PING_INTERVAL_MS, (pingNow = resolve)));
                 if (!this.#audience.needsHints()) return;
                 const current = this.#nodes.current();
