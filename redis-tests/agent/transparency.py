@@ -22,8 +22,8 @@ UNITS = [*(f"unit/type/{name}" for name in TYPES), "unit/scripting", "unit/funct
 
 def compare_family(family, reference, agent):
     for seed in range(SEEDS):
-        # PFDEBUG is an administrative command: the agent closes the connection instead of repeating it.
-        allowed = (command for command in family.commands(random.Random(seed)) if command[0] != "PFDEBUG")
+        # The agent closes the connection instead of repeating an administrative command.
+        allowed = (words for words in family.commands(random.Random(seed)) if words[0] not in ("CONFIG", "PFDEBUG"))
         commands = list(itertools.islice(allowed, compare.COMMANDS_PER_SEED))
         with compare.connect(reference, seed, 2 + seed % 2) as one, compare.connect(agent, seed, 2 + seed % 2) as other:
             found = [pair for start in range(0, len(commands), PIPELINE)
