@@ -56,7 +56,7 @@ impl Cluster {
             // Asked again, because the connections could otherwise be those of a new leadership.
             if is_loading() {
                 for link in links {
-                    link.session.interrupt();
+                    link.session.interrupt_for_node();
                     // An error means that the socket is closed already.
                     let _ = SockRef::from(&link.writer).shutdown(Shutdown::Both);
                 }

@@ -69,7 +69,7 @@ impl Cluster {
             tracing::warn!("Node {name} is silent for `lock-session-timeout`: closing its {count} connections");
         }
         for link in links {
-            link.session.interrupt();
+            link.session.interrupt_for_node();
             link.wake();
         }
     }

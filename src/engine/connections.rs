@@ -74,7 +74,7 @@ impl Engine {
     pub(super) fn close_connections(&mut self, after_replies: bool) {
         self.replica.state.forget_sessions(&mut self.replica.recorder, self.replica.now);
         self.local.waiters = Waiters::default();
-        self.local.links.forget_counts();
+        self.local.links.clear();
         for session in self.local.clients.close_all(after_replies) {
             self.remove_client(&session, self.replica.now);
         }

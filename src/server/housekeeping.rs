@@ -122,8 +122,7 @@ async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
         for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
             for link in ids.iter().filter_map(|id| shared.link(*id)) {
                 if must_leave {
-                    // Unlike after `interrupt`, an agent continues the connection on the next leader.
-                    link.session.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED);
+                    link.session.interrupt_for_node();
                     link.wake();
                 } else if breaks_limit(&shared, &link, &limits, now, stood_still) {
                     link.session.interrupt();

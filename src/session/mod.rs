@@ -209,6 +209,11 @@ impl Session {
         self.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED | SessionFlags::DISMISSED);
     }
 
+    /// Like [`Session::interrupt`], if the cause is a node and not the client. So an agent continues the connection.
+    pub(crate) fn interrupt_for_node(&self) {
+        self.set_flags(SessionFlags::KILLED | SessionFlags::INTERRUPTED);
+    }
+
     /// Clears flags.
     pub fn clear_flags(&self, flags: SessionFlags) {
         self.flags.fetch_and(!flags.bits(), Ordering::AcqRel);

@@ -80,8 +80,11 @@ impl Links {
         }
     }
 
-    /// The leadership has ended, or the journal has lost entries.
-    pub(super) fn forget_counts(&mut self) {
+    /// All connections close, because the leadership has ended or the journal has lost entries. They may continue
+    /// on another leader, and come back later.
+    pub(super) fn clear(&mut self) {
+        self.open.clear();
+        self.dismissed.clear();
         self.counts.clear();
     }
 }

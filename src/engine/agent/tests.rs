@@ -227,6 +227,17 @@ fn a_killed_client_and_an_administrative_request_do_not_continue() {
 }
 
 #[test]
+fn a_link_that_closes_because_of_a_node_continues() {
+    let mut setup = Setup::new(&[]);
+    setup.stage.engine.open_sessions()[0].interrupt_for_node();
+    assert_eq!(setup.ask("INCR k"), ":1");
+    // Whatever has closed it at the end of an earlier leadership.
+    setup.stage.engine.open_sessions()[0].interrupt();
+    setup.stage.engine.close_connections(false);
+    assert_eq!(setup.ask("INCR k"), ":2");
+}
+
+#[test]
 fn a_restart_without_the_journal_closes_the_connection() {
     let mut setup = Setup::new(&[]);
     setup.ask("SET k v");
