@@ -21,9 +21,13 @@ def own_tests(_folder):
 
 def installs(folder, git_url):
     """Go has no built file. It wants a host in a git URL, so git maps a name to `git_url`, and may read only files."""
-    environment = {"GOPRIVATE": "git.invalid", "GIT_ALLOW_PROTOCOL": "file", "GIT_CONFIG_COUNT": "1",
-                   "GIT_CONFIG_KEY_0": f"url.{git_url.removesuffix('holdfast.git')}.insteadOf",
-                   "GIT_CONFIG_VALUE_0": "https://git.invalid/"}
+    config = folder / "gitconfig"
+    config.write_text(f"""
+        [url "{git_url.removesuffix('holdfast.git')}"] insteadOf = https://git.invalid/
+        [protocol] allow = never
+        [protocol "file"] allow = always
+    """)
+    environment = {"GOPRIVATE": "git.invalid", "GIT_CONFIG_GLOBAL": str(config)}
     sources = {"a path": copy_source("go", folder), "a git URL": "git.invalid/holdfast.git/clients/go@main"}
     for number, (way, source) in enumerate(sources.items()):
         project = folder / str(number)
