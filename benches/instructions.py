@@ -76,7 +76,9 @@ def connect(path: str, server: subprocess.Popen[bytes]) -> socket.socket:
 @contextmanager
 def through_agent(binary: str, path: str, server: subprocess.Popen[bytes]) -> Iterator[socket.socket]:
     connect(path, server).close()
-    command = [binary, "agent", "--listen", f"{path}-agent", "--url", f"unix://{path}", "--request-timeout", "10"]
+    command = [binary, "agent", "--listen", f"{path}-agent", "--url", f"unix://{path}"]
+    # Under callgrind, the server can take long to start.
+    command += ["--request-timeout", "600", "--connection-timeout", "600"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as agent:
         try:
             with connect(f"{path}-agent", agent) as connection:
