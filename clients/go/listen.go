@@ -34,6 +34,12 @@ func (ws *waits) keepsListening() bool {
 	return ws.isListening
 }
 
+func (ws *waits) setSubscribed(isSubscribed bool) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.isSubscribed = isSubscribed
+}
+
 func (ws *waits) isEmpty() bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -53,6 +59,8 @@ func (ws *waits) subscribe(v visit) error {
 		return err
 	}
 	ws.repeatAll()
+	ws.setSubscribed(true)
+	defer ws.setSubscribed(false)
 
 	for ctx := context.Background(); ; {
 		event, err := subscription.ReceiveTimeout(ctx, pingInterval)

@@ -45,6 +45,7 @@ type waits struct {
 	blocked       int
 	fallbackUntil time.Time
 	isListening   bool
+	isSubscribed  bool
 }
 
 // method is how a request waits.
@@ -242,7 +243,8 @@ func (ws *waits) anticipateTurn(released *claim) {
 	name := released.line()
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if line := ws.lines[name]; line != nil {
+	// Without a subscription, older places may have ended, and the successor would overtake them.
+	if line := ws.lines[name]; line != nil && (ws.isSubscribed || ws.isFallingBack()) {
 		ws.ask(line.Front().Value.(*waiter), ws.urgent)
 	}
 }

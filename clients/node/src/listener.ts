@@ -15,6 +15,7 @@ export interface Audience {
 /** Subscribes to the channel on which the server announces turns, for as long as its audience needs that. */
 export class Listener {
     readonly channel = `holdfast_queue:${randomUUID()}`;
+    isSubscribed = false;
     readonly #nodes: Nodes;
     readonly #audience: Audience;
     #isRunning = false;
@@ -54,6 +55,7 @@ export class Listener {
                 visit.timeoutMs,
                 connection.subscribe(this.channel, onMessage, () => pingNow()),
             );
+            this.isSubscribed = true;
             this.#audience.onHint('');
             for (let { number } = visit; ;) {
                 await new Promise<void>((resolve) => later(PING_INTERVAL_MS, (pingNow = resolve)));
@@ -68,6 +70,7 @@ export class Listener {
                 });
             }
         } finally {
+            this.isSubscribed = false;
             connection.close();
         }
     }

@@ -87,6 +87,8 @@ export class Waits implements Audience {
 
     /** Asks for the likely successor. If that travels with the release, the hand-over costs one commit, not two. */
     anticipateTurn(released: Claim): void {
+        // Without a subscription, older places may have ended, and the successor would overtake them.
+        if (!this.#listener.isSubscribed && !this.#isFallingBack()) return;
         const successor = this.#first(released);
         if (successor) this.#ask(successor, this.#urgent);
     }

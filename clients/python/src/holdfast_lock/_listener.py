@@ -29,7 +29,7 @@ class Listener:
     ) -> None:
         self.channel = f"holdfast_queue:{secrets.token_hex(12)}"
         self._nodes, self._is_needed, self._on_hint, self._on_refusal = nodes, is_needed, on_hint, on_refusal
-        self._is_running = False
+        self._is_running = self.is_subscribed = False
 
     def start(self) -> None:
         if self._is_running or not self._is_needed():
@@ -40,7 +40,12 @@ class Listener:
             return  # the waits repeat their requests, and each refusal calls this again
         self._is_running = True
 
+    def _subscribed(self) -> None:
+        self.is_subscribed = True
+        self._on_hint("")
+
     def _ended(self, visit: Visit, error: Exception | None) -> None:
+        self.is_subscribed = False
         if error and is_temporary(error):
             self._nodes.failed(visit, error)
         elif error:
@@ -66,7 +71,7 @@ class Listener:
     def _listen(self, connection: AbstractConnection) -> None:
         connection.send_command("SUBSCRIBE", self.channel)
         connection.read_response()
-        dispatcher.post(self._on_hint, "")
+        dispatcher.post(self._subscribed)
         while True:
             if not connection.can_read(_PING_INTERVAL_S):
                 if not self._is_needed():

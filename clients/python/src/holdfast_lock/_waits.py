@@ -88,7 +88,8 @@ class Waits:
 
     def anticipate_turn(self, released: Claim) -> None:
         """Asks for the likely successor. If that travels with the release, the hand-over costs one commit, not two."""
-        if successor := self._first(released):
+        # Without a subscription, older places may have ended, and the successor would overtake them.
+        if (successor := self._first(released)) and (self._listener.is_subscribed or self._is_falling_back()):
             self._ask(successor, self._urgent)
 
     def _ask(self, waiter: Waiter, via: Pipeline) -> None:
