@@ -24,6 +24,12 @@ class LocksTest(unittest.TestCase):
         self.addCleanup(self.locks.close)
         self.addCleanup(self.admin.close)
 
+    def test_single_connection_keeps_its_selected_database(self):
+        with redis.Redis.from_url(URL, single_connection_client=True) as client:
+            client.select(3)
+            with holdfast_lock.Lock(client, self.key):
+                self.assertEqual((client.exists(self.key), self.admin.exists(self.key)), (1, 0))
+
     def test_forked_child_has_its_own_locks(self):
         with self.locks.lock(self.key) as lock:
             if (pid := os.fork()) == 0:

@@ -1,8 +1,9 @@
 """Where the nodes are and how to log in, from URLs or from a client of redis-py."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
 
 import redis
 import redis.asyncio
@@ -88,7 +89,12 @@ def from_client(client: Any) -> list[Address]:
 
 
 def _node_of(client: Any) -> Node:
-    return _node(client.connection_pool.connection_class, client.connection_pool.connection_kwargs)
+    settings = client.connection_pool.connection_kwargs
+    if isinstance(client, redis.Redis) and client.connection:
+        # A client with a single connection may have called select(). Its user may lack the right to ask.
+        with suppress(redis.exceptions.NoPermissionError):
+            settings = {**settings, "db": cast("dict[str, Any]", client.client_info())["db"]}
+    return _node(client.connection_pool.connection_class, settings)
 
 
 def _node(connection_class: type, settings: Mapping[str, Any]) -> Node:
