@@ -90,9 +90,9 @@ impl BoundListeners {
         EarlyClients::accept(listeners.collect::<io::Result<_>>()?, config.maxclients as usize)
     }
 
-    /// Starts accepting connections and distributes them evenly among the I/O `threads`. The caller must lock the
-    /// engine, so that no request runs meanwhile. A request could change the port or stop the server. And after its
-    /// reply, the next connection of its client could count as one that has waited for the start.
+    /// Starts accepting connections and distributes them evenly among the I/O `threads`. No request may run on the
+    /// engine meanwhile, because it could change the port or stop the server. And after its reply, the next
+    /// connection of its client could count as one that has waited for the start.
     pub(super) fn serve(
         self,
         early_clients: EarlyClients,

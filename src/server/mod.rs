@@ -43,9 +43,10 @@ use listener::BoundListeners;
 use signals::ShutdownSignals;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::sync::oneshot;
 
 /// Serves clients until SHUTDOWN, SIGTERM or SIGINT. Returns the exit status.
 ///
@@ -99,35 +100,59 @@ fn serve(mut config: Config) -> Result<i32, StartError> {
             engine.load().and_then(|()| engine.finish_startup(clock.now_us() - start_us)).map_err(StartError::Other)?
         }
     }
-    let runtimes: Vec<Runtime> = (0..threads).map(io_thread).collect::<io::Result<_>>()?;
     let shared = Arc::new(Shared::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
-    for (thread, runtime) in runtimes.iter().enumerate() {
-        runtime.spawn(event_loop::serve(Arc::clone(&shared), thread, 0));
-    }
+    let runtimes = start_io_threads(&shared, threads)?;
     let handles: Vec<_> = runtimes.iter().map(|runtime| runtime.handle().clone()).collect();
-    let first = &runtimes[0];
-    let signals = {
-        let _context = first.enter();
-        let mut engine = shared.lock().expect("no script runs yet");
-        listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners)?;
+    let status = runtimes[0].block_on(async {
+        abort::report_on_signal(&shared)?;
+        let mut signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
+        let start_housekeeping = || housekeeping::start(&shared, cluster.clone(), Arc::clone(&process.link_requests));
+        let listen = || listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners);
         if let Some(cluster) = &cluster {
             // A node forwards its clients while it loads.
+            let loading = load_in_background(&shared)?;
+            listen()?;
             start_cluster_tasks(cluster, &shared, &process)?;
-            engine.load().map_err(StartError::Other)?;
+            let Some(loaded) = signals.unless_stopped(loading, &shared).await else { return Ok(0) };
+            loaded.map_err(io::Error::other)?.map_err(StartError::Other)?;
+            cluster.note_loaded();
+            start_housekeeping()?;
+        } else {
+            start_housekeeping()?;
+            let _engine = shared.lock();
+            listen()?;
         }
-        housekeeping::start(&shared, cluster.clone(), Arc::clone(&process.link_requests))?;
-        abort::report_on_signal(&shared)?;
-        ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?
-    };
-    cluster.iter().for_each(|cluster| cluster.note_loaded());
-    tracing::info!("Ready to accept connections");
-    readiness::report_start(manager.as_deref(), cluster.as_ref());
-    let status = first.block_on(signals::wait_for_shutdown(Arc::clone(&shared), exit, signals));
-    let status = close_journal(&shared, status, manager.as_deref());
+        tracing::info!("Ready to accept connections");
+        readiness::report_start(manager.as_deref(), cluster.as_ref());
+        let status = signals::wait_for_shutdown(Arc::clone(&shared), exit, signals).await;
+        Ok::<_, StartError>(close_journal(&shared, status, manager.as_deref()))
+    })?;
     cleanup.run();
     tracing::warn!("holdfast is now ready to exit, bye bye...");
     runtimes.into_iter().for_each(Runtime::shutdown_background);
     Ok(status)
+}
+
+fn start_io_threads(shared: &Arc<Shared>, count: usize) -> io::Result<Vec<Runtime>> {
+    let runtimes: Vec<Runtime> = (0..count).map(io_thread).collect::<io::Result<_>>()?;
+    for (thread, runtime) in runtimes.iter().enumerate() {
+        runtime.spawn(event_loop::serve(Arc::clone(shared), thread, 0));
+    }
+    Ok(runtimes)
+}
+
+/// Loads the data on a new thread. Returns when that has locked the engine.
+fn load_in_background(shared: &Arc<Shared>) -> io::Result<oneshot::Receiver<Result<(), String>>> {
+    let ((sender, loaded), locked) = (oneshot::channel(), Arc::new(Barrier::new(2)));
+    let (shared, has_locked) = (Arc::clone(shared), Arc::clone(&locked));
+    std::thread::Builder::new().name("loading".to_owned()).stack_size(STACK_BYTES).spawn(move || {
+        let mut engine = shared.lock().expect("no script runs yet");
+        has_locked.wait();
+        // Fails if the process ends.
+        let _ = sender.send(engine.load());
+    })?;
+    locked.wait();
+    Ok(loaded)
 }
 
 /// Returns the exit status. After a failure the journal stays open, because the engine may be locked. Replies to

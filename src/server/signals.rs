@@ -35,6 +35,25 @@ impl ShutdownSignals {
         let (term, int) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         Ok(Self { term, int, thread, listeners, cluster })
     }
+
+    /// Waits for `loading`, which holds the engine of a node. After a signal, stops the node without its engine and
+    /// returns `None`: it has forwarded clients, but no changes to save.
+    pub(super) async fn unless_stopped<T>(
+        &mut self,
+        loading: impl Future<Output = T>,
+        shared: &Arc<Shared>,
+    ) -> Option<T> {
+        let signal = tokio::select! {
+            biased;
+            loaded = loading => return Some(loaded),
+            _ = self.term.recv() => "SIGTERM",
+            _ = self.int.recv() => "SIGINT",
+        };
+        tracing::warn!("Received {signal} while loading, scheduling shutdown...");
+        self.listeners.set_stopping(true);
+        self.cluster.as_ref()?.stop(shared, || true, || true).await;
+        None
+    }
 }
 
 /// Waits until the server must exit, and returns the exit status. After a signal the server saves its data as the
