@@ -37,7 +37,8 @@ impl Buffer {
     #[inline]
     pub(crate) fn clear(&mut self) {
         self.start = 0;
-        if self.bytes.capacity() > IDLE_BYTES_MAX { self.bytes = Vec::new() } else { self.bytes.clear() }
+        self.bytes.clear();
+        self.bytes.shrink_to(IDLE_BYTES_MAX);
     }
 }
 

@@ -37,6 +37,7 @@ impl From<CommandError> for Refusal {
 impl Engine {
     /// Runs or queues the request if it is allowed; otherwise writes the error to `out`. Also returns the command if
     /// it has run: then the caller must finish it.
+    #[inline(always)]
     pub(super) fn admit(
         &mut self,
         client: &mut Client,
@@ -96,6 +97,7 @@ impl Engine {
     }
 
     /// Checks whether the request may run now.
+    #[inline(always)]
     fn check(&mut self, client: &Client, row: &'static Row, argv: Argv<'_>) -> Result<(), Refusal> {
         self.local.busy_handler.check_protected(client, row)?;
         check_connection(client, row, &self.local.rights.users)?;

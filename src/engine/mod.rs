@@ -376,6 +376,7 @@ impl Engine {
 
     /// Sets `now` for the next request. Uses the time that was read at the end of the last command of the same turn,
     /// which saves a system call.
+    #[inline(always)]
     fn read_clock(&mut self) {
         if !std::mem::take(&mut self.just_read) || self.turn_start_us.is_none() {
             self.read_us = self.replica.clock.now_us();

@@ -76,8 +76,12 @@ impl Drains {
     /// Whether the writes of a connection must wait, because of the drain of another one.
     #[inline]
     pub(crate) fn delays_writes_of(&self, session: &Session) -> bool {
-        !self.delays.is_empty()
-            && !session.has(SessionFlags::DRAINING)
+        !self.delays.is_empty() && self.has_delay_for(session)
+    }
+
+    #[cold]
+    fn has_delay_for(&self, session: &Session) -> bool {
+        !session.has(SessionFlags::DRAINING)
             && !session.is_link()
             && is_anonymous(session)
             && session.ip().is_some_and(|ip| self.delays.contains_key(&ip))

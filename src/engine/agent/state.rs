@@ -48,7 +48,7 @@ impl Engine {
     }
 
     /// `None` if no requests can restore the connection.
-    #[inline(never)]
+    #[inline]
     fn describe_connection(&self, session: &Session, db: usize, out: &mut Vec<u8>) -> Option<()> {
         let locks = self.replica.state.session_locks_of(session.id);
         if session.has(SessionFlags::MONITOR | SessionFlags::SYNC_STREAM) || locks.len() > NAMES_MAX {

@@ -196,7 +196,7 @@ impl Engine {
 
     /// Checks a change of the locks of a request. LOCK knows only while it runs whether it takes a lock, and a waiter
     /// gets its locks long after its request was admitted.
-    #[inline]
+    #[inline(always)]
     pub(super) fn check_lock_change(&mut self, change: LockChange, request: &LockRequest<'_>) -> CommandResult {
         let LockRequest { db, keys, owner, mode, .. } = *request;
         let memory_level_max = match change {

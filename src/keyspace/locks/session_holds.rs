@@ -60,6 +60,7 @@ impl State {
         ((db, key.into()), token)
     }
 
+    #[inline(always)]
     fn read_hold(&self, hold: HoldId) -> (usize, &[u8], u64) {
         let db = &self.dbs[hold.db()];
         let token = db.tokens.get(hold.item()).expect("each hold of a session has a token");
