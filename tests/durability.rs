@@ -120,7 +120,8 @@ fn deleted_log_is_replaced_before_the_next_restart() {
         let mut client = server.connect();
         assert_eq!(client.ask("SET lock owner PX 600000"), "+OK");
         if deleted.is_dir() {
-            std::fs::remove_dir_all(deleted).expect("it is there");
+            // The server may add a file meanwhile.
+            crate::harness::wait_for("the directory is deleted", || std::fs::remove_dir_all(deleted).is_ok());
         } else {
             std::fs::remove_file(deleted).expect("it is there");
         }
