@@ -31,7 +31,7 @@ DATA = {
         LOCK @rw a {LEASE} SHARED ; LOCK @rw b {LEASE} SHARED ? LOCK @rw c PX 1000 ; LOCK @rw b {LEASE} XX SHARED
         LOCK @permit a {LEASE} SHARED LIMIT 1 ? LOCK @permit b PX 1000 SHARED LIMIT 1
         MLOCK 2 @x @y a {LEASE} ? LOCK @y b PX 1000 ; MLOCK 2 @x @y a {LEASE} XX
-        SET @lock:data a {LEASE} ? LOCKS LIST MATCH @lock:data
+        SET @blocklist a {LEASE} ? LOCKS LIST MATCH @blocklist
         HSET @hash a 1 b 2 ; HEXPIRE @hash 315360000 FIELDS 1 a ? HMGET @hash a b ; HEXPIRE @hash 1 NX FIELDS 1 a
         XADD @stream 1-1 a 1 ; XADD @stream 2-1 b 2 ; XADD @stream 3-1 c 3 ; XDEL @stream 3-1 ? XRANGE @stream - +
         XGROUP CREATE @stream g 0 ; XREADGROUP GROUP g c STREAMS @stream > ; XACK @stream g 1-1 ? XPENDING @stream g
