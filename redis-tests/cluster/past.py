@@ -2,6 +2,7 @@
 one, and returns the node whose files now differ most from those of the others."""
 
 import contextlib
+import os
 import random
 import shutil
 import subprocess
@@ -46,6 +47,8 @@ def kill(cluster):
         client.ask("PING")
         for node in others(cluster, leader):
             node.stop()
+            # Until all its threads have got the signal, it could still store the write.
+            os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
         client.send("SET", "lost", value)
         wait_until("the leader has logged the write", is_logged)
         for node in cluster.nodes:
