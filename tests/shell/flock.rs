@@ -127,8 +127,8 @@ fn ctrl_c_stops_the_calling_script_or_loop() {
             shell.press("\x03");
             shell.expect("prompt>");
             shell.press("echo code $?.\n");
-            shell.expect("code 130.");
             assert!(!tools.dir.path().join("continued").exists(), "{tool}: {line}");
+            shell.expect("code 130.");
         }
     }
 }

@@ -91,7 +91,7 @@ impl Supervisor {
                     },
                     signal = signals.next() => {
                         if signal == Signal::SIGINT {
-                            let is_typed = control.terminal.as_ref().is_some_and(Terminal::is_ours);
+                            let is_typed = control.terminal.as_ref().is_some_and(|it| it.may_signal_us(control.group));
                             interrupt.get_or_insert(if is_typed { Interrupt::Typed } else { Interrupt::Sent });
                         }
                         control.pass_on(signal, &orders);

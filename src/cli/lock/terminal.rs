@@ -23,6 +23,12 @@ impl Terminal {
         self.belongs_to(getpgrp())
     }
 
+    /// Whether a signal may come from a key. A `command` that gets the terminal only when it reads may have got it
+    /// just after the key.
+    pub(super) fn may_signal_us(&self, command: Option<Pid>) -> bool {
+        self.is_ours() || !is_interactive() && command.is_some_and(|group| self.belongs_to(group))
+    }
+
     pub(super) fn give_to(&self, group: Pid) {
         // Unless SIGTTOU is blocked, the call suspends a process in the background.
         let Ok(mask) = SigSet::from(Signal::SIGTTOU).thread_swap_mask(SigmaskHow::SIG_BLOCK) else { return };
