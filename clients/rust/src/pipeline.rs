@@ -87,7 +87,7 @@ impl Pipeline {
         }
     }
 
-    /// Sends a request now, and repeats it for up to `limit` even if nobody waits for the reply.
+    /// Sends a request now, and repeats it for up to `limit` even if no caller waits for the reply.
     pub(crate) fn insist(&self, command: Cmd, limit: Duration) -> Insisting {
         let reply = self.call(command, Duration::ZERO);
         Insisting(self.runtime.spawn(async move { timeout(limit, reply).await.ok() }))

@@ -81,7 +81,7 @@ impl Queues {
     }
 
     /// Ends a wait that closes a cycle. Returns its calls, to which the caller must reply. A queued place stays, and
-    /// delays nobody, until its owner asks for the reason with [`Queues::take_refusal`].
+    /// delays no request, until its owner asks for the reason with [`Queues::take_refusal`].
     pub(crate) fn refuse(&mut self, order: Order, cycle: &Cycle) -> BTreeSet<ClientId> {
         if self.table.place(order).is_none_or(Place::is_calling) {
             return self.remove(order);
