@@ -365,8 +365,8 @@ limits! {
         /// fill the memory.
         #[in_unit_tests(8 * MB)]
         const JOURNAL_QUEUE_BYTES_MAX: usize = 256 * MB;
-        /// The log that a node of a cluster keeps in memory, for nodes that were away. Above it, the node compacts the
-        /// log. This memory does not count for `maxmemory`.
+        /// The log of a node of a cluster, unless its snapshot is larger. Above it, the node compacts the log whatever
+        /// its settings, because it reads the log again after each loss of the leadership.
         const CLUSTER_LOG_BYTES_MAX: u64 = 256 * MB as u64;
         /// The changes that a follower has stored but not applied. Above it, the follower takes no more, because it can
         /// be slower than its leader for any length of time.

@@ -280,3 +280,22 @@ fn silent_sentinel_connections_close_no_login_that_has_just_begun() {
     let _next_strangers = [cluster.sentinel_ports[leader]; 3].map(connect);
     assert_eq!(client.ask("AUTH secret"), "+OK");
 }
+
+#[test]
+fn follower_gets_the_entries_that_the_leader_has_only_on_its_disk() {
+    const VALUES: usize = 300;
+    let mut cluster = Cluster::start("catch-up", Vec::new());
+    let (away, value) = ((cluster.leader() + 1) % 3, "x".repeat(100_000));
+    cluster.kill(away);
+    let mut client = cluster.connect_to_leader();
+    (0..VALUES).for_each(|nth| assert_eq!(client.ask(&format!("SET {nth} {value}")), "+OK"));
+    let kept_bytes = |client: &mut Connection| info(client, "mem_not_counted_for_evict").parse().unwrap_or(usize::MAX);
+    wait_for("the leader frees old entries", || kept_bytes(&mut client) < VALUES * value.len() / 2);
+    // The next leader finds the entries in its files.
+    let others = [(away + 1) % 3, (away + 2) % 3];
+    others.into_iter().for_each(|node| cluster.kill(node));
+    [away, others[0]].into_iter().for_each(|node| cluster.start_node(node));
+    cluster.make_leader(away);
+    assert_eq!(cluster.connect_to_leader().ask("DBSIZE"), format!(":{VALUES}"));
+    assert_eq!(info(&mut cluster.connect_to_leader(), "aof_base_size"), "0", "it has received no snapshot");
+}

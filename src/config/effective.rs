@@ -323,10 +323,7 @@ const JOURNAL: &[Row] = &[
     ),
     memory("auto-aof-rewrite-min-size", "67108864", 0, I64)
         .effect(|s, v| s.auto_aof_rewrite_min_bytes = v.size())
-        .about(
-            "The server does not compact a smaller journal. A smaller value saves memory in a cluster, where each node \
-             also keeps the changes since its last compaction in memory.",
-        ),
+        .about("The server does not compact a smaller journal."),
     int("auto-aof-rewrite-percentage", "100", 0, I32)
         .effect(|s, v| s.auto_aof_rewrite_percentage = v.int() as u64)
         .about(

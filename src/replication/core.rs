@@ -1,5 +1,6 @@
 //! One Raft node: the crate `raft`, and what it demands of its caller.
 
+use super::log_index::LogIndex;
 use super::members::{MemberChange, Members};
 use super::message::decode;
 use super::mistake::{Mistake, is_made};
@@ -14,6 +15,8 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+
+mod catch_up;
 
 /// Bytes of entries in one message.
 const MESSAGE_BYTES: u64 = 1 << 20;
@@ -41,7 +44,7 @@ pub struct RaftOptions {
     pub is_founder: bool,
     /// The id that this node had in an earlier cluster. As a founder it takes the data of that node.
     pub former: Option<NodeId>,
-    /// Bytes of entries before a snapshot that stay in memory, for followers that lag slightly.
+    /// Bytes of the newest entries that stay in memory, for followers that lag slightly.
     pub kept_bytes: usize,
 }
 
@@ -49,7 +52,7 @@ impl RaftOptions {
     /// A leader is replaced 300 to 500 ms after it has failed.
     pub fn new(node: NodeId, members: Members, seed: u64) -> Self {
         let (heartbeat_ticks, election_ticks) = (5, 30..50);
-        let (is_founder, former, kept_bytes) = (false, None, 16 << 20);
+        let (is_founder, former, kept_bytes) = (false, None, 8 << 20);
         Self { node, members, heartbeat_ticks, election_ticks, seed, is_founder, former, kept_bytes }
     }
 }
@@ -60,7 +63,9 @@ pub(super) struct Saved {
     pub(super) hard_state: HardState,
     /// The last entry in the snapshot.
     pub(super) snapshot: EntryId,
-    /// The entries after it.
+    /// The places of all entries after it.
+    pub(super) index: LogIndex,
+    /// The entries after the committed one.
     pub(super) entries: Vec<RaftEntry>,
     /// The members as of the last committed entry; `None` if they never changed.
     pub(super) members: Option<Members>,
@@ -93,6 +98,8 @@ pub(super) struct Core {
     stall: Option<Stall>,
     /// The last probe that each follower was sent.
     probes: BTreeMap<NodeId, Probe>,
+    /// The last tick at which [`Core::take_wanted_runs`] did not wait for answers.
+    read_tick: u32,
 }
 
 /// How long the leader still waits to commit the entry after `committed`.
@@ -112,12 +119,12 @@ impl Core {
     /// Starts a node with what is on its disk. Entries up to the committed one count as applied.
     pub(super) fn new(options: RaftOptions, saved: Saved) -> Self {
         let EntryId { term: base_term, number: base } = saved.snapshot;
-        let entries = saved.entries.into_iter().map(to_entry).collect();
         let members = saved.members.unwrap_or_else(|| options.members.clone());
-        let mut store = Store::new((base_term, base), entries, eraftpb::HardState::default(), members.to_conf_state());
         let HardState { term, vote, committed } = saved.hard_state;
         // The committed number is written later than the entries, and may be older than the snapshot.
-        let commit = committed.clamp(base, store.last());
+        let commit = committed.max(base);
+        let mut store = Store::new(saved.snapshot, commit, saved.index, members.to_conf_state());
+        store.append(saved.entries.into_iter().map(to_entry));
         store.set_hard_state(eraftpb::HardState { term: term.max(base_term), vote, commit, ..Default::default() });
         let config = Config {
             id: options.node,
@@ -155,6 +162,7 @@ impl Core {
             space: BTreeMap::new(),
             stall: None,
             probes: BTreeMap::new(),
+            read_tick: 0,
         };
         if is_alone {
             // No other node can object, so it need not wait for the election timeout.
@@ -197,6 +205,7 @@ impl Core {
             self.earlier_last = self.node.raft.raft_log.last_index();
         }
         self.promote_learner();
+        self.unload_entries();
     }
 
     /// The factor for the election timeout while no node leads. It doubles after each failed election, because on a
@@ -365,18 +374,16 @@ impl Core {
         self.node.raft.raft_log.persisted
     }
 
-    /// Removes entries from memory that a snapshot replaces. Its last entry has this `number`.
+    /// Forgets the entries that a snapshot replaces. Its last entry has this `number`.
     pub(super) fn compact(&mut self, number: u64) {
-        let log = &self.node.raft.raft_log;
-        let number = number.min(log.applied).min(log.persisted);
-        self.node.mut_store().compact(number, self.options.kept_bytes);
+        self.node.mut_store().compact(number);
         let outdated = self.members.partition_point(|(since, _)| *since <= number).saturating_sub(1);
         self.members.drain(..outdated);
     }
 
     /// Continues after a snapshot of the leader, as a restart does: all entries of this node are gone.
     pub(super) fn install_snapshot(&mut self, hard_state: HardState, last: EntryId, members: Option<Members>) {
-        *self = Self::new(self.options.clone(), Saved { hard_state, snapshot: last, entries: Vec::new(), members });
+        *self = Self::new(self.options.clone(), Saved { hard_state, snapshot: last, members, ..Saved::default() });
     }
 
     /// The members as of the last committed entry.

@@ -10,7 +10,7 @@ use super::startup::{FoundEntries, Membership, SendMessage};
 use super::state::{NodeState, Snapshot};
 use super::work::{HardState, Outgoing, RaftEntry, Space, Work};
 use crate::journal::{
-    Appended, Ballot, LogDriver, OpeningLog, PIECE_BYTES, Place, SnapshotWriter, SoundSnapshot, Storage,
+    Appended, Ballot, EntryId, LogDriver, OpeningLog, PIECE_BYTES, Place, SnapshotWriter, SoundSnapshot, Storage,
     changes_members, is_full,
 };
 use crate::time::Clock;
@@ -20,6 +20,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
+mod catch_up;
 mod snapshot_transfer;
 
 /// Time between two ticks of the core.
@@ -60,6 +61,8 @@ pub(super) struct Driver {
     download: Option<Download>,
     /// No download begins before this time, because the last one has failed.
     next_download_us: i64,
+    /// No entries are read for followers before this time, because the last read has failed.
+    next_read_us: i64,
     /// Changes of members that wait for the one before them.
     changes: VecDeque<MemberChange>,
 }
@@ -78,11 +81,11 @@ impl Driver {
         let (Membership { options, send }, now_us) = (membership, clock.now_us());
         let ballot = found.check(log.ballot(), options.node, log.is_new())?;
         let committed = found.committed();
-        let members = found.members(committed.number)?;
-        let (entries, last_records): (Vec<_>, Vec<_>) = found.entries.into_iter().unzip();
-        let last_records = last_records.into_iter().skip((committed.number - found.base.number) as usize).collect();
+        let members = found.members()?;
+        let (entries, last_records) = found.uncommitted.into_iter().unzip();
         let hard_state = HardState { term: ballot.term, vote: ballot.vote, committed: committed.number };
-        let core = Core::new(options, Saved { hard_state, snapshot: found.base.id(), entries, members });
+        let saved = Saved { hard_state, snapshot: found.base.id(), index: found.index, entries, members };
+        let core = Core::new(options, saved);
         let node = Arc::new(Node::new(log.handle(), NodeState::new(0, committed)));
         node.state.set_members(core.members());
         Ok(Self {
@@ -104,6 +107,7 @@ impl Driver {
             snapshots: found.snapshot.into_iter().collect(),
             download: None,
             next_download_us: now_us,
+            next_read_us: now_us,
             changes: VecDeque::new(),
         })
     }
@@ -210,10 +214,11 @@ impl Driver {
             let known = self.core.status().committed.min(entry.number);
             let committed = if is_made(Mistake::ForgetMembers) { self.committed } else { known };
             let place = Place { term: entry.term, number: entry.number, committed };
-            let records = match log.append(place, &entry.body, &progress) {
+            let (records, span) = match log.append(place, &entry.body, &progress) {
                 Err(error) if is_full(&error) => return Ok(false),
                 written => written?,
             };
+            self.core.note_written(EntryId { term: entry.term, number: entry.number }, span);
             self.last_records.truncate((entry.number - self.committed - 1) as usize);
             let counts_more = records == 0 && is_made(Mistake::CountAllEntries);
             self.last_records.push_back(log.last() + u64::from(counts_more));
@@ -357,6 +362,7 @@ impl LogDriver for Driver {
         {
             self.changes.pop_front();
         }
+        self.send_stored_entries(log, now_us);
         self.work(log)?;
         if self.core.status().leads {
             self.node.majority.set(self.core.majority_space());

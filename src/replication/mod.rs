@@ -16,11 +16,12 @@
 //! ```
 //!
 //! - `Core` (`core.rs`) adapts the crate, without I/O or clock. It takes messages, proposals and ticks, and returns
-//!   `Work` (`work.rs`): what to save, send and apply. `store.rs` keeps the entries that the crate reads.
-//!   `message.rs` and `snapshot_message.rs` encode messages; the parser of protobuf never sees them.
-//! - `Driver` (`driver.rs`) does that work on the log's thread, and compacts the log. It also keeps the entries since
-//!   the newest snapshot in memory, and some before them, for followers that lag. A follower that lags more gets the
-//!   snapshot (`driver/snapshot_transfer.rs`).
+//!   `Work` (`work.rs`): what to save, send and apply. `store.rs` keeps the newest entries in memory, and
+//!   `log_index.rs` the places of the others on the disk. `message.rs` and `snapshot_message.rs` encode messages; the
+//!   parser of protobuf never sees them.
+//! - `Driver` (`driver.rs`) does that work on the log's thread, and compacts the log. For a follower that lags, it
+//!   reads the entries since the newest snapshot (`driver/catch_up.rs`). A follower that lags more gets the snapshot
+//!   (`driver/snapshot_transfer.rs`).
 //! - `Node` (`node.rs`) is what other threads see. Its `NodeState` (`state.rs`) has the role, the commit position and
 //!   the entries that the engine must apply. Its `Inbox` (`inbox.rs`) has the input for the next step. `majority.rs`
 //!   knows how much the disks of the other nodes can still take.
@@ -47,6 +48,7 @@ mod feature_level;
 mod first_snapshot;
 mod handle;
 mod inbox;
+mod log_index;
 mod majority;
 mod members;
 mod message;

@@ -3,11 +3,14 @@
 use super::core::RaftOptions;
 use super::driver::Driver;
 use super::first_snapshot::found_cluster;
+use super::log_index::LogIndex;
 use super::members::Members;
 use super::mistake::{Mistake, is_made};
 use super::state::Committed;
 use super::work::RaftEntry;
-use crate::journal::{Ballot, ClosedLog, NodeId, Place, SoundSnapshot, StoredBatch, Wal, WalError, WalOptions, Writer};
+use crate::journal::{
+    Ballot, ClosedLog, EntryId, NodeId, Place, SoundSnapshot, StoredBatch, Wal, WalError, WalOptions, Writer,
+};
 use crate::time::Clock;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -47,16 +50,19 @@ pub(super) fn start_node(log: ClosedLog, clock: Clock, membership: Membership) -
     log.finish(clock, Some((driver.node(), Box::new(driver))))
 }
 
-/// The entries of the Raft log that are found on the disk, each with the index of its last record.
+/// The entries of the Raft log that are found on the disk. Only the uncommitted ones stay in memory.
 #[derive(Default)]
 pub(super) struct FoundEntries {
     /// The last entry in the snapshot.
     pub(super) base: Committed,
     pub(super) snapshot: Option<SoundSnapshot>,
-    /// Invariant: their numbers rise by one.
-    pub(super) entries: VecDeque<(RaftEntry, u64)>,
-    /// Number of the last entry that is known to be committed.
-    committed: u64,
+    pub(super) index: LogIndex,
+    /// The last entry that is known to be committed; `base` if there is none after that.
+    committed: Committed,
+    /// The members as of that entry, if an entry after the snapshot has changed them.
+    changed_members: Option<Members>,
+    /// The later entries, each with the index of its last record. Invariant: their numbers rise by one.
+    pub(super) uncommitted: VecDeque<(RaftEntry, u64)>,
 }
 
 impl FoundEntries {
@@ -64,7 +70,7 @@ impl FoundEntries {
     fn after(snapshot: Option<SoundSnapshot>) -> Self {
         let base =
             snapshot.as_ref().map_or(Committed::default(), |snapshot| Committed::new(snapshot.last, snapshot.index));
-        Self { base, snapshot, ..Self::default() }
+        Self { base, snapshot, committed: base, ..Self::default() }
     }
 
     /// Takes the next batch of the log.
@@ -74,21 +80,33 @@ impl FoundEntries {
         if number <= self.base.number || batch.last < self.base.index {
             return Ok(());
         }
-        let kept = (number - self.base.number - 1) as usize;
-        if kept > self.entries.len() {
+        let Some(kept) = number.checked_sub(self.committed.number + 1) else {
+            return Err(format!("entry {number} replaces a committed one"));
+        };
+        if kept as usize > self.uncommitted.len() {
             return Err(format!("the entries before {number} are missing"));
         }
-        self.entries.truncate(kept);
+        self.uncommitted.truncate(kept as usize);
         let body = Bytes::copy_from_slice(batch.body);
-        self.entries.push_back((RaftEntry { term, number, body }, batch.last));
-        self.committed = self.committed.max(committed);
+        self.uncommitted.push_back((RaftEntry { term, number, body }, batch.last));
+        self.index.push(EntryId { term, number }, batch.span);
+        self.commit(committed);
         Ok(())
+    }
+
+    /// The entries up to `number` are committed.
+    fn commit(&mut self, number: u64) {
+        let count = self.uncommitted.partition_point(|(entry, _)| entry.number <= number);
+        for (entry, index) in self.uncommitted.drain(..count) {
+            self.committed = Committed { term: entry.term, number: entry.number, index };
+            self.changed_members = Members::from_body(&entry.body).or(self.changed_members.take());
+        }
     }
 
     /// Checks that the log continues what the manifest says of node `node`, and returns its ballot.
     pub(super) fn check(&mut self, mut ballot: Ballot, node: NodeId, is_new: bool) -> Result<Ballot, &'static str> {
-        self.committed = self.committed.max(ballot.committed);
-        let last = self.entries.back().map_or(self.base.term, |(entry, _)| entry.term);
+        self.commit(ballot.committed);
+        let last = self.uncommitted.back().map_or(self.committed.term, |(entry, _)| entry.term);
         match ballot.node {
             0 if is_new => ballot.node = node,
             // A node that has lost durable data must not vote: others count on what it confirmed.
@@ -96,22 +114,19 @@ impl FoundEntries {
             other if other != node => return Err("belongs to another node"),
             _ => {}
         }
-        if last > ballot.term || self.committed > self.base.number + self.entries.len() as u64 {
+        if last > ballot.term || ballot.committed > self.committed.number {
             return Err("and its manifest are of different age: the node may have lost its vote");
         }
         Ok(ballot)
     }
 
-    /// The members as of the entry `committed`; `None` if they never changed.
-    pub(super) fn members(&self, committed: u64) -> Result<Option<Members>, &'static str> {
-        let entries = self.entries.iter().take_while(|(entry, _)| entry.number <= committed);
-        let changed = entries.filter_map(|(entry, _)| Members::from_body(&entry.body)).last();
-        Ok(changed.or(self.snapshot.as_ref().map_or(Ok(None), Members::of_snapshot)?))
+    /// The members as of the last committed entry; `None` if they never changed.
+    pub(super) fn members(&mut self) -> Result<Option<Members>, &'static str> {
+        Ok(self.changed_members.take().or(self.snapshot.as_ref().map_or(Ok(None), Members::of_snapshot)?))
     }
 
     pub(super) fn committed(&self) -> Committed {
-        let last = self.committed.checked_sub(self.base.number + 1).and_then(|at| self.entries.get(at as usize));
-        let base = if is_made(Mistake::ForgetCommitted) { Committed::default() } else { self.base };
-        last.map_or(base, |(entry, index)| Committed { term: entry.term, number: entry.number, index: *index })
+        let forgets = is_made(Mistake::ForgetCommitted) && self.committed == self.base;
+        if forgets { Committed::default() } else { self.committed }
     }
 }

@@ -1,6 +1,7 @@
-//! The entries that the crate `raft` reads, in memory.
+//! The entries that the crate `raft` reads. The newest are in memory; of older ones it knows the place on the disk.
 
-use crate::journal::NodeId;
+use super::log_index::{LogIndex, Run};
+use crate::journal::{EntryId, NodeId, Span};
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 use std::cell::RefCell;
@@ -10,32 +11,42 @@ use std::collections::{BTreeSet, VecDeque};
 const ENTRY_BYTES: usize = 128;
 
 /// Entries after a snapshot, and the members.
+///
+/// ```text
+/// ... base | only on the disk ... unloaded | in memory ... last
+/// ```
 #[derive(Default)]
 pub(super) struct Store {
-    /// Term and number of the last entry that is not here any more.
-    base: (u64, u64),
+    /// The last entry that only a snapshot can give to a follower: the lower one of `snapshot` and `unloaded`.
+    base: EntryId,
+    /// Number of the last entry in the newest snapshot.
+    snapshot: u64,
+    /// Number of the last entry that is not in memory.
+    unloaded: u64,
+    index: LogIndex,
     /// Invariant: their numbers rise by one.
     entries: VecDeque<Entry>,
     /// The length of the data of all `entries`.
     data_bytes: usize,
+    /// See [`Store::lend`].
+    lent: Vec<Entry>,
     hard_state: HardState,
     members: ConfState,
-    /// Followers that need entries which are not here any more.
+    /// Followers that need entries up to `base`.
     lagging: RefCell<BTreeSet<NodeId>>,
 }
 
 impl Store {
-    pub(super) fn new(base: (u64, u64), entries: VecDeque<Entry>, hard_state: HardState, members: ConfState) -> Self {
-        let mut store = Self { base, hard_state, members, ..Self::default() };
-        store.append(entries);
-        store
+    /// A log whose entries after `snapshot` are in `index`. Those after `unloaded` must follow with [`Store::append`].
+    pub(super) fn new(snapshot: EntryId, unloaded: u64, index: LogIndex, members: ConfState) -> Self {
+        Self { base: snapshot, snapshot: snapshot.number, unloaded, index, members, ..Self::default() }
     }
 
     pub(super) fn last(&self) -> u64 {
-        self.base.1 + self.entries.len() as u64
+        self.unloaded + self.entries.len() as u64
     }
 
-    /// The size of the entries after `number`.
+    /// The size of the entries in memory after `number`.
     pub(super) fn bytes_after(&self, number: u64) -> u64 {
         self.entries.iter().rev().take_while(|entry| entry.index > number).map(|entry| entry.data.len() as u64).sum()
     }
@@ -44,8 +55,8 @@ impl Store {
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let mut entries = entries.into_iter().peekable();
         let Some(first) = entries.peek() else { return };
-        assert!(first.index > self.base.1, "an entry replaces a part of the snapshot");
-        let replaced = self.entries.drain((first.index - self.base.1 - 1) as usize..);
+        assert!(first.index > self.unloaded, "an entry replaces a committed one");
+        let replaced = self.entries.drain((first.index - self.unloaded - 1) as usize..);
         self.data_bytes -= replaced.map(|entry| entry.data.len()).sum::<usize>();
         for entry in entries {
             assert_eq!(entry.index, self.last() + 1, "an entry is missing");
@@ -54,19 +65,42 @@ impl Store {
         }
     }
 
-    /// Removes the entries up to `number`, except the newest of them, which take up to `kept_bytes`.
-    pub(super) fn compact(&mut self, number: u64, kept_bytes: usize) {
-        let count = number.saturating_sub(self.base.1) as usize;
-        let mut bytes = 0;
-        let is_kept = |entry: &&Entry| {
-            bytes += entry.data.len() + ENTRY_BYTES;
-            bytes <= kept_bytes
-        };
-        let kept = self.entries.range(..count).rev().take_while(is_kept).count();
-        for entry in self.entries.drain(..count - kept) {
-            self.base = (entry.term, entry.index);
-            self.data_bytes -= entry.data.len();
+    pub(super) fn note_written(&mut self, id: EntryId, span: Span) {
+        self.index.push(id, span);
+    }
+
+    /// Removes old entries from memory until the others take at most `kept_bytes`, but none after `number`. Those up to
+    /// `number` must be committed and written.
+    pub(super) fn unload(&mut self, number: u64, kept_bytes: usize) {
+        while self.unloaded < number && self.data_bytes + self.entries.len() * ENTRY_BYTES > kept_bytes {
+            let entry = self.entries.pop_front().expect("a committed entry is in the log");
+            (self.unloaded, self.data_bytes) = (entry.index, self.data_bytes - entry.data.len());
         }
+        self.advance_base();
+    }
+
+    /// A snapshot has replaced the entries up to `number`, so the log may remove their files.
+    pub(super) fn compact(&mut self, number: u64) {
+        self.snapshot = self.snapshot.max(number);
+        self.advance_base();
+    }
+
+    fn advance_base(&mut self) {
+        let number = self.snapshot.min(self.unloaded);
+        if number > self.base.number {
+            self.base = EntryId { term: self.term(number).expect("it is after the base"), number };
+            self.index.remove_until(number);
+        }
+    }
+
+    /// The run with this entry, if that is only on the disk.
+    pub(super) fn unloaded_run(&self, number: u64) -> Option<Run> {
+        self.index.find(number).filter(|_| (self.base.number + 1..=self.unloaded).contains(&number)).cloned()
+    }
+
+    /// Lets the crate read these entries from the disk until the next call. Their numbers must rise by one.
+    pub(super) fn lend(&mut self, entries: Vec<Entry>) {
+        self.lent = entries;
     }
 
     /// An estimate of the memory that the entries take.
@@ -102,11 +136,10 @@ impl Storage for Store {
         max_size: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        if low <= self.base.1 {
+        if low <= self.base.number {
             return Err(Error::Store(StorageError::Compacted));
         }
-        let (from, to) = ((low - self.base.1 - 1) as usize, (high - self.base.1 - 1) as usize);
-        if to > self.entries.len() {
+        if high > self.last() + 1 {
             return Err(Error::Store(StorageError::Unavailable));
         }
         let bytes_max = max_size.into().unwrap_or(u64::MAX);
@@ -115,24 +148,29 @@ impl Storage for Store {
             // At least one, whatever its size.
             let is_first = bytes == 0;
             bytes += entry.data.len() as u64 + 1;
-            is_first || bytes <= bytes_max
+            entry.index < high && (is_first || bytes <= bytes_max)
         };
-        Ok(self.entries.range(from..to).take_while(fits).cloned().collect())
+        if low > self.unloaded {
+            return Ok(self.entries.range((low - self.unloaded - 1) as usize..).take_while(fits).cloned().collect());
+        }
+        // Only a message needs an applied entry. `core/catch_up.rs` sends it.
+        let from = self.lent.iter().position(|entry| entry.index == low);
+        let from = from.ok_or(Error::Store(StorageError::LogTemporarilyUnavailable))?;
+        Ok(self.lent[from..].iter().take_while(fits).cloned().collect())
     }
 
     fn term(&self, number: u64) -> raft::Result<u64> {
-        match number.checked_sub(self.base.1) {
-            None => Err(Error::Store(StorageError::Compacted)),
-            Some(0) => Ok(self.base.0),
-            Some(nth) => {
-                let entry = self.entries.get(nth as usize - 1);
-                entry.map(|entry| entry.term).ok_or(Error::Store(StorageError::Unavailable))
-            }
-        }
+        let term = match number {
+            _ if number < self.base.number => return Err(Error::Store(StorageError::Compacted)),
+            _ if number == self.base.number => Some(self.base.term),
+            _ if number <= self.unloaded => self.index.find(number).map(|run| run.term),
+            _ => self.entries.get((number - self.unloaded - 1) as usize).map(|entry| entry.term),
+        };
+        term.ok_or(Error::Store(StorageError::Unavailable))
     }
 
     fn first_index(&self) -> raft::Result<u64> {
-        Ok(self.base.1 + 1)
+        Ok(self.base.number + 1)
     }
 
     fn last_index(&self) -> raft::Result<u64> {
@@ -150,16 +188,45 @@ impl Storage for Store {
 mod tests {
     use super::*;
 
+    const KEPT_ENTRY_BYTES: usize = 1000 + ENTRY_BYTES;
+
+    fn entry(index: u64) -> Entry {
+        Entry { term: index.div_ceil(4), index, data: vec![0; 1000].into(), ..Entry::default() }
+    }
+
+    fn ten_entries() -> Store {
+        let mut store = Store::default();
+        store.append((1..=10).map(entry));
+        for number in 1..=10 {
+            let span = Span { segment: 1, start: number * 100, end: number * 100 + 100 };
+            store.note_written(EntryId { term: entry(number).term, number }, span);
+        }
+        store
+    }
+
     #[test]
-    fn compaction_keeps_the_newest_entries_up_to_a_size() {
-        let entry = |index| Entry { term: 1, index, data: vec![0; 1000].into(), ..Entry::default() };
-        let mut store = Store::new((0, 0), (1..=10).map(entry).collect(), HardState::default(), ConfState::default());
-        store.compact(8, 2 * (1000 + ENTRY_BYTES));
+    fn entries_before_a_snapshot_stay_while_they_are_in_memory() {
+        let mut store = ten_entries();
+        store.compact(8);
+        store.unload(8, 4 * KEPT_ENTRY_BYTES);
         assert_eq!((store.first_index(), store.last()), (Ok(7), 10));
-        assert_eq!((store.term(6), store.term(5)), (Ok(1), Err(Error::Store(StorageError::Compacted))));
+        assert_eq!((store.term(6), store.term(5)), (Ok(2), Err(Error::Store(StorageError::Compacted))));
         store.append([entry(9), entry(10)]);
         assert_eq!(store.data_bytes, 4000);
-        store.compact(10, 0);
-        assert_eq!((store.first_index(), store.last()), (Ok(11), 10));
+        store.unload(10, 0);
+        assert_eq!((store.first_index(), store.last(), store.unloaded_run(8)), (Ok(9), 10, None));
+    }
+
+    #[test]
+    fn entries_after_a_snapshot_come_from_the_disk() {
+        let mut store = ten_entries();
+        store.unload(7, 0);
+        assert_eq!((store.first_index(), store.data_bytes), (Ok(1), 3000));
+        assert_eq!([4, 5, 9].map(|number| store.term(number)), [Ok(1), Ok(2), Ok(3)]);
+        assert_eq!((store.unloaded_run(6).map(|run| run.numbers), store.unloaded_run(8)), (Some(5..9), None));
+        let read = |store: &Store| store.entries(6, 11, None, GetEntriesContext::empty(true));
+        assert_eq!(read(&store), Err(Error::Store(StorageError::LogTemporarilyUnavailable)));
+        store.lend((5..9).map(entry).collect());
+        assert_eq!(read(&store), Ok((6..9).map(entry).collect()));
     }
 }

@@ -98,7 +98,7 @@ impl Contents {
         let after = self.snapshot_index();
         let last = committed.unwrap_or(u64::MAX);
         let mut entries = CommittedEntries { after, last, waiting: VecDeque::new(), take };
-        let end = self.read_segments(disk, &mut |batch| entries.add(batch))?;
+        let end = self.read_segments(disk, &mut |batch, _| entries.add(batch))?;
         let name = segment_name(self.files.segments.last().copied().unwrap_or(0));
         entries.commit(committed.unwrap_or(0)).map_err(|text| WalError::Refused { file: name, text })?;
         Ok(end.last)

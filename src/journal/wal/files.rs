@@ -162,6 +162,16 @@ impl BatchStart {
     }
 }
 
+/// Whole batches that follow each other in a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Span {
+    /// First index of the segment.
+    pub(crate) segment: u64,
+    /// The offset of the first batch, and the one after the last batch.
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+}
+
 /// The newest segment as it was found.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Tail {
@@ -181,7 +191,7 @@ pub(super) struct Tail {
 }
 
 /// Takes the batches of a log, in order.
-pub(super) type TakeBatch<'a> = &'a mut dyn FnMut(&Batch<'_>) -> Result<(), String>;
+pub(super) type TakeBatch<'a> = &'a mut dyn FnMut(&Batch<'_>, Span) -> Result<(), String>;
 
 /// Reads the segments that hold the records after `after`, and passes all of their batches to `take`. Leaves out an
 /// unfinished batch at the end, and logs that; any other damage is an error.
@@ -223,7 +233,8 @@ pub(super) fn read_log(
         let (mut last_at, mut next_at) = (0, batches.at());
         while let Some(batch) = batches.next() {
             (last_at, next_at) = (next_at, batches.at());
-            take(&batch).map_err(|text| WalError::Refused { file: segment_name(first), text })?;
+            let span = Span { segment: first, start: last_at as u64, end: next_at as u64 };
+            take(&batch, span).map_err(|text| WalError::Refused { file: segment_name(first), text })?;
             end.time = batch.last_time().or(end.time);
         }
         next = batches.next_index();

@@ -4,7 +4,7 @@
 mod segment;
 
 use super::disk::{Disk, DiskFile, PreparedSegment, file_size_limit, is_full, is_gone, refuses_new_files};
-use super::files::{BatchStart, NEXT, Tail, remove_unfinished, segment_name, trim_zeros};
+use super::files::{BatchStart, NEXT, Span, Tail, remove_unfinished, segment_name, trim_zeros};
 use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
@@ -186,18 +186,18 @@ impl Log {
     /// Writes a batch of `records` records; its head goes into the first [`BATCH_HEAD`] bytes. After an error the
     /// caller may write the same batch again.
     pub(super) fn write(&mut self, batch: &mut [u8], records: u32, place: Place) -> io::Result<()> {
-        self.write_in_pieces(batch, records, place, None)
+        self.write_in_pieces(batch, records, place, None).map(drop)
     }
 
     /// Like [`Log::write`]. If the batch is long, also syncs each piece of it, and calls `progress` after that. So a
-    /// caller can do something at intervals that do not depend on the length.
+    /// caller can do something at intervals that do not depend on the length. Returns where the batch is.
     pub(super) fn write_in_pieces(
         &mut self,
         batch: &mut [u8],
         records: u32,
         place: Place,
         progress: Option<&dyn Fn()>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Span> {
         let is_mark = records == 0 && place.number == 0;
         // There must always be space for a mark after it.
         let needed = (batch.len() + BATCH_HEAD) as u64;
@@ -231,7 +231,8 @@ impl Log {
         }
         segment.last_batch = BatchStart::of(segment.first, segment.at, batch);
         segment.unchecked_batch = segment.unchecked_batch.or(segment.last_batch);
-        segment.at += batch.len() as u64;
+        let span = Span { segment: segment.first, start: segment.at, end: segment.at + batch.len() as u64 };
+        segment.at = span.end;
         segment.before = sum;
         segment.noted = segment.durable;
         if !is_mark {
@@ -239,7 +240,7 @@ impl Log {
         }
         self.next += u64::from(records);
         self.dirty = true;
-        Ok(())
+        Ok(span)
     }
 
     /// Makes durable what was written. After an error its state is unknown, and the caller must not sync again.

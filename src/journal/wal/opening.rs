@@ -3,7 +3,7 @@
 
 use super::contents::{Contents, check_usable};
 use super::disk::{Directory, Disk, is_gone};
-use super::files::{BatchStart, End, Files, Tail, drop_cached_tail, segment_name, snapshot_name};
+use super::files::{BatchStart, End, Files, Span, Tail, drop_cached_tail, segment_name, snapshot_name};
 use super::frame::Place;
 use super::log::Log;
 use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
@@ -71,6 +71,7 @@ pub(crate) struct ClosedLog {
 /// A batch that a Raft node has stored.
 pub(crate) struct StoredBatch<'a> {
     pub(crate) place: Place,
+    pub(crate) span: Span,
     pub(crate) body: &'a [u8],
     /// Index of the last record up to here.
     pub(crate) last: u64,
@@ -109,7 +110,7 @@ impl ClosedLog {
         let disk = &self.disk;
         let contents = Contents::find(&**disk, None)?;
         let parts = contents.parts.unwrap_or_else(|| Parts::of(&contents.files));
-        let End { last, reached, .. } = contents.read_segments(&**disk, &mut |_| Ok(()))?;
+        let End { last, reached, .. } = contents.read_segments(&**disk, &mut |_, _| Ok(()))?;
         if last == 0 && contents.snapshot.is_none() {
             return Ok(false);
         }
@@ -145,8 +146,9 @@ impl ClosedLog {
         let mut contents = Contents::find(&*disk, None)?;
         let mut found = begin(contents.snapshot.clone());
         let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
-        let end = contents.read_segments(&*disk, &mut |batch| {
-            let stored = StoredBatch { place: batch.head.place, body: batch.body(), last: batch.next_index() - 1 };
+        let end = contents.read_segments(&*disk, &mut |batch, span| {
+            let (place, last) = (batch.head.place, batch.next_index() - 1);
+            let stored = StoredBatch { place, span, body: batch.body(), last };
             let newer = stored.last.saturating_sub(after).min(batch.head.records.into());
             records += newer;
             log_bytes += if newer > 0 { stored.body.len() as u64 } else { 0 };

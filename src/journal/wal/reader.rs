@@ -39,7 +39,7 @@ impl WalReader {
         let parts = contents.parts.unwrap_or_default();
         parts.check_complete()?;
         check_manifest_exists(&self.disk)?;
-        let end = contents.read_segments(&self.disk, &mut |_| Ok(()))?;
+        let end = contents.read_segments(&self.disk, &mut |_, _| Ok(()))?;
         let mut time = contents.logged_time(&end);
         // A cluster uses the clock of its leader, which continues from the newest entry.
         time.anchor = time.anchor.filter(|_| parts.ballot == Ballot::default());

@@ -37,7 +37,8 @@ pub(super) fn repair(disk: &Arc<dyn Disk>, lacks_records: bool) -> Result<(), Wa
         cleared.map_err(WalError::io(MANIFEST))?;
     }
     loop {
-        let read = Contents::find(&**disk, None).and_then(|contents| contents.read_segments(&**disk, &mut |_| Ok(())));
+        let read =
+            Contents::find(&**disk, None).and_then(|contents| contents.read_segments(&**disk, &mut |_, _| Ok(())));
         let (file, offset, text) = match read {
             Ok(end) if repaired => {
                 log_warning(&format!("Repaired: the log ends with record {}; all later ones are lost", end.last));

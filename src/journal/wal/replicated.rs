@@ -6,6 +6,7 @@
 //! [`LogHandle`].
 
 pub(crate) use super::disk::is_full;
+pub(crate) use super::files::Span;
 pub(crate) use super::frame::{MEMBERS_MARK, Place, changes_members, entries_of_batch};
 pub(crate) use super::log::PIECE_BYTES;
 pub(crate) use super::manifest::Ballot;

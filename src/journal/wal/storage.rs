@@ -2,14 +2,16 @@
 //! from and for other nodes.
 
 use super::disk::{DiskFile, unless_full};
-use super::files::{keep_snapshots, snapshot_name};
-use super::frame::{BATCH_HEAD, Place, count_records};
+use super::files::{Span, keep_snapshots, segment_name, snapshot_name};
+use super::frame::{BATCH_HEAD, Batch, Place, count_records};
 use super::log::Log;
 use super::manifest::Ballot;
 use super::reserve::{free_space_for_download, rename_on_full_disk};
 use super::shared::Shared;
 use super::snapshot::{EntryId, SoundSnapshot, check_file, head};
+use bytes::Bytes;
 use std::io;
+use std::ops::Range;
 
 /// The file that is being received.
 const RECEIVED: &str = "holdfast.received.part";
@@ -34,16 +36,39 @@ impl ReceivedSnapshot {
 }
 
 impl Storage<'_> {
-    /// Writes a batch, which replaces those with its number and later ones. Returns how many records it has. Calls
-    /// `progress` between the pieces of a long batch. If the disk is full, the caller may write the batch again.
-    pub(crate) fn append(&mut self, place: Place, body: &[u8], progress: &dyn Fn()) -> io::Result<u32> {
+    /// Writes a batch, which replaces those with its number and later ones. Returns how many records it has, and where
+    /// it is. Calls `progress` between the pieces of a long batch. If the disk is full, the caller may write the batch
+    /// again.
+    pub(crate) fn append(&mut self, place: Place, body: &[u8], progress: &dyn Fn()) -> io::Result<(u32, Span)> {
         let mut batch = Vec::with_capacity(BATCH_HEAD + body.len());
         batch.resize(BATCH_HEAD, 0);
         batch.extend_from_slice(body);
         let records = count_records(body).ok_or(io::ErrorKind::InvalidData)?;
-        self.log.write_in_pieces(&mut batch, records, place, Some(progress))?;
+        let span = self.log.write_in_pieces(&mut batch, records, place, Some(progress))?;
         self.shared.space.count_stored_batch(body.len() as u64);
-        Ok(records)
+        Ok((records, span))
+    }
+
+    /// Reads the entries of this term with these `numbers`, which `span` begins with. The text of an error is complete.
+    pub(crate) fn read_entries(
+        &self,
+        span: Span,
+        term: u64,
+        numbers: Range<u64>,
+    ) -> Result<Vec<(EntryId, Bytes)>, String> {
+        let name = segment_name(span.segment);
+        let failure = |reason: &dyn std::fmt::Display| format!("Cannot read {name} for another node: {reason}");
+        let read = self.log.disk().read_at(&name, span.start, (span.end - span.start) as usize);
+        let bytes = Bytes::from(read.map_err(|error| failure(&error))?);
+        let mut rest = &bytes[..];
+        let batches = std::iter::from_fn(|| Batch::parse(rest).inspect(|batch| rest = &rest[batch.len()..]));
+        let mut entries = batches.filter(|batch| batch.head.place.number > 0);
+        let read_entry = |number| {
+            let batch = entries.next().filter(|it| (it.head.place.term, it.head.place.number) == (term, number));
+            let batch = batch.ok_or_else(|| failure(&format_args!("entry {number} is damaged")))?;
+            Ok((EntryId { term, number }, bytes.slice_ref(batch.body())))
+        };
+        numbers.map(read_entry).collect()
     }
 
     /// Index of the last record that was written.

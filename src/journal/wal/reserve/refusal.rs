@@ -83,7 +83,7 @@ impl Shared {
                 || frees && space.refuses_writes()
                 // Otherwise the log would soon refuse updates: see `DataSize::update_bytes_min`.
                 || !self.is_cluster() && log_bytes > (self.usable_bytes() / 2).max(space.release_bytes_min())
-                || self.is_cluster() && log_bytes > CLUSTER_LOG_BYTES_MAX,
+                || self.is_cluster() && log_bytes > CLUSTER_LOG_BYTES_MAX.max(size.snapshot_bytes()),
             write_error: refusal.or_else(|| self.exceeds_data_limit().then(|| NO_SPACE.to_owned())),
         }
     }

@@ -432,7 +432,7 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
         disk.create(&snapshot_name(last), 0).expect("there is room");
         keep_snapshots(&disk, 1, &|name| disk.remove(name)).expect("a sound disk");
         let mut numbers = Vec::new();
-        let mut take = |batch: &Batch<'_>| {
+        let mut take = |batch: &Batch<'_>, _| {
             numbers.push(batch.head.place.number);
             Ok(())
         };

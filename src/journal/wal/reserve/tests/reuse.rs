@@ -222,7 +222,7 @@ fn reader_notices_that_its_segment_is_being_erased() {
     let (disk, path) = (Directory::open(dir.path()).expect("a directory"), dir.path().join(segment_name(1)));
     // The reader of a pipe waits until this test closes it.
     nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).expect("a directory");
-    let reader = std::thread::spawn(move || read_log(&disk, &[1], None, 0, &mut |_| Ok(())));
+    let reader = std::thread::spawn(move || read_log(&disk, &[1], None, 0, &mut |_, _| Ok(())));
     let mut pipe = std::fs::File::create(&path).expect("a pipe");
     pipe.write_all(&segment_head(Format::SingleServer, 1)).expect("a pipe");
     std::fs::rename(&path, dir.path().join(NEXT)).expect("a directory");
