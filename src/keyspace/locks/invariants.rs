@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 impl State {
     /// The number of keys with a token.
     pub(crate) fn token_count(&self) -> usize {
-        self.dbs.iter().map(|db| db.tokens.handles().len()).sum()
+        self.dbs.iter().map(|db| db.tokens.handles().count()).sum()
     }
 
     /// All holds that have a token.
