@@ -2,18 +2,18 @@
 //! and the lock service of etcd. The clients connect to the leader; on holdfast also to a follower.
 
 use crate::load::{Batch, Crowd, Run, Script, histogram};
+use crate::nodes::{Cluster, holdfast_leads, http_get};
 use crate::report::{self, Figures, Row};
-use crate::server::{cpu_seconds, holdfast_binary, on_server_core};
 use crate::wire::{Talk, request};
 use crate::workloads::{Loaded, SYNCED, owner};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use hyper::Request;
 use std::cell::{Cell, RefCell};
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::task::{JoinSet, LocalSet};
@@ -26,99 +26,21 @@ const OPERATIONS: f64 = 6_000.0;
 const ETCD_OPERATIONS: f64 = 900.0;
 const ROUNDS_FACTOR: usize = 5;
 
-/// Three nodes on the core of the servers. Dropping it ends them and deletes their files.
-pub(crate) struct Cluster {
-    nodes: Vec<Child>,
-    pub(crate) addresses: Vec<SocketAddr>,
-    /// The Sentinel ports of holdfast.
-    pub(crate) sentinels: Vec<SocketAddr>,
-    dir: PathBuf,
-}
-
-impl Cluster {
-    /// `arguments` returns the arguments of a node: its number, the three ports of each node, and its directory.
-    fn start(binary: &Path, arguments: impl Fn(usize, &[[u16; 3]], &str) -> Vec<String>) -> io::Result<Self> {
-        let sockets = (0..9).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<Vec<_>>>()?;
-        let ports = sockets.iter().map(|socket| Ok(socket.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
-        drop(sockets);
-        let (ports, _) = ports.as_chunks::<3>();
-        let [addresses, sentinels] =
-            [0, 2].map(|at| ports.iter().map(|node| SocketAddr::from(([127, 0, 0, 1], node[at]))).collect());
-        let dir = std::env::temp_dir().join(format!("holdfast-bench-cluster-{}-{}", std::process::id(), ports[0][0]));
-        let mut cluster = Self { nodes: Vec::new(), addresses, sentinels, dir };
-        for node in 0..3 {
-            let dir = cluster.dir.join(node.to_string());
-            std::fs::create_dir_all(&dir)?;
-            let arguments = arguments(node, ports, &dir.to_string_lossy());
-            cluster.nodes.push(on_server_core(binary).args(arguments).spawn()?);
-        }
-        Ok(cluster)
-    }
-
-    fn cpu_seconds(&self) -> f64 {
-        self.nodes.iter().map(cpu_seconds).sum()
-    }
-
-    /// Waits for the leader, which is the node for which `leads` returns true.
-    pub(crate) fn leader(&self, leads: impl Fn(SocketAddr) -> io::Result<bool>) -> io::Result<SocketAddr> {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while Instant::now() < deadline {
-            if let Some(leader) = self.addresses.iter().find(|address| leads(**address).unwrap_or(false)) {
-                return Ok(*leader);
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Err(io::Error::other("no node leads"))
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            // The node may already have ended, so errors are ignored.
-            let _ = node.kill();
-            let _ = node.wait();
-        }
-        let _ = std::fs::remove_dir_all(&self.dir);
-    }
-}
-
-pub(crate) fn start_holdfast() -> io::Result<Cluster> {
-    Cluster::start(&holdfast_binary(), |node, ports, dir| {
-        let [port, cluster_port, sentinel] = ports[node];
-        let nodes: Vec<_> = ports.iter().map(|[port, cluster, _]| format!("127.0.0.1:{port}@{cluster}")).collect();
-        let text = format!(
-            "--port {port} --cluster-port {cluster_port} --sentinel-port {sentinel} --dir {dir} --cluster-nodes"
-        );
-        text.split(' ').map(str::to_owned).chain([nodes.join(",")]).collect()
-    })
-}
-
 fn start_etcd(binary: &Path) -> io::Result<Cluster> {
-    Cluster::start(binary, |node, ports, dir| {
-        let [port, peer_port, _] = ports[node];
+    Cluster::start(binary, 3, |node, ports, dir| {
+        let [port, peer_port, ..] = ports[node];
         let (client, peer) = (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{peer_port}"));
-        let nodes = ports.iter().enumerate().map(|(node, [_, port, _])| format!("{node}=http://127.0.0.1:{port}"));
+        let nodes = ports.iter().enumerate().map(|(node, [_, port, ..])| format!("{node}=http://127.0.0.1:{port}"));
         let nodes = nodes.collect::<Vec<_>>().join(",");
-        let text = format!(
+        format!(
             "--name {node} --data-dir {dir} --listen-client-urls {client} --advertise-client-urls {client} \
              --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster {nodes}"
-        );
-        text.split(' ').map(str::to_owned).collect()
+        )
     })
-}
-
-pub(crate) fn holdfast_leads(address: SocketAddr) -> io::Result<bool> {
-    let role = Talk::to(address)?.ask(&[b"ROLE"])?;
-    Ok(role.windows(6).any(|word| word == b"master"))
 }
 
 fn etcd_leads(address: SocketAddr) -> io::Result<bool> {
-    let mut stream = TcpStream::connect(address)?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-    let mut metrics = String::new();
-    stream.read_to_string(&mut metrics)?;
-    Ok(metrics.contains("\netcd_server_is_leader 1\n"))
+    Ok(http_get(address, "/metrics")?.contains("\netcd_server_is_leader 1\n"))
 }
 
 /// A client of etcd. Its requests are protobuf messages; lengths and ids in them are below 128, one byte.
@@ -208,7 +130,7 @@ fn etcd_version(binary: &Path) -> io::Result<String> {
 /// Measures both clusters, one after the other in each round. Returns two tables.
 pub(crate) fn compare(etcd: &Path, rounds: usize, scale: f64) -> io::Result<String> {
     let [operations, etcd_operations] = [OPERATIONS, ETCD_OPERATIONS].map(|count| (count * scale) as u64);
-    let clusters = [start_holdfast()?, start_etcd(etcd)?];
+    let clusters = [Cluster::of_holdfast()?, start_etcd(etcd)?];
 
     let leader = clusters[0].leader(holdfast_leads)?;
     let follower = *clusters[0].addresses.iter().find(|address| **address != leader).expect("three nodes");

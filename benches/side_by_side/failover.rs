@@ -1,7 +1,7 @@
 //! Measures how long clients wait during FAILOVER. Their connections are spread over three nodes, and stay open. Three
 //! of them count without a pause. Each of the others is idle, or counts once a second.
 
-use crate::cluster::{holdfast_leads, start_holdfast};
+use crate::nodes::{Cluster, holdfast_leads};
 use crate::wire::Talk;
 use std::cell::Cell;
 use std::fmt::Write;
@@ -33,7 +33,7 @@ async fn connect(address: SocketAddr) -> io::Result<BufReader<TcpStream>> {
 
 /// For each FAILOVER, the longest time that any request has taken; sorted.
 async fn measure(connections: usize, others_pause: Duration) -> io::Result<Vec<Duration>> {
-    let cluster = start_holdfast()?;
+    let cluster = Cluster::of_holdfast()?;
     let leader = cluster.leader(holdfast_leads)?;
     let (longest, mut clients) = (Rc::new(Cell::new(Duration::ZERO)), JoinSet::new());
     for number in 0..connections {

@@ -18,8 +18,11 @@ mod contention;
 mod failover;
 mod floor;
 mod load;
+mod many_locks;
 mod moments;
+mod nodes;
 mod report;
+mod scale;
 mod server;
 mod waiters;
 mod wire;
@@ -83,6 +86,7 @@ fn main() -> io::Result<()> {
     }
     text.push_str(&moments_table(&options, &servers, &loaded)?);
     text.push_str(&lock_manager_tables(&options, &servers)?);
+    text.push_str(&many_locks_tables(&options, &servers)?);
     if !little && options.wants(failover::NAME) {
         text.push_str(&failover::measure_all()?);
     }
@@ -266,6 +270,22 @@ fn lock_manager_tables(options: &Options, servers: &[Server]) -> io::Result<Stri
     if options.wants(waiters::SEARCH) {
         // The server searches once a second, among the waits that are older than a second.
         text += &waiters::measure_search(holdfast, waiters, second.mul_f64(3.5))?;
+    }
+    Ok(text)
+}
+
+/// The restart and the memory with a million locks. Ten million only if a word asks for them.
+fn many_locks_tables(options: &Options, servers: &[Server]) -> io::Result<String> {
+    let (locks, pause_s) = if options.little { (100, 0) } else { ((1e6 * options.scale) as usize, 3) };
+    let mut text = String::new();
+    if options.wants(many_locks::RESTART) {
+        text += &many_locks::compare_restarts(servers, locks, options.rounds)?;
+    }
+    if options.wants(many_locks::MEMORY) {
+        text += &many_locks::compare_memory(locks, Duration::from_secs(pause_s))?;
+    }
+    if options.words.iter().any(|word| word == scale::NAME) {
+        text += &scale::compare(locks)?;
     }
     Ok(text)
 }

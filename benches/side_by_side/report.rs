@@ -50,7 +50,7 @@ pub(crate) fn median(values: &[f64]) -> f64 {
 }
 
 /// How many times better the first server is, as the median of the rounds.
-fn ratio(ours: &[f64], theirs: &[f64], more_is_better: bool) -> f64 {
+pub(crate) fn ratio(ours: &[f64], theirs: &[f64], more_is_better: bool) -> f64 {
     let each = ours.iter().zip(theirs).map(|(ours, theirs)| if more_is_better { ours / theirs } else { theirs / ours });
     median(&each.collect::<Vec<f64>>())
 }

@@ -1,6 +1,8 @@
 //! Starts the servers, each pinned to the same core, and reads their resource usage.
 
 use crate::wire::Talk;
+use nix::time::{ClockId, clock_getcpuclockid};
+use nix::unistd::Pid;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -21,7 +23,7 @@ pub(crate) struct Server {
     pub(crate) name: &'static str,
     /// The version that it reports.
     pub(crate) version: String,
-    binary: PathBuf,
+    pub(crate) binary: PathBuf,
     args: Vec<String>,
     child: Child,
     dir: PathBuf,
@@ -86,8 +88,7 @@ impl Server {
 
     /// Resident memory in bytes.
     pub(crate) fn resident_bytes(&self) -> u64 {
-        let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.child.id())).unwrap_or_default();
-        statm.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or_default() * 4096
+        memory_bytes(&self.child, RESIDENT)
     }
 
     /// Opens a connection for single requests.
@@ -110,14 +111,22 @@ pub(crate) fn holdfast_binary() -> PathBuf {
     std::env::var_os("HOLDFAST_BIN").map_or_else(|| env!("CARGO_BIN_EXE_holdfast").into(), PathBuf::from)
 }
 
-/// The CPU time of all threads of a process since its start, in seconds.
+/// The CPU time of a process since its start, in seconds. It includes the threads that have ended.
 pub(crate) fn cpu_seconds(process: &Child) -> f64 {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", process.id())).into_iter().flatten().flatten();
-    let nanos = tasks.filter_map(|task| {
-        let text = std::fs::read_to_string(task.path().join("schedstat")).ok()?;
-        text.split(' ').next()?.parse::<u64>().ok()
-    });
-    Duration::from_nanos(nanos.sum()).as_secs_f64()
+    let time = clock_getcpuclockid(Pid::from_raw(process.id().cast_signed())).and_then(ClockId::now);
+    time.map_or(f64::NAN, |time| Duration::from(time).as_secs_f64())
+}
+
+/// The fields of [`memory_bytes`]: the resident memory, and its greatest value so far.
+pub(crate) const RESIDENT: &str = "VmRSS:";
+pub(crate) const PEAK: &str = "VmHWM:";
+
+/// A field of the status of a process; 0 if the process has ended.
+pub(crate) fn memory_bytes(process: &Child, field: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap_or_default();
+    let kilobytes =
+        status.lines().find_map(|line| line.strip_prefix(field)?.trim_end_matches("kB").trim().parse().ok());
+    kilobytes.unwrap_or(0_u64) * 1024
 }
 
 /// Runs `binary` on the core of the servers. It ends with this process, even if that is killed.
@@ -144,7 +153,7 @@ pub(crate) fn pin_load() -> nix::Result<()> {
     if has_cores() {
         let mut cores = nix::sched::CpuSet::new();
         cores.set(LOAD_CORE)?;
-        nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &cores)?;
+        nix::sched::sched_setaffinity(Pid::from_raw(0), &cores)?;
     }
     Ok(())
 }

@@ -61,7 +61,8 @@ impl Talk {
     /// Reads the next complete reply.
     pub(crate) fn reply(&mut self) -> io::Result<Vec<u8>> {
         loop {
-            if let Some(length) = reply_length(&self.buffer)? {
+            // After an error reply, the connection can take the next request.
+            if let Some(length) = reply_length(&self.buffer).inspect_err(|_| self.buffer.clear())? {
                 return Ok(self.buffer.drain(..length).collect());
             }
             let mut chunk = [0; 16 * 1024];
@@ -79,6 +80,13 @@ impl Talk {
         request(&mut bytes, argv);
         self.send(&bytes)?;
         self.reply()
+    }
+
+    /// A number from INFO.
+    pub(crate) fn info(&mut self, field: &str) -> io::Result<u64> {
+        let info = String::from_utf8_lossy(&self.ask(&[b"INFO"])?).into_owned();
+        let value = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.parse().ok());
+        value.ok_or_else(|| io::Error::other(format!("INFO has no {field}")))
     }
 
     /// Sends many requests, with up to a thousand unanswered at a time, and waits for all replies.

@@ -117,7 +117,12 @@ impl Loaded {
 
     /// EVALSHA of the acquire script.
     pub(crate) fn acquire(&self, out: &mut Vec<u8>, lock: &[u8], owner: &[u8]) {
-        request(out, &[b"EVALSHA", &self.acquire, b"1", lock, LEASE, owner]);
+        self.acquire_for(out, lock, LEASE, owner);
+    }
+
+    /// [`Loaded::acquire`] with this lease in milliseconds.
+    pub(crate) fn acquire_for(&self, out: &mut Vec<u8>, lock: &[u8], lease: &[u8], owner: &[u8]) {
+        request(out, &[b"EVALSHA", &self.acquire, b"1", lock, lease, owner]);
     }
 
     /// EVALSHA of the release script, which publishes to `channel`.
