@@ -4,7 +4,7 @@
 //! Random requests of all groups run on two connections in several databases, inside and outside of transactions, while
 //! the clock advances and keys expire. `replay/requests.txt` lists them.
 
-use crate::command::{Flags, Packer, data_bytes};
+use crate::command::{Flags, KeyFormat, Packer, data_bytes};
 use crate::config::Config;
 use crate::engine::{Commands, Family};
 use crate::journal::Memory;
@@ -159,7 +159,8 @@ fn snapshot_scan_between_random_commands_returns_the_initial_state() {
             generator.step();
         }
         let before = generator.stage.copy_of_state();
-        let mut packer = Packer::begin(&generator.stage.engine.replica.state, BEGINNING);
+        let format = if seed % 3 == 0 { KeyFormat::Commands } else { KeyFormat::Packed };
+        let mut packer = Packer::begin(&generator.stage.engine.replica.state, BEGINNING).with_format(format);
         generator.stage.engine.replica.state.begin_snapshot_scan();
         let (mut entries, mut garbage, mut more) = (Vec::new(), Vec::new(), true);
         while more {

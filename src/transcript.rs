@@ -165,11 +165,12 @@ impl Stage {
         self.assert_origins(&replayed);
     }
 
-    /// Asserts that the snapshot of the server's State rebuilds an equal one.
+    /// Asserts that the snapshot of the server's State rebuilds an equal one, in both formats of keys.
     pub(crate) fn assert_reloads(&mut self) {
-        let copy = self.copy_of_state();
-        assert_eq!(copy, self.engine.replica.state);
-        self.assert_origins(&copy);
+        for copy in [self.copy_of_state(), self.engine.replica.copy_state().expect("valid entries")] {
+            assert_eq!(copy, self.engine.replica.state);
+            self.assert_origins(&copy);
+        }
     }
 
     /// States are equal whatever the origins of their keys, because files of Redis have none.

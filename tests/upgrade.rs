@@ -150,3 +150,40 @@ fn nodes_accept_two_secrets_and_both_transports_only_if_their_options_say_so() {
         assert!(Connection::to(cluster.ports[2].0).ask("GET lock").starts_with("-READONLY"), "{outdated}");
     }
 }
+
+/// Takes a lock, compacts the journal in `dir`, and returns whether the new snapshot needs version 0.2.0.
+fn writes_packed_keys(client: &mut Connection, dir: &Path) -> bool {
+    assert!(client.ask("LOCK lock a PX 600000").starts_with(':'));
+    let snapshots = || {
+        let files = fs::read_dir(dir.join("appendonlydir")).expect("a directory").flatten().map(|file| file.path());
+        files.filter(|file| file.extension().is_some_and(|extension| extension == "snapshot"))
+    };
+    let older = snapshots().max();
+    assert_eq!(client.ask("BGREWRITEAOF"), "+Background append only file rewriting started");
+    wait_for("a new snapshot", || snapshots().max() > older && info(client, "aof_rewrite_in_progress") == "0");
+    let bytes = fs::read(snapshots().max().expect("a snapshot")).expect("a file");
+    bytes.windows(11).any(|word| word == b"PACKED-KEYS")
+}
+
+#[test]
+fn single_server_returns_to_the_snapshots_of_an_older_level() {
+    let (dir, mut tokens) = (Scratch::new("upgrade-snapshot"), Vec::new());
+    for (level, is_packed) in [("3", true), ("2", false), ("3", true)] {
+        let server = Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--cluster-feature-level-max", level]);
+        assert_eq!(writes_packed_keys(&mut server.connect(), dir.path()), is_packed, "level {level}");
+        tokens.push(server.connect().ask("LOCK lock a PX 600000"));
+    }
+    assert!(tokens.iter().all(|token| *token == tokens[0]), "{tokens:?}");
+}
+
+#[test]
+fn leader_writes_snapshots_that_all_members_can_read() {
+    let mut cluster = Cluster::new("upgrade-snapshots", Vec::new());
+    (0..2).for_each(|node| cluster.start_node(node));
+    for level in [2, 3] {
+        restart(&mut cluster, 2, &format!("--cluster-feature-level-max {level}"));
+        cluster.make_leader(0);
+        wait_for_reply(cluster.ports[0].0, "INFO replication", &format!("cluster_feature_level:{level}"));
+        assert_eq!(writes_packed_keys(&mut cluster.connect_to_leader(), &cluster.dir.path().join("0")), level == 3);
+    }
+}

@@ -3,7 +3,7 @@
 //! while an entry is applied.
 
 use super::hash::DEADLINE_BYTES;
-use super::{CommandError, CommandResult};
+use super::{CommandError, CommandResult, KeyFormat, packed_keys};
 use crate::journal::{Effects, Full};
 use crate::keyspace::{Recorder, State};
 use crate::quota::UNLOGGED_BYTES_MIN;
@@ -37,12 +37,24 @@ pub(super) fn admit_value(recorder: &mut Recorder, value: &Value) -> CommandResu
     if recorder.counts_growth() { admit_bytes(recorder, snapshot_bytes(value)) } else { Ok(()) }
 }
 
-/// The approximate size of all keys and receipts in a snapshot. O(number of keys and elements).
+/// The approximate size of all keys and receipts in a [`snapshot`](fn@super::snapshot). O(number of keys and elements).
 pub fn data_bytes(state: &State) -> usize {
+    data_bytes_in(KeyFormat::Commands, state)
+}
+
+/// [`data_bytes`] for a snapshot of this format.
+pub(crate) fn data_bytes_in(format: KeyFormat, state: &State) -> usize {
     let key_bytes = state.sum_over_keys(|key, value, attribute_count| {
-        // The effect for a token is about as long as that for a deadline.
-        let attribute_bytes = Effects::bytes_of(&[b"PEXPIREAT", key, &[0; 13]]);
-        Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value) + attribute_count * attribute_bytes
+        let effect_bytes = || Effects::bytes_of(&[b"SET", key, b""]) + snapshot_bytes(value);
+        match format {
+            // The effect for a token is about as long as that for a deadline.
+            KeyFormat::Commands => effect_bytes() + attribute_count * Effects::bytes_of(&[b"PEXPIREAT", key, &[0; 13]]),
+            KeyFormat::Packed if packed_keys::fits(value) => {
+                packed_keys::record_bytes(key, Some(value), attribute_count)
+            }
+            KeyFormat::Packed if attribute_count == 0 => effect_bytes(),
+            KeyFormat::Packed => effect_bytes() + packed_keys::record_bytes(key, None, attribute_count),
+        }
     });
     key_bytes + state.receipts.bytes()
 }

@@ -20,6 +20,7 @@ mod hyperloglog;
 mod levels;
 pub(crate) mod list;
 pub(crate) mod lock;
+mod packed_keys;
 mod scan;
 pub(crate) mod set;
 mod snapshot;
@@ -33,7 +34,9 @@ mod tests;
 
 pub use error::{CLIPPED_MAX, CommandError, clip_word};
 pub use growth::data_bytes;
+pub(crate) use growth::data_bytes_in;
 pub(crate) use levels::{LEVEL_EFFECT, fits_level, own_effect_level, payload_level};
+pub(crate) use snapshot::KeyFormat;
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 
@@ -158,6 +161,10 @@ pub(crate) fn apply_effects<'a>(
             continue;
         }
         if state.receipts.apply(&argv) {
+            continue;
+        }
+        if let [packed_keys::EFFECT, records] = argv[..] {
+            packed_keys::apply(state.db_handle(recorder, db, at), records, limits).ok_or("invalid records of keys")?;
             continue;
         }
         if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {

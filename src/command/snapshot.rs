@@ -1,9 +1,9 @@
-//! Converts a State to the journal entries that rebuild it. A snapshot in the log consists of such entries; there is no
-//! second format.
+//! Converts a State to the journal entries that rebuild it. A snapshot in the log consists of such entries.
 
 use super::LEVEL_EFFECT;
 use super::args::log_words;
 use super::hash::stored_deadlines;
+use super::packed_keys::{self, PackedKeys};
 use super::stream::push_stream;
 use super::string::LONGEST;
 use crate::journal::{Effects, Entry};
@@ -19,12 +19,24 @@ const ENTRY_BYTES: usize = 1 << 20;
 
 /// Calls `take` with entries that rebuild `state` from an empty State, in order. They include expired keys. O(size of
 /// the data set); it copies the data of one entry at a time.
-pub fn snapshot(state: &State, at: Millis, mut take: impl FnMut(Entry)) {
-    let mut packer = Packer::begin(state, at);
-    for (db, key, value, deadline) in state.all() {
-        packer.add_of_origin((db, key, state.origin(db, key)), value, deadline, state.token(db, key), &mut take);
+pub fn snapshot(state: &State, at: Millis, take: impl FnMut(Entry)) {
+    Packer::begin(state, at).add_all(state, take);
+}
+
+/// How a snapshot stores keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeyFormat {
+    /// As the commands that create them.
+    Commands,
+    /// As [records](packed_keys).
+    Packed,
+}
+
+impl KeyFormat {
+    /// The best format that programs of this level can read.
+    pub(crate) fn of_level(level: FeatureLevel) -> Self {
+        if super::own_effect_level(packed_keys::EFFECT) <= Some(level) { Self::Packed } else { Self::Commands }
     }
-    packer.finish().for_each(take);
 }
 
 /// Converts a data set to entries, one key at a time.
@@ -37,6 +49,8 @@ pub struct Packer {
     receipts: Vec<Effects>,
     /// See [`Packer::up_to`].
     level: FeatureLevel,
+    /// `None` with [`KeyFormat::Commands`].
+    packed: Option<PackedKeys>,
 }
 
 impl Packer {
@@ -63,12 +77,25 @@ impl Packer {
             }
             receipts.last_mut().expect("it was just added").push(0, effect);
         });
-        Self { at, effects, scripts: state.scripts.all(), receipts, level: FeatureLevel::SUPPORTED }
+        Self { at, effects, scripts: state.scripts.all(), receipts, level: FeatureLevel::SUPPORTED, packed: None }
     }
 
     /// Omits the marks of keys and the receipts if they need a higher level. They are no data.
     pub(crate) fn up_to(self, level: FeatureLevel) -> Self {
         Self { level, ..self }
+    }
+
+    /// Chooses another format than [`KeyFormat::Commands`]. Must be called before the first key.
+    pub(crate) fn with_format(self, format: KeyFormat) -> Self {
+        Self { packed: (format == KeyFormat::Packed).then(PackedKeys::default), ..self }
+    }
+
+    /// Adds all keys of `state`, and finishes.
+    pub(crate) fn add_all(mut self, state: &State, mut take: impl FnMut(Entry)) {
+        for (db, key, value, deadline) in state.all() {
+            self.add_of_origin((db, key, state.origin(db, key)), value, deadline, state.token(db, key), &mut take);
+        }
+        self.finish().for_each(take);
     }
 
     /// A packer for keys that belong to no State. Its entries have no time.
@@ -79,6 +106,7 @@ impl Packer {
             scripts: Vec::new(),
             receipts: Vec::new(),
             level: FeatureLevel::SUPPORTED,
+            packed: None,
         }
     }
 
@@ -110,24 +138,33 @@ impl Packer {
         mut take: impl FnMut(Entry),
     ) {
         let origin = if origin == Origin::Plain && self.level < FeatureLevel::TWO { Origin::Unknown } else { origin };
-        let mut push = |words: &[&[u8]]| {
-            self.effects.push(db, words);
-            if self.effects.as_bytes().len() >= ENTRY_BYTES {
-                take(Entry { at: self.at, effects: std::mem::take(&mut self.effects) });
+        let mut take_if_full = |effects: &mut Effects| {
+            if effects.as_bytes().len() >= ENTRY_BYTES {
+                take(Entry { at: self.at, effects: std::mem::take(effects) });
             }
         };
-        push_value(key, value, origin, &mut push);
-        if let Some(deadline) = deadline {
-            log_words(&[b"PEXPIREAT", key], deadline, &mut push);
+        let mut push = |words: &[&[u8]]| {
+            self.effects.push(db, words);
+            take_if_full(&mut self.effects);
+        };
+        let is_packed = self.packed.is_some() && packed_keys::fits(value);
+        if !is_packed {
+            push_value(key, value, origin, &mut push);
         }
-        if let Some(token) = token {
-            token.log(key, push);
+        let Some(packed) = &mut self.packed else {
+            deadline.into_iter().for_each(|deadline| log_words(&[b"PEXPIREAT", key], deadline, &mut push));
+            return token.into_iter().for_each(|token| token.log(key, &mut push));
+        };
+        if is_packed || deadline.is_some() || token.is_some() {
+            packed.add((db, key, origin), is_packed.then_some(value), deadline, token, &mut self.effects);
+            take_if_full(&mut self.effects);
         }
     }
 
     /// Returns the last entries. The only one may be empty.
     pub fn finish(self) -> impl Iterator<Item = Entry> {
-        let Self { at, mut effects, scripts, receipts, level } = self;
+        let Self { at, mut effects, scripts, receipts, level, packed } = self;
+        packed.into_iter().for_each(|mut packed| packed.flush(&mut effects));
         let receipts = receipts.into_iter().filter(move |_| level >= FeatureLevel::THREE);
         let mut scripts = scripts.into_iter();
         let mut is_finished = false;

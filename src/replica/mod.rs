@@ -10,7 +10,7 @@
 //! Server time belongs to the leader. A new one continues from the newest entry, so no lease ends early, whatever its
 //! own clock says.
 
-use crate::command::{apply, fits_level, snapshot};
+use crate::command::{KeyFormat, Packer, apply, fits_level};
 use crate::journal::Entry;
 use crate::keyspace::{DbHandle, LockCursor, Recorder, State};
 use crate::replication::mistake::{Mistake, is_made};
@@ -178,9 +178,7 @@ impl Replica {
     /// `lock-session-timeout` may have been longer when the owner got its token. No effect on a follower.
     pub(crate) fn restart_session_locks(&mut self) {
         if let Some(deadline) = Deadline::after(self.now, self.session_timeout_ms).filter(|_| self.leads()) {
-            for (db, key, _) in self.state.session_locks() {
-                self.db_handle(db).extend_lease(&key, deadline);
-            }
+            (0..self.state.databases()).for_each(|db| self.db_handle(db).extend_session_leases(deadline));
         }
     }
 
@@ -254,7 +252,7 @@ impl Replica {
     pub fn copy_state(&self) -> Result<State, String> {
         let mut copy = self.empty_state();
         let mut outcome = Ok(());
-        snapshot(&self.state, self.now, |entry| {
+        Packer::begin(&self.state, self.now).with_format(KeyFormat::Packed).add_all(&self.state, |entry| {
             if outcome.is_ok() {
                 outcome = apply(&mut copy, &entry, &self.limits);
             }

@@ -300,7 +300,7 @@ impl Engine {
         };
         tracing::info!("Writing {} imported keys into the journal", self.replica.state.key_count());
         let mut outcome = Ok(());
-        snapshot(&self.replica.state, self.replica.now, |entry| {
+        self.storage().begin_packer().add_all(&self.replica.state, |entry| {
             if outcome.is_ok() {
                 outcome = journal_snapshot.push(&entry);
             }

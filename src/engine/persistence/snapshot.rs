@@ -6,8 +6,9 @@
 
 use super::stream::{Batch, SnapshotStream};
 use super::{Persistence, Storage};
-use crate::command::Packer;
+use crate::command::{KeyFormat, Packer};
 use crate::keyspace::{CapturedItem, DetachedSessions, State};
+use crate::replica::Replica;
 use crate::time::Millis;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, channel, sync_channel};
@@ -81,6 +82,20 @@ impl Persistence {
 }
 
 impl Storage<'_> {
+    /// The format of the next snapshot of the journal. In a cluster, any member may receive that file.
+    pub(in crate::engine) fn key_format(&self) -> KeyFormat {
+        let Replica { state, recorder, .. } = &*self.replica;
+        let is_member = self.config.is_clustered() || !self.replica.leads();
+        KeyFormat::of_level(if is_member { state.feature_level } else { recorder.usable_level(state) })
+    }
+
+    /// Begins the entries of a snapshot of the journal.
+    pub(super) fn begin_packer(&self) -> Packer {
+        let Replica { state, recorder, .. } = &*self.replica;
+        let level = recorder.level_max.max(state.feature_level);
+        Packer::begin(state, self.replica.snapshot_time()).up_to(level).with_format(self.key_format())
+    }
+
     /// Starts a snapshot of the current State. A new thread runs `write`; [`Storage::continue_snapshot`] returns its
     /// result. Returns false, and does nothing, if another snapshot is running.
     ///
@@ -93,12 +108,7 @@ impl Storage<'_> {
         let now = self.replica.clock.now();
         let (sender, batches) = sync_channel(WAITING_BATCHES_MAX);
         let (result, outcome) = channel();
-        let level = self.replica.recorder.level_max.max(self.replica.state.feature_level);
-        let stream = SnapshotStream::new(
-            batches,
-            Packer::begin(&self.replica.state, self.replica.snapshot_time()).up_to(level),
-            &self.replica.state,
-        );
+        let stream = SnapshotStream::new(batches, self.begin_packer(), &self.replica.state);
         self.env.run_in_background(Box::new(move || {
             // This fails if the engine has cancelled the snapshot.
             let _ = result.send(write(stream));

@@ -18,8 +18,8 @@ use super::commands::Row;
 use super::scripts::ScriptCache;
 use super::transaction::{for_each_request, queued_requests, selected_db};
 use crate::command::cost::DeclaredCost;
-use crate::command::{CommandError, CommandResult, Flags, Group, data_bytes};
-use crate::journal::{Effects, Full, WriteClass};
+use crate::command::{CommandError, CommandResult, Flags, Group, KeyFormat, data_bytes_in};
+use crate::journal::{Effects, Full, WalStatus, WriteClass};
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::limits::{KEPT_BYTES_MAX, SMALL_WRITE_BYTES, TRANSACTION_BYTES_MAX};
 use crate::lock::request::LockRequest;
@@ -439,9 +439,12 @@ impl Engine {
 
     /// Tells the journal by how much the loaded data exceed its files, as they do after COPY.
     pub(super) fn count_loaded_data(&mut self) {
-        let Some(status) = self.journal.status().filter(|status| status.log_bytes > 0) else { return };
+        let format = self.storage().key_format();
+        // The files can have the shorter format.
+        let may_exceed = |status: &WalStatus| status.log_bytes > 0 || format == KeyFormat::Commands;
+        let Some(status) = self.journal.status().filter(may_exceed) else { return };
         let file_bytes = (status.snapshot_bytes + status.log_bytes) as usize;
-        self.journal.count_unlogged(data_bytes(&self.replica.state).saturating_sub(file_bytes));
+        self.journal.count_unlogged(data_bytes_in(format, &self.replica.state).saturating_sub(file_bytes));
     }
 
     /// Tells the journal how much more memory the server uses than an empty one.

@@ -155,9 +155,19 @@ impl DbHandle<'_> {
     /// Sets the deadline of a key, even if the old one has passed. Does nothing if the key is missing or has a later
     /// deadline. Logs nothing.
     pub fn extend_lease(&mut self, key: &[u8], deadline: Deadline) {
-        if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
-            && self.state.dbs[self.db].deadline(handle).is_none_or(|old| old.at <= deadline.at)
-        {
+        if let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key) {
+            self.extend_item_lease(handle, deadline);
+        }
+    }
+
+    /// [`DbHandle::extend_lease`] for all session locks of this database.
+    pub(crate) fn extend_session_leases(&mut self, deadline: Deadline) {
+        let handles: Vec<_> = self.state.dbs[self.db].tokens.sessions().map(|(handle, _)| handle).collect();
+        handles.into_iter().for_each(|handle| self.extend_item_lease(handle, deadline));
+    }
+
+    fn extend_item_lease(&mut self, handle: u32, deadline: Deadline) {
+        if self.state.dbs[self.db].deadline(handle).is_none_or(|old| old.at <= deadline.at) {
             self.set_item_deadline(handle, deadline, Renewer::Server);
         }
     }
