@@ -8,11 +8,18 @@ use std::ffi::{c_int, c_void};
 
 use mlua::ffi::{self, lua_State};
 
+use super::error::HOOK_PERIOD;
+
 const GET_GLOBAL: u32 = 5;
 const GET_TABLE: u32 = 6;
 const SET_GLOBAL: u32 = 7;
 const SET_TABLE: u32 = 9;
+const JUMP: u32 = 22;
 const EQ: u32 = 23;
+const FOR_LOOP: u32 = 31;
+const CLOSURE: u32 = 36;
+/// The operand of a jump to the next instruction. Smaller ones jump back.
+const NO_JUMP: usize = (1 << 17) - 1;
 /// Operands from here on are constants, smaller ones registers.
 const FIRST_CONSTANT: u32 = 256;
 /// Globals that do not change a table that a script passes to them, and that do not lead to the table of globals or to
@@ -42,6 +49,8 @@ pub(super) struct Behaviour {
     pub(super) may_change_table: bool,
     /// It does more with `redis` than read fields.
     pub(super) uses_redis_as_value: bool,
+    /// It has a loop, a function, or [`HOOK_PERIOD`] instructions.
+    pub(super) may_reach_hook: bool,
 }
 
 /// Inspects the function on top of the stack. Assumes the worst if its bytecode cannot be read.
@@ -55,7 +64,8 @@ pub(super) unsafe fn inspect(l: *mut lua_State) -> Behaviour {
     let mut reader = Reader { rest: code.get(HEADER_LEN..).unwrap_or_default() };
     let mut behaviour = Behaviour::default();
     if !is_complete || reader.read_function(&mut behaviour).is_none() {
-        behaviour = Behaviour { assigns_global: true, may_change_table: true, uses_redis_as_value: true };
+        behaviour =
+            Behaviour { assigns_global: true, may_change_table: true, uses_redis_as_value: true, may_reach_hook: true };
     }
     behaviour
 }
@@ -150,9 +160,12 @@ impl<'a> Reader<'a> {
                 SET_GLOBAL => behaviour.assigns_global = true,
                 SET_TABLE => behaviour.may_change_table = true,
                 EQ => behaviour.may_change_table |= instruction.b().max(instruction.c()) < FIRST_CONSTANT,
+                JUMP => behaviour.may_reach_hook |= instruction.bx() < NO_JUMP,
+                FOR_LOOP | CLOSURE => behaviour.may_reach_hook = true,
                 _ => {}
             }
         }
+        behaviour.may_reach_hook |= code.len() >= HOOK_PERIOD;
         for _ in 0..self.count()? {
             self.read_function(behaviour)?;
         }

@@ -22,6 +22,8 @@ const KEPT_BYTES_MAX: usize = 1024;
 pub(super) struct Environment {
     /// Its table in the registry.
     pub(super) reference: c_int,
+    /// See [`Behaviour`](super::bytecode::Behaviour). Such a script can call no Lua code except its own.
+    pub(super) may_reach_hook: bool,
     /// The items of `KEYS` and `ARGV`, which the tables keep alive. `None` if the tables are new in each run.
     kept: Option<[Vec<*const [u8]>; 2]>,
 }
@@ -60,7 +62,7 @@ impl Environment {
     ///
     /// # Safety
     /// As for all methods: no script runs, the allocator is infallible, and the main stack has eight free slots.
-    pub(super) unsafe fn new(l: *mut lua_State) -> Self {
+    pub(super) unsafe fn new(l: *mut lua_State, may_reach_hook: bool) -> Self {
         // SAFETY: by contract; the main stack is as `Vm::new` laid it out.
         unsafe {
             ffi::lua_createtable(l, 0, 3);
@@ -70,7 +72,8 @@ impl Environment {
             ffi::lua_setmetatable(l, -2);
             ffi::lua_pushvalue(l, -1);
             ffi::lua_setfenv(l, -3);
-            let mut environment = Self { reference: ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX), kept: None };
+            let mut environment =
+                Self { reference: ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX), may_reach_hook, kept: None };
             environment.drop_large_arguments(l);
             environment
         }

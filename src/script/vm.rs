@@ -92,6 +92,8 @@ pub struct Vm {
     pub(super) limits: Limits,
     /// By [`Script::reference`]: the environments of scripts that have their own.
     environments: Vec<Option<Environment>>,
+    /// The next call ends before Lua would call the hook. Without a hook, each instruction is faster.
+    is_short: bool,
 }
 
 // SAFETY: the Lua state and everything it points to belong to this value alone, and nothing in it is tied to a thread.
@@ -144,7 +146,7 @@ impl Vm {
             ffi::lua_gc(l, ffi::LUA_GCCOLLECT, 0);
             l
         };
-        Self { l, state, cache: Cache::default(), limits, environments: Vec::new() }
+        Self { l, state, cache: Cache::default(), limits, environments: Vec::new(), is_short: false }
     }
 
     pub(super) fn state(&self) -> &State {
@@ -328,7 +330,7 @@ impl Vm {
                     }
                     ffi::lua_pushvalue(l, GLOBALS);
                     ffi::lua_setfenv(l, -2);
-                    environment = (!behaviour.may_change_table).then(|| Environment::new(l));
+                    environment = (!behaviour.may_change_table).then(|| Environment::new(l, behaviour.may_reach_hook));
                 }
                 let reference = ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX);
                 let len = self.environments.len().max(reference as usize + 1);
@@ -355,6 +357,7 @@ impl Vm {
         let l = self.l;
         self.begin_run(host);
         self.state().changes_no_table.set(self.has_environment(script));
+        self.is_short = self.environments[script.reference as usize].as_ref().is_some_and(|it| !it.may_reach_hook);
         // SAFETY: outside of lua_pcall the allocator is infallible, so nothing raises there; the stack was laid out by
         // `new`.
         let ran = unsafe {
@@ -407,7 +410,7 @@ impl Vm {
         }
     }
 
-    /// `lua_pcall` with the hook set and the limit in force. Resumes a panic of the host.
+    /// `lua_pcall` with the hook and the limit in force. Resumes a panic of the host.
     ///
     /// # Safety
     /// As [`Vm::call`].
@@ -415,7 +418,11 @@ impl Vm {
         let l = self.l;
         // SAFETY: by contract.
         let status = unsafe {
-            error::set_hook(l);
+            if std::mem::take(&mut self.is_short) && self.state().adapt_steps_limit() >= error::HOOK_PERIOD {
+                ffi::lua_sethook(l, None, 0, 0);
+            } else {
+                error::set_hook(l);
+            }
             self.state().meter.infallible.set(false);
             ffi::lua_pcall(l, argument_count, results, handler)
         };

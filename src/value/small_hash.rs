@@ -80,6 +80,14 @@ impl SmallHash {
     /// Adds a pair, whose field must be absent. Returns false and changes nothing if the result does not fit in a
     /// block.
     pub(super) fn push(&mut self, field: &[u8], value: Scalar<'_>) -> bool {
+        if let (Block::Empty, Scalar::Int(count @ 0..=127), ..=MAX_FIELD_LEN) = (&self.0, value, field.len()) {
+            // The first owner of a lock.
+            self.0 = Block::filled(field.len() + 2, END);
+            let bytes = self.0.as_mut_slice();
+            (bytes[0], bytes[field.len() + 1]) = (field.len() as u8, count as u8);
+            bytes[1..=field.len()].copy_from_slice(field);
+            return true;
+        }
         match EncodedValue::of(value) {
             Some(value) if field.len() <= MAX_FIELD_LEN => {
                 self.splice(self.used(), 0, &[&[field.len() as u8], field, value.head(), value.body])

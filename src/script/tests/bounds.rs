@@ -32,6 +32,10 @@ fn killed_script_ends_even_if_it_catches_errors() {
         "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
         "local f f = function() pcall(f) f() end f()",
         "while true do redis.pcall('ping') end",
+        "repeat until false",
+        "for i = 1, 1 / 0 do end",
+        "for _ in tostring, 1 do end",
+        "local function f() return f() end f()",
     ];
     let mut vm = Vm::new(Limits::default());
     for source in loops {
