@@ -25,6 +25,7 @@ const OWN_EFFECTS: &[(&[u8], FeatureLevel)] = &[
     (RECEIPT_EFFECT, FeatureLevel::THREE),
     (FORGET_EFFECT, FeatureLevel::THREE),
     (super::packed_keys::EFFECT, FeatureLevel::THREE),
+    (super::packed_keys::RESERVE_EFFECT, FeatureLevel::THREE),
 ];
 
 /// The highest bits of the flags contain the level, so that a request of level 0 needs only one test of its flags.

@@ -36,7 +36,7 @@ pub use error::{CLIPPED_MAX, CommandError, clip_word};
 pub use growth::data_bytes;
 pub(crate) use growth::data_bytes_in;
 pub(crate) use levels::{LEVEL_EFFECT, fits_level, own_effect_level, payload_level};
-pub(crate) use snapshot::KeyFormat;
+pub(crate) use snapshot::{KeyCounts, KeyFormat};
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 
@@ -165,6 +165,11 @@ pub(crate) fn apply_effects<'a>(
         }
         if let [packed_keys::EFFECT, records] = argv[..] {
             packed_keys::apply(state.db_handle(recorder, db, at), records, limits).ok_or("invalid records of keys")?;
+            continue;
+        }
+        if let [packed_keys::RESERVE_EFFECT, count] = argv[..] {
+            let count = crate::number::parse_int(count).and_then(|count| u32::try_from(count).ok());
+            state.reserve_keys(db, count.ok_or("an invalid number of keys")?);
             continue;
         }
         if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {

@@ -1,5 +1,5 @@
-//! The effect `PACKED-KEYS records`, which only snapshots have. It stores a lock in less than half the bytes of the
-//! commands that create it, and loads it with one lookup.
+//! The effects that only snapshots have. `PACKED-KEYS records` stores a lock in less than half the bytes of the
+//! commands that create it, and loads it with one lookup. `RESERVE-KEYS count` announces the keys of a database.
 //!
 //! ```text
 //! record  flags 1, key; then value, deadline and token, if the flags name them
@@ -14,6 +14,10 @@ use crate::time::{Deadline, Millis};
 use crate::value::{EncodingLimits, Hash, IntBuffer, StringValue, Value};
 
 pub(super) const EFFECT: &[u8] = b"PACKED-KEYS";
+pub(super) const RESERVE_EFFECT: &[u8] = b"RESERVE-KEYS";
+
+/// The number of records whose keys are prefetched together.
+const GROUP_LEN: usize = 32;
 
 /// The approximate length of one effect, and the greatest length of a value in it.
 const EFFECT_BYTES: usize = 64 << 10;
@@ -131,23 +135,40 @@ impl PackedKeys {
     }
 }
 
-/// Applies the argument of the effect; `None` if it is invalid.
-pub(super) fn apply(mut keys: DbHandle<'_>, records: &[u8], limits: &EncodingLimits) -> Option<()> {
-    let mut reader = Reader(records);
-    while let Some(flags) = reader.byte().map(Flags::from_bits_retain) {
-        let key = reader.bytes()?;
-        let value = reader.value(flags, limits)?;
-        let deadline = reader.number_if(flags.contains(Flags::DEADLINE))?;
-        let deadline = deadline.map(|at| Deadline { at: Millis(at.cast_signed()), wall: flags.contains(Flags::WALL) });
-        match (value, deadline) {
-            (Some(value), _) => {
-                keys.put_by(key, value, deadline.map_or(NewDeadline::None, NewDeadline::At), flags.origin());
+/// One key with its attributes.
+struct Record<'a> {
+    key: &'a [u8],
+    value: Option<Value>,
+    origin: Origin,
+    deadline: Option<Deadline>,
+    token: Option<Token>,
+}
+
+impl Record<'_> {
+    /// `None` if the key has no value.
+    fn apply(self, keys: &mut DbHandle<'_>) -> Option<()> {
+        match (self.value, self.deadline) {
+            (Some(value), deadline) => {
+                keys.put_by(self.key, value, deadline.map_or(NewDeadline::None, NewDeadline::At), self.origin);
             }
-            (None, Some(deadline)) => keys.set_deadline(key, deadline).then_some(())?,
+            (None, Some(deadline)) => keys.set_deadline(self.key, deadline).then_some(())?,
             (None, None) => {}
         }
-        if let Some(number) = reader.number_if(flags.contains(Flags::TOKEN))? {
-            keys.state.set_token(keys.db, key, Token { number, session: flags.contains(Flags::SESSION) });
+        if let Some(token) = self.token {
+            keys.state.set_token(keys.db, self.key, token);
+        }
+        Some(())
+    }
+}
+
+/// Applies the argument of [`EFFECT`]; `None` if it is invalid.
+pub(super) fn apply(mut keys: DbHandle<'_>, records: &[u8], limits: &EncodingLimits) -> Option<()> {
+    let (mut reader, mut group) = (Reader(records), Vec::with_capacity(GROUP_LEN));
+    while !reader.0.is_empty() {
+        group.push(reader.record(limits)?);
+        if group.len() == GROUP_LEN || reader.0.is_empty() {
+            keys.state.prefetch(keys.db, group.iter().map(|record| record.key));
+            group.drain(..).try_for_each(|record| record.apply(&mut keys))?;
         }
     }
     Some(())
@@ -167,10 +188,21 @@ impl Flags {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
+    fn record(&mut self, limits: &EncodingLimits) -> Option<Record<'a>> {
+        let flags = Flags::from_bits_retain(self.byte()?);
+        let (key, value) = (self.bytes()?, self.value(flags, limits)?);
+        let deadline = self.number_if(flags.contains(Flags::DEADLINE))?;
+        let deadline = deadline.map(|at| Deadline { at: Millis(at.cast_signed()), wall: flags.contains(Flags::WALL) });
+        let token = self.number_if(flags.contains(Flags::TOKEN))?;
+        let token = token.map(|number| Token { number, session: flags.contains(Flags::SESSION) });
+        Some(Record { key, value, origin: flags.origin(), deadline, token })
+    }
+
     fn byte(&mut self) -> Option<u8> {
         self.0.split_off_first().copied()
     }
 
+    #[inline]
     fn number(&mut self) -> Option<u64> {
         let (mut number, mut shift) = (0, 0);
         loop {

@@ -39,6 +39,15 @@ impl KeyFormat {
     }
 }
 
+/// The databases that have keys, each with the number of its keys.
+pub(crate) struct KeyCounts(Vec<(usize, usize)>);
+
+impl KeyCounts {
+    pub(crate) fn of(state: &State) -> Self {
+        Self((0..state.databases()).map(|db| (db, state.db(db).len())).filter(|(_, count)| *count > 0).collect())
+    }
+}
+
 /// Converts a data set to entries, one key at a time.
 pub struct Packer {
     at: Millis,
@@ -90,8 +99,16 @@ impl Packer {
         Self { packed: (format == KeyFormat::Packed).then(PackedKeys::default), ..self }
     }
 
+    /// Announces the keys that will be added, if the format allows that, so that they load faster.
+    pub(crate) fn announce(&mut self, counts: &KeyCounts) {
+        for (db, count) in counts.0.iter().filter(|_| self.packed.is_some()) {
+            self.effects.push(*db, &[packed_keys::RESERVE_EFFECT, count.to_string().as_bytes()]);
+        }
+    }
+
     /// Adds all keys of `state`, and finishes.
     pub(crate) fn add_all(mut self, state: &State, mut take: impl FnMut(Entry)) {
+        self.announce(&KeyCounts::of(state));
         for (db, key, value, deadline) in state.all() {
             self.add_of_origin((db, key, state.origin(db, key)), value, deadline, state.token(db, key), &mut take);
         }

@@ -60,7 +60,7 @@ pub enum Garbage {
 
 /// A database. The handle of an item does not change. Hashes depend on the `State` that contains the database.
 pub struct Db {
-    table: Table,
+    pub(super) table: Table,
     pub(super) items: Slab<Item>,
     wheel: Wheel,
     /// The timers of deadlines that follow the wall clock. This wheel uses wall time, so a step of that clock moves no

@@ -118,6 +118,7 @@ impl<T> Slab<T> {
     }
 
     /// The item of a handle; `None` if there is none.
+    #[inline]
     pub(super) fn get(&self, handle: u32) -> Option<&T> {
         let (number, offset) = split(handle);
         match self.chunks.get(number)?.places.get(offset)? {
@@ -127,6 +128,7 @@ impl<T> Slab<T> {
     }
 
     /// The item of a handle, to modify it; `None` if there is none.
+    #[inline]
     pub(super) fn get_mut(&mut self, handle: u32) -> Option<&mut T> {
         let (number, offset) = split(handle);
         match self.chunks.get_mut(number)?.places.get_mut(offset)? {
@@ -205,6 +207,7 @@ impl<T> Slab<T> {
 }
 
 /// The chunk of a handle, and its offset in the chunk.
+#[inline]
 fn split(handle: u32) -> (usize, usize) {
     (handle as usize / CHUNK, handle as usize % CHUNK)
 }
@@ -219,12 +222,14 @@ impl<T> Index<u32> for Slab<T> {
     type Output = T;
 
     /// Panics if there is no such item.
+    #[inline]
     fn index(&self, handle: u32) -> &T {
         self.get(handle).expect("index by a vacant handle")
     }
 }
 
 impl<T> IndexMut<u32> for Slab<T> {
+    #[inline]
     fn index_mut(&mut self, handle: u32) -> &mut T {
         self.get_mut(handle).expect("index by a vacant handle")
     }

@@ -3,7 +3,7 @@
 
 use super::Receipts;
 use super::cluster_settings::ClusterSettings;
-use super::db::Db;
+use super::db::{Db, top};
 use super::db_handle::DbHandle;
 use super::libraries::Libraries;
 use super::recorder::Recorder;
@@ -19,6 +19,7 @@ use crate::replication::FeatureLevel;
 use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use ahash::RandomState;
+use smallvec::SmallVec;
 use std::hash::{BuildHasher, Hasher};
 
 /// The data set. Two states are equal if their databases contain equal keys with equal values and deadlines, and their
@@ -104,6 +105,17 @@ impl State {
     /// The number of keys in all databases, including expired keys that are not deleted yet.
     pub fn key_count(&self) -> usize {
         self.dbs.iter().map(Db::len).sum()
+    }
+
+    /// Prepares an empty database for `count` keys that are about to be loaded.
+    pub(crate) fn reserve_keys(&mut self, db: usize, count: u32) {
+        self.dbs[db].table.reserve(count);
+    }
+
+    /// Makes the next lookups of these keys faster in a large database.
+    pub(crate) fn prefetch<'a>(&self, db: usize, keys: impl Iterator<Item = &'a [u8]>) {
+        let hashes: SmallVec<[u32; 32]> = keys.map(|key| top(self.hash(key))).collect();
+        self.dbs[db].table.prefetch(&hashes);
     }
 
     /// The value under a key, without any side effect. Its deadline may have passed.

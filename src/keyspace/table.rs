@@ -27,6 +27,9 @@ use segment::{Cell, EMPTY, MAX_CELLS, Segment, capacity_for, next_capacity};
 /// splits, so that a few insertions and removals do not split and merge repeatedly.
 const MAX_MERGED_LEN: usize = 1024;
 
+/// The most entries that [`Table::reserve`] expects in one segment. Chance can give it more before it must split.
+const RESERVED_LEN_MAX: usize = 1600;
+
 /// The maximum number of bits of a hash that the directory uses.
 const MAX_DEPTH: u8 = 24;
 
@@ -49,6 +52,32 @@ impl Table {
     /// A table without entries.
     pub(super) const fn new() -> Table {
         Table { directory: Vec::new(), depth: 0, deepest_segments: 0, len: 0, cells: 0, max_cells: 0 }
+    }
+
+    /// Gives an empty table the segments for `len` entries, so that it rebuilds few of them until it has these entries.
+    /// [`Table::random`] is slow meanwhile. Does nothing if the table has entries, or if one segment is enough.
+    pub(super) fn reserve(&mut self, len: u32) {
+        let count = (len as usize).div_ceil(RESERVED_LEN_MAX).next_power_of_two();
+        if self.len > 0 || count == 1 {
+            return;
+        }
+        let (depth, mean_len) = (count.ilog2() as u8, len as usize / count);
+        let capacity = capacity_for(mean_len + mean_len / 32);
+        let directory = (0..count).map(|_| Segment::empty(capacity, depth)).collect();
+        let cells = count * capacity;
+        *self = Table { directory, depth, deepest_segments: count, len: 0, cells, max_cells: MAX_CELLS };
+    }
+
+    /// Reads the first cell for each hash. The processor waits for these reads at the same time, which is much faster
+    /// than one cache miss in each of the later operations.
+    pub(super) fn prefetch(&self, hashes: &[u32]) {
+        if self.len > 0 {
+            let first_hash = |hash: &u32| {
+                let segment = &self.directory[self.place(*hash)];
+                segment.cells().get(segment.home(*hash)).map_or(0, |cell| cell.hash)
+            };
+            std::hint::black_box(hashes.iter().map(first_hash).fold(0, u32::wrapping_add));
+        }
     }
 
     /// The number of entries.

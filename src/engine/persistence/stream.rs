@@ -1,7 +1,7 @@
 //! The receiving end of a snapshot: the thread that writes the snapshot reads the scanned keys from it.
 
 use super::omitted_keys::OmittedKeys;
-use crate::command::Packer;
+use crate::command::{KeyCounts, Packer};
 use crate::exchange::{SettingNotes, image_format};
 use crate::journal::Entry;
 use crate::keyspace::{CapturedItem, State};
@@ -29,6 +29,7 @@ impl Batch {
 pub(crate) struct SnapshotStream {
     batches: Receiver<Batch>,
     packer: Packer,
+    key_counts: KeyCounts,
     /// Wall time minus server time.
     pub(crate) wall_offset_ms: i64,
     /// The oldest format of an image that can contain the keys.
@@ -46,6 +47,7 @@ impl SnapshotStream {
         Self {
             batches,
             packer,
+            key_counts: KeyCounts::of(state),
             wall_offset_ms,
             format: image_format(state),
             last_token,
@@ -72,6 +74,9 @@ impl SnapshotStream {
         mut take: impl FnMut(&Entry) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut packer = self.packer;
+        if omitted.is_none() {
+            packer.announce(&self.key_counts);
+        }
         receive(&self.batches, |key| {
             if omitted.is_some_and(|omitted| omitted.contains(&key)) {
                 return Ok(());

@@ -209,7 +209,8 @@ struct CommittedEntries<'a> {
 impl CommittedEntries<'_> {
     fn add(&mut self, batch: &Batch<'_>) -> Result<(), String> {
         let mut entries = Vec::new();
-        for record in batch.records() {
+        // The first segment can consist almost entirely of records that the snapshot replaces.
+        for record in batch.records().take_while(|_| batch.next_index() > self.after + 1) {
             let (index, entry) = record.ok_or("a record is invalid")?;
             match batch.head.place.number {
                 _ if index <= self.after => {}

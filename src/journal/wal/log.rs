@@ -10,7 +10,7 @@ use super::log_warning;
 use super::manifest::Manifest;
 use super::reserve::{erase_file, has_reserve, remove_at_quota};
 use segment::Segment;
-use std::io;
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
@@ -496,8 +496,13 @@ impl Log {
 /// The file that an earlier process has prepared, or has begun to erase. On a full disk the log may not get its space a
 /// second time. After a power loss during its renaming, a file with data can be a segment under a second name.
 fn open_prepared(disk: &dyn Disk, segment_bytes: u64) -> io::Result<PreparedSegment> {
-    let bytes = disk.read_at(NEXT, 0, segment_bytes as usize + 1)?;
-    let (len, has_data) = (bytes.len() as u64, !trim_zeros(&bytes).is_empty());
+    let (mut file, mut piece) = (disk.read(NEXT)?.take(segment_bytes + 1), vec![0; 64 << 10]);
+    let (mut len, mut has_data) = (0, false);
+    while let count @ 1.. = file.read(&mut piece)? {
+        len += count as u64;
+        has_data |= !trim_zeros(&piece[..count]).is_empty();
+    }
+    drop(file);
     let needs_erasing = has_data || len > segment_bytes;
     if len < segment_bytes / 16 || needs_erasing && !(disk.has_one_name(NEXT) && disk.overwrites_in_place()) {
         return Err(io::ErrorKind::InvalidData.into());

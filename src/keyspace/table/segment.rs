@@ -48,6 +48,11 @@ impl Segment {
         Segment { cells: Box::default(), len: 0, homes: 0, sparse_len_max: 0, depth }
     }
 
+    /// A segment without entries that has `capacity` cells.
+    pub(super) fn empty(capacity: usize, depth: u8) -> Segment {
+        Segment { sparse_len_max: u32::MAX, ..Segment::build(std::iter::empty(), capacity, depth) }
+    }
+
     /// Builds a segment of `entries`, which must be ordered by hash and share `depth` bits. It gets `capacity` cells,
     /// or more if many entries are displaced at its end.
     pub(super) fn build(entries: impl Iterator<Item = Cell>, capacity: usize, depth: u8) -> Segment {

@@ -75,6 +75,21 @@ fn table_takes_at_most_10_and_a_half_bytes_a_key_at_any_size_from_100_up() {
 }
 
 #[test]
+fn reserved_table_is_as_dense_as_one_that_has_grown_and_shrinks_again() {
+    for len in [1, 1600, 1601, 3200, 3201, 50_000, 102_400] {
+        let mut table = Table::new();
+        table.reserve(len);
+        (0..len).for_each(|key| table.insert(spread(key), key));
+        table.reserve(10 * len);
+        table.audit();
+        assert!(table.memory_usage() <= len as usize * 11 + 100, "{} bytes for {len}", table.memory_usage());
+        (0..len).for_each(|key| assert!(table.remove(spread(key), key)));
+        table.audit();
+        assert!(table.memory_usage() <= 200, "{} bytes after {len}", table.memory_usage());
+    }
+}
+
+#[test]
 fn table_that_shrinks_stays_dense_until_it_is_empty() {
     let mut table = filled(200_000);
     for key in 0..200_000 {
