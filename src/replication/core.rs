@@ -377,6 +377,7 @@ impl Core {
     /// Forgets the entries that a snapshot replaces. Its last entry has this `number`.
     pub(super) fn compact(&mut self, number: u64) {
         self.node.mut_store().compact(number);
+        self.unload_entries();
         let outdated = self.members.partition_point(|(since, _)| *since <= number).saturating_sub(1);
         self.members.drain(..outdated);
     }

@@ -278,6 +278,8 @@ fn a_leader_that_was_removed_makes_way_for_another() {
 #[test]
 fn a_node_does_not_return_to_earlier_members() {
     reveals(Mistake::ForgetMembers, |world| {
+        // The leader keeps its entries in memory, so that one message has both changes.
+        world.compaction.1 = usize::MAX;
         let leader = world.wait_for_leader(None);
         let (late, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
         world.add_node(4);

@@ -138,7 +138,7 @@ pub(super) struct World {
     pub(super) sync_us_max: i64,
     /// Nodes whose syncs take 50 ms.
     pub(super) slow_disks: BTreeSet<NodeId>,
-    /// Bytes of the log after which a node compacts it, and bytes of entries that it then keeps in memory.
+    /// Bytes of the log after which a node compacts it, and bytes of entries that it keeps in memory.
     pub(super) compaction: (u64, usize),
     /// The time that a connection takes to the next leader.
     pub(super) move_us: Range<i64>,
