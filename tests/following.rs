@@ -111,6 +111,19 @@ fn link_resumes_before_a_cut_transaction_and_uses_the_clock_of_the_source() {
 }
 
 #[test]
+fn server_with_a_log_acknowledges_for_waitaof() {
+    for fsync in ["always", "no"] {
+        let (dir, listener) = (Scratch::new("following-fack"), TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let server = Server::start(&["--appendonly", "yes", "--appendfsync", fsync, "--dir", dir.text()]);
+        follow(&mut server.connect(), listener.local_addr().expect("an address").port());
+        let (mut link, _) = accept_link(&listener);
+        link.send_raw(&[format!("+FULLRESYNC first 500\r\n${}\r\n", IMAGE.len()).as_bytes(), IMAGE].concat());
+        ["SELECT 0", "INCR n"].iter().for_each(|command| link.send(command));
+        wait_for("no FACK", || link.reply() == r#"["REPLCONF", "ACK", "544", "FACK", "544"]"#);
+    }
+}
+
+#[test]
 fn image_and_stream_give_the_same_data_as_on_redis() {
     for diskless in ["yes", "no"] {
         let dir = Scratch::new(&format!("following-diskless-{diskless}"));

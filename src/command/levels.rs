@@ -66,13 +66,16 @@ pub(crate) fn payload_level(argv: &[&[u8]]) -> FeatureLevel {
     }
 }
 
+/// The level that an effect needs with its arguments; `None` if it is not declared.
+pub(crate) fn effect_level(argv: &[&[u8]]) -> Option<FeatureLevel> {
+    let declared = own_effect_level(argv[0]).or_else(|| find(argv[0]).map(|command| command.spec.level()))?;
+    let of_options = if super::sorted_set::counts_members(argv) { FeatureLevel::THREE } else { FeatureLevel::ZERO };
+    Some(declared.max(of_options).max(payload_level(argv)))
+}
+
 /// Whether all effects of the entry are declared, with at most this level.
 pub(crate) fn fits_level(entry: &Entry, level: FeatureLevel) -> bool {
-    let needed = |name| own_effect_level(name).or_else(|| find(name).map(|command| command.spec.level()));
-    entry
-        .effects
-        .borrowed()
-        .all(|(_, argv)| needed(argv[0]).is_some_and(|needed| needed.max(payload_level(&argv)) <= level))
+    entry.effects.borrowed().all(|(_, argv)| effect_level(&argv).is_some_and(|needed| needed <= level))
 }
 
 /// Applies [`LEVEL_EFFECT`] with this argument.

@@ -22,6 +22,7 @@ pub(crate) mod list;
 pub(crate) mod lock;
 mod scan;
 pub(crate) mod set;
+pub(crate) mod slot;
 mod snapshot;
 pub(crate) mod sorted_set;
 pub mod spec;
@@ -33,7 +34,7 @@ mod tests;
 
 pub use error::{CLIPPED_MAX, CommandError, clip_word};
 pub use growth::data_bytes;
-pub(crate) use levels::{LEVEL_EFFECT, fits_level, own_effect_level, payload_level};
+pub(crate) use levels::{LEVEL_EFFECT, effect_level, fits_level, own_effect_level, payload_level};
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 
@@ -203,7 +204,7 @@ fn find(name: &[u8]) -> Option<&'static DataCommand> {
     /// A restart looks up millions of names.
     static BY_FIRST_LETTER: LazyLock<[Vec<&DataCommand>; 256]> = LazyLock::new(|| {
         let mut lists = [const { Vec::new() }; 256];
-        for command in FAMILIES.iter().copied().flatten().chain(stream::EFFECTS) {
+        for command in FAMILIES.iter().copied().flatten().chain(stream::EFFECTS).chain(slot::EFFECTS) {
             lists[usize::from(command.spec.name.as_bytes()[0])].push(command);
         }
         lists

@@ -105,6 +105,9 @@ impl Engine {
         self.check_rights(client, row, argv, origin).map_err(|denied| rights::client_refusal(denied, row))?;
         self.levels().check_command(row)?;
         let all = row.flags | self.queued_flags(client, row);
+        if all.contains(Flags::ADMIN) {
+            self.check_queued_replicaof(client, row)?;
+        }
         self.check_request_quota(client, row, all, argv)?;
         // Finding the flags that a script declares is slow, so it is done only if they matter.
         if self.local.restricts_writes && self.declared_flags(client, row, argv).contains(Flags::WRITE) {

@@ -6,8 +6,8 @@
 //! A single server has no level, and uses all that its program supports.
 
 use super::commands::{Commands, Row};
-use crate::command::{CommandError, Flags, payload_level};
-use crate::journal::NodeId;
+use crate::command::{CommandError, Flags, effect_level, payload_level};
+use crate::journal::{Effects, NodeId};
 use crate::replica::Replica;
 use crate::replication::{FeatureLevel, LevelSupport};
 
@@ -73,8 +73,21 @@ impl<'a> LevelCheck<'a> {
     /// [`LevelCheck::check`] for the value that RESTORE creates. The request has the declared name of its command.
     #[inline]
     pub(super) fn check_payload(self, argv: &[&[u8]]) -> Result<(), CommandError> {
-        let may_be_refused = self.replica.term() != 0 && self.obstacle().is_some();
-        if may_be_refused { self.check("restore of this type", payload_level(argv)) } else { Ok(()) }
+        if self.may_refuse() { self.check("restore of this type", payload_level(argv)) } else { Ok(()) }
+    }
+
+    /// [`LevelCheck::check`] for effects that come from another server.
+    pub(super) fn check_effects(self, effects: &Effects) -> Result<(), CommandError> {
+        if !self.may_refuse() {
+            return Ok(());
+        }
+        effects.borrowed().try_for_each(|(_, argv)| {
+            self.check(&String::from_utf8_lossy(argv[0]), effect_level(&argv).unwrap_or(FeatureLevel::ZERO))
+        })
+    }
+
+    fn may_refuse(self) -> bool {
+        self.replica.term() != 0 && self.obstacle().is_some()
     }
 
     /// [`LevelCheck::check`] for the rules of a user. A node disables a user whose rules name a command that

@@ -113,7 +113,6 @@ pub(crate) use quota::request_bytes;
 pub(crate) use rights::catalog;
 pub(crate) use rights::read_acl_file;
 pub(crate) use scripts::ScriptMemory;
-pub(crate) use slots::{SLOTS, key_slot};
 pub(crate) use stats::Durations;
 pub(crate) use turn::Turn;
 pub(crate) use waiters::WaitId;

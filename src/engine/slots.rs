@@ -3,22 +3,10 @@
 use super::Engine;
 use super::commands::Row;
 use super::transaction::for_each_request;
+use crate::command::slot::key_slot;
 use crate::command::spec::key_positions;
 use crate::request::Argv;
 use crate::session::Client;
-use crc::{CRC_16_XMODEM, Crc};
-
-/// The number of slots.
-pub(crate) const SLOTS: u16 = 16_384;
-
-static CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
-
-/// The slot of a key. If there are bytes between its first `{` and the next `}`, only they count.
-pub(crate) fn key_slot(key: &[u8]) -> u16 {
-    let after_brace = key.iter().position(|byte| *byte == b'{').map(|at| &key[at + 1..]);
-    let tag = after_brace.and_then(|rest| Some(&rest[..rest.iter().position(|byte| *byte == b'}')?]));
-    CRC.checksum(tag.filter(|tag| !tag.is_empty()).unwrap_or(key)) % SLOTS
-}
 
 impl Engine {
     /// Counts the request if a Redis Cluster would refuse it: its keys have several slots, or are not in database 0. A

@@ -72,6 +72,7 @@ pub(crate) fn push_command(
             match name.as_slice() {
                 b"RESTORE-ASKING" => argv[0] = b"RESTORE".to_vec(),
                 b"DELEX" | b"DELIFEQ" if argv.len() > 1 => argv = vec![b"DEL".to_vec(), argv.swap_remove(1)],
+                b"CLUSTER" if argv.get(1).is_some_and(|word| is(word, "FLUSHSLOT")) => _ = argv.remove(0),
                 b"SET" => remove_comparison(&mut argv),
                 b"HSETEX" => argv = sort_hsetex(&argv).ok_or("HSETEX without its fields")?,
                 _ => {}
@@ -180,6 +181,7 @@ mod tests {
             ("SET k v IFEQ PXAT PXAT 1000", "SET k v PXAT 900 WALL"),
             ("SET k IFEQ ifdne 0123 KEEPTTL", "SET k IFEQ KEEPTTL"),
             ("DELEX k", "DEL k"),
+            ("cluster flushslot 7 SYNC", "flushslot 7 SYNC"),
             ("MSETEX 2 a 1 NX 2 NX EXAT 5", "SET a 1 PXAT 4900 WALL, SET NX 2 PXAT 4900 WALL"),
             ("MSETEX 1 a 1 KEEPTTL XX", "SET a 1 KEEPTTL"),
             ("RESTORE-ASKING k 1000 x ABSTTL", "RESTORE k 900 x ABSTTL WALL"),

@@ -3,7 +3,7 @@
 
 use super::info::Page;
 use crate::command::{Command, CommandError, Flags, Group, Spec, args};
-use crate::engine::{Context, Engine, Flow, ServerCommand, ServerContext, ServerResult};
+use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::keyspace::{Source, SourceProgress};
 use crate::number;
 use crate::reply::Sink;
@@ -53,10 +53,6 @@ fn follow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     let port = port.filter(|port| *port > 0).ok_or(CommandError::Text("ERR Invalid master port"))?;
     if !(1..=HOST_BYTES_MAX).contains(&host.len()) || !host.iter().all(u8::is_ascii_graphic) {
         return Err(CommandError::Text("ERR Invalid master host"));
-    }
-    if cx.context != Context::Direct {
-        // The later writes of the transaction are admitted already.
-        return Err(CommandError::Text("ERR Command not allowed inside a transaction"));
     }
     let is_new = cx.engine.follow_source(String::from_utf8_lossy(host).into_owned(), port)?;
     out.status(if is_new { "OK" } else { "OK Already connected to specified master" });
@@ -114,8 +110,8 @@ pub(super) fn write_info(engine: &Engine, source: &Source, page: &mut Page) {
     page.line("master_last_io_seconds_ago", status.last_batch.map_or(-1, |at| engine.replica.now.since(at) / 1000));
     page.line("master_sync_in_progress", u8::from(state == "loading"));
     page.line("slave_repl_offset", shown_offset(engine));
-    // With priority 0, Sentinels that watch the source never promote this server.
-    page.constants(&[("slave_priority", "0"), ("slave_read_only", "1")]);
+    // Sentinels that watch the source neither promote this server nor name it to clients that read from replicas.
+    page.constants(&[("slave_priority", "0"), ("slave_read_only", "1"), ("replica_announced", "0")]);
     page.line("source_state", state);
     if let Some(error) = error {
         page.line("source_error", error.replace(": ", " - ").replace([':', '\r', '\n'], "_"));

@@ -6,7 +6,7 @@ use crate::command::set::store;
 use crate::command::{
     Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec, args,
 };
-use crate::keyspace::DbHandle;
+use crate::keyspace::{DbHandle, RecorderMode};
 use crate::reply::Sink;
 use crate::value::{EncodingLimits, IntBuffer, Scalar, Set, SortedSet, Value};
 use ahash::{AHashMap, AHashSet};
@@ -42,13 +42,19 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights (Redis 8.8). Only an effect can have it.
+    Count,
 }
 
 impl Aggregate {
+    fn weigh(self, score: f64, weight: f64) -> f64 {
+        if self == Self::Count { weight } else { score * weight }
+    }
+
     /// The sum of opposite infinities is 0, as is a sum with a NaN that a weight caused.
     fn combine(self, a: f64, b: f64) -> f64 {
         match self {
-            Self::Sum => number_or_zero(a + b),
+            Self::Sum | Self::Count => number_or_zero(a + b),
             Self::Min => {
                 if b < a {
                     b
@@ -153,7 +159,12 @@ struct AcceptedOptions {
 }
 
 impl Options {
-    fn parse(inputs: usize, mut words: &[&[u8]], accepted: AcceptedOptions) -> Result<Self, CommandError> {
+    fn parse(
+        inputs: usize,
+        mut words: &[&[u8]],
+        accepted: AcceptedOptions,
+        is_effect: bool,
+    ) -> Result<Self, CommandError> {
         let mut options = Self { weights: vec![1.0; inputs], aggregate: Aggregate::Sum, with_scores: false, limit: 0 };
         while let [word, rest @ ..] = words {
             words = match rest {
@@ -170,6 +181,7 @@ impl Options {
                         how if args::is(how, "SUM") => Aggregate::Sum,
                         how if args::is(how, "MIN") => Aggregate::Min,
                         how if args::is(how, "MAX") => Aggregate::Max,
+                        how if is_effect && args::is(how, "COUNT") => Aggregate::Count,
                         _ => return Err(CommandError::Syntax),
                     };
                     rest
@@ -188,6 +200,13 @@ impl Options {
         }
         Ok(options)
     }
+}
+
+/// Whether an effect is ZUNIONSTORE or ZINTERSTORE with `AGGREGATE COUNT`.
+pub(in crate::command) fn counts_members(argv: &[&[u8]]) -> bool {
+    let [name, _, count, words @ ..] = argv else { return false };
+    let options = || args::count(count).ok().and_then(|keys| words.get(keys..)).unwrap_or_default();
+    (args::is(name, "ZUNIONSTORE") || args::is(name, "ZINTERSTORE")) && options().iter().any(|it| args::is(it, "COUNT"))
 }
 
 /// A parsed request with its input sets.
@@ -214,7 +233,7 @@ impl<'a> Request<'a> {
         for key in keys {
             Input::of(database.read(key))?;
         }
-        let options = Options::parse(count, rest, accepted)?;
+        let options = Options::parse(count, rest, accepted, database.recorder.mode == RecorderMode::Applying)?;
         let database: &DbHandle<'_> = database;
         let inputs = keys.iter().map(|key| Input::of(database.peek(key))).collect::<Result<_, _>>()?;
         Ok(Self { inputs, options })
@@ -239,19 +258,20 @@ impl<'a> Request<'a> {
 
     fn union(&self) -> Vec<Member<'a>> {
         let mut joined: AHashMap<Cow<'a, [u8]>, f64> = AHashMap::new();
+        let aggregate = self.options.aggregate;
         for same in self.by_size().chunk_by(|(one, _), (other, _)| one.address() == other.address()) {
             for (member, score) in same[0].0.entries() {
-                let mut scores = same.iter().map(|(_, weight)| number_or_zero(score * weight));
+                let mut scores = same.iter().map(|(_, weight)| number_or_zero(aggregate.weigh(score, *weight)));
                 let first = scores.next().expect("a chunk is not empty");
                 let sum = match joined.entry(member) {
                     Entry::Occupied(sum) => {
                         let sum = sum.into_mut();
-                        *sum = self.options.aggregate.combine(*sum, first);
+                        *sum = aggregate.combine(*sum, first);
                         sum
                     }
                     Entry::Vacant(place) => place.insert(first),
                 };
-                scores.for_each(|score| *sum = self.options.aggregate.combine(*sum, score));
+                scores.for_each(|score| *sum = aggregate.combine(*sum, score));
             }
         }
         joined.into_iter().collect()
@@ -263,13 +283,15 @@ impl<'a> Request<'a> {
             return Vec::new();
         };
         let limit = if self.options.limit == 0 { usize::MAX } else { self.options.limit };
+        let aggregate = self.options.aggregate;
         let everywhere = |(member, score): Member<'a>| {
-            let (mut sum, mut last, mut found) = (number_or_zero(score * weight), smallest.address(), score);
+            let mut sum = number_or_zero(aggregate.weigh(score, weight));
+            let (mut last, mut found) = (smallest.address(), score);
             for (input, weight) in others {
                 if input.address() != last {
                     (last, found) = (input.address(), input.score(&member)?);
                 }
-                sum = self.options.aggregate.combine(sum, found * weight);
+                sum = aggregate.combine(sum, aggregate.weigh(found, *weight));
             }
             Some((member, sum))
         };

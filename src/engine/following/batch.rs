@@ -2,6 +2,7 @@
 
 use super::LinkId;
 use crate::command::{CommandResult, apply_effects, clip_word};
+use crate::config::Fsync;
 use crate::engine::Engine;
 use crate::engine::quota::OUT_OF_MEMORY;
 use crate::engine::scripts::functions::Libraries;
@@ -49,6 +50,10 @@ impl Engine {
         let bytes = self.replica.recorder.effects.as_bytes().len();
         self.storage().throttle_cleanup(bytes);
         self.finish_command();
+        if self.local.config.appendfsync != Fsync::Always {
+            // A client of the source may wait for the disk, with WAITAOF.
+            self.journal.sync_soon();
+        }
         self.note_uncommitted(offset_before);
         if stored == Stored::Ended {
             self.drop_link();
@@ -58,8 +63,8 @@ impl Engine {
 
     /// Whether all members can apply the changes, and memory and disk have space for them.
     fn check_source_changes(&mut self, changes: &SourceChanges) -> CommandResult {
-        // The source can send any data command.
         self.levels().check("replicaof", FeatureLevel::TWO)?;
+        self.levels().check_effects(&changes.effects)?;
         let bytes = changes.effects.as_bytes().len();
         if !changes.adds_data {
             self.check_journal(WriteClass::Release)?;
@@ -118,9 +123,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Remembers that the committed offset stays `offset_before` until the newest entry is committed.
+    /// Remembers that the committed offset stays `offset_before` until the newest entry is committed and on disk.
     fn note_uncommitted(&mut self, offset_before: Option<u64>) {
-        let committed = self.committed();
+        let committed = self.committed_on_disk();
         let entries = &mut self.local.following.uncommitted;
         entries.push_back((self.journal.last(), offset_before));
         entries.drain(..entries.partition_point(|(entry, _)| *entry <= committed));

@@ -18,7 +18,7 @@ mod tests;
 pub(crate) use batch::Stored;
 
 use super::Engine;
-use crate::journal::Position;
+use crate::journal::{Position, Progress};
 use crate::keyspace::{Source, SourceProgress};
 use crate::time::Millis;
 use std::collections::VecDeque;
@@ -30,7 +30,7 @@ pub(crate) struct Following {
     /// Keeps the [`LinkId`] of the present link valid.
     link: Option<Arc<()>>,
     status: LinkStatus,
-    /// The entries of batches that may not be committed yet, oldest first, each with the offset before it.
+    /// The entries of batches that may not be committed or on disk yet, oldest first, each with the offset before it.
     uncommitted: VecDeque<(Position, Option<u64>)>,
 }
 
@@ -97,13 +97,26 @@ impl Engine {
         }
     }
 
-    /// The offset in the stream of the source up to which all changes are committed; `None` while the committed data
-    /// are incomplete.
+    /// The offset in the stream of the source up to which all changes are committed, and on disk if there is a log;
+    /// `None` while these data are incomplete.
     pub(crate) fn committed_source_offset(&self) -> Option<u64> {
         let stored = self.replica.state.source.as_ref()?.position()?.offset;
-        let (entries, committed) = (&self.local.following.uncommitted, self.committed());
+        let (entries, committed) = (&self.local.following.uncommitted, self.committed_on_disk());
         let first = entries.partition_point(|(entry, _)| *entry <= committed);
         entries.get(first).map_or(Some(stored), |(_, before)| *before)
+    }
+
+    /// Whether a restart would find the data up to that offset.
+    pub(crate) fn keeps_source_on_disk(&self) -> bool {
+        self.local.config.appendonly && !self.local.persistence.is_log_incomplete()
+    }
+
+    /// Unless `appendfsync` is `always`, an entry is committed before it is on disk.
+    fn committed_on_disk(&self) -> Position {
+        match self.journal.progress() {
+            Progress::Good { committed, durable } => committed.min(durable),
+            Progress::Lost { after } => after,
+        }
     }
 }
 

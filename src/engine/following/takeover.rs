@@ -2,10 +2,13 @@
 
 use crate::command::{CommandError, CommandResult};
 use crate::engine::Engine;
+use crate::engine::commands::Row;
+use crate::engine::transaction::queued_requests;
 use crate::exchange::SourceBatch;
 use crate::journal::WriteClass;
 use crate::keyspace::{Source, SourceProgress};
 use crate::replication::FeatureLevel;
+use crate::session::Client;
 
 const HAS_DATA: CommandError =
     CommandError::Text("ERR This server has keys or functions of its own. Only an empty server can follow another one");
@@ -13,6 +16,24 @@ const UNBLOCKED: &[u8] =
     b"UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 
 impl Engine {
+    /// Refuses an EXEC whose transaction has REPLICAOF, unless this server follows a source.
+    ///
+    /// Sentinel sends REPLICAOF in a transaction that also rewrites the config file and disconnects all clients. It
+    /// continues to do so after the takeover, and then no part may run. With a source, the transaction has no write
+    /// that was admitted before the role changes.
+    pub(in crate::engine) fn check_queued_replicaof(&self, client: &Client, row: &Row) -> CommandResult {
+        let mut rows = queued_requests(client, row).filter_map(|request| self.lookup(&request.argv()).ok());
+        if self.replica.state.has_source() || !rows.any(|row| matches!(row.spec.name, "replicaof" | "slaveof")) {
+            return Ok(());
+        }
+        tracing::warn!(
+            limited = true,
+            "Refused a transaction with REPLICAOF from {}. If that is a Sentinel of a former source, stop it",
+            client.session.info.lock().addr
+        );
+        Err(CommandError::Text("ERR REPLICAOF is allowed inside a transaction only while this server follows a source"))
+    }
+
     /// Follows the server at this address. If there is a source already, the new one continues its stream if it can,
     /// as after a failover of Redis. Returns false if this server follows that address already.
     ///
@@ -32,7 +53,8 @@ impl Engine {
         tracing::info!("This server follows the source {source}, and refuses writes until REPLICAOF NO ONE");
         if !self.journal.records() {
             tracing::warn!(
-                "Without `appendonly yes`, this server accepts writes and forgets the source after a restart"
+                "Without `appendonly yes`, WAITAOF on the source does not count this server, so locks of Redisson can \
+                 fail there. And after a restart, this server forgets the source and accepts writes"
             );
         }
         self.change_source(Some(source));

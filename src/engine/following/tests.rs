@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::exchange::{SourceBatch, StreamDecoder};
 use crate::journal::{Flaky, Memory, WriteClass};
 use crate::keyspace::StreamPosition;
+use crate::replication::LevelSupport;
 use crate::reply::Sink;
 use crate::resp::Encoder;
 use crate::transcript::{BEGINNING, Stage, check, config_of, split};
@@ -80,12 +81,6 @@ fn only_an_empty_server_follows() {
         A= -ERR Invalid master host
         A: REPLICAOF source.invalid 6379 FORCE
         A= -ERR wrong number of arguments for 'replicaof' command
-        A: MULTI
-        A= +OK
-        A: REPLICAOF source.invalid 6379
-        A= +QUEUED
-        A: EXEC
-        A= [-ERR Command not allowed inside a transaction]
         B: BLPOP list 0
         A: SLAVEOF source.invalid 6379
         A= +OK
@@ -96,6 +91,86 @@ fn only_an_empty_server_follows() {
         A= ["slave", "source.invalid", :6379, "connect", :-1]
         "##,
     );
+}
+
+/// Sends the transaction by which Sentinel changes the master of a server, except for EXEC.
+fn queue_as_sentinel(stage: &mut Stage, master: &str) {
+    stage.play("S: MULTI\nS= +OK");
+    for request in
+        [&format!("SLAVEOF {master}"), "CONFIG REWRITE", "CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]
+    {
+        stage.play(&format!("S: {request}\nS= +QUEUED"));
+    }
+}
+
+#[test]
+fn sentinel_changes_the_source_and_the_stream_continues() {
+    let (mut stage, link) = following();
+    stage.play("S: INFO replication\nS~ .*slave_priority:0.*replica_announced:0");
+    queue_as_sentinel(&mut stage, "promoted.invalid 6380");
+    stage.play("S: EXEC\nS~ [+OK, \nS: ROLE\nS= [\"slave\", \"promoted.invalid\", :6380, \"connect\", :100]");
+    assert!(link.has_ended() && stage.engine.begin_link().is_some());
+    stage.assert_replays();
+}
+
+#[test]
+fn sentinel_changes_nothing_after_the_takeover() {
+    const REFUSED: &str = "S: EXEC\nS~ -EXECABORT Transaction discarded because of: REPLICAOF is allowed inside";
+    for master in ["source.invalid 6379", "NO ONE"] {
+        let (mut stage, _link) = following();
+        queue_as_sentinel(&mut stage, master);
+        stage.play(&format!("A: REPLICAOF NO ONE\nA= +OK\n{REFUSED}"));
+        queue_as_sentinel(&mut stage, master);
+        stage.play(&format!("{REFUSED}\nA: LOCK l a PX 100\nA~ :\nS: ROLE\nS~ [\"master\""));
+    }
+}
+
+#[test]
+fn counted_scores_and_flushed_slots_are_followed() {
+    let (mut stage, link) = following();
+    let commands = [
+        "ZADD a 5 x 6 y",
+        "SADD s y z",
+        "ZUNIONSTORE union 3 a s a WEIGHTS 2 3 0.5 AGGREGATE COUNT",
+        "ZINTERSTORE both 2 a s aggregate count",
+    ];
+    assert_eq!(feed(&mut stage, &link, &commands), Stored::Done);
+    stage.play(
+        r#"
+        A: ZRANGE union 0 -1 WITHSCORES
+        A= ["x", "2.5", "z", "3", "y", "5.5"]
+        A: ZRANGE both 0 -1 WITHSCORES
+        A= ["y", "2"]
+        A: ZUNION 2 a s AGGREGATE COUNT
+        A= -ERR syntax error
+        "#,
+    );
+    // The slot of `a` is 15495. A cluster of Valkey 9 has several databases.
+    let commands = ["SET {a}b 1 PX 5", "SELECT 1", "MSET a 1 c 1"];
+    assert_eq!(feed(&mut stage, &link, &commands), Stored::Done);
+    stage.advance(10);
+    assert_eq!(feed(&mut stage, &link, &["cluster flushslot 15495 ASYNC", "SET {a}later 1"]), Stored::Done);
+    stage.play("A: DBSIZE\nA= :3\nA: SELECT 1\nA= +OK\nA: MGET a c {a}later\nA= [nil, \"1\", \"1\"]");
+    stage.assert_replays();
+}
+
+#[test]
+fn command_of_a_later_level_waits_until_all_members_can_apply_it() {
+    for command in ["ZUNIONSTORE u 1 a AGGREGATE COUNT", "CLUSTER FLUSHSLOT 7"] {
+        let mut stage = Stage::new();
+        stage.lead_cluster();
+        let allow = |stage: &mut Stage, level| {
+            let members = [(1, Some(LevelSupport::up_to(level)))];
+            stage.engine.raise_feature_level(members.into_iter(), |node| node.to_string());
+        };
+        allow(&mut stage, Some(2));
+        let link = follow(&mut stage);
+        assert_eq!(feed(&mut stage, &link, &["ZUNIONSTORE u 2 AGGREGATE COUNT"]), Stored::Done, "these are keys");
+        assert_eq!(feed(&mut stage, &link, &[command]), Stored::Later);
+        stage.play("A: INFO replication\nA~ .*source_error:.*needs feature level 3");
+        allow(&mut stage, None);
+        assert_eq!(feed(&mut stage, &link, &[command]), Stored::Done);
+    }
 }
 
 #[test]

@@ -141,7 +141,7 @@ impl Persistence {
     }
 
     /// Whether the server should have a log with all data, and has none yet.
-    pub(super) fn is_log_incomplete(&self) -> bool {
+    pub(in crate::engine) fn is_log_incomplete(&self) -> bool {
         self.is_starting_log() || self.log_is_deleted
     }
 

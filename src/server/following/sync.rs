@@ -5,7 +5,7 @@
 
 use super::clock::SourceClock;
 use super::connection::{Connection, IDLE_WAIT, Route};
-use super::target::{Interruption, Target};
+use super::target::{Acknowledgement, Interruption, Target};
 use crate::exchange::{SourceBatch, SourceImageError, StreamDecoder, Unsupported, read_source_image};
 use crate::keyspace::{Source, SourceProgress, StreamPosition};
 use crate::time::Millis;
@@ -46,8 +46,8 @@ struct Session<'a> {
     target: &'a Target,
     connection: Connection,
     clock: SourceClock,
-    /// The offset and the time of the last acknowledgement.
-    last_ack: Option<(u64, Millis)>,
+    /// The last acknowledgement, and its time.
+    last_ack: Option<(Acknowledgement, Millis)>,
 }
 
 impl Session<'_> {
@@ -161,12 +161,18 @@ impl Session<'_> {
 
     /// Sends the committed offset if it is new, or if the last acknowledgement is old. Returns that offset.
     fn acknowledge(&mut self) -> Result<Option<u64>, Interruption> {
-        let Some(offset) = self.target.committed_offset()? else { return Ok(None) };
+        let Some(ack) = self.target.acknowledgement()? else { return Ok(None) };
         let now = self.target.shared.clock.now();
-        if self.last_ack.is_none_or(|(last, at)| last != offset || now.since(at).abs() >= ACK_INTERVAL_MS) {
-            self.last_ack = Some((offset, now));
-            self.connection.send(&[b"REPLCONF", b"ACK", offset.to_string().as_bytes()])?;
+        if self.last_ack.is_none_or(|(last, at)| last != ack || now.since(at).abs() >= ACK_INTERVAL_MS) {
+            self.last_ack = Some((ack, now));
+            let offset = ack.offset.to_string();
+            let mut request: Vec<&[u8]> = vec![b"REPLCONF", b"ACK", offset.as_bytes()];
+            if ack.is_on_disk {
+                // WAITAOF counts a replica by this offset. Redis before 7.2 ignores it.
+                request.extend([b"FACK", offset.as_bytes()]);
+            }
+            self.connection.send(&request)?;
         }
-        Ok(Some(offset))
+        Ok(Some(ack.offset))
     }
 }

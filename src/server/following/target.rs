@@ -29,6 +29,14 @@ impl From<io::Error> for Interruption {
     }
 }
 
+/// How much of the stream this server has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Acknowledgement {
+    /// See [`Engine::committed_source_offset`].
+    pub(super) offset: u64,
+    pub(super) is_on_disk: bool,
+}
+
 /// One link's access to the engine. Dropping it ends the link.
 pub(super) struct Target {
     pub(super) shared: Arc<Shared>,
@@ -69,10 +77,13 @@ impl Target {
         }
     }
 
-    /// See [`Engine::committed_source_offset`].
-    pub(super) fn committed_offset(&self) -> Result<Option<u64>, Interruption> {
-        let offset = |engine: &mut Engine| engine.source_of(&self.link).map(|_| engine.committed_source_offset());
-        self.with_engine(offset).ok_or(Interruption::Ended)
+    /// What the link may tell the source; `None` while the data are incomplete.
+    pub(super) fn acknowledgement(&self) -> Result<Option<Acknowledgement>, Interruption> {
+        self.with_engine(|engine| {
+            engine.source_of(&self.link).ok_or(Interruption::Ended)?;
+            let is_on_disk = engine.keeps_source_on_disk();
+            Ok(engine.committed_source_offset().map(|offset| Acknowledgement { offset, is_on_disk }))
+        })
     }
 
     /// Tells the engine why the link has no connection.

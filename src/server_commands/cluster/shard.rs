@@ -2,8 +2,9 @@
 
 use super::ClusterMode;
 use crate::command::CommandError;
+use crate::command::slot::SLOTS;
 use crate::config::{Config, NodeAddress};
-use crate::engine::{Flow, SLOTS, ServerContext, ServerResult};
+use crate::engine::{Flow, ServerContext, ServerResult};
 use crate::journal::NodeId;
 use crate::reply::Sink;
 use crate::session::{SessionFlags, ip_of};

@@ -4,8 +4,9 @@
 //! and the engine serves other clients between them.
 
 use super::ClusterMode;
+use crate::command::slot::{key_slot, valid_slot};
 use crate::command::{CommandError, args};
-use crate::engine::{Context, Engine, Flow, Observer, SLOTS, ServerContext, ServerResult, WaitId, key_slot};
+use crate::engine::{Context, Engine, Flow, Observer, ServerContext, ServerResult, WaitId};
 use crate::reply::{Reply, Sink};
 use crate::session::Session;
 use crate::time::Millis;
@@ -75,10 +76,6 @@ pub(super) fn getkeysinslot(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> S
     let valid = valid_slot(slot).zip(usize::try_from(max).ok());
     let (slot, max) = valid.ok_or(CommandError::Text("ERR Invalid slot or number of keys"))?;
     scan(cx, slot, Found::Keys { keys: Vec::new(), max }, out)
-}
-
-fn valid_slot(number: i64) -> Option<u16> {
-    u16::try_from(number).ok().filter(|slot| *slot < SLOTS)
 }
 
 /// Replies after the first slice if the scan is complete. Scripts and transactions cannot wait, so they scan all keys.
