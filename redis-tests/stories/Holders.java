@@ -8,7 +8,7 @@ import org.redisson.config.Config;
 
 /**
  * One client of Redisson holds locks, and its watchdog renews them. A second client tries to take them all the time.
- * Arguments: the port, the number of locks, and the lease in milliseconds.
+ * Arguments: the port, the number of locks, the lease in milliseconds, and the password, which may be empty.
  *
  * <p>It prints "ready" when it holds the locks. After a line of input it prints how many locks the first client could
  * release, how often the second one was refused, and how often it got a lock.
@@ -17,7 +17,7 @@ class Holders {
     static volatile boolean ends;
 
     static RedissonClient connect(String[] arguments) {
-        var config = new Config();
+        var config = new Config().setPassword(arguments[3].isEmpty() ? null : arguments[3]);
         config.setLockWatchdogTimeout(Long.parseLong(arguments[2]));
         config.useSingleServer().setAddress("redis://127.0.0.1:" + arguments[0]);
         return Redisson.create(config);
