@@ -61,6 +61,9 @@ macro_rules! if_enabled {
 
 pub(super) const COMMANDS: &[ServerCommand] = &[CLUSTER, READONLY, READWRITE, ASKING];
 
+/// Clients and tools probe for a cluster, and compare the whole text of this error.
+const DISABLED: &str = "ERR This instance has cluster support disabled";
+
 const READING: Flags = Flags::STALE;
 const CHANGING: Flags = Flags::ADMIN.union(Flags::STALE).union(Flags::NO_ASYNC_LOADING);
 const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
@@ -195,7 +198,7 @@ const fn replicas(name: &'static str) -> ServerCommand {
 const fn refused(name: &'static str, arity: i32, flags: Flags, syntax: &'static str) -> ServerCommand {
     ServerCommand::engine(
         Spec { summary: "Always fails: one shard has all slots.", syntax, ..subcommand(name, arity, flags) },
-        if_enabled!(refuse),
+        refuse,
     )
 }
 
@@ -239,22 +242,18 @@ fn accept(_: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
     Ok(Flow::Next)
 }
 
+/// Only administrators send these subcommands, so the error can name the port on which CLUSTER manages the members.
 fn refuse(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
-    Err(refusal(cx, "ERR holdfast has one shard with all slots, and does not support this command"))
+    let why = match cx.engine.local.atomics.is_cluster_enabled() {
+        true => "ERR holdfast has one shard with all slots, and does not support this command",
+        false => DISABLED,
+    };
+    Err(match cx.engine.local.config.sentinel_port() {
+        0 => CommandError::Text(why),
+        port => CommandError::Owned(format!("{why}. Administrators send CLUSTER to the Sentinel port, {port}")),
+    })
 }
 
 fn check_enabled(cx: &ServerContext<'_>) -> Result<(), CommandError> {
-    if cx.engine.local.atomics.is_cluster_enabled() {
-        return Ok(());
-    }
-    // Clients recognize this sentence.
-    Err(refusal(cx, "ERR This instance has cluster support disabled"))
-}
-
-/// The error `why`, and in a cluster the port on which CLUSTER manages the members.
-fn refusal(cx: &ServerContext<'_>, why: &'static str) -> CommandError {
-    match cx.engine.local.config.sentinel_port() {
-        0 => CommandError::Text(why),
-        port => CommandError::Owned(format!("{why}. Administrators send CLUSTER to the Sentinel port, {port}")),
-    }
+    if cx.engine.local.atomics.is_cluster_enabled() { Ok(()) } else { Err(CommandError::Text(DISABLED)) }
 }
