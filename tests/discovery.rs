@@ -129,6 +129,9 @@ fn each_node_can_say_master() {
         assert!(client.ask("INFO replication").contains("role:master"));
         assert!(client.ask("HELLO 2").contains("\"role\", \"master\""));
     }
+    for port in &cluster.sentinel_ports {
+        assert_eq!(Connection::to(*port).ask("SENTINEL REPLICAS mymaster"), "[]", "clients would check their role");
+    }
 }
 
 #[test]
@@ -141,4 +144,48 @@ fn a_sentinel_port_with_tls_names_the_tls_port() {
     assert_eq!(sentinel.ask("SENTINEL REPLICAS mymaster"), "[]", "followers refuse TLS clients without tls-cluster");
     assert_eq!(certificates.connect(port, None).ask("SET lock a NX"), "+OK");
     assert_eq!(cluster.connect_to_leader().ask("SET lock b NX"), "nil");
+}
+
+#[test]
+fn open_lookup_needs_no_login_and_allows_nothing_else() {
+    const QUESTION: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
+    let mut cluster = Cluster::new("discovery-open", words("--requirepass pw --sentinel-open-lookup yes"));
+    cluster.start_node(0);
+    let [mut client, mut events, mut administrator] = [(); 3].map(|()| Connection::to(cluster.sentinel_ports[0]));
+    assert!(client.ask(QUESTION).starts_with("-IDONTKNOW "));
+    (1..3).for_each(|node| cluster.start_node(node));
+    wait_for("no leader is named", || client.ask(QUESTION).starts_with("[\"127.0.0.1\""));
+    assert!(client.ask("HELLO 3 SETNAME app").contains("\"sentinel\""));
+    assert_eq!([client.ask("CLIENT SETINFO lib-name test"), client.ask("PING")], ["+OK", "+PONG"]);
+    assert_eq!(client.ask("ROLE"), "[\"sentinel\", [\"mymaster\"]]");
+    // Together, these replies are longer than all that a client gets without this option and without a login.
+    (0..100).for_each(|_| assert_eq!(client.ask("SENTINEL REPLICAS mymaster").matches("master-host").count(), 2));
+    let management = "FAILOVER,SENTINEL FAILOVER mymaster,SENTINEL CKQUORUM mymaster,SENTINEL MYID,CLUSTER INFO,\
+                      CLUSTER NODES,CLUSTER MEET 127.0.0.1 1,MEET 127.0.0.1 1,CLUSTER FORGET 1,CLUSTER RESET,INFO,\
+                      INFO nodes,DEBUG DIGEST,SHUTDOWN,GET k";
+    for request in management.split(',') {
+        assert_eq!(client.ask(request), "-NOAUTH Authentication required.", "{request}");
+    }
+    for request in ["CLIENT MAINT_NOTIFICATIONS ON", "CLIENT KILL ID 1"] {
+        assert!(client.ask(request).starts_with("-ERR unknown subcommand"), "{request}");
+    }
+    assert!(client.ask("HELLO 2 AUTH default wrong").starts_with("-WRONGPASS"));
+    assert!(client.ask(&format!("SUBSCRIBE{}", " a".repeat(10))).starts_with("-ERR Protocol error"));
+
+    events.ask("SUBSCRIBE +switch-master");
+    assert_eq!(administrator.ask("AUTH pw"), "+OK");
+    wait_for("no failover", || administrator.ask_within("FAILOVER", SOON).as_deref() == Some("+OK"));
+    assert!(events.reply().contains("\"mymaster 127.0.0.1 "));
+    assert!(Connection::to(cluster.ports[0].0).ask("GET k").starts_with("-NOAUTH"));
+}
+
+#[test]
+fn probes_for_a_cluster_get_the_error_of_redis() {
+    const DISABLED: &str = "-ERR This instance has cluster support disabled";
+    let cluster = Cluster::start("discovery-probes", Vec::new());
+    let mut client = cluster.connect_to_leader();
+    for request in ["READONLY", "READWRITE", "ASKING", "CLUSTER INFO", "CLUSTER SLOTS", "CLUSTER NODES"] {
+        assert_eq!(client.ask(request), DISABLED, "{request}");
+    }
+    assert!(client.ask("CLUSTER FORGET 1").starts_with(&format!("{DISABLED}. Administrators send CLUSTER to")));
 }

@@ -173,12 +173,19 @@ fn change_gives_no_rights() {
 
 #[test]
 fn request_of_a_client_that_switches_is_not_executed() {
-    let cluster = start("planned-switch", vec!["--lock-session-timeout".to_owned(), "600".to_owned()]);
-    let mut sentinel = Connection::to(cluster.sentinel_ports[(cluster.leader() + 1) % 3]);
+    let options = ["--lock-session-timeout", "600", "--sentinel-open-lookup", "yes"];
+    let cluster = start("planned-switch", options.map(String::from).into());
+    let port = cluster.sentinel_ports[(cluster.leader() + 1) % 3];
+    let mut administrator = Connection::to(port);
     let [mut switches, mut stays] = [(); 2].map(|()| cluster.connect_to_leader());
+    assert_eq!([administrator.ask("PING"), stays.ask("CONFIG SET requirepass pw")], ["+PONG", "+OK"]);
+    assert_eq!([switches.ask("AUTH pw"), stays.ask("AUTH pw")], ["+OK", "+OK"]);
+    // The client counts although it has not logged in on the Sentinel port.
+    wait_for("the password", || Connection::to(port).ask("SENTINEL MYID").starts_with("-NOAUTH"));
+    let mut sentinel = Connection::to(port);
     assert!(switches.ask("LOCK job a SESSION").starts_with(':'));
     sentinel.ask("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
-    wait_for("another leader", || ask(&mut sentinel, "FAILOVER").as_deref() == Some("+OK"));
+    wait_for("another leader", || ask(&mut administrator, "FAILOVER").as_deref() == Some("+OK"));
     switches.send("INCR count");
     drop(switches);
     assert_eq!(ask(&mut stays, "INCR count").as_deref(), Some(":1"));

@@ -20,8 +20,10 @@ from disturbances import LEASE_MS, cut_off, kill_or_stop, show
 from history import History
 from hung_disk import hung_disk, import_to_hung_disk
 from jobs import bullmq, rq, stream_readers
+from key_scans import key_scans
 from lib.nodes import Cluster, SeparateCluster
 from lock_set import lock_set
+from lookup import open_lookup
 from mixed import mixed
 from names import names
 from new_node import new_node
@@ -340,12 +342,13 @@ PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SE
          "rolling-restarts": rolling_restarts, "partitions": partitions, "hung-disk": hung_disk,
          "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
          "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
-         "rotation": rotation, "sentinel": sentinel, "redisson": redisson, "names": names,
+         "rotation": rotation, "sentinel": sentinel, "open-lookup": open_lookup, "redisson": redisson, "names": names,
          "bullmq": bullmq, "rq": rq, "stream-readers": stream_readers,
          "client-settings": client_settings, "reconnects": reconnects, "cluster-mode": cluster_mode,
-         "queue-order": queue_order, "after-faults": after_faults}
-# Only on request: the first one builds programs for some minutes, the second one needs a quiet machine.
-MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "new-node": new_node}
+         "queue-order": queue_order, "after-faults": after_faults, "key-scans": key_scans}
+# Only on request: the first two build programs for some minutes, the last one needs a quiet machine.
+MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "all-lookups": lambda: open_lookup(has_more=True),
+              "new-node": new_node}
 
 
 def main():

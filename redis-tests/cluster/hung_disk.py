@@ -12,6 +12,7 @@ from disturbances import time_to_lock
 from lib.nodes import Cluster
 from lib.resp import Connection, encode
 from lib.server import Server
+from sentinel import leader_of
 
 
 def hung_disk():
@@ -32,8 +33,7 @@ def hung_disk():
         print(f"  next lock after {1000 * time_to_lock([node for node in cluster.nodes if node is not old]):.0f} ms")
         assert subscriber.socket.recv(1) == client.socket.recv(1) == b"", "clients of the old leader must leave"
         print(f"  clients of the old leader could leave after {time.monotonic() - start:.1f} s")
-        named = old.connect_to_sentinel().ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
-        assert not named or int(named[1]) != old.port, "the old leader names itself"
+        assert leader_of(old) != old.port, "the old leader names itself"
         mark.unlink()
         cluster.wait_for_followers()
         assert old.connect().ask("GET", "kept") == b"owner", "the old leader follows the new one"

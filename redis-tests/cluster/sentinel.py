@@ -11,7 +11,7 @@ from lib import CLIENTS
 from lib.harness import Client
 from lib.nodes import Cluster
 from lib.processes import bound
-from lib.resp import Connection
+from lib.resp import Connection, ErrorReply
 
 HERE = Path(__file__).resolve().parent
 ROUNDS = 3
@@ -55,21 +55,29 @@ def more_programs(client):
             "rueidis": [go, "sentinel", "rueidis"], "redis-rs": [rust]}
 
 
-def programs(nodes, has_more):
+def commands_of_clients(has_more):
+    """The command of each client, and the variables that they need."""
     client = Client("cluster", "clients that use Sentinel")
-    python = client.venv("redis==8.2.1")
     environment = {"NODE_PATH": str(client.npm(ioredis="6.2.0", redis="6.4.0") / "node_modules")}
-    commands = {"redis-py": [python, HERE / "programs" / "locks.py"]}
+    commands = {"redis-py": [client.venv("redis==8.2.1"), HERE / "programs" / "locks.py"]}
     commands |= {name: ["node", HERE / "programs" / "locks.js", name] for name in ("ioredis", "node-redis")}
-    if has_more:
-        commands |= more_programs(client)
+    commands["Predis"] = [*client.php_with_predis(), HERE / "programs" / "locks.php"]
+    return commands | (more_programs(client) if has_more else {}), environment
+
+
+def programs(nodes, has_more):
+    commands, environment = commands_of_clients(has_more)
     return {name: Program(command, nodes, environment) for name, command in commands.items()}
 
 
 def leader_of(node):
     """The port of the leader that `node` names, or None."""
-    address = Connection(node.sentinel_port).ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
-    return int(address[1]) if address else None
+    try:
+        return int(node.manage("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1])
+    except ErrorReply as error:
+        if not str(error).startswith("IDONTKNOW"):
+            raise
+        return None
 
 
 def sentinel(has_more=False):

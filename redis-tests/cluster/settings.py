@@ -1,4 +1,5 @@
-"""Each row of the table "Client settings" in docs/reference/direct-clients.md, with the real library."""
+"""The rows of the table "Client settings" in docs/reference/direct-clients.md, with the real library. The suite
+`clients` runs rueidislock with its setting."""
 
 import contextlib
 import functools
@@ -8,6 +9,7 @@ import time
 from lib import CLIENTS
 from lib.harness import Client
 from lib.nodes import Cluster
+from lib.server import Server
 from lib.waiting import wait_until
 from redisson import Steps
 from sentinel import ELECTION_MIN_S, HERE, Program
@@ -79,6 +81,18 @@ def glide():
         assert [try_lock("glide", [node]) for node in cluster.nodes] == ["taken"] * 3
 
 
+def socket_timeout():
+    """A wait of redis-py 8 that is longer than its default timeout."""
+    python = Client("cluster", "redis-py").venv("redis==8.2.1")
+    with Server() as server:
+        def wait(settings):
+            code = f"import redis; print(redis.from_url('redis://{server.address}', {settings}).blpop('none', 6))"
+            return subprocess.run([python, "-c", code], capture_output=True, text=True, timeout=120, check=False)
+
+        assert "TimeoutError" in wait("").stderr
+        assert wait("socket_timeout=None").stdout == "None\n"
+
+
 def watchdog():
     """Redisson renews its locks again after a long time without a majority."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:
@@ -100,5 +114,5 @@ def watchdog():
 
 
 def client_settings():
-    for check in (redlock, glide, frozen_leader, watchdog):
+    for check in (redlock, glide, socket_timeout, frozen_leader, watchdog):
         check()

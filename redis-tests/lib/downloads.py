@@ -172,6 +172,13 @@ class Downloads:
         self._once(folder, package, make)
         return folder / "usr" / "bin" / package
 
+    def php_with_predis(self):
+        """Returns the command that runs a PHP program which uses Debian's Predis."""
+        subprocess.run([ROOT / ".ci" / "install", "php:php-cli"], check=True)
+        folder, command = self.home / "predis", "apt-get download php-predis && dpkg -x *.deb ."
+        self._once(folder, command, lambda: self.fetch(["sh", "-c", command], cwd=folder))
+        return ["php", "-d", f"include_path={folder}/usr/share/php", "-d", "display_errors=stderr"]
+
     def maven(self, project):
         """Builds a Maven project and returns its output directory. The project writes its classes to `${out}/classes`
         and its dependencies to `${out}/lib`. Runs Maven only if a file of the project has changed."""

@@ -9,6 +9,11 @@ impl Config {
         String::from_utf8_lossy(self.current("sentinel-master-name").text()).into_owned()
     }
 
+    /// Whether clients of the Sentinel port can find the leader without a login.
+    pub(crate) fn is_sentinel_lookup_open(&self) -> bool {
+        self.current("sentinel-open-lookup").bool()
+    }
+
     /// Whether the Sentinel port uses TLS. It then names the TLS ports of the nodes, because a client uses TLS either
     /// for both connections or for none.
     pub(crate) fn sentinel_uses_tls(&self) -> bool {

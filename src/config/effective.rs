@@ -372,13 +372,17 @@ const CLUSTER: &[Row] = &[
         .immutable()
         .effect(|_, _| ())
         .about("The name by which these clients ask for the leader; the same on all nodes. Only in holdfast."),
+    yes_no("sentinel-open-lookup", "no").immutable().effect(|_, _| ()).about(
+        "Clients of the Sentinel port find the leader without a login, as with Sentinels that have no password. They \
+         learn the addresses of the nodes; management still needs a login. Set it on all nodes. Only in holdfast.",
+    ),
     yes_no("tls-sentinel", "no").immutable().effect(|_, _| ()).about(
         "The Sentinel port uses TLS, and sends clients to `tls-port`; `port 0` implies it. All nodes need the same \
          distance between `tls-port` and `port`. Only in holdfast.",
     ),
     yes_no("cluster-always-master", "no").immutable().effect(|_, _| ()).about(
         "`ROLE`, `INFO` and `HELLO` say `master` on each node, for clients that use a load balancer and refuse a \
-         replica. Set it on all nodes: the value of the leader counts. Only in holdfast.",
+         replica. The Sentinel port then lists no replicas. Set it on all nodes. Only in holdfast.",
     ),
     text("cluster-announce-ip", "")
         .effect(|s, v| s.cluster.announce_ip = String::from_utf8_lossy(v.text()).into_owned())

@@ -23,14 +23,14 @@ pub(crate) struct Handshake<'a> {
     resp3: Option<bool>,
     auth: Option<(&'a [u8], &'a [u8])>,
     name: Option<&'a [u8]>,
-    /// Whether the request is HELLO.
-    hello: bool,
+    /// Whether the request fails unless the client is logged in afterwards, as HELLO does.
+    needs_login: bool,
 }
 
 impl<'a> Handshake<'a> {
     /// Parses the arguments of HELLO.
     pub(crate) fn parse_hello(argv: Argv<'a>) -> Result<Self, CommandError> {
-        let mut handshake = Self { resp3: None, auth: None, name: None, hello: true };
+        let mut handshake = Self { resp3: None, auth: None, name: None, needs_login: true };
         if let Some(arg) = argv.get(1) {
             let version = number::parse_int(arg)
                 .ok_or(CommandError::Text("ERR Protocol version is not an integer or out of range"))?;
@@ -70,12 +70,17 @@ impl<'a> Handshake<'a> {
             [user, password] => (user, password),
             _ => return Err(CommandError::Syntax),
         };
-        Ok(Self { resp3: None, auth: Some(auth), name: None, hello: false })
+        Ok(Self { resp3: None, auth: Some(auth), name: None, needs_login: false })
     }
 
     /// The user that logs in, if the request contains a login.
     pub(crate) fn username(&self) -> Option<&'a [u8]> {
         self.auth.map(|(user, _)| user)
+    }
+
+    /// Lets HELLO succeed without a login.
+    pub(crate) fn without_required_login(self) -> Self {
+        Self { needs_login: false, ..self }
     }
 
     /// Applies the options to the client.
@@ -86,7 +91,7 @@ impl<'a> Handshake<'a> {
             }
             client.become_user(Some(user).filter(|user| *user != DEFAULT), true);
         }
-        if self.hello && !client.authenticated && users.asks_for_password() {
+        if self.needs_login && !client.authenticated && users.asks_for_password() {
             return Err(CommandError::Text(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH \
                  <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the \

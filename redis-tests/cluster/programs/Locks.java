@@ -10,11 +10,11 @@ import org.redisson.config.SentinelServersConfig;
 
 /**
  * Takes new locks with Redisson, with the settings that the manual recommends. Prints the time of each lock in ms.
- * Arguments: the Sentinel ports.
+ * Arguments: the Sentinel ports. PASSWORD is that of the leader.
  */
 public class Locks {
     public static void main(String[] ports) throws Exception {
-        Config config = new Config();
+        Config config = new Config().setPassword(System.getenv("PASSWORD"));
         SentinelServersConfig servers = config.useSentinelServers().setMasterName("mymaster");
         servers.setTimeout(1000).setRetryDelay(new ConstantDelay(Duration.ofMillis(250))).setRetryAttempts(12);
         for (String port : ports) {

@@ -4,12 +4,14 @@
 //! Clients must find a leader that serves them, or none. So a node names a leader only after that one has committed an
 //! entry of its own term, and a question for the leader waits up to 800 ms for one.
 
+mod access;
 mod health;
 mod requests;
 mod view;
 
+pub(super) use access::lists_nodes;
 pub(super) use health::silent_nodes;
-pub(super) use requests::{NO_SUCH_MASTER, lists_nodes};
+pub(super) use requests::NO_SUCH_MASTER;
 pub(super) use view::NamedLeader;
 
 use super::Cluster;
@@ -25,8 +27,9 @@ use crate::net::dispatcher::{Dispatcher, NewClient};
 use crate::replication::NodeHandle;
 use crate::resp::{Limits, Parsed, Parser};
 use crate::session::{Client, Session};
+use access::asks_for_leader;
 use health::{DownNodes, Health};
-use requests::{Subscriber, asks_for_leader};
+use requests::Subscriber;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,12 +51,19 @@ const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Sentinel {
     pub(super) options: Options,
     pub(super) port: SentinelPort,
+    /// `sentinel-open-lookup`.
+    is_lookup_open: bool,
     health: tokio::sync::Mutex<Health>,
 }
 
 impl Sentinel {
     pub(super) fn new(config: &Config) -> Self {
-        Self { options: Options::new(config), port: SentinelPort::of(config), health: tokio::sync::Mutex::default() }
+        Self {
+            options: Options::new(config),
+            port: SentinelPort::of(config),
+            is_lookup_open: config.is_sentinel_lookup_open(),
+            health: tokio::sync::Mutex::default(),
+        }
     }
 }
 
@@ -73,7 +83,8 @@ pub(crate) async fn serve(
     let client = Client::new(session, !shared.atomics.auth_required.load(Ordering::Relaxed));
     let served = async {
         let stream = open(socket, session_timeout(&dispatcher)).await?;
-        serve_requests(stream, Subscriber::new(client), watcher, &cluster, shared).await
+        serve_requests(stream, Subscriber::new(client, cluster.sentinel.is_lookup_open), watcher, &cluster, shared)
+            .await
     };
     if let Err(error) = served.await {
         tracing::debug!("Lost the Sentinel connection from {addr}: {error}");
@@ -127,12 +138,15 @@ async fn serve_requests(
                 Ok(Parsed::Request { consumed }) => {
                     let source = parser.source(&input[used..]);
                     let argv: Vec<&[u8]> = parser.args().iter().map(|at| &source[at.clone()]).collect();
-                    if client.is_authenticated() {
+                    let (is_allowed, start) = (client.may_send(&argv), reply.len());
+                    if is_allowed {
                         watcher.note_request(&argv);
                     }
                     if answer(&argv, &mut client, cluster, shared, &mut reply).await == Flow::Close {
                         return stream.write_all(&reply).await;
                     }
+                    // Lookups do not count, because some clients repeat them each second on one connection.
+                    bytes_without_login += if is_allowed { 0 } else { reply.len() - start };
                     used += consumed;
                 }
                 Err(error) => return stream.write_all(&[b"-", &*error.wire_text(), b"\r\n"].concat()).await,
@@ -141,8 +155,7 @@ async fn serve_requests(
         input.drain(..used);
         stream.write_all(&reply).await?;
         stream.flush().await?;
-        bytes_without_login += if client.is_authenticated() { 0 } else { reply.len() };
-        if bytes_without_login > LOGIN_OUTPUT_BYTES_MAX {
+        if bytes_without_login > LOGIN_OUTPUT_BYTES_MAX && !client.is_authenticated() {
             return Ok(());
         }
         // Otherwise this client could send thousands of requests before others are served.
@@ -165,10 +178,10 @@ async fn answer(
         }
         return Flow::Next;
     }
-    if client.is_authenticated() && asks_for_leader(argv) {
+    if client.may_send(argv) && asks_for_leader(argv) {
         cluster.wait_for_leader().await;
     }
-    let needs_health = client.is_authenticated() && lists_nodes(argv);
+    let needs_health = client.may_send(argv) && lists_nodes(argv);
     let down = if needs_health { cluster.down_nodes(shared).await } else { DownNodes::new() };
     client.execute(argv, || View { down: down.clone(), ..cluster.view() }, &shared.busy_handler, reply)
 }

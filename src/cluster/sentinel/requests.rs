@@ -1,10 +1,11 @@
 //! The requests of clients that look for the leader, and the replies. Fields and their order are those that clients
 //! read.
 
+use super::access::is_lookup;
 use super::view::{Event, View};
 use crate::REDIS_VERSION;
 use crate::cluster::operations::Operation;
-use crate::command::{CommandError, args};
+use crate::command::CommandError;
 use crate::config::NodeAddress;
 use crate::engine::{BusyHandler, Flow, Handshake, ServerResult, refuse_http};
 use crate::glob;
@@ -22,32 +23,24 @@ pub(in crate::cluster) const NO_SUCH_MASTER: CommandError = CommandError::Text("
 /// A client of the Sentinel port.
 pub(super) struct Subscriber {
     client: Client,
+    /// `sentinel-open-lookup`.
+    is_lookup_open: bool,
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
 }
 
-/// Whether the reply names the leader, so that the request waits for one.
-pub(super) fn asks_for_leader(argv: &[&[u8]]) -> bool {
-    is_subcommand(argv, &["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS"])
-}
-
-/// Whether the reply says which nodes are down.
-pub(in crate::cluster) fn lists_nodes(argv: &[&[u8]]) -> bool {
-    is_subcommand(argv, &["SENTINELS", "REPLICAS", "SLAVES"])
-}
-
-/// Whether the request is one of these subcommands of SENTINEL.
-fn is_subcommand(argv: &[&[u8]], words: &[&str]) -> bool {
-    matches!(argv, [name, word, ..] if args::is(name, "SENTINEL") && words.iter().any(|known| args::is(word, known)))
-}
-
 impl Subscriber {
-    pub(super) fn new(client: Client) -> Self {
-        Self { client, channels: BTreeSet::new(), patterns: BTreeSet::new() }
+    pub(super) fn new(client: Client, is_lookup_open: bool) -> Self {
+        Self { client, is_lookup_open, channels: BTreeSet::new(), patterns: BTreeSet::new() }
     }
 
     pub(super) fn is_authenticated(&self) -> bool {
         self.client.authenticated
+    }
+
+    /// Whether the client has logged in, or needs no login for this request. AUTH, HELLO and QUIT run in any case.
+    pub(super) fn may_send(&self, argv: &[&[u8]]) -> bool {
+        self.client.authenticated || self.is_lookup_open && is_lookup(argv)
     }
 
     /// The operation that a request names, if the client may run it.
@@ -87,7 +80,7 @@ impl Subscriber {
             return Ok(closed);
         }
         let name = argv[0].to_ascii_uppercase();
-        if !self.client.authenticated && !matches!(&*name, b"AUTH" | b"HELLO" | b"QUIT") {
+        if !self.may_send(argv) && !matches!(&*name, b"AUTH" | b"HELLO" | b"QUIT") {
             return Err(CommandError::Text("NOAUTH Authentication required."));
         }
         match (&*name, &argv[1..]) {
@@ -99,7 +92,8 @@ impl Subscriber {
                 out.status("OK");
             }
             (b"HELLO", _) => {
-                self.authenticate(Handshake::parse_hello(argv)?, handler)?;
+                let hello = Handshake::parse_hello(argv)?;
+                self.authenticate(if self.is_lookup_open { hello.without_required_login() } else { hello }, handler)?;
                 Handshake::write_hello_reply(&self.client, "sentinel", None, out);
             }
             (b"CLIENT", [word, ..]) => match &*word.to_ascii_uppercase() {
@@ -227,14 +221,14 @@ fn sentinel(word: &[u8], names: &[&[u8]], view: &View, out: &mut dyn Sink) -> Re
         tracing::warn!(limited = true, "A client has asked for an unknown master. `sentinel-master-name` is {name}");
     }
     match &*subcommand {
-        b"GET-MASTER-ADDR-BY-NAME" => match view.leader().filter(|_| is_known) {
-            None => out.nil_array(),
-            Some((_, address)) => {
-                out.array(2);
-                out.bulk(address.host.as_bytes());
-                out.bulk(view.data_port(address).to_string().as_bytes());
-            }
-        },
+        b"GET-MASTER-ADDR-BY-NAME" if !is_known => out.nil_array(),
+        b"GET-MASTER-ADDR-BY-NAME" => {
+            // Not nil, which means an unknown name: Predis asks the next Sentinel only after this error code.
+            let (_, address) = view.leader().ok_or(CommandError::Text("IDONTKNOW This node knows no leader"))?;
+            out.array(2);
+            out.bulk(address.host.as_bytes());
+            out.bulk(view.data_port(address).to_string().as_bytes());
+        }
         b"MASTERS" => {
             let leader = view.leader();
             out.array(leader.iter().count());
@@ -368,7 +362,7 @@ mod tests {
 
     fn subscriber() -> Subscriber {
         let session = Session::new(1, 0, Millis(0), ClientInfo::default());
-        Subscriber::new(Client::new(session, true))
+        Subscriber::new(Client::new(session, true), false)
     }
 
     /// The reply in one line, without the lengths of texts.
@@ -394,7 +388,7 @@ mod tests {
         let handler = Stage::with_options(&options).engine.busy_handler();
         let may_fail_over = |login: Option<&str>| {
             let session = Session::new(1, 0, Millis(0), ClientInfo::default());
-            let mut client = Subscriber::new(Client::new(session, false));
+            let mut client = Subscriber::new(Client::new(session, false), true);
             let login: Vec<&[u8]> = login.iter().flat_map(|login| login.split(' ')).map(str::as_bytes).collect();
             if !login.is_empty() {
                 client.execute(&login, || view(2), &handler, &mut Vec::new());
@@ -443,9 +437,15 @@ mod tests {
             "SENTINEL MASTERS",
             "SENTINEL MASTER mymaster",
             "SENTINEL CKQUORUM mymaster",
+            "SENTINEL GET-MASTER-ADDR-BY-NAME other",
         ];
-        let replies =
-            ["*-1", "*0", "-ERR No node leads the cluster", "-NOQUORUM No node leads the cluster"].map(str::to_owned);
+        let replies = [
+            "-IDONTKNOW This node knows no leader",
+            "*0",
+            "-ERR No node leads the cluster",
+            "-NOQUORUM No node leads the cluster",
+            "*-1",
+        ];
         assert_eq!(ask(&mut subscriber(), &view(0), &requests), replies);
     }
 

@@ -56,7 +56,7 @@ pub(in crate::cluster) struct Options {
     pub(super) sentinel_offset: i32,
     /// The port of each node that clients of the Sentinel port must use, minus its port.
     pub(super) data_offset: i32,
-    /// Whether followers serve these clients.
+    /// Whether followers serve these clients, and have the role of a replica, which some clients check.
     pub(super) lists_followers: bool,
 }
 
@@ -68,7 +68,7 @@ impl Options {
             name: config.sentinel_master_name(),
             sentinel_offset: offset(config.sentinel_port()),
             data_offset: if is_tls { offset(config.tls.port) } else { 0 },
-            lists_followers: !is_tls || config.cluster.tls,
+            lists_followers: (!is_tls || config.cluster.tls) && !config.always_says_master(),
         }
     }
 }

@@ -106,6 +106,7 @@ mod table_rows {
             "cluster-nodes",
             "sentinel-port",
             "sentinel-master-name",
+            "sentinel-open-lookup",
             "tls-sentinel",
             "cluster-always-master",
             "masterauth-alternate",

@@ -43,6 +43,10 @@ class SentinelMaster:
         try:
             sentinel.send_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", self.name)
             found = sentinel.read_response()
+        except redis.ResponseError as error:
+            if not str(error).startswith("IDONTKNOW"):
+                raise
+            raise redis.ConnectionError("the Sentinel port knows no leader") from error
         finally:
             sentinel.disconnect()
         if not found:

@@ -12,6 +12,7 @@ import (
 )
 
 // takeLocks takes new locks with a client that asks the Sentinel ports for the leader. Prints the time of each in ms.
+// PASSWORD is that of the leader.
 func takeLocks(ctx context.Context, name string, ports []string) error {
 	addresses := make([]string, len(ports))
 	for number, port := range ports {
@@ -20,7 +21,8 @@ func takeLocks(ctx context.Context, name string, ports []string) error {
 	take := takeWithGoRedis(addresses)
 	if name == "rueidis" {
 		sentinel := rueidis.SentinelOption{MasterSet: "mymaster"}
-		client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: addresses, Sentinel: sentinel})
+		option := rueidis.ClientOption{InitAddress: addresses, Sentinel: sentinel, Password: os.Getenv("PASSWORD")}
+		client, err := rueidis.NewClient(option)
 		if err != nil {
 			return err
 		}
@@ -39,7 +41,8 @@ func takeLocks(ctx context.Context, name string, ports []string) error {
 }
 
 func takeWithGoRedis(addresses []string) func(key string) error {
-	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addresses})
+	options := redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addresses, Password: os.Getenv("PASSWORD")}
+	client := redis.NewFailoverClient(&options)
 	return func(key string) error {
 		return client.SetNX(context.Background(), key, "token", 30*time.Second).Err()
 	}

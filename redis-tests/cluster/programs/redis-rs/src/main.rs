@@ -1,16 +1,18 @@
 //! Takes new locks with redis-rs, which asks the Sentinel ports for the leader. Prints the time of each lock in ms.
-//! Arguments: the Sentinel ports.
+//! Arguments: the Sentinel ports. PASSWORD is that of the leader.
 
 use rand::random;
-use redis::RedisResult;
-use redis::sentinel::{SentinelClient, SentinelServerType};
+use redis::sentinel::{SentinelClient, SentinelNodeConnectionInfo, SentinelServerType};
+use redis::{RedisConnectionInfo, RedisResult};
 use std::time::{Duration, SystemTime};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let nodes = std::env::args().skip(1).map(|port| format!("redis://127.0.0.1:{port}")).collect();
-    let mut client =
-        SentinelClient::build(nodes, "mymaster".to_owned(), None, SentinelServerType::Master).expect("valid addresses");
+    let login = std::env::var("PASSWORD").ok().map(|password| RedisConnectionInfo::default().set_password(password));
+    let login = login.map(|login| SentinelNodeConnectionInfo::default().set_redis_connection_info(login));
+    let mut client = SentinelClient::build(nodes, "mymaster".to_owned(), login, SentinelServerType::Master)
+        .expect("valid addresses");
     loop {
         if let Err(error) = take_locks_of_one_leader(&mut client).await {
             eprintln!("{error}");
