@@ -139,7 +139,7 @@ pub(super) static INERT: &[Row] = &[
 
 const NO_REPLICA: &str =
     "send the command REPLICAOF instead: with this setting, a restart would make the server a replica again";
-const NO_EVICTION: &str =
+pub(super) const NO_EVICTION: &str =
     "holdfast never evicts keys, because that would free locks that are held: only noeviction is supported";
 const NO_DEFRAG: &str = "Active defragmentation cannot be enabled: the allocator of holdfast has none";
 

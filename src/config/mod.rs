@@ -3,9 +3,9 @@
 //! In reading order: `table` declares what a setting is, `effective` and `inert` list all settings, `other_versions`
 //! those that Redis 7.0 lacks, `value` parses and formats values, `settings` has the typed fields, `cluster` those of a
 //! node of a cluster, `replicated` selects and adopts the settings that all nodes share, `text` finds the lines of a
-//! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `command_line` reads
-//! arguments, `rewrite` writes files, `title` makes the title of the process. In tests, `reference` generates the
-//! reference of the manual.
+//! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `eviction` judges an
+//! eviction policy, `command_line` reads arguments, `rewrite` writes files, `title` makes the title of the process. In
+//! tests, `reference` generates the reference of the manual.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
 //! the ACL file, to read secrets, to check the directory `dir`, and to check at the end of a load that the log file can
@@ -16,6 +16,7 @@ mod command_line;
 mod discovery;
 mod effective;
 mod error;
+mod eviction;
 mod following;
 mod implicit_save;
 mod inert;
@@ -74,6 +75,8 @@ pub struct Config {
     save_origin: SaveOrigin,
     /// The settings of other versions that were given, and have no effect.
     ignored: BTreeSet<&'static str>,
+    /// The line with an eviction policy, which has no effect either.
+    ignored_eviction: Option<SourceLine>,
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
@@ -109,6 +112,7 @@ impl Default for Config {
             variables: VariableReport::default(),
             save_origin: SaveOrigin::Default,
             ignored: BTreeSet::new(),
+            ignored_eviction: None,
             renames: Vec::new(),
             users: Vec::new(),
             file: None,

@@ -12,7 +12,7 @@ use super::error::{SourceLine, reason};
 use super::secrets::{self, SecretFile};
 use super::settings::{Rename, UserLine};
 use super::value::{Kind, Reason, Value};
-use super::{Config, ConfigError, other_versions, table, text};
+use super::{Config, ConfigError, eviction, other_versions, table, text};
 use crate::limits::{CONFIG_ERRORS_MAX, INCLUDE_DEPTH_MAX};
 use crate::resp::{quote, split_quoted};
 
@@ -23,6 +23,8 @@ pub(super) struct Loader<'a> {
     pub(super) save_seen: bool,
     /// The last line `cluster-nodes`. Another one in the same source adds to it.
     nodes_line: Option<SourceLine>,
+    /// The last line `maxmemory-policy`, if it names a policy that evicts.
+    pub(super) eviction_line: Option<SourceLine>,
     /// By the index of their setting.
     pub(super) secret_files: BTreeMap<usize, SecretFile>,
     depth: usize,
@@ -79,6 +81,7 @@ impl<'a> Loader<'a> {
             config,
             save_seen: false,
             nodes_line: None,
+            eviction_line: None,
             secret_files: BTreeMap::new(),
             depth: 0,
             errors: Vec::new(),
@@ -86,9 +89,10 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Reads the secret files, and returns all errors in the order of their lines.
+    /// Reads the secret files, checks the eviction policy, and returns all errors.
     pub(super) fn finish(mut self) -> Vec<ConfigError> {
         self.load_secret_files();
+        self.check_eviction();
         self.errors
     }
 
@@ -187,6 +191,9 @@ impl<'a> Loader<'a> {
         };
         if matches!(row.kind, Kind::Save) && !std::mem::replace(&mut self.save_seen, true) {
             self.config.values[index] = Value::Ints(Vec::new());
+        }
+        if row.name == eviction::POLICY {
+            return self.note_eviction(index, row, &words, line);
         }
         let listed;
         if matches!(row.kind, Kind::Nodes)

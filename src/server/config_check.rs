@@ -8,6 +8,8 @@ use std::io::Read;
 
 const ALONE: &str = "`cluster-enabled yes` without `cluster-nodes`: this server has all slots, and shares no locks \
                      with other servers. To form a cluster, set `cluster-nodes`";
+const NO_REPLICAS: &str = "`min-replicas-to-write` makes this server refuse all writes and locks with NOREPLICAS, \
+                           because a single server has no replicas. Remove the option, or form a cluster";
 /// From this `lock-session-timeout` on, the administrator has probably meant milliseconds.
 const LONG_SESSION_TIMEOUT_S: i64 = 1000;
 
@@ -46,6 +48,8 @@ pub fn config_warnings(config: &Config) -> Vec<String> {
     let slow_release = (timeout_s >= LONG_SESSION_TIMEOUT_S).then(|| {
         format!("`lock-session-timeout` is in seconds: a lost machine keeps its locks for {} minutes", timeout_s / 60)
     });
-    let warnings = [ineffective, engine::password_warning(config, FAMILIES), alone, slow_release];
+    let no_writes = (config.requires_replicas() && !config.is_clustered()).then(|| NO_REPLICAS.to_owned());
+    let password = engine::password_warning(config, FAMILIES);
+    let warnings = [ineffective, config.eviction_warning(), password, alone, no_writes, slow_release];
     config.variable_warnings().into_iter().chain(warnings.into_iter().flatten()).collect()
 }
