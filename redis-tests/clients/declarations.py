@@ -11,6 +11,7 @@ EXCEPTIONS = {
     "replicaof": "holdfast takes NO ONE FORCE, and so has another arity",
     "slaveof": "as REPLICAOF",
     "wait": "scripts may call it, as in 7.2",
+    **dict.fromkeys(["blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax"], "as WAIT"),
     "xinfo|stream": "Redis makes FULL the token of a block of options, the only such block",
     "command|getkeys": "Redis names no arguments; HELP is made from ours",
     "command|getkeysandflags": "as GETKEYS",

@@ -1,12 +1,12 @@
 //! Commands of Redis and Valkey that holdfast lacks; those of Redis 7.0.15 with their ACL categories.
 //!
-//! Rules written for Redis may name them: `-module` must not prevent the server from starting, and ACL LIST must mean
+//! Rules written for Redis may name them: `-psync` must not prevent the server from starting, and ACL LIST must mean
 //! the same in both servers. For commands that holdfast has, their own declaration applies.
 
 /// Names, grouped by their categories. A container precedes its subcommands.
 pub(super) const FOREIGN: &[(&[&str], &[&str])] = &[
-    (&["slow"], &["module", "module|help"]),
-    (&["admin", "slow", "dangerous"], &["module|list", "module|load", "module|loadex", "module|unload", "psync"]),
+    (&["slow"], &["module"]),
+    (&["admin", "slow", "dangerous"], &["module|load", "module|loadex", "module|unload", "psync"]),
     (&["keyspace", "write", "slow", "dangerous"], &["restore-asking"]),
 ];
 

@@ -6,12 +6,22 @@ use crate::glob;
 use crate::number;
 use crate::reply::Sink;
 
-/// The options MATCH and COUNT, and TYPE, which only SCAN accepts.
+/// What a command scans.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scanned {
+    Keys,
+    Fields,
+    Members,
+}
+
+/// The options MATCH and COUNT, TYPE of SCAN, and NOVALUES of HSCAN.
 pub(super) struct ScanOptions<'a> {
     pattern: &'a [u8],
     kind: Option<&'a [u8]>,
     /// About how many elements to visit in this step.
     pub(super) count: usize,
+    /// False with NOVALUES.
+    pub(super) has_values: bool,
 }
 
 impl<'a> ScanOptions<'a> {
@@ -20,28 +30,29 @@ impl<'a> ScanOptions<'a> {
     /// # Errors
     /// `ERR syntax error`, also for a COUNT below 1; `ERR value is not an integer or out of range`.
     pub(super) fn parse(words: &[&'a [u8]]) -> Result<Self, CommandError> {
-        Self::parse_for(words, false)
+        Self::parse_for(words, Scanned::Members)
     }
 
-    /// Like [`ScanOptions::parse`], for SCAN.
-    pub(super) fn parse_for_keys(words: &[&'a [u8]]) -> Result<Self, CommandError> {
-        Self::parse_for(words, true)
-    }
-
-    fn parse_for(words: &[&'a [u8]], keys: bool) -> Result<Self, CommandError> {
-        let mut options = Self { pattern: b"*", kind: None, count: 10 };
-        for pair in words.chunks(2) {
-            match *pair {
-                [word, count] if args::is(word, "COUNT") => {
-                    let count = usize::try_from(args::int(count)?).unwrap_or(0);
-                    options.count = Some(count).filter(|count| *count > 0).ok_or(CommandError::Syntax)?;
+    /// Like [`ScanOptions::parse`], with the further options of SCAN or HSCAN.
+    pub(super) fn parse_for(mut words: &[&'a [u8]], scanned: Scanned) -> Result<Self, CommandError> {
+        let mut options = Self { pattern: b"*", kind: None, count: 10, has_values: true };
+        loop {
+            match *words {
+                [] => return Ok(options),
+                [word, count, ref more @ ..] if args::is(word, "COUNT") => {
+                    let count = usize::try_from(args::int(count)?).ok().filter(|count| *count > 0);
+                    (options.count, words) = (count.ok_or(CommandError::Syntax)?, more);
                 }
-                [word, pattern] if args::is(word, "MATCH") => options.pattern = pattern,
-                [word, kind] if keys && args::is(word, "TYPE") => options.kind = Some(kind),
+                [word, pattern, ref more @ ..] if args::is(word, "MATCH") => (options.pattern, words) = (pattern, more),
+                [word, kind, ref more @ ..] if scanned == Scanned::Keys && args::is(word, "TYPE") => {
+                    (options.kind, words) = (Some(kind), more);
+                }
+                [word, ref more @ ..] if scanned == Scanned::Fields && args::is(word, "NOVALUES") => {
+                    (options.has_values, words) = (false, more);
+                }
                 _ => return Err(CommandError::Syntax),
             }
         }
-        Ok(options)
     }
 
     /// Whether `element` belongs to the reply.

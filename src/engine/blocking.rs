@@ -2,7 +2,7 @@
 //!
 //! Each list command first tries to run like its variant without blocking. If there is no element, the client is
 //! blocked, and the engine tries again after each change of a key (`waiters/serve.rs`). The journal gets the variant
-//! without blocking.
+//! without blocking. Transactions never block, and since Redis 7.2 scripts can call these commands in the same way.
 
 use super::commands::{Context, ServerCommand, ServerContext, ServerResult};
 use super::waiters::acknowledgements::{self, Demand, NO_LOG};
@@ -15,7 +15,7 @@ use crate::value::IntBuffer;
 
 pub(crate) const COMMANDS: &[ServerCommand] = &[BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP, WAIT, WAITAOF];
 
-const FLAGS: Flags = Flags::WRITE.union(Flags::NOSCRIPT).union(Flags::BLOCKING);
+const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING);
 const POP_ACCESS: Access = Access::RW.union(Access::ACCESS).union(Access::DELETE);
 const PUSH_ACCESS: Access = Access::RW.union(Access::INSERT);
 
@@ -147,8 +147,7 @@ const BLMPOP: ServerCommand = ServerCommand::engine(
         summary: "Pops elements from one end of the first list that exists, or waits for one.",
         complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
         syntax: "timeout numkeys key [key ...] where=<LEFT | RIGHT> [COUNT count]",
-        // In Redis 7.0, scripts can call this command. It does not block then.
-        ..Spec::new("blmpop", -5, Group::List, Flags::WRITE.union(Flags::BLOCKING).union(Flags::MOVABLEKEYS))
+        ..Spec::new("blmpop", -5, Group::List, FLAGS.union(Flags::MOVABLEKEYS))
     },
     |cx, out| {
         let request = MultiPop::parse(&cx.args[2..])?;

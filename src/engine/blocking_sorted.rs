@@ -12,7 +12,7 @@ pub(crate) const COMMANDS: &[ServerCommand] = &[BZPOPMIN, BZPOPMAX, BZMPOP];
 
 const COST: &str = "O(log(N)) with N being the number of elements in the sorted set.";
 const KEYS: &[KeySpec] = &[KeySpec::range(1, -2, 1, POP_ACCESS)];
-const FLAGS: Flags = Flags::WRITE.union(Flags::NOSCRIPT).union(Flags::BLOCKING).union(Flags::FAST);
+const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING).union(Flags::FAST);
 
 const BZPOPMIN: ServerCommand = ServerCommand::engine(
     Spec {

@@ -9,7 +9,7 @@ use crate::command::cost::DeclaredCost;
 use crate::command::spec::{Begin, Find};
 use crate::command::stream::read::{self, Read};
 use crate::command::stream::spec;
-use crate::command::{Access, CommandError, CommandResult, Flags, KeySpec, Spec};
+use crate::command::{Access, CommandResult, Flags, KeySpec, Spec};
 use crate::reply::{Reply, Sink};
 use crate::request::Argv;
 
@@ -50,13 +50,7 @@ const XREADGROUP: ServerCommand = ServerCommand::engine(
 
 fn read_or_wait(cx: &mut ServerContext<'_>, has_group: bool, out: &mut dyn Sink) -> ServerResult {
     let (argv, db, context) = (cx.args, cx.client.db, cx.context);
-    let read = Read::parse(argv, has_group, |timeout| {
-        if context == Context::Script {
-            let end = b" command is not allowed with BLOCK option from scripts";
-            return Err(CommandError::quoting(&[b"ERR ", argv[0], end]));
-        }
-        timeout_ms(timeout).map(drop)
-    })?;
+    let read = Read::parse(argv, has_group, |timeout| timeout_ms(timeout).map(drop))?;
     if has_group && cx.engine.replica.recorder.is_recording() {
         let effect_bytes = read.effect_bytes(&cx.engine.replica.db_handle(db));
         cx.engine.check_new_data(effect_bytes)?;

@@ -80,7 +80,7 @@ impl Engine {
         if !self.replica.recorder.locks.events.is_empty() && context != Context::Script {
             self.report_lock_events(Some(Call { client, row, argv, context }));
         }
-        if !self.local.clients.tracking().is_empty() && context != Context::Script {
+        if !self.local.clients.tracking().is_empty() {
             self.local.clients.track_reads(client, row, argv);
         }
         self.read_us = self.replica.clock.now_us();

@@ -15,6 +15,7 @@ mod latency;
 mod locks;
 mod memory;
 mod migrate;
+mod module;
 mod monitor;
 mod redaction;
 mod replicaof;
@@ -56,6 +57,7 @@ pub const FAMILIES: &[Family] = &[
     Family::new(info::COMMANDS),
     Family::observing(latency::COMMANDS, || Box::new(latency::LatencyMonitor::default())),
     Family::new(memory::COMMANDS),
+    Family::new(module::COMMANDS),
     Family::observing(slowlog::COMMANDS, || Box::new(slowlog::SlowLog::default())),
     Family::observing(locks::COMMANDS, || Box::new(locks::LockMonitor::default())),
     Family::observing(monitor::COMMANDS, || Box::new(monitor::Monitors::default())),

@@ -14,6 +14,8 @@ RARE_IDS = ["0", "0-0", "-", "+", "$", ">", "1-", "(", "(0-0", "(-", "+7", "3-18
 # No pending entry is idle that long, unless a command has set its time.
 LONG_MS = 10**9
 INTERNALS = {b"radix-tree-keys", b"radix-tree-nodes", b"seen-time", b"idle"}
+# Redis 7.0 miscounts them after a trim. The family `stream_lag` compares them with 8.8.
+INTERNALS |= {b"entries-read", b"lag"}
 
 
 class Generator:

@@ -1,6 +1,6 @@
 //! Commands that search for keys: KEYS, SCAN, RANDOMKEY.
 
-use crate::command::scan::{self, ScanOptions};
+use crate::command::scan::{self, ScanOptions, Scanned};
 use crate::command::{Categories, Command, CommandResult, DataCommand, DataContext, Flags, Group, Spec};
 use crate::reply::Sink;
 
@@ -44,7 +44,7 @@ pub(super) const SCAN: DataCommand = Command::new(
 
 fn scan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
     let cursor = scan::cursor(cx.args[1])?;
-    let options = ScanOptions::parse_for_keys(&cx.args[2..])?;
+    let options = ScanOptions::parse_for(&cx.args[2..], Scanned::Keys)?;
     let mut found = Vec::new();
     let next = cx.keys.scan(cursor, options.count, |key, value| {
         if options.matches(key) && options.matches_type(value.type_name()) {

@@ -1,7 +1,7 @@
 //! HSCAN and HRANDFIELD.
 
 use super::key;
-use crate::command::scan::{self, ScanOptions};
+use crate::command::scan::{self, ScanOptions, Scanned};
 use crate::command::{Access, Command, CommandResult, DataCommand, DataContext, Flags, Group, Spec, args};
 use crate::reply::Sink;
 use crate::value::{Hash, IntBuffer, Scalar};
@@ -15,7 +15,8 @@ pub(super) const HSCAN: DataCommand = Command::new(
         summary: "Returns some fields with their values and the cursor for the next call, which is 0 at the end.",
         complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor \
                      to return back to 0. N is the number of elements inside the collection..",
-        syntax: "key cursor [MATCH pattern] [COUNT count]",
+        syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
+        history: &[("7.4.0", "Accepts `NOVALUES`.")],
         tips: &["nondeterministic_output"],
         ..Spec::new("hscan", -3, Group::Hash, Flags::READONLY)
     },
@@ -29,11 +30,12 @@ fn hscan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         scan::write_step(0, &[], out);
         return Ok(());
     };
-    let options = ScanOptions::parse(&cx.args[3..])?;
+    let options = ScanOptions::parse_for(&cx.args[3..], Scanned::Fields)?;
     let mut found = Vec::new();
     let next = hash.scan(cursor, options.count, |field, value| {
         if options.matches(field) {
-            found.extend([field.to_vec(), value.to_vec()]);
+            found.push(field.to_vec());
+            found.extend(options.has_values.then(|| value.to_vec()));
         }
     });
     scan::write_step(next, &found, out);

@@ -106,6 +106,12 @@ fn hash_commands_match_redis() {
         A= -ERR invalid cursor
         A: HSCAN n 0 MATCH g*
         A= ["0", ["g", "205.60000000000000001"]]
+        A: HSCAN n 0 novalues MATCH g* COUNT 100
+        A= ["0", ["g"]]
+        A: HSCAN n 0 MATCH novalues
+        A= ["0", []]
+        A: SCAN 0 NOVALUES
+        A= -ERR syntax error
         A: HSET star "" 1
         A= :1
         A: HSCAN star 0 MATCH *

@@ -222,3 +222,29 @@ fn effects_of_later_versions_are_applied() {
     );
     assert_eq!(stage.engine.replica.state.value(0, b"s").map(Value::len), Some(3));
 }
+
+#[test]
+fn lag_does_not_count_trimmed_entries() {
+    replay(
+        r#"
+        A: XGROUP CREATE s g 0 MKSTREAM
+        A= +OK
+        A: EVAL "for i = 1, 3 do redis.call('xadd', 's', i, 'a', i) end" 0
+        A= nil
+        A: XREADGROUP GROUP g c COUNT 1 STREAMS s >
+        A~ [["s"
+        A: XTRIM s MAXLEN 1
+        A= :2
+        A: XINFO GROUPS s
+        A~ .*"entries-read", :1, "lag", :1]]
+        A: XREADGROUP GROUP g c STREAMS s >
+        A~ [["s"
+        A: XINFO GROUPS s
+        A~ .*"entries-read", :3, "lag", :0]]
+        A: XADD s MAXLEN 0 4 a 4
+        A= "4-0"
+        A: XINFO GROUPS s
+        A~ .*"entries-read", :3, "lag", :0]]
+        "#,
+    );
+}

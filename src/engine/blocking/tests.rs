@@ -556,3 +556,35 @@ fn wait_replies_at_once_in_a_script() {
         "#,
     );
 }
+
+#[test]
+fn blocking_commands_do_not_block_in_a_script() {
+    crate::transcript::replay(
+        r#"
+        A: EVAL "return redis.call(unpack(ARGV))" 0 BLPOP list 0
+        A= nil
+        A: EVAL "return redis.call(unpack(ARGV))" 0 BLMOVE list other LEFT LEFT 0
+        A= nil
+        A: EVAL "return redis.call(unpack(ARGV))" 0 BZPOPMIN sorted 0
+        A= nil
+        A: EVAL "return redis.call(unpack(ARGV))" 0 XREAD BLOCK 0 STREAMS stream $
+        A= nil
+        A: EVAL "redis.call('rpush', 'list', 1, 2) redis.call('zadd', 'sorted', 5, 'm')" 0
+        A= nil
+        A: EVAL_RO "return redis.call(unpack(ARGV))" 0 BRPOP list 0
+        A~ -ERR Write commands are not allowed from read-only scripts.
+        A: EVAL "return redis.call(unpack(ARGV))" 0 BRPOP list 0
+        A= ["list", "2"]
+        B: BLPOP other 0
+        A: EVAL "return redis.call(unpack(ARGV))" 0 BRPOPLPUSH list other 0
+        A= "1"
+        B= ["other", "1"]
+        A: EVAL "return redis.call(unpack(ARGV))" 0 BZPOPMAX sorted 0
+        A= ["sorted", "m", "5"]
+        A: XGROUP CREATE stream g 0 MKSTREAM
+        A= +OK
+        A: EVAL "return redis.call(unpack(ARGV))" 0 XREADGROUP GROUP g c BLOCK 0 STREAMS stream >
+        A= nil
+        "#,
+    );
+}

@@ -75,7 +75,9 @@ fn a_log_of_a_later_level_asks_for_an_upgrade() {
 /// `level_0.txt` lists the commands and the replicated settings of 3058a88. It never changes.
 #[test]
 fn new_commands_and_replicated_settings_declare_a_level() {
-    let old: Vec<_> = include_str!("level_0.txt").split_whitespace().collect();
+    // 3058a88 lacks these commands, but they log nothing, and it accepts their names in ACL rules.
+    let without_level = ["module", "module|help", "module|list"];
+    let old: Vec<_> = include_str!("level_0.txt").split_whitespace().chain(without_level).collect();
     let rows = Commands::standard(Family::commands(FAMILIES)).available();
     let rows = rows.flat_map(|row| std::iter::once(row).chain(&row.subcommands));
     let commands = rows.map(|row| (row.full_name, row.spec.level().0));

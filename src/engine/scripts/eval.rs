@@ -454,7 +454,8 @@ impl ScriptHost<'_> {
                 self.engine.call_in_script(self.client, row, argv, sink);
                 self.detect_slow_script();
                 if row.is(Flags::READONLY) && !self.engine.local.clients.tracking().is_empty() {
-                    // In Redis 7.0, a script that reads any key counts as having read the keys of its request.
+                    // Redis 7.0 tracks only the keys of the request, and 7.2 only those that the script reads. A client
+                    // can rely on either rule.
                     self.engine.local.clients.track_keys(self.client, self.keys);
                 }
             }

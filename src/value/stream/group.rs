@@ -131,7 +131,7 @@ impl ConsumerGroup {
     /// Moves the group to the next entry, which has this id.
     pub(crate) fn advance(&mut self, entries: &Entries, id: StreamId) {
         self.entries_read = match self.entries_read {
-            Some(read) if !entries.has_gap_from(id) => Some(read.saturating_add(1)),
+            Some(read) if !entries.has_gap_from(id) && !self.is_before_start(entries) => Some(read.saturating_add(1)),
             _ => entries.added_up_to(id),
         };
         self.last_delivered = id;
@@ -140,8 +140,14 @@ impl ConsumerGroup {
     /// The number of entries that the group has still to read; `None` if the counters do not determine it.
     pub(crate) fn lag(&self, entries: &Entries) -> Option<i64> {
         let added = entries.counters.added;
-        let counted = self.entries_read.filter(|_| added > 0 && !entries.has_gap_from(self.last_delivered));
+        let is_exact = added > 0 && !entries.has_gap_from(self.last_delivered) && !self.is_before_start(entries);
+        let counted = self.entries_read.filter(|_| is_exact);
         counted.or_else(|| entries.added_up_to(self.last_delivered)).map(|read| added.saturating_sub(read))
+    }
+
+    /// Whether a trim may have removed entries that the group has not read. `entries_read` does not count them.
+    fn is_before_start(&self, entries: &Entries) -> bool {
+        self.last_delivered < if entries.len() == 0 { entries.counters.last_id } else { entries.first_id() }
     }
 
     /// Without the names of the consumers.

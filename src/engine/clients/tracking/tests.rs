@@ -116,7 +116,7 @@ fn flush_sends_nil_and_swapdb_sends_nothing() {
 }
 
 #[test]
-fn script_that_reads_tracks_all_its_keys() {
+fn script_that_reads_tracks_its_declared_keys_and_those_that_it_reads() {
     check(
         r#"
         A: HELLO 3
@@ -137,6 +137,7 @@ fn script_that_reads_tracks_all_its_keys() {
         A= :1
         B: MSET s1 1 s2 1 undeclared 1
         B= +OK
+        A= >["invalidate", ["undeclared"]]
         A! nothing
         A: EVAL_RO "return redis.call('get', KEYS[1])" 1 s1
         A= "1"
