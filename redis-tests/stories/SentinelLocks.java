@@ -2,8 +2,8 @@ import org.redisson.Redisson;
 import org.redisson.config.Config;
 
 /**
- * Takes and releases locks with Redisson, which asks Sentinels for the master. It fails unless the replicas confirm each
- * lock. Arguments: the password of the master, and the ports of the Sentinels.
+ * Takes and releases locks with Redisson, which asks Sentinels for the master. It fails unless the replicas confirm
+ * each lock. Arguments: the password of the master, and the ports of the Sentinels.
  */
 class SentinelLocks {
     public static void main(String[] arguments) {
