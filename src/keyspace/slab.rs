@@ -114,7 +114,7 @@ impl<T> Slab<T> {
 
     /// All handles in use are smaller than this.
     pub(super) fn extent(&self) -> usize {
-        self.chunks.len() * CHUNK
+        self.chunks.last().map_or(0, |last| (self.chunks.len() - 1) * CHUNK + last.places.len())
     }
 
     /// The item of a handle; `None` if there is none.

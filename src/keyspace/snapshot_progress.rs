@@ -6,8 +6,8 @@ use super::slab::Slab;
 pub(super) struct SnapshotProgress {
     /// The index of the database when the snapshot began.
     pub(super) db: usize,
-    /// Keys with a smaller hash have been visited.
-    pub(super) next: u64,
+    /// Items with a smaller handle have been visited.
+    pub(super) next: u32,
     pub(super) done: HandleSet,
     /// Wall time minus server time when the snapshot began.
     pub(super) wall_offset_ms: i64,
@@ -18,6 +18,11 @@ pub(super) struct SnapshotProgress {
 pub(super) struct HandleSet(Vec<u64>);
 
 impl HandleSet {
+    /// All handles from this one on are members.
+    pub(super) fn end(&self) -> u32 {
+        (self.0.len() * 64) as u32
+    }
+
     pub(super) fn contains(&self, handle: u32) -> bool {
         self.0.get(handle as usize / 64).is_none_or(|word| word >> (handle % 64) & 1 != 0)
     }

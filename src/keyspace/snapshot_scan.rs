@@ -1,12 +1,12 @@
 //! A scan over all keys in slices while commands run. It returns each key as it was when the scan began.
 //!
-//! The scan visits each database in the order of key hashes. Before a command changes an item that the scan has not
+//! The scan visits each database in the order of its memory. Before a command changes an item that the scan has not
 //! visited, a copy of the item goes to the snapshot, and the scan skips the item later. It also skips items that were
 //! created after it began. A database that is emptied is kept until the scan has visited it.
 //!
 //! While no scan runs, a command checks one pointer of its database and does nothing else.
 
-use super::db::{Db, Garbage, top};
+use super::db::{Db, Garbage};
 use super::snapshot_progress::SnapshotProgress;
 use super::state::State;
 use crate::lock::sessions::Sessions;
@@ -45,7 +45,8 @@ impl std::ops::Deref for CapturedItem {
     }
 }
 
-/// One step of the scan ends when the [lengths](Value::len) of the copied values exceed this.
+/// One step of the scan ends when the [lengths](Value::len) of the copied values exceed this. A skipped
+/// handle counts as one.
 const LENGTH_PER_STEP: usize = 16 * 1024;
 
 /// The data of a scan that does not belong to a single database.
@@ -71,9 +72,9 @@ impl Db {
     }
 
     /// Copies an item that is about to change, if the scan still has to visit it.
-    fn capture_before_change(&mut self, hash: u64, handle: u32, holders: Holders<'_>) -> Option<CapturedItem> {
+    fn capture_before_change(&mut self, handle: u32, holders: Holders<'_>) -> Option<CapturedItem> {
         let snapshot = self.snapshot.as_ref()?;
-        if u64::from(top(hash)) < snapshot.next || snapshot.done.contains(handle) {
+        if handle < snapshot.next || snapshot.done.contains(handle) {
             return None;
         }
         let captured = self.capture(snapshot, handle, holders);
@@ -83,26 +84,24 @@ impl Db {
 
     /// Visits about `count` more keys, fewer if their values are large; false when none are left.
     fn scan_snapshot(&mut self, count: usize, out: &mut Vec<CapturedItem>, holders: Holders<'_>) -> bool {
-        let Some(snapshot) = &self.snapshot else { return false };
-        let (mut next, mut length) = (snapshot.next, 0);
-        for _ in 0..count {
-            next = self.scan(next, 1, |handle| {
-                if !snapshot.done.contains(handle) {
-                    let item = self.capture(snapshot, handle, holders);
-                    length += item.value.len();
-                    out.push(item);
-                }
-            });
-            if next == 0 || length > LENGTH_PER_STEP {
-                break;
+        let Some(mut snapshot) = self.snapshot.take() else { return false };
+        let (len_max, mut length) = (out.len().saturating_add(count), 0);
+        while snapshot.next < snapshot.done.end() {
+            if out.len() >= len_max || length > LENGTH_PER_STEP {
+                self.snapshot = Some(snapshot);
+                return true;
+            }
+            let handle = snapshot.next;
+            snapshot.next += 1;
+            if snapshot.done.contains(handle) || self.items.get(handle).is_none() {
+                length += 1;
+            } else {
+                let item = self.capture(&snapshot, handle, holders);
+                length += item.value.len();
+                out.push(item);
             }
         }
-        if next == 0 {
-            self.snapshot = None;
-        } else if let Some(snapshot) = &mut self.snapshot {
-            snapshot.next = next;
-        }
-        next != 0
+        false
     }
 }
 
@@ -159,9 +158,8 @@ impl State {
     /// Copies an item of database `db` that is about to change, if a scan still has to visit it.
     #[cold]
     pub(super) fn capture_before_change(&mut self, db: usize, handle: u32) {
-        let hash = self.hash(self.dbs[db].items[handle].key.as_bytes());
         if let (Some(captured), Some(scan)) =
-            (self.dbs[db].capture_before_change(hash, handle, Some((&self.sessions, db))), &mut self.snapshot_scan)
+            (self.dbs[db].capture_before_change(handle, Some((&self.sessions, db))), &mut self.snapshot_scan)
         {
             scan.captured.push(captured);
         }

@@ -247,15 +247,13 @@ impl State {
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
     pub fn all(&self) -> impl Iterator<Item = (usize, &[u8], &Value, Option<Deadline>)> {
         self.dbs.iter().enumerate().flat_map(move |(index, db)| {
-            db.handles().map(move |handle| {
-                let item = &db.items[handle];
-                (index, item.key.as_bytes(), &item.value, self.deadline(index, handle))
-            })
+            let items = db.items.iter();
+            items.map(move |(handle, item)| (index, item.key.as_bytes(), &item.value, self.deadline(index, handle)))
         })
     }
 
     /// The sum of `measure` over all keys. Its arguments are the key, the value, and how many of deadline and token the
-    /// key has. Reads the memory in order, so it is much faster than [`State::all`].
+    /// key has.
     pub fn sum_over_keys(&self, measure: impl Fn(&[u8], &Value, usize) -> usize) -> usize {
         let items = self.dbs.iter().flat_map(|db| db.items.iter().map(|(handle, item)| (item, db.tokens.get(handle))));
         let sizes = items.map(|(item, token)| {
