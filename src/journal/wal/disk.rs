@@ -2,6 +2,7 @@
 //! fails.
 
 mod btrfs;
+mod removal;
 
 use super::manifest::MANIFEST;
 use crate::platform::files;
@@ -254,8 +255,9 @@ impl Disk for Directory {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.changed_bytes.fetch_add(self.len(name).unwrap_or(0), Relaxed);
-        fs::remove_file(self.path(name)?).inspect(|()| self.reserve_inodes())
+        let bytes = self.len(name).unwrap_or(0);
+        self.changed_bytes.fetch_add(bytes, Relaxed);
+        removal::remove_file(&self.path(name)?, bytes).inspect(|()| self.reserve_inodes())
     }
 
     fn sync_directory(&self) -> io::Result<()> {
