@@ -36,6 +36,9 @@ use std::path::Path;
 use std::time::Duration;
 use workloads::{Kind, Loaded, SYNCED, SYNCED_LATER, WORKLOADS, Workload};
 
+/// A round of a workload with few connections is split into this many.
+const PARTS: usize = 5;
+
 struct Options {
     rounds: usize,
     scale: f64,
@@ -161,7 +164,10 @@ fn logged(options: &Options, workloads: &[Workload], fsync: &str, plain: &[Serve
 fn workloads(options: &Options, all: &[Workload], servers: &[Server], loaded: &[Loaded]) -> io::Result<Vec<Row>> {
     let mut rows = Vec::new();
     for workload in all.iter().filter(|workload| options.wants(workload.name)) {
-        let workload = options.fitted(workload);
+        let mut workload = options.fitted(workload);
+        // The speed of a shared machine changes within seconds. In shorter rounds all servers meet the same speed.
+        let parts = if workload.connections <= 50 && !options.little { PARTS } else { 1 };
+        workload.operations /= parts as u64;
         let mut figures: Vec<Figures> = servers.iter().map(|_| Figures::default()).collect();
         let connect = |server: &Server, loaded: &Loaded| -> io::Result<Crowd> {
             let mut crowd =
@@ -173,7 +179,7 @@ fn workloads(options: &Options, all: &[Workload], servers: &[Server], loaded: &[
         for (server, loaded) in servers.iter().zip(loaded) {
             workload.prepare(server, loaded)?;
         }
-        for _ in 0..options.rounds {
+        for _ in 0..options.rounds * parts {
             for ((server, loaded), figures) in servers.iter().zip(loaded).zip(&mut figures) {
                 let mut crowd = connect(server, loaded)?;
                 if workload.kind == Kind::SetNx {
