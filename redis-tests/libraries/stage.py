@@ -61,13 +61,17 @@ class Stage(contextlib.ExitStack):
     def state(self, key):
         return fields(self.ask("LOCKS", "GET", key) or [])
 
+    def waiters(self, key):
+        """LOCKS GET would send the whole queue."""
+        return sum(fields(lock)["waiters"] for lock in self.ask("LOCKS", "LIST", "MATCH", key))
+
     def wait_for_waiters(self, key, count):
-        wait_until(lambda: f"{count} owners wait, not {self.state(key).get('waiters')}",
-                   lambda: self.state(key).get("waiters", 0) == count, pause_s=0.005)
+        wait_until(lambda: f"{count} owners wait, not {self.waiters(key)}", lambda: self.waiters(key) == count,
+                   pause_s=0.005)
 
     def enqueue(self, key, driver=None, **options):
         """Returns a task that has the last place in the queue of `key`."""
-        before = self.state(key)["waiters"]
+        before = self.waiters(key)
         task = (driver or self.driver).lock(key, **options)
         self.wait_for_waiters(key, before + 1)
         return task
