@@ -113,27 +113,46 @@ func (c *claim) isShared() bool {
 }
 
 // line is equal for claims that differ only in owner and lease.
-func (c *claim) line() string {
-	return fmt.Sprintf("%q%v", c.keys, c.mode)
-}
-
-func (c *claim) lock(how ...any) []any {
-	return slices.Concat(c.command("LOCK"), []any{"PX", c.ttl.Milliseconds()}, how, c.mode)
-}
-
-func (c *claim) unlock() []any {
-	return c.command("UNLOCK")
-}
-
-func (c *claim) command(name string) []any {
-	if len(c.keys) == 1 {
-		return []any{name, c.keys[0], c.owner}
+func (c *claim) line() line {
+	if len(c.keys) == 1 && len(c.mode) == 0 {
+		return line{key: c.keys[0]}
 	}
-	args := []any{"M" + name, len(c.keys)}
+	return line{key: c.keys[0], rest: fmt.Sprintf("%q%v", c.keys[1:], c.mode)}
+}
+
+type line struct{ key, rest string }
+
+func (c *claim) lock(how ...any) *request {
+	r := c.request("LOCK", 2+len(how)+len(c.mode))
+	r.args = append(append(append(r.args, "PX", c.ttl.Milliseconds()), how...), c.mode...)
+	return r
+}
+
+func (c *claim) lockBlocking(limit time.Duration) *request {
+	r := c.lock("BLOCK", limit.Milliseconds())
+	r.blocks = limit
+	return r
+}
+
+// unlock returns a request that is repeated for at most limit.
+func (c *claim) unlock(limit time.Duration) *request {
+	r := c.request("UNLOCK", 0)
+	r.expires, r.replies = time.Now().Add(limit), make(chan reply, 1)
+	return r
+}
+
+// request has room for so many options.
+func (c *claim) request(name string, options int) *request {
+	args := make([]any, 0, 3+len(c.keys)+options)
+	if len(c.keys) == 1 {
+		args = append(args, name)
+	} else {
+		args = append(args, "M"+name, len(c.keys))
+	}
 	for _, key := range c.keys {
 		args = append(args, key)
 	}
-	return append(args, c.owner)
+	return &request{args: append(args, c.owner), keys: c.keys}
 }
 
 // wrap adds the keys to err, unless it is nil.

@@ -39,7 +39,7 @@ type Config struct {
 }
 
 // Client takes locks. It is safe for concurrent use, and one is enough for a process: any number of holds and waits
-// share three connections.
+// share seven connections at most.
 type Client struct {
 	nodes *nodes
 	// urgent carries renewals, releases, and the requests whose turn has come. Other waits cannot delay it.

@@ -106,6 +106,44 @@ func TestManyCallsOfAcquireShareAClient(t *testing.T) {
 	}
 }
 
+// slowBatch delays the first batch of a client until resume is closed.
+type slowBatch struct {
+	count         atomic.Int64
+	begun, resume chan struct{}
+}
+
+func (*slowBatch) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (*slowBatch) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (s *slowBatch) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if s.count.Add(1) == 1 {
+			close(s.begun)
+			<-s.resume
+		}
+		return next(ctx, cmds)
+	}
+}
+
+func TestOnlyRequestsForOtherKeysOvertakeASlowOne(t *testing.T) {
+	locks, rdb := connect(t)
+	slow := &slowBatch{begun: make(chan struct{}), resume: make(chan struct{})}
+	rdb.AddHook(slow)
+	first := make(chan error)
+	go func() {
+		_, err := locks.Lock(t.Context(), t.Name(), holdfast.NoWait())
+		first <- err
+	}()
+	<-slow.begun
+
+	_, err := locks.Lock(t.Context(), t.Name()+"-other", holdfast.NoWait())
+	expect(t, err, nil)
+	time.AfterFunc(100*time.Millisecond, func() { close(slow.resume) })
+	_, err = locks.LockAll(t.Context(), []string{t.Name() + "-free", t.Name()}, holdfast.NoWait())
+	expect(t, err, holdfast.ErrBusy)
+	expect(t, <-first, nil)
+}
+
 func TestConnectRefusesBadURLsAndHidesPasswords(t *testing.T) {
 	for _, urls := range []string{"", "a,,b", "http://a", "redis://:secret@a:x", "a/1,b/2"} {
 		if _, err := holdfast.Connect(urls, nil); err == nil || strings.Contains(err.Error(), "secret") {

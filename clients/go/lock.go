@@ -82,7 +82,7 @@ func (l *Lock) Release() error {
 
 func (l *Lock) release() error {
 	l.end(l.Err())
-	unlock := &request{args: l.claim.unlock(), expires: time.Now().Add(l.claim.ttl), replies: make(chan reply, 1)}
+	unlock := l.claim.unlock(l.claim.ttl)
 	l.client.urgent.send(unlock)
 	l.client.waits.anticipateTurn(l.claim)
 
@@ -125,7 +125,7 @@ func (l *Lock) tend() {
 }
 
 func (l *Lock) renew() {
-	r := l.client.urgent.call(l.held, &request{args: l.claim.lock("XX")})
+	r := l.client.urgent.call(l.held, l.claim.lock("XX"))
 	isConfirmed := slices.Equal(r.tokens(), l.tokens)
 	switch {
 	case isConfirmed:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -11,11 +12,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const maxBatch = 256
+const (
+	maxBatch = 256
+	// With one batch at a time, a request would wait for the commit of the batch before, and then for its own.
+	maxBatchesInFlight = 3
+)
 
 // request is a command that is safe to repeat.
 type request struct {
 	args    []any
+	keys    []string      // it does not overtake an earlier request with one of these
 	blocks  time.Duration // how long a healthy server may delay the reply
 	expires time.Time     // when the pipeline stops repeating it; zero: never
 	replies chan reply    // has room for the one reply; nil if nobody reads it
@@ -47,22 +53,25 @@ func (r reply) tokens() (tokens []int64) {
 	return tokens
 }
 
-// pipeline sends requests in their order, one batch at a time, and repeats them until a node replies. While it is
-// empty, it has no goroutine.
+// pipeline sends requests in batches, and repeats them until a node replies. Requests with a common key run in their
+// order. While it is empty, it has no goroutine.
 type pipeline struct {
 	nodes *nodes
 
-	mu        sync.Mutex
-	queue     []*request
-	isRunning bool
+	mu       sync.Mutex
+	queue    []*request
+	inFlight map[string]struct{} // the keys of all batches that are under way
+	senders  int                 // goroutines, each with one batch at a time
+	hasFree  bool                // one of them is about to take a batch
 }
 
 func (p *pipeline) send(r *request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.queue = append(p.queue, r)
-	if !p.isRunning {
-		p.isRunning = true
+	if !p.hasFree && p.senders < maxBatchesInFlight && p.canTake() {
+		p.senders++
+		p.hasFree = true
 		go p.run()
 	}
 }
@@ -96,19 +105,23 @@ func (p *pipeline) withdrawIfQueued(r *request) bool {
 }
 
 func (p *pipeline) run() {
-	for batch := p.take(); len(batch) > 0; batch = p.take() {
-		if failed := p.attempt(batch); len(failed) > 0 {
-			p.putBack(failed)
-			time.Sleep(failoverPause)
+	for {
+		// The goroutines that were woken together with the first caller can join its batch.
+		runtime.Gosched()
+		batch := p.take()
+		if len(batch) == 0 {
+			return
 		}
+		p.finish(batch, p.attempt(batch))
 	}
 }
 
+// take returns the next batch. It ends before a request that must wait for another batch.
 func (p *pipeline) take() (batch []*request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	for len(p.queue) > 0 && len(batch) < maxBatch {
+	for p.canTake() && len(batch) < maxBatch {
 		r := p.queue[0]
 		p.queue[0], p.queue = nil, p.queue[1:]
 		if !r.isWithdrawn && (r.expires.IsZero() || now.Before(r.expires)) {
@@ -117,17 +130,44 @@ func (p *pipeline) take() (batch []*request) {
 			batch = append(batch, r)
 		}
 	}
-	p.isRunning = len(batch) > 0
+	if p.inFlight == nil {
+		p.inFlight = map[string]struct{}{}
+	}
+	for _, r := range batch {
+		for _, key := range r.keys {
+			p.inFlight[key] = struct{}{}
+		}
+	}
+	p.hasFree = false
+	if len(batch) == 0 {
+		p.senders--
+	}
 	return batch
 }
 
-func (p *pipeline) putBack(failed []*request) {
+// canTake needs the mutex.
+func (p *pipeline) canTake() bool {
+	isInFlight := func(key string) bool { _, ok := p.inFlight[key]; return ok }
+	return len(p.queue) > 0 && !slices.ContainsFunc(p.queue[0].keys, isInFlight)
+}
+
+// finish lets the later requests with the keys of batch begin.
+func (p *pipeline) finish(batch, failed []*request) {
+	if len(failed) > 0 {
+		time.Sleep(failoverPause)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	for _, r := range batch {
+		for _, key := range r.keys {
+			delete(p.inFlight, key)
+		}
+	}
 	for _, r := range failed {
 		r.isInFlight = false
 	}
-	p.queue = slices.Concat(failed, p.queue)
+	p.queue = slices.Insert(p.queue, 0, failed...)
+	p.hasFree = true
 }
 
 // attempt delivers the replies of the current node, and returns the requests that need another attempt.

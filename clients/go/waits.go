@@ -40,7 +40,7 @@ type waits struct {
 
 	mu            sync.Mutex
 	byOwner       map[string]*waiter
-	lines         map[string]*list.List // of *waiter, by claim.line, oldest first
+	lines         map[line]*list.List // of *waiter, by claim.line, oldest first
 	arrivals      int
 	blocked       int
 	fallbackUntil time.Time
@@ -62,7 +62,7 @@ const (
 type waiter struct {
 	claim   *claim
 	arrival int
-	line    string
+	line    line
 	place   *list.Element
 	replies chan reply
 
@@ -76,7 +76,7 @@ func newWaits(open context.Context, nodes *nodes, urgent *pipeline) *waits {
 	return &waits{
 		open: open, nodes: nodes, urgent: urgent, ordinary: &pipeline{nodes: nodes},
 		channel: "holdfast_queue:" + rand.Text(),
-		byOwner: map[string]*waiter{}, lines: map[string]*list.List{},
+		byOwner: map[string]*waiter{}, lines: map[line]*list.List{},
 	}
 }
 
@@ -200,12 +200,12 @@ func (ws *waits) leave(w *waiter) {
 	if w.via == nil {
 		return
 	}
-	args, expires := w.claim.unlock(), time.Now().Add(max(placeTTL, w.claim.ttl))
+	limit := max(placeTTL, w.claim.ttl)
 	if w.method == blocking {
-		ws.urgent.send(&request{args: args, expires: expires}) // ends the blocked request
+		ws.urgent.send(w.claim.unlock(limit)) // ends the blocked request
 	}
 	// In the same pipeline, UNLOCK cannot overtake the last LOCK.
-	unlock := &request{args: args, expires: expires, replies: make(chan reply, 1)}
+	unlock := w.claim.unlock(limit)
 	w.via.send(unlock)
 	if ws.nodes.outage() == nil {
 		receive(unlock.replies, leaveLimit)
@@ -258,23 +258,21 @@ func (ws *waits) ask(w *waiter, via *pipeline) {
 		return
 	}
 	w.pending, w.again = nil, nil
-	r := &request{replies: w.replies}
+	var r *request
 	switch {
 	case w.claim.noWait:
-		w.method, r.args = trying, w.claim.lock()
+		w.method, r = trying, w.claim.lock()
 	case !ws.isFallingBack():
-		w.method, r.args = queueing, w.claim.lock("QUEUE", placeTTL.Milliseconds(), ws.channel)
+		w.method, r = queueing, w.claim.lock("QUEUE", placeTTL.Milliseconds(), ws.channel)
 	case w.place.Prev() != nil:
 		return
 	case ws.blocked < maxBlocked:
 		ws.blocked++
-		w.method, r.blocks, via = blocking, blockTime, &pipeline{nodes: ws.nodes}
+		w.method, r, via = blocking, w.claim.lockBlocking(blockTime), &pipeline{nodes: ws.nodes}
 	default:
-		w.method, r.blocks, via = polling, time.Millisecond, ws.ordinary
+		w.method, r, via = polling, w.claim.lockBlocking(time.Millisecond), ws.ordinary
 	}
-	if r.blocks > 0 {
-		r.args = w.claim.lock("BLOCK", r.blocks.Milliseconds())
-	}
+	r.replies = w.replies
 	w.pending, w.via = r, via
 	via.send(r)
 }
