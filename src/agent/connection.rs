@@ -183,8 +183,15 @@ impl Connection {
             (Link::Open { .. }, Phase::Detached) => self.drop_link(),
             (Link::Open { stream, is_shut_down }, phase) => {
                 self.has_failed &= phase == Phase::Attaching;
-                // After an error, the link is read to its end: the server may have said why it closes.
-                let written = poll_write(stream, cx, &mut self.relay.to_link).map(drop);
+                let written = match poll_write(stream, cx, &mut self.relay.to_link) {
+                    Poll::Ready(Err(error)) if !has_left(&error) => {
+                        // A later write could succeed, and the server would not notice the gap.
+                        self.relay.link_lost(now);
+                        return Poll::Ready(());
+                    }
+                    // A closed link is read to its end: the server may have said why it closes.
+                    written => written.map(drop),
+                };
                 if self.relay.is_link_finished() && self.relay.to_link.is_empty() && !*is_shut_down {
                     *is_shut_down = Pin::new(&mut *stream).poll_shutdown(cx).is_ready();
                 }
