@@ -11,20 +11,34 @@ pub(crate) struct Replies {
     frames: Buffer,
 }
 
+/// [`Replies`] that another buffer has, such as an entry of the journal.
+#[derive(Clone, Copy)]
+pub(crate) struct RepliesRef<'a> {
+    after: u64,
+    pub(crate) last: u64,
+    pub(crate) frames: &'a [u8],
+}
+
+impl<'a> RepliesRef<'a> {
+    /// `None` unless `frames` are whole frames, and at most `last`.
+    pub(crate) fn parse(last: u64, frames: &'a [u8]) -> Option<Self> {
+        let (mut after, mut rest) = (last, frames);
+        while !rest.is_empty() {
+            (rest, after) = (skip_frame(rest)?, after.checked_sub(1)?);
+        }
+        Some(Self { after, last, frames })
+    }
+}
+
 impl Replies {
     /// No replies. The next one answers the request after `last`.
     pub(crate) fn after(last: u64) -> Self {
         Self { after: last, last, frames: Buffer::default() }
     }
 
-    /// `None` unless `frames` are whole frames, and at most `last`.
-    pub(crate) fn parse(last: u64, frames: &[u8]) -> Option<Self> {
-        let (mut replies, mut rest) = (Self::after(last), frames);
-        while !rest.is_empty() {
-            (rest, replies.after) = (skip_frame(rest)?, replies.after.checked_sub(1)?);
-        }
-        replies.frames.push(frames);
-        Some(replies)
+    #[inline]
+    pub(crate) fn borrowed(&self) -> RepliesRef<'_> {
+        RepliesRef { after: self.after, last: self.last, frames: &self.frames }
     }
 
     pub(crate) fn last(&self) -> u64 {
@@ -54,12 +68,12 @@ impl Replies {
 
     /// Adds newer replies. They replace these if there is a gap in between.
     #[inline]
-    pub(crate) fn append(&mut self, newer: &Self) {
+    pub(crate) fn append(&mut self, newer: RepliesRef<'_>) {
         if self.last != newer.after {
             self.frames.clear();
             self.after = newer.after;
         }
-        self.frames.push(&newer.frames);
+        self.frames.push(newer.frames);
         self.last = newer.last;
     }
 

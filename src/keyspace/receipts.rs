@@ -5,7 +5,7 @@
 //! is not before the horizon.
 
 use crate::agent_protocol::control::{Attach, IdHash};
-use crate::agent_protocol::replies::Replies;
+use crate::agent_protocol::replies::{Replies, RepliesRef};
 use crate::limits::RECEIPT_BYTES_MAX;
 use crate::replication::mistake::{Mistake, is_made};
 use crate::shrink::Shrink;
@@ -73,7 +73,7 @@ impl Receipts {
 
     /// Adds `newer` to the row of `id`, and drops the replies up to `confirmed`.
     #[inline]
-    pub(crate) fn add(&mut self, id: IdHash, confirmed: u64, newer: &Replies, log: impl FnOnce(&[&[u8]])) {
+    pub(crate) fn add(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, log: impl FnOnce(&[&[u8]])) {
         self.store(id, confirmed, newer, self.count + 1);
         log_receipt(id, confirmed, newer, self.count, log);
     }
@@ -103,7 +103,7 @@ impl Receipts {
     pub(crate) fn log_all(&self, mut log: impl FnMut(&[&[u8]])) {
         if self.history != 0 || self.count != 0 {
             self.log_horizon(&mut log);
-            self.rows.iter().for_each(|(id, row)| log_receipt(*id, 0, &row.replies, row.stamp, &mut log));
+            self.rows.iter().for_each(|(id, row)| log_receipt(*id, 0, row.replies.borrowed(), row.stamp, &mut log));
         }
     }
 
@@ -112,7 +112,7 @@ impl Receipts {
         match *effect {
             [RECEIPT_EFFECT, head, frames] => {
                 let Ok((id, confirmed, last, stamp)) = borsh::from_slice(head) else { return false };
-                Replies::parse(last, frames).map(|newer| self.store(id, confirmed, &newer, stamp)).is_some()
+                RepliesRef::parse(last, frames).map(|newer| self.store(id, confirmed, newer, stamp)).is_some()
             }
             [FORGET_EFFECT, head] => {
                 let Ok((history, count, horizon)) = borsh::from_slice(head) else { return false };
@@ -125,7 +125,7 @@ impl Receipts {
     }
 
     #[inline]
-    fn store(&mut self, id: IdHash, confirmed: u64, newer: &Replies, stamp: u64) {
+    fn store(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, stamp: u64) {
         let row = self.rows.entry(id).or_default();
         self.frame_bytes -= row.replies.frames().len();
         row.replies.drop_through(confirmed);
@@ -141,7 +141,11 @@ impl Receipts {
 }
 
 #[inline]
-fn log_receipt(id: IdHash, confirmed: u64, replies: &Replies, stamp: u64, log: impl FnOnce(&[&[u8]])) {
-    let head = [id as u64, (id >> 64) as u64, confirmed, replies.last(), stamp].map(u64::to_le_bytes);
-    log(&[RECEIPT_EFFECT, head.as_flattened(), replies.frames()]);
+fn log_receipt(id: IdHash, confirmed: u64, replies: RepliesRef<'_>, stamp: u64, log: impl FnOnce(&[&[u8]])) {
+    let mut head = [0; 40];
+    head[..16].copy_from_slice(&id.to_le_bytes());
+    head[16..24].copy_from_slice(&confirmed.to_le_bytes());
+    head[24..32].copy_from_slice(&replies.last.to_le_bytes());
+    head[32..].copy_from_slice(&stamp.to_le_bytes());
+    log(&[RECEIPT_EFFECT, &head, replies.frames]);
 }

@@ -111,7 +111,7 @@ impl Engine {
         }
         let replica = &mut self.replica;
         let log = |effect: &[&[u8]]| replica.recorder.log_before_command(0, effect);
-        replica.state.receipts.add(link.id, link.confirmed, &link.unlogged, log);
+        replica.state.receipts.add(link.id, link.confirmed, link.unlogged.borrowed(), log);
         link.unlogged.clear();
         self.limit_receipts();
     }
