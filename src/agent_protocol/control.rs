@@ -95,9 +95,10 @@ impl<'a> Control<'a> {
             Self::Attach(attach) => write_request(out, &[NAME, b"ATTACH", &encode(attach)]),
             Self::Hold(Hold { db, key, token }) => {
                 // Each LOCK .. SESSION writes this, so the constant part is not encoded again.
-                out.extend_from_slice(b"*4\r\n$5\r\nAGENT\r\n$4\r\nHOLD\r\n$16\r\n");
-                out.extend_from_slice([*db as u64, *token].map(u64::to_le_bytes).as_flattened());
-                out.extend_from_slice(b"\r\n");
+                let mut head = *b"*4\r\n$5\r\nAGENT\r\n$4\r\nHOLD\r\n$16\r\n[  db  ][ token]\r\n";
+                head[30..38].copy_from_slice(&(*db as u64).to_le_bytes());
+                head[38..46].copy_from_slice(&token.to_le_bytes());
+                out.extend_from_slice(&head);
                 Encoder::new(out, false).bulk(key);
             }
             Self::Resume(resume) => write_request(out, &[NAME, b"RESUME", &encode(resume)]),

@@ -69,6 +69,8 @@ enum Phase {
 struct Session {
     phase: Phase,
     holds: BTreeSet<HoldId>,
+    /// See [`Sessions::holds_of`].
+    version: u64,
 }
 
 /// How a connection has ended.
@@ -109,6 +111,7 @@ pub(crate) struct Sessions {
     lease_end: Millis,
     timeout_ms: i64,
     last_id: SessionId,
+    last_version: u64,
 }
 
 /// Events.
@@ -158,7 +161,7 @@ impl Sessions {
     pub(crate) fn end_client(&mut self, client: ClientId, ending: Ending, now: Millis) {
         let Some(id) = self.by_client.remove(&client) else { return };
         self.by_client.shrink_if_sparse();
-        let Session { phase, holds } = self.session_mut(id);
+        let Session { phase, holds, .. } = self.session_mut(id);
         let Phase::Open { last_lock, timeout_ms, .. } = std::mem::replace(phase, Phase::Grace) else {
             unreachable!("the session of a client is open")
         };
@@ -228,7 +231,8 @@ impl Sessions {
 
     /// All connections were closed, and their clients will take their locks again.
     pub(crate) fn clear(&mut self) {
-        *self = Self { lease_end: self.lease_end, timeout_ms: self.timeout_ms, ..Self::default() };
+        let Self { lease_end, timeout_ms, last_version, .. } = *self;
+        *self = Self { lease_end, timeout_ms, last_version, ..Self::default() };
     }
 }
 
@@ -272,7 +276,7 @@ impl Sessions {
         let (mut released, mut bytes) = (Vec::new(), 0);
         for _ in 0..HOLDS_AT_ONCE {
             let Some(id) = self.ended.pop_front() else { break };
-            let Session { phase: Phase::Ended { lease_end }, holds } = self.session_mut(id) else {
+            let Session { phase: Phase::Ended { lease_end }, holds, .. } = self.session_mut(id) else {
                 unreachable!("a session does not begin again")
             };
             let (lease_end, Some(hold)) = (*lease_end, holds.pop_first()) else {
@@ -313,9 +317,11 @@ impl Sessions {
         self.by_client.get(&client).is_some_and(|id| !self.by_id[id].holds.is_empty())
     }
 
-    /// The holds of this client; `None` if it has no session.
-    pub(crate) fn holds_of(&self, client: ClientId) -> Option<&BTreeSet<HoldId>> {
-        self.by_client.get(&client).map(|id| &self.by_id[id].holds)
+    /// The holds of this client, and a number above 0 that changes with them. `None` if it has no session.
+    #[inline]
+    pub(crate) fn holds_of(&self, client: ClientId) -> Option<(&BTreeSet<HoldId>, u64)> {
+        let session = &self.by_id[self.by_client.get(&client)?];
+        Some((&session.holds, session.version))
     }
 
     /// Whether unusually many connections have this hold, and that of `client` is none of them.
@@ -370,7 +376,7 @@ impl Sessions {
 
     fn begin(&mut self, phase: Phase) -> SessionId {
         self.last_id += 1;
-        self.by_id.insert(self.last_id, Session { phase, holds: BTreeSet::new() });
+        self.by_id.insert(self.last_id, Session { phase, holds: BTreeSet::new(), version: 0 });
         self.last_id
     }
 
@@ -385,15 +391,25 @@ impl Sessions {
         self.by_id.shrink_if_sparse();
     }
 
+    fn change_holds(&mut self, id: SessionId) -> &mut BTreeSet<HoldId> {
+        self.last_version += 1;
+        let version = self.last_version;
+        let session = self.session_mut(id);
+        session.version = version;
+        &mut session.holds
+    }
+
     fn link(&mut self, hold: HoldId, id: SessionId) {
-        let are_new = [self.by_hold.insert((hold, id)), self.session_mut(id).holds.insert(hold)];
-        debug_assert_eq!(are_new[0], are_new[1], "both indexes have the same pairs");
+        if self.by_hold.insert((hold, id)) {
+            let is_new = self.change_holds(id).insert(hold);
+            debug_assert!(is_new, "both indexes have the same pairs");
+        }
     }
 
     fn unlink_all(&mut self, hold: HoldId) {
         while let Some(id) = { self.sessions_of(hold).next() } {
             self.by_hold.remove(&(hold, id));
-            self.session_mut(id).holds.remove(&hold);
+            self.change_holds(id).remove(&hold);
         }
     }
 }

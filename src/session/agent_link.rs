@@ -1,14 +1,16 @@
 //! [`AgentLink`]: what a session has in addition if its connection is the link of an agent (`agent_protocol/`).
 
 use super::{Client, Muted, Session, SessionFlags};
-use crate::agent_protocol::control::{Attach, IdHash};
+use crate::agent_protocol::control::{Attach, Control, Hold, IdHash};
 use crate::agent_protocol::frame::{ReplyFlags, Stamp};
 use crate::agent_protocol::replies::Replies;
+use crate::limits::AGENT_STATE_BYTES_MAX;
 use parking_lot::{Mutex, MutexGuard};
 
 /// What the agent has for restoring a connection.
 pub(crate) enum LinkState {
-    Requests(Vec<u8>),
+    /// The first `settings_bytes` restore all but the session locks.
+    Requests { bytes: Vec<u8>, settings_bytes: usize },
     /// No requests can restore the connection.
     Fixed,
     /// The next reply must describe the connection.
@@ -16,16 +18,30 @@ pub(crate) enum LinkState {
 }
 
 impl LinkState {
-    /// `None` stands for [`LinkState::Fixed`]. Returns whether the state has changed.
-    #[inline]
-    pub(crate) fn update(&mut self, requests: Option<&Vec<u8>>) -> bool {
-        match (self, requests) {
-            (Self::Requests(old), Some(new)) if *old == *new => return false,
+    /// Returns whether the settings have changed; the state then has no session locks. `None` stands for
+    /// [`LinkState::Fixed`].
+    pub(crate) fn set_settings(&mut self, settings: Option<&[u8]>) -> bool {
+        match (&*self, settings) {
+            (Self::Requests { bytes, settings_bytes }, Some(new)) if bytes[..*settings_bytes] == *new => return false,
             (Self::Fixed, None) => return false,
-            (Self::Requests(old), Some(new)) => old.clone_from(new),
-            (state, requests) => *state = requests.cloned().map_or(Self::Fixed, Self::Requests),
+            (_, Some(new)) => *self = Self::Requests { bytes: new.to_vec(), settings_bytes: new.len() },
+            (_, None) => *self = Self::Fixed,
         }
         true
+    }
+
+    /// Replaces the session locks, each a database, a key and a token.
+    #[inline]
+    pub(crate) fn set_locks<'a>(&mut self, locks: impl Iterator<Item = (usize, &'a [u8], u64)>) {
+        let Self::Requests { bytes, settings_bytes } = self else { return };
+        bytes.truncate(*settings_bytes);
+        for (db, key, token) in locks {
+            Control::Hold(Hold { db, key, token }).write(bytes);
+            if bytes.len() > AGENT_STATE_BYTES_MAX {
+                *self = Self::Fixed;
+                return;
+            }
+        }
     }
 }
 
@@ -43,6 +59,8 @@ pub(crate) struct AgentLink {
     /// How long the next request has been blocked on earlier links.
     pub(crate) waited_ms: u32,
     pub(crate) state: LinkState,
+    /// That of the session locks in `state`.
+    pub(crate) locks_version: u64,
     /// A transaction has chosen the user, and the agent cannot repeat that.
     pub(crate) has_hidden_login: bool,
     /// The flags and the database of the client after its last request, for the reply to a blocked one.
@@ -66,7 +84,12 @@ impl Session {
             last_repeated: attach.sent,
             is_restoring,
             waited_ms: 0,
-            state: if is_restoring { LinkState::Outdated } else { LinkState::Requests(Vec::new()) },
+            state: if is_restoring {
+                LinkState::Outdated
+            } else {
+                LinkState::Requests { bytes: Vec::new(), settings_bytes: 0 }
+            },
+            locks_version: 0,
             has_hidden_login: false,
             flags: ReplyFlags::empty(),
             db: 0,

@@ -191,7 +191,7 @@ pub(super) fn finish_reply(
         session.interrupt();
     }
     let mut flags = link.flags | events;
-    flags.set(ReplyFlags::FIXED, link.has_hidden_login || !matches!(link.state, LinkState::Requests(_)));
+    flags.set(ReplyFlags::FIXED, link.has_hidden_login || !matches!(link.state, LinkState::Requests { .. }));
     let bytes_max = match session.has(SessionFlags::KILLED) {
         // The reply may have exceeded a limit, and be incomplete.
         true => 0,
@@ -203,7 +203,7 @@ pub(super) fn finish_reply(
         link.unlogged.push(&out[start..], bytes_max);
     }
     let note: &[u8] = match &link.state {
-        LinkState::Requests(requests) if events.contains(ReplyFlags::NEW_STATE) => requests,
+        LinkState::Requests { bytes, .. } if events.contains(ReplyFlags::NEW_STATE) => bytes,
         _ => &[],
     };
     frame::finish(out, start, Kind::Reply, flags, note);

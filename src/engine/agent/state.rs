@@ -6,7 +6,7 @@
 use super::close;
 use super::replies::note_request;
 use crate::acl::Origin;
-use crate::agent_protocol::control::{Control, Hold, Resume, write_request};
+use crate::agent_protocol::control::{Hold, Resume, write_request};
 use crate::agent_protocol::frame::{self, CloseReason, HEADER_BYTES, ReplyFlags};
 use crate::engine::{Engine, Flow};
 use crate::limits::AGENT_STATE_BYTES_MAX;
@@ -28,30 +28,45 @@ impl Engine {
     /// Updates [`AgentLink::state`] after a request. Returns whether it has changed.
     #[inline]
     pub(super) fn update_state(&mut self, session: &Session, link: &mut AgentLink, may_differ: bool) -> bool {
-        let (has_locks, tracking) = (session.has(SessionFlags::SESSION_LOCK), self.local.clients.tracking());
+        let tracking = self.local.clients.tracking();
         let is_tracking = !tracking.is_empty() && tracking.tracker(session.id).is_some();
-        if !(may_differ || has_locks || is_tracking || matches!(link.state, LinkState::Outdated)) {
-            return false;
-        }
-        let mut requests = std::mem::take(&mut self.local.links.state_buffer);
-        requests.clear();
-        let description = self.describe_connection(session, link.db, &mut requests).map(|()| &requests);
-        let has_changed = link.state.update(description);
-        if requests.len() <= AGENT_STATE_BYTES_MAX {
-            self.local.links.state_buffer = requests;
-        }
-        if has_changed && has_locks {
+        let has_locks = session.has(SessionFlags::SESSION_LOCK);
+        let may_differ = match link.state {
+            LinkState::Requests { .. } => may_differ || is_tracking,
+            // The locks may fit again.
+            LinkState::Fixed => may_differ || is_tracking || has_locks,
+            LinkState::Outdated => true,
+        };
+        let mut has_changed = may_differ && self.update_settings(session, link);
+        if has_locks {
+            let (locks, version) = self.replica.state.session_locks_of(session.id);
+            has_changed |= std::mem::replace(&mut link.locks_version, version) != version;
+            match locks.len() {
+                _ if !has_changed => return false,
+                ..=NAMES_MAX => link.state.set_locks(locks),
+                _ => link.state = LinkState::Fixed,
+            }
             // The agent must not forget a lock whose release by another client is not committed.
             self.replica.recorder.touch_all();
         }
         has_changed
     }
 
+    /// See [`LinkState::set_settings`].
+    fn update_settings(&mut self, session: &Session, link: &mut AgentLink) -> bool {
+        let mut requests = std::mem::take(&mut self.local.links.state_buffer);
+        requests.clear();
+        let description = self.describe_settings(session, link.db, &mut requests).map(|()| &*requests);
+        let has_changed = link.state.set_settings(description);
+        if requests.len() <= AGENT_STATE_BYTES_MAX {
+            self.local.links.state_buffer = requests;
+        }
+        has_changed
+    }
+
     /// `None` if no requests can restore the connection.
-    #[inline]
-    fn describe_connection(&self, session: &Session, db: usize, out: &mut Vec<u8>) -> Option<()> {
-        let locks = self.replica.state.session_locks_of(session.id);
-        if session.has(SessionFlags::MONITOR | SessionFlags::SYNC_STREAM) || locks.len() > NAMES_MAX {
+    fn describe_settings(&self, session: &Session, db: usize, out: &mut Vec<u8>) -> Option<()> {
+        if session.has(SessionFlags::MONITOR | SessionFlags::SYNC_STREAM) {
             return None;
         }
         write_options(session, db, out);
@@ -59,7 +74,6 @@ impl Engine {
         if let Some(tracker) = tracker {
             write_tracking(tracker, out)?;
         }
-        locks.for_each(|(db, key, token)| Control::Hold(Hold { db, key, token }).write(out));
         if session.has(SessionFlags::SUBSCRIBED) {
             // After them, RESP2 allows no other command.
             self.write_subscriptions(session, out)?;

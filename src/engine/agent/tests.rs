@@ -4,7 +4,7 @@ use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
 use crate::config::Config;
 use crate::journal::{Memory, WriteClass};
-use crate::limits::{RECEIPT_BYTES_MAX, RECEIPT_KEPT_MS};
+use crate::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_KEPT_MS};
 use crate::replication::mistake::{Mistake, make};
 use crate::transcript::{AgentClient, Link, Stage, config_of};
 
@@ -183,6 +183,37 @@ fn session_locks_continue_until_the_client_leaves() {
     setup.client.relay.end(CloseReason::Client, setup.client.now);
     setup.replies();
     setup.cut().stage.play("A: DBSIZE\nA= :0");
+}
+
+#[test]
+fn the_state_follows_each_change_of_session_locks_and_settings() {
+    for (change, db) in [("DEL b", 1), ("DEL b\nA: SWAPDB 1 2", 2)] {
+        let mut setup = Setup::new(&[]);
+        setup.ask("SELECT 1; LOCK a o SESSION; LOCK b o SESSION; CLIENT SETNAME n; LOCK c o SESSION; UNLOCK a o");
+        setup.stage.play(&format!("A: SELECT 1\nA: {change}"));
+        setup.ask("GET k");
+        assert_eq!(setup.cut().ask("CLIENT GETNAME"), r#""n""#);
+        setup.ask("SUBSCRIBE holdfast_queue:a");
+        setup.cut().replies();
+        assert_eq!(setup.pass(30_000).client.relay.phase(), Phase::Serving);
+        setup.stage.play(&format!("B: SELECT {db}\nB= +OK\nB: KEYS *\nB= [\"c\"]"));
+    }
+}
+
+#[test]
+fn a_connection_continues_only_while_its_session_locks_fit_into_the_state() {
+    let keys: Vec<_> = (0..10).map(|nth| nth.to_string().repeat(AGENT_STATE_BYTES_MAX / 10)).collect();
+    for releases in [false, true] {
+        let mut setup = Setup::new(&[]);
+        keys.iter().for_each(|key| drop(setup.ask(&format!("LOCK {key} o SESSION"))));
+        if releases {
+            setup.ask(&format!("UNLOCK {} o", keys[0]));
+            setup.cut().replies();
+            assert_eq!(setup.pass(30_000).ask("DBSIZE"), ":9");
+        } else {
+            setup.cut().assert_closes(CloseReason::State);
+        }
+    }
 }
 
 #[test]

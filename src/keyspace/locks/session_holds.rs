@@ -123,9 +123,15 @@ impl State {
         self.sessions = sessions;
     }
 
-    /// The database, key and token of each session lock of one client.
-    pub(crate) fn session_locks_of(&self, client: ClientId) -> impl ExactSizeIterator<Item = (usize, &[u8], u64)> {
-        self.sessions.holds_of(client).map(|holds| holds.iter()).unwrap_or_default().map(|hold| self.read_hold(*hold))
+    /// The database, key and token of each session lock of one client, and a number that changes with them.
+    #[inline]
+    pub(crate) fn session_locks_of(
+        &self,
+        client: ClientId,
+    ) -> (impl ExactSizeIterator<Item = (usize, &[u8], u64)>, u64) {
+        let found = self.sessions.holds_of(client).map(|(holds, version)| (holds.iter(), version));
+        let (holds, version) = found.unwrap_or_default();
+        (holds.map(|hold| self.read_hold(*hold)), version)
     }
 
     /// The locks of all sessions, for the next leader.
