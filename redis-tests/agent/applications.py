@@ -1,50 +1,31 @@
 """Client libraries with their default settings and one address, while the leader is killed and frozen."""
 
-import contextlib
 import itertools
 import os
-import select
 import statistics
 import subprocess
 from pathlib import Path
 
 import faults
 from lib import CLIENTS, ROOT
-from lib.jvm import with_redisson
-from lib.processes import running
-from lib.waiting import LIMIT_S
+from lib.cycles import Cycles
+from lib.processes import dialogue
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
-PERMITS = b"3"
-
-
-@contextlib.contextmanager
-def program(*command, environment=None):
-    """Yields a function that sends a line to the program, and returns the line with which it answers."""
-    with running(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment) as process:
-        def tell(line):
-            print(line, file=process.stdin, flush=True)
-            assert select.select([process.stdout], [], [], 3 * LIMIT_S)[0], f"no answer to {line}"
-            return process.stdout.readline().strip()
-
-        yield tell
 
 
 def redisson(client, count, versions):
     for version in versions:
-        command, pauses = [*with_redisson(version), PROGRAMS / "Loops.java"], {}
+        pauses = {}
         with (client.check(f"Redisson {version} through {count} faults"), faults.cluster_with_agent() as (nodes, agent),
-              program(*command, agent.port) as tell):
+              Cycles(version, [agent.port]) as cycles):
             for fault in itertools.islice(itertools.cycle([faults.kill, faults.freeze]), count):
                 nodes.wait_for_followers()
-                assert tell("start") == "ok" and tell("progress").isdigit()
+                cycles.start()
                 with fault(nodes, nodes.leader()):
-                    pauses.setdefault(fault.__name__, []).append(int(tell("progress")))
+                    pauses.setdefault(fault.__name__, []).append(cycles.wait_for_progress())
                 nodes.wait_for_followers()
-                errors = tell("stop")
-                assert errors == "[]", errors
-                assert agent.ask("KEYS", "lock*") == [], "a lock is left"
-                assert agent.ask("MGET", *agent.ask("KEYS", "semaphore*")) == [PERMITS] * 4, "wrong permits"
+                cycles.stop_and_check(agent)
             assert not agent.closed(), agent.closed()
             for name, times in pauses.items():
                 print(f"  Redisson {version}, {name}: a median pause of {statistics.median(times):.0f} ms", flush=True)
@@ -67,7 +48,7 @@ def libraries(client):
     environment = {**os.environ, "NODE_PATH": str(client.npm(ioredis="6.2.0") / "node_modules")}
     for name, command in holders(client).items():
         with (client.check(f"{name} holds and releases a lock"), faults.cluster_with_agent() as (nodes, agent),
-              program(*command, agent.port, name, environment=environment) as tell):
+              dialogue([*command, agent.port, name], env=environment) as tell):
             for fault in (faults.kill, faults.freeze):
                 for step, is_held in [("hold", 1), ("release", 0)]:
                     nodes.wait_for_followers()

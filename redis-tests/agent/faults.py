@@ -22,10 +22,18 @@ def cluster_with_agent(*options, make_cluster=Cluster):
 
 
 @contextmanager
-def kill(cluster, node):
-    node.kill()
+def down(cluster, node, end):
+    end()
     yield
     node.start(cluster.nodes)
+
+
+def kill(cluster, node):
+    return down(cluster, node, node.kill)
+
+
+def restart(cluster, node):
+    return down(cluster, node, node.terminate)
 
 
 @contextmanager
@@ -33,13 +41,6 @@ def freeze(_, node):
     node.stop()
     yield
     node.resume()
-
-
-@contextmanager
-def restart(cluster, node):
-    node.terminate()
-    yield
-    node.start(cluster.nodes)
 
 
 @contextmanager

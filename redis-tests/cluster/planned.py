@@ -10,18 +10,17 @@ import subprocess
 import time
 from pathlib import Path
 
+from lib.cycles import SEMAPHORES, Cycles
 from lib.nodes import Cluster
 from lib.processes import free_port, listens, running
 from lib.waiting import wait_until
-from redisson import VERSIONS, java
+from redisson import VERSIONS
 
-PROGRAM = Path(__file__).resolve().parent / "programs" / "Cycles.java"
 INSTALL = Path(__file__).resolve().parents[2] / ".ci" / "install"
 FAILOVERS = int(os.environ.get("PLANNED_FAILOVERS", "20"))
 RESTARTS = int(os.environ.get("PLANNED_RESTARTS", "3"))
 # Redisson 4 repeats a request after one to two seconds. If each attempt meets another change, it gives up.
 RETRY_S = 2
-SEMAPHORES = [f"semaphore:{number}" for number in range(4)]
 HAPROXY = """
 listen holdfast
     bind 127.0.0.1:{port}
@@ -80,21 +79,14 @@ def restart(cluster, pause_s):
 
 
 def check(cluster, version, ports, disturb):
-    file = Path(cluster.folder, "client")
-    with file.open("w") as out, running([*java(version), "-XX:TieredStopAtLevel=1", PROGRAM, *ports],
-                                        stdin=subprocess.PIPE, stdout=out, stderr=out) as client:
+    with Cycles(version, ports) as cycles:
+        cycles.start()
         try:
-            wait_until("Redisson has started", lambda: "started\n" in file.read_text(), 90)
             disturb(cluster, RETRY_S if len(ports) > 1 else 0)
-            client.stdin.close()
-            assert client.wait(60) == 0
+            print(f"the longest cycle took {cycles.wait_for_progress()} ms", flush=True)
         finally:
-            lines = [line[:600] for line in file.read_text().splitlines() if line.startswith(("fault", "ended"))]
-            print(*lines[:20], sep="\n", flush=True)
-    assert len(lines) == 1, "Redisson has reported faults"
-    leader = cluster.leader().connect()
-    assert leader.ask("KEYS", "lock:*") == [], "locks are left"
-    assert leader.ask("MGET", *SEMAPHORES) == [b"3"] * 4, "permits were counted twice"
+            # An error of Redisson explains why the work has stopped.
+            cycles.stop_and_check(cluster.leader())
 
 
 def check_all(disturb, one_address):

@@ -5,6 +5,7 @@ import itertools
 import multiprocessing
 import os
 import random
+import select
 import signal
 import socket
 import subprocess
@@ -50,6 +51,18 @@ def running(command, **options):
             yield process
         finally:
             process.kill()
+
+
+@contextlib.contextmanager
+def dialogue(command, **options):
+    """Yields a function that sends a line to the program, and returns the line with which it answers."""
+    with running(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, **options) as process:
+        def tell(line):
+            print(line, file=process.stdin, flush=True)
+            assert select.select([process.stdout], [], [], 3 * LIMIT_S)[0], f"no answer to {line}"
+            return process.stdout.readline().strip()
+
+        yield tell
 
 
 def children(pid):
