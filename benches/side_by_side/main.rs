@@ -282,7 +282,7 @@ fn lock_manager_tables(options: &Options, servers: &[Server]) -> io::Result<Stri
 
 /// The restart and the memory with a million locks. Ten million only if a word asks for them.
 fn many_locks_tables(options: &Options, servers: &[Server]) -> io::Result<String> {
-    let (locks, pause_s) = if options.little { (100, 0) } else { ((1e6 * options.scale) as usize, 3) };
+    let (locks, pause_s) = if options.little { (100, 0) } else { (1_000_000, 3) };
     let mut text = String::new();
     if options.wants(many_locks::RESTART) {
         text += &many_locks::compare_restarts(servers, locks, options.rounds)?;
