@@ -80,7 +80,7 @@ fn main() -> io::Result<()> {
     let names: Vec<_> = servers.iter().map(|server| server.name).collect();
     let mut text = heading(&options, &servers);
     if !rows.is_empty() {
-        text.push_str(&report::table(&names, &rows));
+        text.push_str(&format!("{}\n{}", report::against_the_best(&rows), report::table(&names, &rows)));
     }
     if options.wants(floor::NAME) {
         let is_measured = |it: &&Workload| ["cycle, no pipeline", "PING, no pipeline"].contains(&it.name);

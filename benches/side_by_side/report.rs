@@ -94,6 +94,22 @@ fn table_of(columns: &[Column], servers: &[&str], rows: &[Row]) -> String {
     text
 }
 
+/// A narrow table: the medians of holdfast, each with its ratio to the other server that is best in this unit.
+pub(crate) fn against_the_best(rows: &[Row]) -> String {
+    let units: Vec<_> = COLUMNS.iter().map(|(unit, ..)| *unit).collect();
+    let mut text = format!("| workload | {} |\n|---|{}\n", units.join(" | "), "---:|".repeat(units.len()));
+    for row in rows {
+        let cell = |(_, digits, more_is_better, values): &Column| {
+            let ours = values(&row.figures[0]);
+            let ratios = row.figures[1..].iter().map(|theirs| ratio(ours, values(theirs), *more_is_better));
+            format!("{:.digits$} ({:.2}x)", median(ours), ratios.fold(f64::NAN, f64::min))
+        };
+        let cells: Vec<_> = COLUMNS.iter().map(cell).collect();
+        writeln!(text, "| {} | {} |", row.name, cells.join(" | ")).expect("a string");
+    }
+    text
+}
+
 /// The CPU ratios as horizontal bars, with a line where both are equal.
 pub(crate) fn chart(servers: &[&str], rows: &[Row]) -> String {
     const LEFT: f64 = 330.0;
