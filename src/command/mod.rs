@@ -169,8 +169,7 @@ pub(crate) fn apply_effects<'a>(
             continue;
         }
         if let [packed_keys::RESERVE_EFFECT, count] = argv[..] {
-            let count = crate::number::parse_int(count).and_then(|count| u32::try_from(count).ok());
-            state.reserve_keys(db, count.ok_or("an invalid number of keys")?);
+            packed_keys::reserve(state, db, count).ok_or("an invalid number of keys")?;
             continue;
         }
         if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {

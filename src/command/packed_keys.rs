@@ -9,7 +9,8 @@
 //! Numbers are LEB128, and bytes follow their length. Earlier effects create the key of a record without a value.
 
 use crate::journal::Effects;
-use crate::keyspace::{DbHandle, NewDeadline, Origin, Token};
+use crate::keyspace::{DbHandle, NewDeadline, Origin, State, Token};
+use crate::number::parse_int;
 use crate::time::{Deadline, Millis};
 use crate::value::{EncodingLimits, Hash, IntBuffer, StringValue, Value};
 
@@ -174,6 +175,11 @@ pub(super) fn apply(mut keys: DbHandle<'_>, records: &[u8], limits: &EncodingLim
     Some(())
 }
 
+/// Applies the argument of [`RESERVE_EFFECT`]; `None` if it is invalid.
+pub(super) fn reserve(state: &mut State, db: usize, count: &[u8]) -> Option<()> {
+    u32::try_from(parse_int(count)?).ok().map(|count| state.reserve_keys(db, count))
+}
+
 impl Flags {
     fn origin(self) -> Origin {
         match self {
@@ -243,7 +249,6 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
     use crate::journal::Entry;
-    use crate::keyspace::State;
     use proptest::prelude::*;
 
     fn apply_records(records: &[u8]) -> Result<State, String> {
@@ -277,8 +282,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn changed_bytes_never_cause_a_panic(at in 0..RECORDS.len(), bytes in prop::collection::vec(any::<u8>(), 0..12)) {
-            if let Ok(state) = apply_records(&[&RECORDS[..at], &bytes, &RECORDS[at + 1..]].concat()) {
+        fn changed_bytes_never_cause_a_panic(at in 0..RECORDS.len(), bytes: [u8; 12], len in 0..12_usize) {
+            if let Ok(state) = apply_records(&[&RECORDS[..at], &bytes[..len], &RECORDS[at + 1..]].concat()) {
                 prop_assert!(state.all().all(|(.., value, _)| matches!(value, Value::String(_)) || !value.is_empty()));
             }
         }

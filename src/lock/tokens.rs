@@ -116,7 +116,8 @@ mod tests {
         fn tokens_agree_with_a_map(steps in prop::collection::vec((0..12_u32, any::<Option<(u32, bool)>>()), 1..100)) {
             let (mut tokens, mut model) = (Tokens::default(), BTreeMap::new());
             for (nth, token) in steps {
-                let (handle, token) = (nth * 50, token.map(|(number, session)| Token { number: number.into(), session }));
+                let handle = nth * 50;
+                let token = token.map(|(number, session)| Token { number: number.into(), session });
                 if let Some(token) = token {
                     tokens.set(handle, token);
                     model.insert(handle, token);

@@ -82,10 +82,11 @@ mod tests {
             index.remove_until(removed as u64);
             for entry in &log[removed..] {
                 let run = index.find(entry.0.number).expect("it was written");
-                let is_read = |it: Span| it.segment == run.span.segment && (run.span.start..run.span.end).contains(&it.start);
+                let Span { segment, start, end } = run.span;
+                let is_read = |it: Span| it.segment == segment && (start..end).contains(&it.start);
                 let found = written.iter().find(|(id, span)| id.number == entry.0.number && is_read(*span));
                 prop_assert_eq!((found, run.term), (Some(entry), entry.0.term));
-                prop_assert!(run.span == entry.1 || run.span.end - run.span.start <= RUN_BYTES_MAX);
+                prop_assert!(run.span == entry.1 || end - start <= RUN_BYTES_MAX);
             }
             prop_assert_eq!(index.find(log.len() as u64 + 1), None);
         }

@@ -362,6 +362,17 @@ fn session_lock_survives_a_rebuild_after_the_timeout_was_lowered() {
 }
 
 #[test]
+fn extension_never_shortens_a_lease() {
+    let mut stage = Stage::new();
+    stage.play("A: SET lock a PX 1000\nA= +OK");
+    for (ttl_ms, left_ms) in [(500, 1000), (2000, 2000)] {
+        let deadline = crate::time::Deadline::after(stage.engine.replica.now, ttl_ms).expect("no overflow");
+        stage.engine.replica.db_handle(0).extend_lease(b"lock", deadline);
+        stage.play(&format!("A: PTTL lock\nA= :{left_ms}"));
+    }
+}
+
+#[test]
 fn restart_with_a_shorter_timeout_keeps_the_logged_lease() {
     for attempt in ["", "B: LOCK lock a SESSION XX\nB~ :\nB.close"] {
         let mut stage = Stage::with_options(&["--lock-session-timeout", "60"]);
