@@ -539,7 +539,8 @@ fn nested_coroutines_at_the_memory_limit_do_not_end_the_server() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn measured_client_without_a_password_gets_little_output_during_a_slow_script() {
     let server = Server::start(&["--requirepass", "p", "--busy-reply-threshold", "10"]);
-    let [mut client, mut other, mut stranger] = [(); 3].map(|()| server.connect());
+    let [mut client, mut other] = [(); 2].map(|()| server.connect());
+    let mut stranger = Connection::with_small_buffer(server.port);
     assert_eq!([client.ask("AUTH p"), other.ask("AUTH p")], ["+OK"; 2]);
     client.send("EVAL 'while true do end' 0");
     wait_until_busy(&mut other);

@@ -3,8 +3,9 @@
 use crate::text;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use socket2::{Domain, Socket, Type};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
@@ -139,11 +140,19 @@ pub(crate) fn free_port() -> u16 {
         let next = std::process::id().wrapping_mul(61).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
         let port = 20_000 + u16::try_from(next % 12_000).expect("it is small");
         let Ok(reservation) = UdpSocket::bind(("127.0.0.1", port)) else { continue };
-        if TcpListener::bind(("0.0.0.0", port)).is_ok() {
+        // It does not listen: a process that another thread starts has the socket for a moment, and would seem to be
+        // the server.
+        let probe = tcp_socket();
+        probe.set_reuse_address(true).expect("an option");
+        if probe.bind(&SocketAddr::from(([0; 4], port)).into()).is_ok() {
             RESERVED.lock().expect("no test panics here").push(reservation);
             return port;
         }
     }
+}
+
+fn tcp_socket() -> Socket {
+    Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket")
 }
 
 /// A socket, or TLS on a socket.
@@ -162,7 +171,19 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to a port of this machine.
     pub(crate) fn to(port: u16) -> Self {
-        let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts");
+        Self::plain(TcpStream::connect(("127.0.0.1", port)).expect("the server accepts"))
+    }
+
+    /// A connection for a client that does not read. With a buffer that can grow, Linux scales the window in steps of a
+    /// kilobyte, and shorter replies never close it. The buffer then overflows, and the sending side stalls too.
+    pub(crate) fn with_small_buffer(port: u16) -> Self {
+        let socket = tcp_socket();
+        socket.set_recv_buffer_size(16 << 10).expect("an option");
+        socket.connect(&SocketAddr::from(([127, 0, 0, 1], port)).into()).expect("the server accepts");
+        Self::plain(socket.into())
+    }
+
+    fn plain(stream: TcpStream) -> Self {
         stream.set_nodelay(true).expect("an option");
         let socket = stream.try_clone().expect("a descriptor");
         Self::through(Box::new(stream), socket)

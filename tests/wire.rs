@@ -86,11 +86,14 @@ fn measured_earlier_request_on_another_connection_runs_first() {
 #[test]
 fn unauthenticated_client_cannot_fill_memory_with_replies() {
     let server = Server::start(&["--requirepass", "secret"]);
-    let mut client = server.connect();
-    assert_eq!(client.ask("PING"), "-NOAUTH Authentication required.");
-    let requests = b"PING\r\n".repeat(1_000_000);
-    let sent = client.try_send_raw(&requests);
-    assert!(!sent || client.is_closed_within(Duration::from_secs(5)));
+    for batch_len in [1, 10_000] {
+        let mut client = Connection::with_small_buffer(server.port);
+        assert_eq!(client.ask("PING"), "-NOAUTH Authentication required.");
+        // The buffers of the kernel take a part of the replies and of the requests.
+        let batch = b"SET x 5\r\n".repeat(batch_len);
+        assert!((0..10_000_000 / batch_len).any(|_| !client.try_send_raw(&batch)));
+    }
+    assert_eq!(server.connect().ask("AUTH secret"), "+OK");
 }
 
 #[test]
