@@ -50,3 +50,29 @@ pub(super) fn remove_file(path: &Path, bytes: u64) -> io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{Duration, Instant};
+
+    #[test]
+    fn large_file_loses_its_name_at_once_and_its_space_on_another_thread() {
+        let dir = crate::transcript::Scratch::new();
+        let path = dir.path().join("large");
+        let file = File::create(&path).expect("a file");
+        let has_space = free_bytes(&file) > Some(2 * FREE_BYTES_MIN);
+        drop(file);
+        let turn = TURN.lock();
+        remove_file(&path, LARGE_BYTES).expect("it exists");
+        assert!(!path.exists());
+        assert!(!has_space || UNFREED_BYTES.load(Relaxed) >= LARGE_BYTES, "the file waits for its turn");
+        assert!(remove_file(&path, LARGE_BYTES).is_err_and(|error| error.kind() == io::ErrorKind::NotFound));
+        drop(turn);
+        let start = Instant::now();
+        while UNFREED_BYTES.load(Relaxed) > 0 {
+            assert!(start.elapsed() < Duration::from_secs(60), "the file stays open");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+}
