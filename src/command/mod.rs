@@ -37,7 +37,7 @@ pub use error::{CLIPPED_MAX, CommandError, clip_word};
 pub use growth::data_bytes;
 pub(crate) use growth::data_bytes_in;
 pub(crate) use levels::{LEVEL_EFFECT, effect_level, fits_level, own_effect_level, payload_level};
-pub(crate) use snapshot::{KeyCounts, KeyFormat};
+pub(crate) use snapshot::KeyFormat;
 pub use snapshot::{Packer, snapshot};
 pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
 

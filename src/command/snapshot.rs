@@ -39,15 +39,6 @@ impl KeyFormat {
     }
 }
 
-/// The databases that have keys, each with the number of its keys.
-pub(crate) struct KeyCounts(Vec<(usize, usize)>);
-
-impl KeyCounts {
-    pub(crate) fn of(state: &State) -> Self {
-        Self((0..state.databases()).map(|db| (db, state.db(db).len())).filter(|(_, count)| *count > 0).collect())
-    }
-}
-
 /// Converts a data set to entries, one key at a time.
 pub struct Packer {
     at: Millis,
@@ -56,6 +47,8 @@ pub struct Packer {
     scripts: Vec<StoredScript>,
     /// The effects of the entries with the receipts.
     receipts: Vec<Effects>,
+    /// The databases that have keys, each with the number of its keys.
+    key_counts: Vec<(usize, usize)>,
     /// See [`Packer::up_to`].
     level: FeatureLevel,
     /// `None` with [`KeyFormat::Commands`].
@@ -86,7 +79,15 @@ impl Packer {
             }
             receipts.last_mut().expect("it was just added").push(0, effect);
         });
-        Self { at, effects, scripts: state.scripts.all(), receipts, level: FeatureLevel::SUPPORTED, packed: None }
+        let key_counts = (0..state.databases()).map(|db| (db, state.db(db).len())).filter(|(_, count)| *count > 0);
+        Self {
+            at,
+            effects,
+            scripts: state.scripts.all(),
+            receipts,
+            key_counts: key_counts.collect(),
+            ..Self::for_keys()
+        }
     }
 
     /// Omits the marks of keys and the receipts if they need a higher level. They are no data.
@@ -99,18 +100,18 @@ impl Packer {
         Self { packed: (format == KeyFormat::Packed).then(PackedKeys::default), ..self }
     }
 
-    /// Announces the keys that will be added, if the format allows that, so that they load faster.
-    pub(crate) fn announce(&mut self, counts: &KeyCounts) {
-        for (db, count) in counts.0.iter().filter(|_| self.packed.is_some()) {
+    /// Announces that all keys will be added, if the format allows that, so that they load faster.
+    pub(crate) fn announce(&mut self) {
+        for (db, count) in self.key_counts.iter().filter(|_| self.packed.is_some()) {
             self.effects.push(*db, &[packed_keys::RESERVE_EFFECT, count.to_string().as_bytes()]);
         }
     }
 
     /// Adds all keys of `state`, and finishes.
     pub(crate) fn add_all(mut self, state: &State, mut take: impl FnMut(Entry)) {
-        self.announce(&KeyCounts::of(state));
-        for (db, key, value, deadline) in state.all() {
-            self.add_of_origin((db, key, state.origin(db, key)), value, deadline, state.token(db, key), &mut take);
+        self.announce();
+        for (key, value, deadline, token) in state.all_with_marks() {
+            self.add_of_origin(key, value, deadline, token, &mut take);
         }
         self.finish().for_each(take);
     }
@@ -122,6 +123,7 @@ impl Packer {
             effects: Effects::default(),
             scripts: Vec::new(),
             receipts: Vec::new(),
+            key_counts: Vec::new(),
             level: FeatureLevel::SUPPORTED,
             packed: None,
         }
@@ -180,7 +182,7 @@ impl Packer {
 
     /// Returns the last entries. The only one may be empty.
     pub fn finish(self) -> impl Iterator<Item = Entry> {
-        let Self { at, mut effects, scripts, receipts, level, packed } = self;
+        let Self { at, mut effects, scripts, receipts, level, packed, .. } = self;
         packed.into_iter().for_each(|mut packed| packed.flush(&mut effects));
         let receipts = receipts.into_iter().filter(move |_| level >= FeatureLevel::THREE);
         let mut scripts = scripts.into_iter();

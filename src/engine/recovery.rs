@@ -148,6 +148,7 @@ impl Engine {
                 return Err(error);
             }
         }
+        // Some copies also depend on State, for example on its source.
         self.local.copy_settings(&mut self.replica);
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! [`State`]: all that the journal can rebuild. These are the databases, the libraries of functions, the offset
 //! between wall time and server time, and what the nodes of a cluster share.
 
-use super::Receipts;
 use super::cluster_settings::ClusterSettings;
 use super::db::{Db, top};
 use super::db_handle::DbHandle;
@@ -10,6 +9,7 @@ use super::recorder::Recorder;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
 use super::source::Source;
+use super::{Origin, Receipts, Token};
 use crate::lock::HoldId;
 use crate::lock::claim::StoredPlaces;
 use crate::lock::libraries::registry::FreedLocks;
@@ -246,9 +246,18 @@ impl State {
 
     /// All keys of all databases with value and deadline, in no defined order, expired keys included.
     pub fn all(&self) -> impl Iterator<Item = (usize, &[u8], &Value, Option<Deadline>)> {
+        self.all_with_marks().map(|((db, key, _), value, deadline, _)| (db, key, value, deadline))
+    }
+
+    /// As [`State::all`], with the origin and the token of each key.
+    pub(crate) fn all_with_marks(
+        &self,
+    ) -> impl Iterator<Item = ((usize, &[u8], Origin), &Value, Option<Deadline>, Option<Token>)> {
         self.dbs.iter().enumerate().flat_map(move |(index, db)| {
-            let items = db.items.iter();
-            items.map(move |(handle, item)| (index, item.key.as_bytes(), &item.value, self.deadline(index, handle)))
+            db.items.iter().map(move |(handle, item)| {
+                let key = (index, item.key.as_bytes(), item.lease.origin());
+                (key, &item.value, self.deadline(index, handle), db.tokens.get(handle))
+            })
         })
     }
 

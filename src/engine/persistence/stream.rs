@@ -1,7 +1,7 @@
 //! The receiving end of a snapshot: the thread that writes the snapshot reads the scanned keys from it.
 
 use super::omitted_keys::OmittedKeys;
-use crate::command::{KeyCounts, Packer};
+use crate::command::Packer;
 use crate::exchange::{SettingNotes, image_format};
 use crate::journal::Entry;
 use crate::keyspace::{CapturedItem, State};
@@ -29,7 +29,6 @@ impl Batch {
 pub(crate) struct SnapshotStream {
     batches: Receiver<Batch>,
     packer: Packer,
-    key_counts: KeyCounts,
     /// Wall time minus server time.
     pub(crate) wall_offset_ms: i64,
     /// The oldest format of an image that can contain the keys.
@@ -47,7 +46,6 @@ impl SnapshotStream {
         Self {
             batches,
             packer,
-            key_counts: KeyCounts::of(state),
             wall_offset_ms,
             format: image_format(state),
             last_token,
@@ -75,7 +73,7 @@ impl SnapshotStream {
     ) -> io::Result<()> {
         let mut packer = self.packer;
         if omitted.is_none() {
-            packer.announce(&self.key_counts);
+            packer.announce();
         }
         receive(&self.batches, |key| {
             if omitted.is_some_and(|omitted| omitted.contains(&key)) {
