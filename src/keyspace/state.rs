@@ -22,6 +22,9 @@ use ahash::RandomState;
 use smallvec::SmallVec;
 use std::hash::{BuildHasher, Hasher};
 
+/// The database, name and origin of a key; then its value, deadline and token.
+type MarkedItem<'a> = ((usize, &'a [u8], Origin), &'a Value, Option<Deadline>, Option<Token>);
+
 /// The data set. Two states are equal if their databases contain equal keys with equal values and deadlines, and their
 /// libraries, scripts and cluster settings are equal.
 pub struct State {
@@ -250,9 +253,7 @@ impl State {
     }
 
     /// As [`State::all`], with the origin and the token of each key.
-    pub(crate) fn all_with_marks(
-        &self,
-    ) -> impl Iterator<Item = ((usize, &[u8], Origin), &Value, Option<Deadline>, Option<Token>)> {
+    pub(crate) fn all_with_marks(&self) -> impl Iterator<Item = MarkedItem<'_>> {
         self.dbs.iter().enumerate().flat_map(move |(index, db)| {
             db.items.iter().map(move |(handle, item)| {
                 let key = (index, item.key.as_bytes(), item.lease.origin());

@@ -54,7 +54,7 @@ pub(super) fn remove_file(path: &Path, bytes: u64) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     #[test]
     fn large_file_loses_its_name_at_once_and_its_space_on_another_thread() {
@@ -69,10 +69,10 @@ mod tests {
         assert!(!has_space || UNFREED_BYTES.load(Relaxed) >= LARGE_BYTES, "the file waits for its turn");
         assert!(remove_file(&path, LARGE_BYTES).is_err_and(|error| error.kind() == io::ErrorKind::NotFound));
         drop(turn);
-        let start = Instant::now();
-        while UNFREED_BYTES.load(Relaxed) > 0 {
-            assert!(start.elapsed() < Duration::from_secs(60), "the file stays open");
+        let is_freed = |_| {
             std::thread::sleep(Duration::from_millis(1));
-        }
+            UNFREED_BYTES.load(Relaxed) == 0
+        };
+        assert!((0..60_000).any(is_freed), "the file stays open");
     }
 }
