@@ -236,13 +236,13 @@ impl<W: Write> ImageFile<W> {
         self.last_token(state.last_token())?;
         self.settings(&SettingNotes::of(&state.cluster_settings))?;
         state.libraries().values().try_for_each(|code| self.library(code))?;
-        for (db, key, value, deadline) in state.all() {
-            self.origin(state.origin(db, key))?;
+        for ((db, key, origin), value, deadline, token) in state.all_with_marks() {
+            self.origin(origin)?;
             let pairs = match value {
                 Value::Hash(hash) if hash.has_deadlines() => Some(Value::Hash(hash.pairs().clone())),
                 _ => None,
             };
-            self.key(db, key, pairs.as_ref().unwrap_or(value), deadline, state.token(db, key))?;
+            self.key(db, key, pairs.as_ref().unwrap_or(value), deadline, token)?;
         }
         Ok(())
     }

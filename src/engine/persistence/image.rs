@@ -255,9 +255,9 @@ impl Storage<'_> {
         image.settings(&SettingNotes::of(&self.replica.state.cluster_settings))?;
         self.replica.state.libraries().values().try_for_each(|code| image.library(code))?;
         let mut delay = SaveDelay::new(self.config);
-        for (db, key, value, deadline) in self.replica.state.all() {
-            image.origin(self.replica.state.origin(db, key))?;
-            image.key(db, key, value, deadline, self.replica.state.token(db, key))?;
+        for ((db, key, origin), value, deadline, token) in self.replica.state.all_with_marks() {
+            image.origin(origin)?;
+            image.key(db, key, value, deadline, token)?;
             delay.sleep_after_key(&self.replica.clock);
         }
         image.finish()
