@@ -90,8 +90,8 @@ fn unauthenticated_client_cannot_fill_memory_with_replies() {
         let mut client = Connection::with_small_buffer(server.port);
         assert_eq!(client.ask("PING"), "-NOAUTH Authentication required.");
         // The buffers of the kernel take a part of the replies and of the requests.
-        let batch = b"SET x 5\r\n".repeat(batch_len);
-        assert!((0..10_000_000 / batch_len).any(|_| !client.try_send_raw(&batch)));
+        let batch = b"*3\r\n$3\r\nSET\r\n$1\r\nx\r\n$1\r\n5\r\n".repeat(batch_len);
+        assert!((0..1_000_000 / batch_len).any(|_| !client.try_send_raw(&batch)));
     }
     assert_eq!(server.connect().ask("AUTH secret"), "+OK");
 }
