@@ -151,7 +151,7 @@ pub(crate) fn free_port() -> u16 {
     }
 }
 
-fn tcp_socket() -> Socket {
+pub(crate) fn tcp_socket() -> Socket {
     Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket")
 }
 

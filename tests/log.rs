@@ -1,10 +1,9 @@
 //! The log file, and the limit on lines that unauthenticated clients cause.
 
 use crate::certificates::Certificates;
-use crate::harness::{Connection, Scratch, Server, command, free_port, wait_for_listener};
+use crate::harness::{Connection, Scratch, Server, command, free_port, tcp_socket, wait_for_listener};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
-use socket2::{Domain, Socket, Type};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -57,7 +56,7 @@ fn cluster_without_a_secret_logs_how_to_admit_a_node_with_a_new_address() {
         ["--logfile", "log"],
     ];
     let _server = Server::start_at(ports[0], &options.concat());
-    let node = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    let node = tcp_socket();
     node.bind(&SocketAddr::from(([127, 0, 0, 2], 0)).into()).expect("a local address");
     node.connect(&SocketAddr::from(([127, 0, 0, 1], ports[1])).into()).expect("it listens");
     let log = log_with(&dir, "Refused a connection from 127.0.0.2");
