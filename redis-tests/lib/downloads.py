@@ -35,6 +35,8 @@ class Downloads:
     def _once(self, folder, key, make):
         """Runs `make` to fill `folder`, unless an earlier call with the same `key` has done so."""
         mark = folder / ".made-of"
+        # Some folders contain absolute paths, so those of a moved checkout are made again.
+        key = f"{ROOT} {key}"
         folder.parent.mkdir(parents=True, exist_ok=True)
         # Suites that run at the same time share some folders.
         with open(f"{folder}.lock", "w") as lock:

@@ -21,10 +21,8 @@ class Packages(Downloads):
         """Returns an interpreter that imports holdfast_lock from its source."""
         python = self.venv("redis==8.2.1", "psycopg[binary]==3.3.2")
         link = next(python.parents[1].glob("lib/python*/site-packages")) / "holdfast_lock.pth"
-        source = f"{SOURCES / 'python' / 'src'}\n"
-        # The cache may come from a checkout at another place.
-        if not link.exists() or link.read_text() != source:
-            link.write_text(source)
+        if not link.exists():
+            link.write_text(f"{SOURCES / 'python' / 'src'}\n")
         return python
 
     def java_project(self):
