@@ -15,8 +15,10 @@ impl FeatureLevel {
     pub(crate) const TWO: Self = Self(2);
     /// Adds the effects and messages of version 0.2.0.
     pub(crate) const THREE: Self = Self(3);
+    /// Adds the effects and messages of version 0.3.0.
+    pub(crate) const FOUR: Self = Self(4);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::THREE;
+    pub(crate) const SUPPORTED: Self = Self::FOUR;
 }
 
 impl Display for FeatureLevel {
