@@ -18,7 +18,7 @@ from lib.packages import SOURCES, packages
 
 HERE = Path(__file__).resolve().parent
 GUIDES = sys.argv[1:] or ["README.md", *sorted(
-    str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md")),
+    str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md") if path.parent.name != "libraries"),
     *(f"clients/{language}/README.md" for language in ("python", "go", "node"))]
 JAVA = """
 import java.util.concurrent.*;
@@ -74,8 +74,8 @@ def sections(guide: str) -> Iterator[tuple[str, list[tuple[str, str]]]]:
     """The title of each section, and its code blocks that must run, as (language, text)."""
     page = (ROOT / guide).read_text().replace("10.0.0.", "127.0.0.")
     for section in re.split(r"^## ", page, flags=re.MULTILINE):
-        blocks = re.findall(r"^```(\w*)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
-        yield section.partition("\n")[0], [block for block in blocks if block[0] not in ("", "text")]
+        blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
+        yield section.partition("\n")[0], [(mark, text) for mark, text in blocks if mark.isalnum() and mark != "text"]
 
 
 def isolate():

@@ -1,20 +1,32 @@
 """A node fails while all libraries hold, wait and observe."""
 
 import queue
+import time
 from typing import NamedTuple
 
 import contract
+from clusters import FiveNodes
+from lib.nodes import Cluster
+from stage import urls
 
 TTL_S = 18
+# The shortest lease that outlasts the loss of any minority.
+SHORT_TTL_S = 4
 
 
 class Fault(NamedTuple):
     name: str
     hits_leader: bool
-    strike: object
+    hit: object
+    victims: int = 1
+    cluster: type = Cluster
+
+    def strike(self, nodes):
+        for node in nodes[:self.victims]:
+            self.hit(node)
 
     def line_up(self, cluster):
-        """The nodes, with the victim first."""
+        """The nodes, with the victims first."""
         nodes = [cluster.leader(), *cluster.followers()]
         return nodes if self.hits_leader else nodes[::-1]
 
@@ -25,9 +37,27 @@ ALL = [KILLED_LEADER, FROZEN_LEADER,
        Fault("a killed follower", False, lambda node: node.kill()),
        Fault("a frozen follower", False, lambda node: node.stop()),
        Fault("a planned change of the leader", True, lambda node: node.manage("FAILOVER"))]
+MINORITIES = [Fault("a frozen first address", False, lambda node: node.stop()), FROZEN_LEADER,
+              Fault("two frozen followers of five nodes", False, lambda node: node.stop(), 2, FiveNodes),
+              Fault("a frozen leader and follower of five nodes", True, lambda node: node.stop(), 2, FiveNodes)]
 
 
-def outlast(stage, wait_for_fault):
+def keeps_short_leases(stage, wait_for_fault):
+    """The holds begin at different times, so that the fault comes just before the renewal of one."""
+    driver, tasks = stage.driver, []
+    for _ in range(6):
+        tasks.append(driver.lock(stage.key(), ttl_s=SHORT_TTL_S).held())
+        time.sleep(SHORT_TTL_S / 3 / 6)
+
+    wait_for_fault()
+
+    time.sleep(SHORT_TTL_S + 1)
+    contract.release_all(tasks)
+    # A new client gets a free lock within a short limit, although its first addresses are silent.
+    driver.connect(urls(stage.entrances)).lock(stage.key(), wait_s=0.5).held().release()
+
+
+def holds_waits_and_observes(stage, wait_for_fault):
     key, driver = stage.key(), stage.driver
     holder = driver.begin("campaign", key, 1000 * TTL_S, "first").held()
     observer = driver.begin("observe", key)

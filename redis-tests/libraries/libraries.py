@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import copy
 import importlib
 import os
 import queue
@@ -9,129 +10,175 @@ import shutil
 import threading
 import time
 from pathlib import Path
-from types import SimpleNamespace
 
+import addresses
+import choice
 import contract
+import earlier
 import faults
+import holds
 import setups
 import stock
-from lib import BINARY, ROOT, harness, jvm, releases
-from lib.nodes import Cluster
+from clusters import agent_of, started
+from lib import ROOT, harness, jvm, releases
 from lib.packages import BUILT, SOURCES
-from lib.processes import free_port, listens, running
 from lib.server import Server
-from lib.waiting import wait_until
 from stage import Library, Stage, urls
 
 HERE = Path(__file__).resolve().parent
 LANGUAGES = sorted(path.stem for path in HERE.glob("languages/*.py"))
 
 
-@contextlib.contextmanager
-def three_nodes(*options):
-    with Cluster(options=options) as cluster:
-        cluster.wait_for_level(3)
-        cluster.wait_for_followers()
-        yield cluster
-
-
-@contextlib.contextmanager
-def agent_of(nodes):
-    port = free_port()
-    agent = SimpleNamespace(address=f"127.0.0.1:{port}")
-    with (nodes[0].directory.parent / "agent.log").open("w") as log, running(
-            [BINARY, "agent", "--listen", agent.address, "--url", urls(nodes)], stdout=log, stderr=log):
-        wait_until("the agent listens", lambda: listens(port))
-        yield agent
+def words_of(scenario):
+    return scenario.__name__.replace("_", " ")
 
 
 class Suite:
     """Each name in GROUPS is a method."""
 
-    GROUPS = ("contract", "faults", "together", "own_tests", "stock", "setups", "clients", "agent", "old_server",
-              "installs")
-    SHORT_GROUPS = ("contract", "faults", "own_tests")
+    GROUPS = ("contract", "holds", "urls", "nodes", "faults", "short_leases", "together", "own_tests", "stock",
+              "setups", "clients", "agent", "old_server", "old_programs", "old_libraries", "installs", "versions")
+    SHORT_GROUPS = ("contract", "holds", "urls", "faults", "own_tests")
 
     def __init__(self, client, arguments):
         self.client, self.is_short, self.word = client, arguments.short, arguments.scenario
         self.languages = {name: importlib.import_module(f"languages.{name}") for name in arguments.only}
+        self.packages = {name: each for name, each in self.languages.items() if (SOURCES / name).exists()}
         self.libraries = []
         client.side_by_side(self.build, self.languages, at_once=2)
 
+    def folder(self, *names):
+        folder = self.client.home.joinpath(*names)
+        folder.mkdir(parents=True, exist_ok=True)
+        return folder
+
     def build(self, name):
         language = self.languages[name]
-        (self.client.home / name).mkdir(exist_ok=True)
-        hows = {"hows": language.HOWS} if hasattr(language, "HOWS") else {}
-        self.libraries += [Library(*driver, **hows) for driver in language.drivers(self.client.home / name).items()]
+        self.libraries += [Library(*driver, language) for driver in language.drivers(self.folder(name)).items()]
 
-    def play(self, scenarios, argument, title):
-        for scenario in scenarios:
+    def build_old(self, hook):
+        old = earlier.sources(self.client.home)
+        return [Library(*driver, language) for name, language in self.packages.items()
+                for driver in getattr(language, hook)(self.folder(name, hook), old).items()]
+
+    def play(self, library, scenarios, argument, title):
+        for scenario in filter(library.plays, scenarios):
             if self.word in scenario.__name__:
-                with self.client.check(f"{title}: {scenario.__name__.replace('_', ' ')}"):
+                with self.client.check(f"{library.name}, {title}: {words_of(scenario)}"):
                     scenario(argument)
 
     def play_all(self, scenarios, nodes, title, how="urls", at_once=8, **options):
         def play(library):
             with Stage(library, nodes, how=how, **options) as stage:
-                self.play(scenarios, stage, f"{library.name}, {title}")
+                self.play(library, scenarios, stage, title)
 
         self.client.side_by_side(play, [each for each in self.libraries if how in each.hows], at_once)
 
-    def strike(self, fault, nodes, title, how="urls", **options):
-        """Strikes the first node when all libraries are ready."""
-        libraries = [each for each in self.libraries if how in each.hows]
-        ready = threading.Barrier(max(len(libraries), 1), lambda: fault.strike(nodes[0]), timeout=120)
+    def play_alone(self, scenarios, at_once):
+        self.client.side_by_side(lambda each: self.play(each, scenarios, each, "own servers"), self.libraries, at_once)
+
+    def strike(self, fault, nodes, title, how="urls", scenario=faults.holds_waits_and_observes, **options):
+        """Strikes the first nodes when all libraries are ready."""
+        libraries = [each for each in self.libraries if how in each.hows and each.plays(scenario)]
+        ready = threading.Barrier(max(len(libraries), 1), lambda: fault.strike(nodes), timeout=120)
 
         def play(library):
-            with (self.client.check(f"{library.name}, {title}: outlasts {fault.name}"),
+            with (self.client.check(f"{library.name}, {title}: {words_of(scenario)} through {fault.name}"),
                   Stage(library, nodes, how=how, **options) as stage):
-                faults.outlast(stage, ready.wait)
+                scenario(stage, ready.wait)
 
         self.client.side_by_side(play, libraries, ready.parties)
 
+    def using(self, libraries):
+        """The same suite with other drivers, and with the fewer scenarios of --short."""
+        suite = copy.copy(self)
+        suite.libraries, suite.is_short = libraries, True
+        return suite
+
     def contract(self):
         scenarios, at_once = (contract.SHORT, 8) if self.is_short else (contract.ALL, 2)
-        with three_nodes() as cluster:
+        with started() as cluster:
             nodes = [*cluster.followers(), cluster.leader()]
             self.play_all(scenarios, nodes, "URLs", at_once=at_once, is_short=self.is_short)
 
+    def holds(self):
+        with Server() as server:
+            self.play_all(holds.SHORT if self.is_short else holds.ALL, [server], "URL")
+
+    def urls(self):
+        with addresses.Table() as table:
+            self.client.side_by_side(lambda library: table.play(library, self.client.check), self.libraries, 8)
+
+    def nodes(self):
+        self.play_alone(choice.ALL, at_once=2)
+
+    def short_leases(self):
+        for fault in faults.MINORITIES:
+            with started(kind=fault.cluster) as cluster:
+                self.strike(fault, fault.line_up(cluster), "URLs", scenario=faults.keeps_short_leases)
+
     def faults(self):
         for fault in [faults.FROZEN_LEADER] if self.is_short else faults.ALL:
-            with three_nodes() as cluster:
+            with started() as cluster:
                 self.strike(fault, fault.line_up(cluster), "URLs")
 
     def setups(self):
-        self.client.side_by_side(lambda library: self.play(setups.ALL, library, library.name), self.libraries, 8)
+        self.play_alone(setups.ALL, at_once=8)
 
     def clients(self):
         """With a Redis client of the user, in its default settings."""
         for how in ("client", "sentinel", "cluster"):
-            with three_nodes("--cluster-enabled", "yes" if how == "cluster" else "no") as cluster:
-                scenarios = [*contract.QUICK, contract.finished_program_ends_without_closing]
+            with started("--cluster-enabled", "yes" if how == "cluster" else "no") as cluster:
+                scenarios = [*contract.QUICK, *holds.QUICK, contract.finished_program_ends_without_closing]
                 self.play_all(scenarios, cluster.nodes, how, how)
                 nodes = faults.KILLED_LEADER.line_up(cluster)
                 self.strike(faults.KILLED_LEADER, nodes, how, how, entrances=nodes[1:] if how == "client" else nodes)
 
     def agent(self):
-        with three_nodes() as cluster, agent_of(cluster.nodes) as agent:
+        with started() as cluster, agent_of(cluster.nodes) as agent:
             self.play_all(contract.SHORT, cluster.nodes, "agent", "client", entrances=[agent])
+            self.play_all(holds.QUICK, cluster.nodes, "agent and nodes", entrances=[agent, *cluster.nodes])
         for fault in (faults.KILLED_LEADER, faults.FROZEN_LEADER):
-            with three_nodes() as cluster, agent_of(cluster.nodes) as agent:
+            with started() as cluster, agent_of(cluster.nodes) as agent:
                 self.strike(fault, fault.line_up(cluster), "agent", "client", entrances=[agent])
 
     def old_server(self):
+        with started(binaries=3 * [releases.program(earlier.RELEASE)]) as cluster:
+            nodes, title = faults.FROZEN_LEADER.line_up(cluster), f"nodes and rights of {earlier.RELEASE}"
+            nodes[0].ask("ACL", "SETUSER", "app", "on", ">secret", "~*", *earlier.RIGHTS)
+            scenarios = [each for each in contract.QUICK + holds.QUICK if each is not holds.lists_the_holders]
+            self.play_all(scenarios, nodes, title, login="app:secret@")
+            self.strike(faults.FROZEN_LEADER, nodes, title, login="app:secret@")
         with Server(binary=releases.program("0.1.2")) as server:
-            self.play_all(contract.BASIC, [server], "server 0.1.2")
+            self.play_all([*contract.BASIC, holds.shortest_hold_outlasts_the_release], [server], "server 0.1.2")
         with Server("--cluster-feature-level-max", 2) as server:
             self.play_all(contract.QUICK, [server], "feature level 2", "client")
 
     def together(self):
         jar = self.client.jar("org.redisson:redisson-all:4.7.0")
         redisson = Library("Redisson", ["java", *jvm.OPTIONS, "-cp", jar, HERE / "drivers/redisson/Driver.java"])
-        with (self.client.check("all libraries and Redisson exclude each other on one key"),
-              three_nodes() as cluster, contextlib.ExitStack() as stages):
-            drivers = [stages.enter_context(Stage(each, cluster.nodes, how="client" if each is redisson else "urls"))
-                       .driver for each in (*self.libraries, redisson)]
+        redisson.hows = ("client",)
+        self.share_one_key("all libraries and Redisson", [*self.libraries, redisson])
+
+    def old_libraries(self):
+        old = self.build_old("old_libraries")
+        self.share_one_key(f"the libraries of {earlier.RELEASE} and of this version", [*self.libraries, *old])
+
+    def old_programs(self):
+        with Server() as server:
+            self.using(self.build_old("old_drivers")).play_all(contract.SHORT, [server], f"driver of {earlier.RELEASE}")
+            for name, language in self.packages.items():
+                with self.client.check(f"{name}: the program in the README of {earlier.RELEASE}"):
+                    code = earlier.readme_program(earlier.sources(self.client.home), name, urls([server]))
+                    command = language.old_readme(self.folder(name, "old_readme"), code)
+                    status, out = self.client.command(command, ROOT, os.environ, 120)
+                    assert status == 0 and "working with fencing token" in out, f"status {status}: {out}"
+                    assert server.ask("EXISTS", "orders:42") == 0
+
+    def share_one_key(self, title, libraries):
+        with (self.client.check(f"{title} exclude each other on one key"),
+              started() as cluster, contextlib.ExitStack() as stages):
+            drivers = [stages.enter_context(Stage(each, cluster.nodes, how=each.hows[0])).driver for each in libraries]
             grants = queue.SimpleQueue()
             for driver in drivers:
                 driver.grants = grants
@@ -158,10 +205,18 @@ class Suite:
         for words in (["init", "--initial-branch=main"], ["add", "."], ["commit", "--message=clients"]):
             self.client.fetch(["git", "-c", "user.name=test", "-c", "user.email=test@localhost", *words], repository)
         with Server() as server:
-            for name, language in self.languages.items():
+            for name, language in self.packages.items():
                 for way, command in language.installs(self.client.folder(name), repository.as_uri()):
-                    with Stage(Library(name, command), [server]) as stage:
-                        self.play(contract.QUICK, stage, f"{name}, installed from {way}")
+                    suite = self.using([Library(name, command, language)])
+                    suite.play_all(contract.QUICK, [server], f"installed from {way}")
+
+    def versions(self):
+        """One after the other, because a language may build each version in the same place."""
+        for name, language in self.packages.items():
+            for version, command in language.versions(self.folder(name, "versions")):
+                suite = self.using([Library(f"{name} ({version})", command, language)])
+                for group in (suite.contract, suite.holds, suite.urls, suite.nodes, suite.short_leases, suite.clients):
+                    group()
 
 
 def body(client):

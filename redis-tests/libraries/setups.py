@@ -5,6 +5,7 @@ import tempfile
 import time
 
 import contract
+import earlier
 from lib import ROOT
 from lib.processes import free_port
 from lib.server import Server
@@ -63,7 +64,47 @@ def signals_a_frozen_server_before_the_lease_ends(library):
         assert task.lost.wait(LIMIT_S)
         assert 0 < (early_s := lease_end - time.monotonic()) < 7, f"the signal came {early_s:.1f} s before the end"
         server.resume()
-        task.loses()
+        task.loses("no_server")
+        stage.driver.wait_for_log("job", "no_server")
+
+
+def names_a_missing_right_as_the_reason(library):
+    with Server() as server, Stage(library, [server], login="app:secret@") as stage:
+        server.ask("ACL", "SETUSER", "app", "on", ">secret", "~job", *earlier.RIGHTS)
+        task = stage.driver.lock("job", ttl_s=contract.TTL_S).held()
+        stage.driver.begin("holders", "job").fails("denied")
+        server.ask("ACL", "SETUSER", "app", "+locks|get", "-lock")
+        assert [each.owner for each in stage.driver.holders("job")] == [task.owner]
+        task.loses("no_right")
+
+
+def is_silent_while_all_is_well(library):
+    with Server() as server, Stage(library, [server]) as stage:
+        contract.takes_and_hands_over(stage)
+        contract.gives_up_at_its_limit(stage)
+        assert not stage.driver.log, stage.driver.log
+
+
+def returns_at_its_limit_from_a_frozen_server(library):
+    with Server() as server, Stage(library, [server]) as stage:
+        stage.driver.lock("first").held().release()
+        server.stop()
+        start = time.monotonic()
+        stage.driver.lock("job", ttl_s=20, wait_s=0.2).fails("unavailable")
+        took_s = time.monotonic() - start
+        server.resume()
+        assert took_s < 1.9, f"it took {took_s:.1f} s"
+        stage.driver.lock("job", wait_s=10).held().release()
+
+
+def scoped_call_returns_its_result_after_a_failed_release(library):
+    with Server() as server, Stage(library, [server]) as stage:
+        task = stage.driver.scoped("job").held()
+        server.stop()
+        task.release()
+        stage.driver.wait_for_log("job")
+        server.resume()
+        stage.take("job")
 
 
 def reports_a_failed_release_and_repeats_it(library):
@@ -79,4 +120,5 @@ def reports_a_failed_release_and_repeats_it(library):
 
 ALL = [logs_in_with_tls_and_selects_the_database, reports_missing_rights, waits_without_the_right_to_subscribe,
        reports_a_wrong_or_missing_server, signals_a_frozen_server_before_the_lease_ends,
-       reports_a_failed_release_and_repeats_it]
+       reports_a_failed_release_and_repeats_it, names_a_missing_right_as_the_reason, is_silent_while_all_is_well,
+       returns_at_its_limit_from_a_frozen_server, scoped_call_returns_its_result_after_a_failed_release]

@@ -2,19 +2,27 @@
 
 import contextlib
 import itertools
-from typing import NamedTuple
 
 from driver import Driver
 from lib.waiting import wait_until
 
-numbers = itertools.count()
+numbers = itertools.count(100_000)
 
 
-class Library(NamedTuple):
-    name: str
-    command: list
-    # The ways in which its driver can connect.
-    hows: tuple = ("urls", "client", "sentinel", "cluster")
+class Library:
+    """A driver, and what the module of its language says about it."""
+
+    def __init__(self, name, command, language=None):
+        self.name, self.command = name, command
+        self.hows = getattr(language, "HOWS", ("urls", "client", "sentinel", "cluster"))
+        self.url_forms = getattr(language, "URL_FORMS", {"unix"})
+        self.guesses = getattr(language, "GUESSES", "scoped")
+        self.scenarios = getattr(language, "SCENARIOS", None)
+
+    def plays(self, scenario):
+        if self.scenarios:
+            return scenario.__name__ in self.scenarios
+        return bool(self.guesses) or not scenario.__name__.startswith("guessed_")
 
 
 def fields(reply):

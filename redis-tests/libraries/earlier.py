@@ -1,0 +1,27 @@
+"""What a user of the first release with libraries has: its sources, its README programs, and its ACL line."""
+
+import re
+import subprocess
+
+from lib import ROOT, releases
+
+RELEASE = "0.2.0"
+RIGHTS = ["&holdfast_queue:*", "+lock", "+unlock", "+mlock", "+munlock", "+lockwatch", "+subscribe", "+ping", "+select"]
+
+
+def sources(home):
+    """A directory with clients/ and redis-tests/ of the release."""
+    folder = home / f"release-{RELEASE}"
+    if not folder.exists():
+        if releases.git("rev-parse", "--is-shallow-repository") == "true":
+            releases.git("fetch", "--quiet", "--unshallow")
+        archive = subprocess.check_output(["git", "archive", f"--prefix={folder.name}/", releases.COMMITS[RELEASE],
+                                           "clients", "redis-tests"], cwd=ROOT)
+        subprocess.run(["tar", "--extract"], input=archive, cwd=home, check=True)
+    return folder
+
+
+def readme_program(old, language, url):
+    page = (old / "clients" / language / "README.md").read_text()
+    code = re.search(r"^```(?:python|go|js|java|rust).*?\n(.*?)^```", page, re.MULTILINE | re.DOTALL)[1]
+    return re.sub(r"""redis://[^"']*""", url, code)
