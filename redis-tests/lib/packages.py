@@ -25,6 +25,18 @@ class Packages(Downloads):
             link.write_text(f"{SOURCES / 'python' / 'src'}\n")
         return python
 
+    def python_with_wheel(self, name, *others):
+        """Returns an interpreter with the built wheel of holdfast_lock, and with `others`, which include redis-py."""
+        python, source = self.venv(*others, name=name), SOURCES / "python"
+        folder, pip = python.parents[1] / "wheel", self._builder().parent / "pip"
+
+        def make():
+            self.fetch([pip, "wheel", "--no-deps", source], cwd=folder)
+            self.fetch([pip, "--python", python, "install", "--no-deps", "--force-reinstall", *folder.glob("*.whl")])
+
+        self._once(folder, digest(source / "pyproject.toml", *source.glob("src/**/*.py")), make)
+        return python
+
     def java_project(self):
         """Returns a built copy of the Java library. Its class path is `target/*` there."""
         source, folder = SOURCES / "java", self.home / "java"
