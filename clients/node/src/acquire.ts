@@ -1,11 +1,15 @@
 import { Claim, DEFAULT_TTL_MS, newOwner } from './claim.js';
 import { type RedisClient, endpointOf } from './endpoints.js';
 import { LockError, LockLost } from './errors.js';
-import type { Lock } from './hold.js';
+import { Handle, type Lock, watchForDrop } from './handle.js';
 import { Nodes } from './nodes.js';
+import { warnOfKeyPrefix, warnOfUnknown } from './options.js';
+import { Reporter } from './reporter.js';
 import { Session } from './session.js';
-import { LEAVE_MS } from './waits.js';
 
+const RELEASE_MS = 2000;
+
+/** The settings of `acquire`. */
 export interface AcquireOptions {
     /** The lease. */
     ttlMs?: number;
@@ -24,14 +28,17 @@ const sessions = new WeakMap<RedisClient, Session>();
 export async function acquire(client: RedisClient, key: string, settings: AcquireOptions = {}): Promise<Lock> {
     const { ttlMs = DEFAULT_TTL_MS, signal, options = [] } = settings;
     const claim = new Claim([key], options, ttlMs, newOwner());
+    const session = sessionOf(client);
+    warnOfUnknown(session.reporter, settings, ['ttlMs', 'signal', 'options']);
     try {
-        const hold = await sessionOf(client).acquire(claim, Infinity, signal);
+        const hold = await session.acquire(claim, { waitMs: Infinity, signal });
         const release = () =>
-            hold.releaseWithin(LEAVE_MS).catch((error) => {
+            hold.release(RELEASE_MS).catch((error) => {
                 if (error instanceof LockLost) throw error;
             });
-        return { ...hold, release, [Symbol.asyncDispose]: release };
+        return watchForDrop({ ...new Handle(hold), release, [Symbol.asyncDispose]: release }, hold);
     } catch (error) {
+        await session.waits.cleanUps(); // this caller has no `close`, and may close its Redis client next
         throw error instanceof LockError ? (error.cause ?? error) : error;
     }
 }
@@ -39,7 +46,9 @@ export async function acquire(client: RedisClient, key: string, settings: Acquir
 function sessionOf(client: RedisClient): Session {
     let session = sessions.get(client);
     if (!session) {
-        session = new Session(new Nodes([endpointOf(client)]));
+        const reporter = new Reporter();
+        session = new Session(new Nodes([endpointOf(client)], reporter), reporter);
+        warnOfKeyPrefix(reporter, client, '');
         session.nodes.hasContact = true; // so it never gives up on the address
         sessions.set(client, session);
     }

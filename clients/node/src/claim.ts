@@ -14,7 +14,7 @@ export function newOwner(enclosing?: string): string {
 
 /** What one owner asks for. */
 export class Claim {
-    /** Equal for claims that differ only in owner and lease. */
+    /** Equal for claims that differ only in owner and times. */
     readonly line: string;
 
     constructor(
@@ -23,6 +23,8 @@ export class Claim {
         readonly mode: readonly string[],
         readonly ttlMs: number,
         readonly owner: string,
+        readonly holdAtLeastMs = 0,
+        readonly holdAtMostMs = Infinity,
     ) {
         this.line = JSON.stringify([keys, mode]);
     }
@@ -39,6 +41,10 @@ export class Claim {
 
     lock(...how: (string | number)[]): Words {
         return [...this.#command('LOCK'), 'PX', String(Math.ceil(this.ttlMs)), ...how.map(String), ...this.mode];
+    }
+
+    renew(leaseMs: number, ...last: string[]): Words {
+        return [...this.#command('LOCK'), 'PX', String(Math.ceil(leaseMs)), 'XX', ...this.mode, ...last];
     }
 
     unlock(): Words {

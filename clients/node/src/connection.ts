@@ -31,11 +31,13 @@ export interface IoRedis extends EventEmitter {
 export type AnyClient = NodeRedis | IoRedis;
 
 export interface Connection {
+    /** Await it before the first request. */
+    readonly ready: Promise<unknown>;
     readonly isClosed?: boolean;
     send(words: Words): Promise<unknown>;
     /** Missing if the connection cannot subscribe. */
     subscribe?(channel: string, onMessage: (payload: string) => void, onFailure: () => void): Promise<void>;
-    close(): void;
+    close(reason?: Error): void;
 }
 
 function isIoRedis(client: AnyClient): client is IoRedis {
@@ -59,6 +61,7 @@ async function send(client: AnyClient, words: Words): Promise<unknown> {
 /** The client of the user, who connects and closes it. */
 export function borrow(client: AnyClient): Connection {
     return {
+        ready: Promise.resolve(),
         send: (words) =>
             send(client, words).catch((cause: unknown) => {
                 const isOpen = isIoRedis(client) ? client.status !== 'end' : client.isOpen;
@@ -70,47 +73,58 @@ export function borrow(client: AnyClient): Connection {
 
 /** A new client, which this package connects. It closes at its first failure. */
 export class OwnConnection implements Connection {
-    readonly #client: AnyClient;
-    readonly #ready: Promise<unknown>;
+    readonly ready: Promise<unknown>;
+    #client: AnyClient | undefined;
     #failure: Error | undefined;
-    #onFailure: (() => void) | undefined;
+    #onFailure: ((reason: Error) => void) | undefined;
 
     /** `database` is selected before the first request. */
-    constructor(client: AnyClient, database?: Promise<string | undefined>) {
-        this.#client = client;
-        // A client of several nodes also reports the errors of those that it does not need.
-        const hasOneSocket = !('masters' in client || 'getMasterNode' in client);
-        client.on('error', (error) => hasOneSocket && this.close(asError(error)));
-        this.#ready = Promise.all([database, this.#connect()]).then(([db]) => db && send(client, ['SELECT', db]));
-        this.#ready.catch((error) => this.close(asError(error)));
+    constructor(newClient: () => AnyClient | Promise<AnyClient>, database?: Promise<string | undefined>) {
+        this.ready = new Promise((resolve, reject) => {
+            this.#onFailure = reject;
+            Promise.all([database, this.#connect(newClient)])
+                .then(([db]) => db && this.send(['SELECT', db]))
+                .then(resolve, (error) => this.close(asError(error)));
+        });
     }
 
     get isClosed(): boolean {
         return this.#failure !== undefined;
     }
 
-    send(words: Words): Promise<unknown> {
-        return this.#whenReady(() => send(this.#client, words));
+    async send(words: Words): Promise<unknown> {
+        try {
+            return await send(this.#openClient(), words);
+        } catch (error) {
+            throw this.#failure ?? error; // the first error has the reason, such as a wrong password
+        }
     }
 
     async subscribe(channel: string, onMessage: (payload: string) => void, onFailure: () => void): Promise<void> {
-        const client = this.#client;
+        const client = this.#openClient();
         this.#onFailure = onFailure;
         if (isIoRedis(client)) client.on('message', (_channel, payload: string) => onMessage(payload));
-        await this.#whenReady(() =>
-            isIoRedis(client) ? client.subscribe(channel) : client.subscribe(channel, onMessage),
-        );
+        await (isIoRedis(client) ? client.subscribe(channel) : client.subscribe(channel, onMessage));
     }
 
     close(reason = new Error('the connection has closed')): void {
         if (this.#failure) return;
         this.#failure = reason;
-        this.#onFailure?.();
+        this.#onFailure?.(reason);
         this.#destroy().catch(() => {}); // it was closed already
     }
 
-    async #connect(): Promise<void> {
-        const client = this.#client;
+    #openClient(): AnyClient {
+        if (this.#failure) throw this.#failure;
+        return this.#client!;
+    }
+
+    async #connect(newClient: () => AnyClient | Promise<AnyClient>): Promise<void> {
+        const client = (this.#client = await newClient());
+        // A client of several nodes also reports the errors of those that it does not need.
+        const hasOneSocket = !('masters' in client || 'getMasterNode' in client);
+        client.on('error', (error) => hasOneSocket && this.close(asError(error)));
+        if (this.#failure) return this.#destroy();
         if (!isIoRedis(client)) {
             client.unref?.();
             await client.connect();
@@ -118,23 +132,22 @@ export class OwnConnection implements Connection {
         }
         client.on('connect', () => client.stream?.unref()).on('close', () => this.close());
         await new Promise((resolve, reject) => {
-            client.once('ready', resolve).once('error', reject).once('close', reject);
+            client.once('ready', resolve);
             if (client.status === 'wait') client.connect().catch(reject);
         });
     }
 
     async #destroy(): Promise<void> {
-        if (isIoRedis(this.#client)) this.#client.disconnect();
-        else await this.#client.destroy();
+        if (this.#client && isIoRedis(this.#client)) this.#client.disconnect();
+        else await this.#client?.destroy();
     }
+}
 
-    async #whenReady(call: () => Promise<unknown>): Promise<unknown> {
-        try {
-            await this.#ready;
-            if (this.#failure) throw this.#failure;
-            return await call();
-        } catch (error) {
-            throw this.#failure ?? error; // the first error has the reason, such as a wrong password
-        }
-    }
+/** Reads a map of the server. By protocol and settings, a client returns a flat list, an object or a `Map`. */
+export function fieldsOf(reply: unknown): Record<string, unknown> {
+    const flat: unknown = reply instanceof Map ? [...reply].flat() : reply;
+    if (!Array.isArray(flat)) return { ...(flat as object | null) };
+    const fields: Record<string, unknown> = {};
+    for (let index = 0; index < flat.length; index += 2) fields[String(flat[index])] = flat[index + 1];
+    return fields;
 }

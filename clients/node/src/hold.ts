@@ -1,140 +1,206 @@
 import type { Claim } from './claim.js';
-import { LockLost, isWrongType, translate } from './errors.js';
-import { type Reply, type Request, tokensOf } from './pipeline.js';
+import type { Words } from './connection.js';
+import { LockLost, type LossReason, isWrongType, lacksRight, lossOf, refusesLogin, translate } from './errors.js';
+import type { Parent } from './nesting.js';
+import { type Reply, type Request, tokensOf } from './request.js';
 import type { Session } from './session.js';
-import { type Moment, keepAlive, later } from './time.js';
+import { Moment, later, within } from './time.js';
 
 /** After an error. */
 const RENEWAL_PAUSE_MS = 100;
 const RELEASE_MS = 5000;
 
-/** A held lock. The library renews it until `release`, or the end of the scope of `await using`. */
-export interface Lock extends AsyncDisposable {
-    /** The name of this hold on the server. */
-    readonly owner: string;
-    /** The fencing token. Send it with each write, and let the storage refuse a lower one than it has seen. */
-    readonly token: number;
-    /** The fencing token of each key, in the order of the keys. */
-    readonly tokens: readonly number[];
-    /** Aborts with `LockLost` when the lock is lost. Stop the work then, within a tenth of the lease. */
-    readonly signal: AbortSignal;
-    /** Throws `LockLost` unless the lock is held. It reads the clock, so it also works while the event loop is blocked. */
-    readonly check: () => void;
-    /**
-     * Rejects with `LockLost` if the lock was lost. Rejects with `Unavailable` if no server answers for five seconds;
-     * the library then keeps trying until the lease ends. Further calls have the same result.
-     */
-    readonly release: () => Promise<void>;
+/** What the server has confirmed last, and what has happened since. */
+interface Lease {
+    /** The lease began after this moment. */
+    readonly sent: Moment;
+    readonly lengthMs: number;
+    /** It ends with the longest hold. */
+    readonly isLast: boolean;
+    /** When the timer should run, counted from `sent`. */
+    dueMs?: number;
+    wasTimerLate?: boolean;
+    /** That of the last renewal. */
+    error?: Error;
 }
 
 /** The lease of a granted lock: its renewals, its loss and its release. */
-export class Hold implements Lock {
-    readonly owner: string;
-    readonly token: number;
+export class Hold {
     readonly tokens: readonly number[];
-    readonly signal: AbortSignal;
+    /** It is not lost, and its release has not begun. */
+    isActive = true;
+    loss: LockLost | undefined;
+    onFirstRenewal: (() => void) | undefined;
 
-    readonly #session: Session;
-    readonly #claim: Claim;
-    readonly #parent: Hold | undefined;
     readonly #lost = new AbortController();
-    /** When the last request that got the tokens was sent. */
-    #confirmed: Moment;
+    readonly #granted = new Moment();
+    #lease: Lease;
     #timer: NodeJS.Timeout | undefined;
     #renewal: Request | undefined;
     #released: Promise<void> | undefined;
 
-    constructor(session: Session, claim: Claim, grant: Reply, parent: Hold | undefined) {
-        this.owner = claim.owner;
+    constructor(
+        readonly session: Session,
+        readonly claim: Claim,
+        grant: Reply,
+        public parent: Parent | undefined,
+    ) {
         this.tokens = Object.freeze(tokensOf(grant));
-        this.token = this.tokens[0]!;
-        this.signal = this.#lost.signal;
-        this.#session = session;
-        this.#claim = claim;
-        this.#parent = parent;
-        this.#confirmed = grant.sent;
+        this.#lease = { sent: grant.sent, lengthMs: claim.ttlMs, isLast: claim.holdAtMostMs <= claim.ttlMs };
     }
 
-    get isActive(): boolean {
-        return this.#session.holds.has(this);
+    get signal(): AbortSignal {
+        return this.#lost.signal;
     }
 
-    readonly check = (): void => {
-        if (this.#untilLossMs() <= 0) this.lose();
-        this.signal.throwIfAborted();
-        if (!this.isActive) throw new LockLost(`${this.#claim.subject}: it was released`);
-    };
-
-    readonly release = (): Promise<void> => this.releaseWithin(RELEASE_MS);
-
-    [Symbol.asyncDispose](): Promise<void> {
-        return this.release();
+    check(): void {
+        this.#checkDeadline();
+        if (!this.isActive) throw this.loss ?? new LockLost(`${this.claim.subject}: it was released`);
     }
 
-    releaseWithin(limitMs: number): Promise<void> {
-        return (this.#released ??= keepAlive(this.#unlock(limitMs)));
-    }
-
-    /** Whether `claim` would wait for this hold, or for one around it. */
-    blocks(claim: Claim): boolean {
-        return this.isActive && (this.#claim.excludes(claim) || (this.#parent?.blocks(claim) ?? false));
+    release(limitMs = RELEASE_MS): Promise<void> {
+        this.#checkDeadline(); // first, because a listener of the signal may call `release`, too
+        return (this.#released ??= this.#release(limitMs));
     }
 
     /** Signals the loss or begins a renewal if one is due, and sets the timer for the next of them. */
     tend(): void {
-        if (this.#untilLossMs() <= 0) this.lose();
+        const elapsedMs = this.#checkDeadline();
         if (!this.isActive) return;
-        const untilRenewalMs = this.#claim.ttlMs / 3 - this.#confirmed.elapsedMs();
-        if (untilRenewalMs <= 0) {
-            this.#renewal ??= this.#session.urgent.send(this.#claim.lock('XX'), (reply) => this.#onRenewal(reply));
-        }
+        const lease = this.#lease;
+        const renewalMs = this.claim.ttlMs / 3;
+        if (!lease.isLast && elapsedMs >= renewalMs) this.#renewal ??= this.#renew();
+        lease.dueMs = lease.isLast || this.#renewal ? this.#deadlineMs() : renewalMs;
         clearTimeout(this.#timer);
-        this.#timer = later(this.#renewal ? this.#untilLossMs() : untilRenewalMs, () => this.tend());
+        this.#timer = later(lease.dueMs - elapsedMs, () => this.tend());
     }
 
-    lose(): void {
+    lose(reason: LossReason, cause?: Error): void {
         if (!this.isActive) return;
         this.#stop();
-        this.#lost.abort(new LockLost(this.#claim.subject));
+        this.#end(lossOf(this.claim.subject, reason, cause));
+        this.#lost.abort(this.loss);
     }
 
-    #onRenewal(reply: Reply): void {
+    /** The last tenth of a lease is for stopping the work, and for clock drift. */
+    #deadlineMs(): number {
+        return this.#lease.lengthMs - this.claim.ttlMs / 10;
+    }
+
+    /** Signals the loss if the deadline has passed. Returns the age of the lease. */
+    #checkDeadline(): number {
+        const lease = this.#lease;
+        const elapsedMs = lease.sent.elapsedMs();
+        lease.wasTimerLate ||= elapsedMs - (lease.dueMs ?? elapsedMs) > this.claim.ttlMs / 3;
+        if (elapsedMs >= this.#deadlineMs()) this.lose(this.#whyExpired(), lease.error ?? this.session.nodes.failure);
+        return elapsedMs;
+    }
+
+    #whyExpired(): LossReason {
+        const { isLast, error, wasTimerLate } = this.#lease;
+        if (isLast) return 'longest_hold';
+        if (error && (lacksRight(error) || refusesLogin(error))) return 'no_right';
+        return wasTimerLate || !(error || this.#renewal) ? 'blocked' : 'no_server';
+    }
+
+    #renew(): Request {
+        const { claim } = this;
+        this.onFirstRenewal?.();
+        this.onFirstRenewal = undefined;
+        let lengthMs: number;
+        const command = () => {
+            lengthMs = Math.max(Math.min(claim.ttlMs, claim.holdAtMostMs - this.#granted.elapsedMs()), 1);
+            return claim.renew(lengthMs);
+        };
+        return this.session.urgent.send(command, (reply) => this.#onRenewal(reply, lengthMs));
+    }
+
+    #onRenewal(reply: Reply, lengthMs: number): void {
+        const { subject, ttlMs } = this.claim;
         this.#renewal = undefined;
-        if (tokensOf(reply).join() === this.tokens.join()) {
-            this.#confirmed = reply.sent;
+        if (this.#hasSameTokens(reply)) {
+            const ageMs = Math.round(this.#lease.sent.elapsedMs());
+            if (ageMs > (2 * ttlMs) / 3) {
+                this.session.reporter.warn(
+                    `${subject}: a renewal was late, after ${ageMs} ms of a lease of ${ttlMs} ms`,
+                );
+            }
+            this.#lease = { sent: reply.sent, lengthMs, isLast: lengthMs < ttlMs };
             this.tend();
         } else if (!reply.error || isWrongType(reply.error)) {
-            this.lose();
+            this.lose('deleted');
         } else {
+            this.#lease.error = reply.error;
             later(RENEWAL_PAUSE_MS, () => this.tend());
         }
     }
 
-    /** The lease began after the request was sent. The last tenth is for stopping the work, and for clock drift. */
-    #untilLossMs(): number {
-        return 0.9 * this.#claim.ttlMs - this.#confirmed.elapsedMs();
+    #hasSameTokens(reply: Reply): boolean {
+        return tokensOf(reply).join() === this.tokens.join();
     }
 
     #stop(): void {
-        this.#session.holds.delete(this);
+        this.isActive = false;
+        this.parent = undefined;
+        this.session.holds.deactivate(this);
         clearTimeout(this.#timer);
         if (this.#renewal) this.#renewal.isWithdrawn = true;
     }
 
-    async #unlock(limitMs: number): Promise<void> {
-        const { urgent, waits, nodes } = this.#session;
-        const claim = this.#claim;
-        if (this.#untilLossMs() <= 0) this.lose();
-        this.#stop();
-        const replied = urgent.call(claim.unlock(), limitMs, claim.ttlMs);
-        waits.anticipateTurn(claim);
-        const reply = await replied;
+    #end(loss: LockLost | undefined): void {
+        const { holds, reporter } = this.session;
+        this.loss = loss;
+        if (loss) reporter.warn(loss.message);
+        reporter.emit(
+            loss ? 'lost' : 'released',
+            this.claim,
+            this.#granted,
+            loss && { reason: loss.reason, error: loss },
+        );
+        holds.delete(this);
+    }
 
-        this.signal.throwIfAborted();
-        if (!reply) throw nodes.unavailable(claim.subject);
-        if (reply.error && !isWrongType(reply.error)) throw translate(reply.error, claim.subject);
-        // If the request was repeated, its first attempt may have released the keys.
-        const wasMissing = Number(reply.value) !== this.tokens.length && !reply.isRepeated;
-        if (reply.error || wasMissing) throw new LockLost(claim.subject);
+    async #release(limitMs: number): Promise<void> {
+        const { claim, session } = this;
+        const isKept = this.isActive && claim.holdAtLeastMs > 0 && this.#shortestHoldRestMs() >= 1;
+        if (this.isActive) this.#stop();
+        const replied = isKept ? this.#keep('FINAL') : this.#unlock();
+        const reply = await within(limitMs, replied);
+
+        if (!this.loss)
+            this.#end(reply && this.#wasDeleted(reply, isKept) ? lossOf(claim.subject, 'deleted') : undefined);
+        if (this.loss) throw this.loss;
+        if (!reply) throw session.nodes.unavailable(claim.subject);
+        if (reply.error) throw translate(reply.error, claim.subject);
+    }
+
+    #unlock(): Promise<Reply> {
+        const { claim, session } = this;
+        const replied = session.urgent.call(claim.unlock(), { lifetimeMs: Math.max(claim.ttlMs, RELEASE_MS) });
+        session.waits.anticipateTurn(claim);
+        return replied;
+    }
+
+    /** Lets the lease end with the shortest hold. */
+    async #keep(...final: string[]): Promise<Reply> {
+        const { claim, session } = this;
+        const command = (): Words => claim.renew(Math.max(this.#shortestHoldRestMs(), 1), ...final);
+        const lifetimeMs = Math.max(claim.ttlMs, RELEASE_MS);
+        const reply = await session.urgent.call(command, { lifetimeMs, after: this.#renewal });
+        // A server of version 0.1 does not know FINAL.
+        return final.length > 0 && reply.error?.message.startsWith('ERR syntax error') ? this.#keep() : reply;
+    }
+
+    #shortestHoldRestMs(): number {
+        return this.claim.holdAtLeastMs - this.#granted.monotonicMs();
+    }
+
+    /** Whether the reply to a release shows that the lock had ended too early. */
+    #wasDeleted(reply: Reply, isKept: boolean): boolean {
+        if (reply.error) return isWrongType(reply.error);
+        if (isKept ? this.#hasSameTokens(reply) : Number(reply.value) === this.tokens.length) return false;
+        if (isKept && this.#shortestHoldRestMs() > 0) return true;
+        // An earlier attempt may have released the keys, or the lease has ended while the release was under way.
+        return !reply.isRepeated && this.#lease.sent.elapsedMs() < this.#lease.lengthMs;
     }
 }

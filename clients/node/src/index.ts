@@ -19,9 +19,13 @@ export {
     LockBusy,
     LockError,
     LockLost,
+    type LossReason,
     NotHoldfast,
     Unavailable,
     WrongType,
 } from './errors.js';
-export type { Lock } from './hold.js';
-export { connect, type ConnectOptions, type LockOptions, type Locks, type WaitOptions } from './locks.js';
+export type { HeldLock, Lock } from './handle.js';
+export type { Holder } from './holders.js';
+export { connect, type Attempt, type Locks } from './locks.js';
+export type { AttemptOptions, ConnectOptions, LockOptions, WaitOptions } from './options.js';
+export type { LockEvent, Logger } from './reporter.js';

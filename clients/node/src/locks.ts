@@ -1,141 +1,191 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
-import { Claim, DEFAULT_TTL_MS, newOwner } from './claim.js';
+import { parseAddresses } from './addresses.js';
+import { newOwner } from './claim.js';
 import { type Leader, observe } from './election.js';
-import { type Login, type RedisClient, endpointOf, endpointsAt } from './endpoints.js';
-import { Deadlock, LockLost, asError } from './errors.js';
-import { Hold, type Lock } from './hold.js';
+import { type RedisClient, endpointAt, endpointOf } from './endpoints.js';
+import { LockBusy, LockLost, Unavailable, asError } from './errors.js';
+import { Handle, type HeldLock, watchForDrop } from './handle.js';
+import type { Hold } from './hold.js';
+import { type Holder, holders } from './holders.js';
+import { conflictOf, parentOf, runInside } from './nesting.js';
 import { Nodes } from './nodes.js';
+import type { AttemptOptions, ConnectOptions, LockOptions, WaitOptions } from './options.js';
+import { ATTEMPT_OPTIONS, CLIENT_OPTIONS, LOCK_OPTIONS, URL_OPTIONS, WAIT_OPTIONS } from './options.js';
+import { checkAtLeast, claimOf, modeOf, waitMsOf, warnOfKeyPrefix, warnOfUnknown } from './options.js';
+import { Reporter } from './reporter.js';
 import { Session } from './session.js';
 
-const MIN_TTL_MS = 100;
-
-export interface ConnectOptions extends Login {
-    /** How long a node may take to reply before the library tries the next one. The default is 2000. */
-    timeoutMs?: number;
-}
-
-export interface WaitOptions {
-    /** The lease: how long the lock outlives a holder that has crashed. The default is 30,000. */
-    ttlMs?: number;
-    /** The time until `LockBusy`. With 0, it makes one attempt. By default it waits without a limit. */
-    waitMs?: number;
-    /** Ends the wait with its reason. After the grant, it has no effect. */
-    signal?: AbortSignal;
-}
-
-export interface LockOptions extends WaitOptions {
-    /** Takes the lock as a reader, together with other readers. */
-    shared?: boolean;
-    /** Takes the lock as a semaphore with at most so many holders. */
-    limit?: number;
-    /**
-     * The lock whose holder waits for this one, so that a deadlock can be found. The default is that of the enclosing
-     * `withLock`. Give `null` for work that it starts but does not await.
-     */
-    parent?: Lock | null;
-}
-
 type Keys = string | readonly string[];
-type Work<T> = (lock: Lock) => T | Promise<T>;
+type Work<T> = (lock: HeldLock) => T | Promise<T>;
+type OptionsAndWork<T> = [Work<T>] | [LockOptions, Work<T>];
+
+/** The outcome of `tryWithLock`: whether the work has run, and what it has returned. */
+export type Attempt<T> = { readonly ran: true; readonly result: T } | { readonly ran: false; readonly result?: never };
 
 /**
  * Returns a client. Its first request opens a connection.
  *
  * @param servers The URLs of the nodes, separated by commas: `[redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB]` or
- * `unix://PATH`. Or your connected client of node-redis or ioredis, which must run no blocking commands.
+ * `unix://PATH`. One without a scheme or a login takes that of the first. Or your connected client of node-redis or
+ * ioredis, which must run no blocking commands.
  */
-export function connect(servers: string | RedisClient, { timeoutMs, ...login }: ConnectOptions = {}): Locks {
+export function connect(servers: string | RedisClient, options: ConnectOptions = {}): Locks {
+    const { timeoutMs, keyPrefix = '', logger, listener } = options;
     if (timeoutMs !== undefined) checkAtLeast('timeoutMs', timeoutMs, 1);
-    const endpoints = typeof servers === 'string' ? endpointsAt(servers, login) : [endpointOf(servers)];
-    return new Locks(new Session(new Nodes(endpoints, timeoutMs)));
+    if (typeof keyPrefix !== 'string') throw new TypeError('keyPrefix must be a string');
+    if (listener && typeof listener !== 'function') throw new TypeError('listener must be a function');
+    const isUrls = typeof servers === 'string';
+    const endpoints = isUrls ? parseAddresses(servers, options).map(endpointAt) : [endpointOf(servers)];
+    const reporter = new Reporter(logger, listener);
+    warnOfUnknown(reporter, options, isUrls ? URL_OPTIONS : CLIENT_OPTIONS);
+    if (!isUrls) warnOfKeyPrefix(reporter, servers, keyPrefix);
+    return new Locks(new Session(new Nodes(endpoints, reporter, timeoutMs), reporter), keyPrefix);
 }
 
-/** Takes locks. One is enough for a process: any number of holds and waits share three connections. */
+/** Takes locks. One is enough for a process: any number of holds and waits share a few connections. */
 export class Locks implements AsyncDisposable {
     readonly #session: Session;
-    readonly #enclosing = new AsyncLocalStorage<Lock>();
+    readonly #keyPrefix: string;
 
-    constructor(session: Session) {
+    constructor(session: Session, keyPrefix: string) {
         this.#session = session;
+        this.#keyPrefix = keyPrefix;
     }
 
     /** Waits for a lock as a new owner. Of several keys, it takes all or none. The caller must release the lock. */
-    async lock(keys: Keys, options: LockOptions = {}): Promise<Lock> {
-        const { shared, limit, parent = this.#enclosing.getStore() } = options;
-        if (limit !== undefined) checkAtLeast('limit', limit, 1);
-        const mode = limit ? ['SHARED', 'LIMIT', String(limit)] : shared ? ['SHARED'] : [];
-        const outer = parent instanceof Hold && parent.isActive ? parent : undefined;
-        return this.#acquire([keys].flat(), mode, newOwner(outer?.owner), options, outer);
+    async lock(keys: Keys, options: LockOptions = {}): Promise<HeldLock> {
+        return plainHandle(await this.#wait(keys, options));
     }
 
-    /** Calls `work` while it holds the lock, and returns its result. Rejects with `LockLost` if the lock was lost. */
+    /** Like `lock`, but makes one attempt, and returns `null` if the lock is busy. */
+    async tryLock(keys: Keys, options: AttemptOptions = {}): Promise<HeldLock | null> {
+        const hold = await this.#attempt(keys, options);
+        return hold && plainHandle(hold);
+    }
+
+    /**
+     * Calls `work` while it holds the lock, and returns its result. Rejects with `LockLost` if the lock was lost. A
+     * release that reaches no server is only logged, so `Unavailable` never follows work that has succeeded.
+     */
     withLock<T>(keys: Keys, work: Work<T>): Promise<T>;
     withLock<T>(keys: Keys, options: LockOptions, work: Work<T>): Promise<T>;
-    async withLock<T>(keys: Keys, ...rest: [Work<T>] | [LockOptions, Work<T>]): Promise<T> {
-        const [options, work] = rest.length === 1 ? [{}, ...rest] : rest;
-        if (typeof work !== 'function') throw new TypeError('the last argument of withLock must be a function');
-        const lock = await this.lock(keys, options);
-        let result: T;
-        try {
-            result = await this.#enclosing.run(lock, work, lock);
-        } catch (error) {
-            await lock.release().catch((failure) => {
-                // The loss is the likely reason of the error, such as an AbortError. No other failure may replace it.
-                if (!(failure instanceof LockLost)) process.emitWarning(asError(failure));
-                else if (failure !== error) throw new LockLost(failure.message, { cause: error });
-            });
-            throw error;
-        }
-        await lock.release();
-        return result;
+    async withLock<T>(keys: Keys, ...rest: OptionsAndWork<T>): Promise<T> {
+        const [options, work] = splitArguments(rest);
+        return await runAndRelease(await this.#wait(keys, options), work);
+    }
+
+    /** Like `withLock`, but makes one attempt, and skips the work if the lock is busy. */
+    tryWithLock<T>(keys: Keys, work: Work<T>): Promise<Attempt<T>>;
+    tryWithLock<T>(keys: Keys, options: AttemptOptions, work: Work<T>): Promise<Attempt<T>>;
+    async tryWithLock<T>(keys: Keys, ...rest: OptionsAndWork<T>): Promise<Attempt<T>> {
+        const [options, work] = splitArguments(rest);
+        const hold = await this.#attempt(keys, options);
+        return hold ? { ran: true, result: await runAndRelease(hold, work) } : { ran: false };
     }
 
     /** Like `lock`: the holder leads the election on `key`. Observers see `name`, such as the address of the caller. */
-    async campaign(key: string, name: string, options: WaitOptions = {}): Promise<Lock> {
+    async campaign(key: string, name: string, options: WaitOptions = {}): Promise<HeldLock> {
         if (typeof name !== 'string') throw new TypeError('a candidate needs a name');
-        return this.#acquire([key], [], `${name}/${newOwner()}`, options);
+        warnOfUnknown(this.#session.reporter, options, WAIT_OPTIONS);
+        const claim = claimOf(this.#fullKeys([key]), [], `${name}/${newOwner()}`, options);
+        const wait = { waitMs: waitMsOf(options), signal: options.signal, isCampaign: true };
+        return plainHandle(await this.#session.acquire(claim, wait));
     }
 
     /**
      * Yields the present leader of the election on `key`, and then each change. `null` says that no candidate leads.
      * It can miss a leader, but never the present one. Each observer uses one connection.
      */
-    observe(key: string, { signal }: { signal?: AbortSignal } = {}): AsyncIterableIterator<Leader | null> {
-        return observe(this.#session, key, signal);
+    observe(key: string, options: { signal?: AbortSignal } = {}): AsyncIterableIterator<Leader | null> {
+        warnOfUnknown(this.#session.reporter, options, ['signal']);
+        return observe(this.#session, this.#fullKeys([key])[0]!, options.signal);
+    }
+
+    /** Returns who holds `key`: an empty list if it is free. The user needs the right `+locks|get`. */
+    async holders(key: string): Promise<Holder[]> {
+        return holders(this.#session, this.#fullKeys([key])[0]!);
+    }
+
+    /**
+     * Ends all waits and refuses new requests with `ClientClosed`, but renews the held locks. It closes the client when
+     * they have ended, or after `limitMs`. Returns whether all had ended.
+     */
+    async drain(limitMs: number): Promise<boolean> {
+        checkAtLeast('limitMs', limitMs, 0);
+        return this.#session.drain(limitMs);
     }
 
     /**
      * Ends all waits, observers and connections, but not your own Redis client. A program can also end without it.
-     * Locks that are still held are lost. Their work may still run, so `close` does not release them.
+     * Locks that are still held are lost. Their work may still run, so only their own `release` frees them.
      */
     close(): Promise<void> {
-        this.#enclosing.disable();
         return this.#session.close();
     }
 
+    /** The same as `close`, for `await using`. */
     [Symbol.asyncDispose](): Promise<void> {
         return this.close();
     }
 
-    #acquire(keys: string[], mode: string[], owner: string, options: WaitOptions, parent?: Hold): Promise<Lock> {
-        const { ttlMs = DEFAULT_TTL_MS, waitMs = Infinity, signal } = options;
-        if (keys.length === 0 || keys.some((key) => typeof key !== 'string')) {
+    #wait(keys: Keys, options: LockOptions): Promise<Hold> {
+        warnOfUnknown(this.#session.reporter, options, LOCK_OPTIONS);
+        return this.#acquire(keys, options, waitMsOf(options));
+    }
+
+    #attempt(keys: Keys, options: AttemptOptions): Promise<Hold | null> {
+        warnOfUnknown(this.#session.reporter, options, ATTEMPT_OPTIONS);
+        return this.#acquire(keys, options, 0).catch((error) => {
+            if (error instanceof LockBusy) return null;
+            throw error;
+        });
+    }
+
+    #acquire(keys: Keys, options: AttemptOptions, waitMs: number): Promise<Hold> {
+        const parent = parentOf(this.#session, options.parent);
+        const claimFor = (owner: string) => claimOf(this.#fullKeys(keys), modeOf(options), owner, options);
+        const nested = claimFor(newOwner(parent?.hold.claim.owner));
+        // For a nested owner, the server would report a deadlock that is only a guess.
+        const claim = conflictOf(nested, parent) ? claimFor(newOwner()) : nested;
+        return this.#session.acquire(claim, { waitMs, signal: options.signal, parent });
+    }
+
+    #fullKeys(keys: Keys): string[] {
+        const list: unknown[] = Array.isArray(keys) ? keys : [keys];
+        if (list.length === 0 || !list.every((key) => typeof key === 'string')) {
             throw new TypeError('a lock needs a string as its key, or an array of them');
         }
-        checkAtLeast('ttlMs', ttlMs, MIN_TTL_MS);
-        checkAtLeast('waitMs', waitMs, 0);
-        const claim = new Claim(keys, mode, ttlMs, owner);
-        if (waitMs > 0 && parent?.blocks(claim)) {
-            throw new Deadlock(
-                `${claim.subject}: an enclosing lock holds it; if that does not wait, give parent: null`,
-            );
-        }
-        return this.#session.acquire(claim, waitMs, signal, parent);
+        return list.map((key) => this.#keyPrefix + key);
     }
 }
 
-function checkAtLeast(name: string, value: number, least: number): void {
-    if (typeof value !== 'number' || !(value >= least)) {
-        throw new RangeError(`${name} must be a number of at least ${least}, not ${value}`);
+function splitArguments<T>(rest: OptionsAndWork<T>): [LockOptions, Work<T>] {
+    const [options = {}, work] = rest.length === 1 ? [undefined, ...rest] : rest;
+    if (typeof work !== 'function') throw new TypeError('the last argument must be the function that does the work');
+    return [options, work];
+}
+
+function plainHandle(hold: Hold): HeldLock {
+    return watchForDrop(new Handle(hold), hold);
+}
+
+async function runAndRelease<T>(hold: Hold, work: Work<T>): Promise<T> {
+    const warn = (failure: unknown) => hold.session.reporter.warn(`a release has failed: ${asError(failure).message}`);
+    let result: T;
+    try {
+        result = await runInside(hold, () => work(new Handle(hold)));
+    } catch (error) {
+        await hold.release().catch((failure) => {
+            // The loss is the likely reason of the error, such as an AbortError. No other failure may replace it.
+            if (!(failure instanceof LockLost)) warn(failure);
+            else if (failure !== error) throw new LockLost(failure.message, { cause: error, reason: failure.reason });
+        });
+        throw error;
     }
+    try {
+        await hold.release();
+    } catch (failure) {
+        if (!(failure instanceof Unavailable)) throw failure;
+        warn(failure);
+    }
+    return result;
 }

@@ -1,136 +1,200 @@
-import type { Connection, Words } from './connection.js';
-import type { Purpose } from './endpoints.js';
-import { asError, isTemporary } from './errors.js';
-import { FAILOVER_PAUSE_MS, type Nodes, type Visit } from './nodes.js';
-import { Moment, later, sleep, within } from './time.js';
+import type { Connection } from './connection.js';
+import type { Endpoint, Purpose } from './endpoints.js';
+import { asError, silence } from './errors.js';
+import type { Nodes, Visitor } from './nodes.js';
+import { type Command, type Reply, Request, type RequestOptions } from './request.js';
+import { Moment, later } from './time.js';
+import { Watchdog } from './watchdog.js';
 
-export const BLOCK_MS = 1000;
-const MAX_BATCH = 256;
 const IDLE_MS = 30_000;
 /** Short, because the duplicate of a Sentinel or cluster client keeps the process alive. */
-const BLOCKING_IDLE_MS = 1000;
+const DUPLICATE_IDLE_MS = 1000;
 
-interface Result {
-    readonly value?: unknown;
-    readonly error?: Error;
+/** One use of a connection. Replies that arrive after its end are ignored. */
+interface Link {
+    readonly connection: Connection;
+    readonly epoch: number;
+    /** Oldest first. */
+    readonly inFlight: Set<Request>;
+    readonly idleTimer: NodeJS.Timeout;
+    isReady: boolean;
 }
 
-export interface Reply extends Result {
-    /** The server ran the request after this moment. */
-    readonly sent: Moment;
-    /** The request may have run before. */
-    readonly isRepeated: boolean;
-}
-
-/** A command that is safe to repeat. */
-export interface Request {
-    readonly words: Words;
-    readonly onReply: (reply: Reply) => void;
-    /** No attempt begins after this value of `performance.now()`. */
-    readonly expires: number;
-    attempts: number;
-    isInFlight: boolean;
-    /** No further attempt, and no callback. */
-    isWithdrawn: boolean;
-}
-
-/** The tokens that LOCK or MLOCK has granted. */
-export function tokensOf({ value }: Reply): number[] {
-    return [value ?? []].flat().map(Number);
-}
-
-/** Sends requests in their order, one batch at a time, and repeats them until a node replies. */
-export class Pipeline {
+/** Sends requests in their order without waiting for replies, and repeats them until a node replies. */
+export class Pipeline implements Visitor {
     readonly #nodes: Nodes;
     readonly #purpose: Purpose;
-    readonly #queue: Request[] = [];
-    #isRunning = false;
-    #connection: Connection | undefined;
-    #visitNumber = -1;
-    #idleTimer: NodeJS.Timeout | undefined;
+    readonly #maxInFlight: number;
+    readonly #watchdog: Watchdog;
+    #queue: Request[] = [];
+    #link: Link | undefined;
+    #isFlushPlanned = false;
+    #isSearching = false;
 
-    constructor(nodes: Nodes, purpose: Purpose) {
+    constructor(nodes: Nodes, purpose: Purpose, maxInFlight = Infinity) {
         this.#nodes = nodes;
         this.#purpose = purpose;
+        this.#maxInFlight = maxInFlight;
+        this.#watchdog = new Watchdog(nodes, () => this.#fail(this.#link!, silence()));
     }
 
-    send(words: Words, onReply: (reply: Reply) => void, lifetimeMs = Infinity): Request {
-        const expires = performance.now() + lifetimeMs;
-        const request = { words, onReply, expires, attempts: 0, isInFlight: false, isWithdrawn: false };
-        this.#queue.push(request);
-        if (!this.#isRunning) {
-            this.#isRunning = true;
-            queueMicrotask(() => void this.#run()); // later, so that more requests can join
-        }
+    get isIdle(): boolean {
+        return this.#queue.length === 0 && !this.#link?.inFlight.size;
+    }
+
+    /** Never calls `onReply` before it returns. */
+    send(command: Command, onReply: (reply: Reply) => void, options: RequestOptions = {}): Request {
+        const request = new Request(command, onReply, options);
+        if (options.after?.isInFlight) options.after.next = request;
+        else this.#enqueue(request);
         return request;
     }
 
-    /** Returns `undefined` after `limitMs`. The attempts continue for `lifetimeMs`. */
-    call(words: Words, limitMs: number, lifetimeMs: number): Promise<Reply | undefined> {
-        return within(limitMs, new Promise<Reply>((resolve) => this.send(words, resolve, lifetimeMs))).catch(
-            () => undefined,
+    /** Does not settle if the lifetime ends without a reply. */
+    call(command: Command, options: RequestOptions): Promise<Reply> {
+        return new Promise((resolve) => this.send(command, resolve, options));
+    }
+
+    /** Closes the connection. Requests that are still wanted open the next one. */
+    disconnect(): void {
+        const link = this.#link;
+        if (!link) return;
+        this.#link = undefined;
+        this.#nodes.visitors.delete(this);
+        this.#watchdog.rest();
+        clearTimeout(link.idleTimer);
+        link.connection.close();
+        for (const request of link.inFlight) request.isInFlight = false;
+        const unanswered = [...link.inFlight].map((request) => request.next ?? request);
+        this.#queue = [...unanswered, ...this.#queue].filter(({ isWanted }) => isWanted);
+        this.#planFlush();
+    }
+
+    onMove(): void {
+        this.disconnect();
+    }
+
+    onClose(): void {
+        if (this.isIdle) this.disconnect();
+    }
+
+    #enqueue(request: Request): void {
+        this.#queue.push(request);
+        this.#planFlush();
+    }
+
+    #planFlush(): void {
+        if (this.#isFlushPlanned) return;
+        this.#isFlushPlanned = true;
+        void Promise.resolve().then(() => {
+            this.#isFlushPlanned = false;
+            this.#flush();
+        });
+    }
+
+    #flush(): void {
+        const { current, epoch } = this.#nodes;
+        const link = this.#link;
+        if (this.#isSearching) return;
+        if (this.#queue.length === 0) return this.#proceed();
+        if (!current) return void this.#pauseFor(this.#nodes.search(this.#needsServer));
+        if (!link) return this.#connect(current);
+        if (!link.isReady) return;
+        if (link.inFlight.size === 0 && (link.epoch !== epoch || link.connection.isClosed)) return this.disconnect();
+        const sent = new Moment();
+        for (const request of this.#queue.splice(0, this.#maxInFlight - link.inFlight.size)) {
+            if (request.isWanted) this.#write(link, request, sent);
+        }
+        if (link.inFlight.size === 0) this.#proceed();
+    }
+
+    #connect(endpoint: Endpoint): void {
+        const isDuplicate = this.#purpose === 'blocking' && endpoint.kind === 'client';
+        const link: Link = {
+            connection: endpoint.open(this.#purpose),
+            epoch: this.#nodes.epoch,
+            inFlight: new Set(),
+            idleTimer: later(isDuplicate ? DUPLICATE_IDLE_MS : IDLE_MS, () => this.isIdle && this.disconnect()),
+            isReady: false,
+        };
+        this.#link = link;
+        this.#nodes.visitors.add(this);
+        this.#watchdog.expectReply();
+        link.connection.ready.then(
+            () => {
+                if (link !== this.#link) return;
+                if (link.connection.isClosed) return this.#fail(link, new Error('the connection has closed'));
+                link.isReady = true;
+                this.#watchdog.rest();
+                this.#flush();
+            },
+            (error) => this.#fail(link, asError(error)),
         );
     }
 
-    disconnectIfIdle(): void {
-        if (!this.#isRunning) this.#disconnect();
+    #write(link: Link, request: Request, sent: Moment): void {
+        const { command, options } = request;
+        if (link.inFlight.size === 0) this.#watchdog.expectReply(options.blockMs);
+        link.inFlight.add(request);
+        request.isInFlight = true;
+        request.attempts++;
+        link.connection.send(typeof command === 'function' ? command() : command).then(
+            (value) => this.#onReply(link, request, sent, value),
+            (error) => this.#onReply(link, request, sent, undefined, asError(error)),
+        );
     }
 
-    async #run(): Promise<void> {
-        clearTimeout(this.#idleTimer);
-        while (this.#queue.length > 0) {
-            const now = performance.now();
-            const batch = this.#queue.splice(0, MAX_BATCH).filter((each) => !each.isWithdrawn && now < each.expires);
-            if (batch.length > 0) await this.#attempt(batch);
+    #onReply(link: Link, request: Request, sent: Moment, value: unknown, error?: Error): void {
+        if (link !== this.#link) return;
+        if (error && this.#nodes.canRecoverFrom(error)) return this.#fail(link, error);
+        const [oldest, second] = link.inFlight;
+        // In a pool, the replies to later requests say nothing about the connection of the oldest.
+        if (!second) this.#watchdog.rest();
+        else if (request === oldest) this.#watchdog.expectReply(second.options.blockMs);
+        link.inFlight.delete(request);
+        request.isInFlight = false;
+        this.#nodes.succeeded(request.options.blockMs ? undefined : sent.monotonicMs());
+        if (request.next) this.#enqueue(request.next);
+        request.finish(sent, value, error);
+        this.#proceed();
+    }
+
+    /** Sends what is left, or begins the idle time. */
+    #proceed(): void {
+        if (this.#queue.length > 0) this.#planFlush();
+        else if (this.#nodes.isClosed) this.onClose();
+        else if (this.isIdle) this.#link?.idleTimer.refresh();
+    }
+
+    #fail(link: Link, error: Error): void {
+        if (link !== this.#link) return;
+        const nodes = this.#nodes;
+        this.disconnect();
+        if (!nodes.canRecoverFrom(error)) return this.#refuse(error);
+        nodes.failed(link.epoch, error);
+        this.#refuse(error, (request) => request.options.isOptional || nodes.isHopeless(++request.failures));
+        void this.#pauseFor(nodes.recover(this.#needsServer));
+    }
+
+    /** Gives `error` to the waiting requests, or to some of them. */
+    #refuse(error: Error, isRefused: (request: Request) => boolean = () => true): void {
+        const now = new Moment();
+        for (const request of this.#queue.splice(0)) {
+            if (isRefused(request)) request.finish(now, undefined, error);
+            else this.#queue.push(request);
         }
-        this.#isRunning = false;
-        if (this.#nodes.isClosed) this.#disconnect();
-        else
-            this.#idleTimer = later(this.#purpose === 'blocking' ? BLOCKING_IDLE_MS : IDLE_MS, () =>
-                this.#disconnect(),
-            );
     }
 
-    async #attempt(batch: Request[]): Promise<void> {
-        for (const request of batch) {
-            request.attempts++;
-            request.isInFlight = true;
-        }
-        const visit = this.#nodes.current();
-        const sent = new Moment();
-        const results = await this.#exchange(visit, batch).catch((error) => batch.map(() => toResult(error)));
-        const failure = results.find(({ error }) => isTemporary(error))?.error;
-        if (failure) this.#nodes.failed(visit, failure);
-        else this.#nodes.succeeded();
-
-        const failed = [];
-        for (const [index, request] of batch.entries()) {
-            const result = results[index]!;
-            request.isInFlight = false;
-            if (isTemporary(result.error) && !this.#nodes.isHopeless(request.attempts)) failed.push(request);
-            else if (!request.isWithdrawn) request.onReply({ ...result, sent, isRepeated: request.attempts > 1 });
-        }
-        this.#queue.unshift(...failed);
-        if (failure) {
-            this.#disconnect();
-            await sleep(FAILOVER_PAUSE_MS);
-        }
+    async #pauseFor(search: Promise<void>): Promise<void> {
+        this.#isSearching = true;
+        await search.catch((error) => this.#refuse(asError(error)));
+        this.#isSearching = false;
+        this.#flush();
     }
 
-    async #exchange(visit: Visit, batch: Request[]): Promise<Result[]> {
-        if (visit.number !== this.#visitNumber || this.#connection?.isClosed) this.#disconnect();
-        this.#visitNumber = visit.number;
-        const connection = (this.#connection ??= await visit.open(this.#purpose));
-        const results = batch.map(({ words }) => connection.send(words).then((value) => ({ value }), toResult));
-        return within(visit.timeoutMs + (this.#purpose === 'blocking' ? BLOCK_MS : 0), Promise.all(results));
-    }
-
-    #disconnect(): void {
-        this.#connection?.close();
-        this.#connection = undefined;
-    }
-}
-
-function toResult(thrown: unknown): Result {
-    return { error: asError(thrown) };
+    /** Also drops the requests that have ended, so that they do not pile up during an outage. */
+    readonly #needsServer = (): boolean => {
+        this.#queue = this.#queue.filter(({ isWanted }) => isWanted);
+        return this.#queue.length > 0;
+    };
 }

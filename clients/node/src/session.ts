@@ -1,65 +1,128 @@
 import { setMaxListeners } from 'node:events';
 import type { Claim } from './claim.js';
-import { ClientClosed } from './errors.js';
+import { ClientClosed, LockBusy } from './errors.js';
 import { Hold } from './hold.js';
+import { Holds } from './holds.js';
+import { type Parent, conflictOf, deadlockOf, disableUnusedScopes } from './nesting.js';
 import type { Nodes } from './nodes.js';
 import { Pipeline } from './pipeline.js';
-import { Moment, keepAlive, sleep } from './time.js';
-import { Waits } from './waits.js';
+import type { Reporter } from './reporter.js';
+import type { Reply } from './request.js';
+import { Moment, later, within } from './time.js';
+import { CLEAN_UP_MS, Waits } from './waits.js';
 
-const CLOCK_INTERVAL_MS = 100;
-const CLOCK_TOLERANCE_MS = 10;
+const LONG_WAIT_MS = 60_000;
+const DEADLOCK_WARNING_MS = 1000;
+
+/** How a caller waits for its claim. */
+export interface Wait {
+    readonly waitMs: number;
+    readonly signal?: AbortSignal;
+    readonly parent?: Parent;
+    /** A long wait is normal for a candidate. */
+    readonly isCampaign?: boolean;
+}
 
 /** The connections, waits and holds of one client. */
 export class Session {
     /** For renewals, releases, and the requests whose turn has come. Other waits cannot delay it. */
     readonly urgent: Pipeline;
     readonly waits: Waits;
-    /** Those that are neither released nor lost. */
-    readonly holds = new Set<Hold>();
+    readonly holds = new Holds();
     readonly #closing = new AbortController();
+    /** Aborts when `drain` or `close` begins. */
     readonly closed: AbortSignal = this.#closing.signal;
-    #watchesClocks = false;
+    #hasAbandonedHolds = false;
 
-    constructor(readonly nodes: Nodes) {
+    constructor(
+        readonly nodes: Nodes,
+        readonly reporter: Reporter,
+    ) {
         this.urgent = new Pipeline(nodes, 'requests');
-        this.waits = new Waits(nodes, this.urgent);
+        this.waits = new Waits(nodes, this.holds, this.urgent);
         setMaxListeners(0, this.closed); // one for each observer
     }
 
-    async acquire(claim: Claim, waitMs: number, signal?: AbortSignal, parent?: Hold): Promise<Hold> {
-        signal?.throwIfAborted();
-        this.closed.throwIfAborted();
+    async acquire(claim: Claim, wait: Wait): Promise<Hold> {
+        const { waitMs, signal, parent } = wait;
+        const since = new Moment();
         const cancel = () => this.waits.cancel(claim, signal?.reason);
         signal?.addEventListener('abort', cancel);
+        const timer = this.#watchLongWait(claim, wait);
         try {
-            const hold = new Hold(this, claim, await keepAlive(this.waits.add(claim, waitMs)), parent);
+            signal?.throwIfAborted();
+            this.closed.throwIfAborted();
+            const conflict = waitMs > 0 && conflictOf(claim, parent);
+            if (conflict === 'certain') throw deadlockOf(claim);
+            const granted = this.waits.add(claim, waitMs, since);
+            const grant = await (conflict ? this.#watchDeadlock(claim, parent, granted) : granted);
+            const hold = new Hold(this, claim, grant, parent);
             this.holds.add(hold);
+            this.reporter.emit('granted', claim, since);
             hold.tend();
-            if (!this.#watchesClocks) void this.#watchClocks();
             return hold;
+        } catch (error) {
+            this.reporter.emit('refused', claim, since, { error });
+            throw error;
         } finally {
+            clearInterval(timer);
             signal?.removeEventListener('abort', cancel);
         }
     }
 
-    async close(): Promise<void> {
-        const reason = new ClientClosed('the client is closed');
-        this.nodes.isClosed = true;
-        this.#closing.abort(reason);
-        await this.waits.close(reason);
-        for (const hold of this.holds) hold.lose();
-        this.urgent.disconnectIfIdle();
+    /** Returns whether all holds had ended before the client closed. */
+    async drain(limitMs: number): Promise<boolean> {
+        this.#refuseRequests();
+        await within(limitMs, this.holds.emptied());
+        await this.close();
+        return !this.#hasAbandonedHolds;
     }
 
-    /** Corrects the timers of the holds, which do not count a suspension of the machine. */
-    async #watchClocks(): Promise<void> {
-        this.#watchesClocks = true;
-        while (this.holds.size > 0) {
-            const last = new Moment();
-            await sleep(CLOCK_INTERVAL_MS);
-            if (last.suspendedMs() > CLOCK_TOLERANCE_MS) this.holds.forEach((hold) => hold.tend());
+    async close(): Promise<void> {
+        this.#refuseRequests();
+        const start = new Moment();
+        await this.waits.cleanUps();
+        for (const hold of this.holds.active()) {
+            this.#hasAbandonedHolds = true;
+            hold.lose('closed');
         }
-        this.#watchesClocks = false;
+        await within(CLEAN_UP_MS - start.monotonicMs(), this.holds.emptied()); // releases that are under way
+        this.nodes.close();
+        disableUnusedScopes();
+    }
+
+    #refuseRequests(): void {
+        const reason = new ClientClosed('the client is closed');
+        this.#closing.abort(reason);
+        this.waits.cancelAll(reason);
+    }
+
+    /** Warns once. The timer also keeps the process alive during the wait. */
+    #watchLongWait(claim: Claim, { isCampaign }: Wait): NodeJS.Timeout {
+        let isQuiet = isCampaign;
+        return setInterval(() => {
+            if (!isQuiet)
+                this.reporter.warn(`${claim.subject}: still waiting for the lock after ${LONG_WAIT_MS / 1000} s`);
+            isQuiet = true;
+        }, LONG_WAIT_MS);
+    }
+
+    /** Waits for a key of a guessed parent. That is a deadlock only if the parent stays open. */
+    async #watchDeadlock(claim: Claim, parent: Parent | undefined, granted: Promise<Reply>): Promise<Reply> {
+        const isStuck = () => conflictOf(claim, parent) !== undefined;
+        const timers = [
+            later(
+                DEADLOCK_WARNING_MS,
+                () => isStuck() && this.reporter.warn(`probable deadlock: ${deadlockOf(claim).message}`),
+            ),
+            later(claim.ttlMs, () => isStuck() && this.waits.cancel(claim, deadlockOf(claim))),
+        ];
+        try {
+            return await granted;
+        } catch (error) {
+            throw error instanceof LockBusy && isStuck() ? deadlockOf(claim) : error;
+        } finally {
+            timers.forEach(clearTimeout);
+        }
     }
 }

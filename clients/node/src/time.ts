@@ -1,6 +1,8 @@
 // Only a call that the user awaits keeps the process alive. All other timers, and the sockets, do not.
 
 export const MAX_DELAY_MS = 2 ** 31 - 1;
+/** The silence of a server is counted in ticks. A blocked event loop then counts as one tick, however long it lasts. */
+export const TICK_MS = 50;
 
 /** A time on two clocks: the monotonic one stops while the machine is suspended, and the other can step back. */
 export class Moment {
@@ -11,9 +13,9 @@ export class Moment {
         return Math.max(performance.now() - this.#monotonic, Date.now() - this.#wall);
     }
 
-    /** The part of the elapsed time that timers have not counted. */
-    suspendedMs(): number {
-        return this.elapsedMs() - (performance.now() - this.#monotonic);
+    /** The part of the elapsed time that timers have counted. */
+    monotonicMs(): number {
+        return performance.now() - this.#monotonic;
     }
 }
 
@@ -21,21 +23,35 @@ export function later(delayMs: number, callback: () => void): NodeJS.Timeout {
     return setTimeout(callback, Math.min(Math.max(Math.ceil(delayMs), 1), MAX_DELAY_MS)).unref();
 }
 
+/** Like `later`, but counts ticks, and so omits the time for which the event loop was blocked. */
+export function countDown(delayMs: number, callback: () => void): NodeJS.Timeout {
+    const timer = setInterval(() => {
+        if ((delayMs -= TICK_MS) > 0) return;
+        clearInterval(timer);
+        callback();
+    }, TICK_MS);
+    return timer.unref();
+}
+
 export function sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => later(delayMs, resolve));
 }
 
-/** Rejects if `promise` takes longer than `limitMs`. */
-export function within<T>(limitMs: number, promise: Promise<T>): Promise<T> {
+/** Keeps the process alive until `promise` settles. After `limitMs`, it returns `undefined`. */
+export function within<T>(limitMs: number, promise: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
-        // If the event loop was blocked, the reply may have arrived. Node.js reads sockets before it runs immediates.
-        const timer = later(limitMs, () => setImmediate(reject, new Error('no reply in time')));
-        promise.finally(() => clearTimeout(timer)).then(resolve, reject);
+        // If the event loop was blocked, a reply may have arrived. Node.js reads sockets before it runs immediates.
+        const timer = later(limitMs, () => setImmediate(resolve, undefined)).ref();
+        void promise.then(resolve, reject).then(() => clearTimeout(timer));
     });
 }
 
 /** Keeps the process alive until `promise` settles. */
-export function keepAlive<T>(promise: Promise<T>): Promise<T> {
+export async function keepAlive<T>(promise: Promise<T>): Promise<T> {
     const timer = setInterval(() => {}, MAX_DELAY_MS);
-    return promise.finally(() => clearInterval(timer));
+    try {
+        return await promise;
+    } finally {
+        clearInterval(timer);
+    }
 }

@@ -1,100 +1,90 @@
 import type { Claim } from './claim.js';
 import { type ClientClosed, LockBusy, refusesQueue, translate } from './errors.js';
-import { type Audience, Listener } from './listener.js';
+import type { Holds } from './holds.js';
 import type { Nodes } from './nodes.js';
-import { BLOCK_MS, Pipeline, type Reply, type Request, tokensOf } from './pipeline.js';
-import { Moment, later } from './time.js';
+import { Pipeline } from './pipeline.js';
+import { BLOCK_MS, POLL_MS, type Reply, tokensOf } from './request.js';
+import { type Audience, Subscriber } from './subscriber.js';
+import { type Moment, later, within } from './time.js';
+import { type Method, Waiter } from './waiter.js';
 
 const PLACE_TTL_MS = 30_000;
 const REPEAT_MS = 5000;
-/** The limit of `waitMs: 0`. */
-const ATTEMPT_MS = 10_000;
-/** A shorter wait is extended until its first reply. */
-const FIRST_REPLY_MS = 2000;
-export const LEAVE_MS = 2000;
-
-// For a server that refuses QUEUE.
-const FALLBACK_MS = 60_000;
+/** On a client of the user, a renewal can be behind so many requests of waits. */
+const MAX_IN_FLIGHT = 256;
 const MAX_BLOCKED = 4;
-const POLL_MS = 100;
-
-/** How a request waits. `block` has a connection of its own. `poll` is the shortest BLOCK, which keeps the place. */
-type Method = 'try' | 'queue' | 'block' | 'poll';
-
-/** Has at most one request under way. */
-interface Waiter {
-    readonly claim: Claim;
-    readonly waitMs: number;
-    readonly since: Moment;
-    readonly resolve: (grant: Reply) => void;
-    readonly reject: (error: unknown) => void;
-    pending?: Request;
-    last?: { method: Method; via: Pipeline };
-    /** Where to ask once more, because a hint has overtaken the reply. */
-    again?: Pipeline;
-    wasRefused?: boolean;
-    repetition?: NodeJS.Timeout;
-    limit?: NodeJS.Timeout;
-}
+const MIN_BLOCK_MS = 10;
+/** How long a refusal of QUEUE or SUBSCRIBE is remembered. */
+const FALLBACK_MS = 60_000;
+/** How long an UNLOCK in the background delays `close`, and the end of the process. */
+export const CLEAN_UP_MS = 1000;
 
 /**
  * The owners of a client that wait for a lock.
  *
  * LOCK with QUEUE gives an owner a place and replies at once. The server publishes the owner when its turn comes, and
- * the same request then takes the lock. A message is only a hint: nothing but a reply grants a lock.
+ * the same request then takes the lock. A message is only a hint: nothing but a reply grants a lock. That costs two
+ * commits, so the first waiter of a line also asks once with BLOCK, which the commit of the release answers.
  *
- * If the server refuses QUEUE, only the first waiter of each line asks, with BLOCK.
+ * Without hints, only the first waiter of each line asks. No BLOCK ever uses a connection of the user.
  */
 export class Waits implements Audience {
     readonly #nodes: Nodes;
+    readonly #holds: Holds;
     readonly #urgent: Pipeline;
     readonly #ordinary: Pipeline;
-    readonly #spare: Pipeline[];
-    readonly #listener: Listener;
+    readonly #polls: Pipeline;
+    readonly #spares: Pipeline[];
+    readonly #subscriber: Subscriber;
     /** Oldest first, as is each line. */
     readonly #byOwner = new Map<string, Waiter>();
     readonly #lines = new Map<string, Set<Waiter>>();
+    readonly #cleanUps = new Set<Promise<unknown>>();
     #fallbackUntil = 0;
 
-    constructor(nodes: Nodes, urgent: Pipeline) {
+    constructor(nodes: Nodes, holds: Holds, urgent: Pipeline) {
         this.#nodes = nodes;
+        this.#holds = holds;
         this.#urgent = urgent;
-        this.#ordinary = new Pipeline(nodes, 'requests');
-        this.#spare = Array.from({ length: MAX_BLOCKED }, () => new Pipeline(nodes, 'blocking'));
-        this.#listener = new Listener(nodes, this);
+        this.#ordinary = new Pipeline(nodes, 'requests', MAX_IN_FLIGHT);
+        this.#polls = new Pipeline(nodes, 'blocking', MAX_IN_FLIGHT);
+        this.#spares = Array.from({ length: MAX_BLOCKED }, () => new Pipeline(nodes, 'blocking'));
+        this.#subscriber = new Subscriber(nodes, this);
     }
 
-    /** Returns the reply that grants the claim. Before it rejects, the owner leaves the queue. */
-    add(claim: Claim, waitMs: number): Promise<Reply> {
+    /** Returns the reply that grants the claim. If it rejects, the owner leaves the queue in the background. */
+    add(claim: Claim, waitMs: number, since: Moment): Promise<Reply> {
         return new Promise((resolve, reject) => {
-            const waiter: Waiter = { claim, waitMs, since: new Moment(), resolve, reject };
+            const waiter = new Waiter(claim, waitMs, since, resolve, reject, this.#onLimit);
             this.#byOwner.set(claim.owner, waiter);
             this.#lines.set(claim.line, (this.#lines.get(claim.line) ?? new Set<Waiter>()).add(waiter));
-            this.#watchLimit(waiter);
             this.#ask(waiter, this.#ordinary);
         });
     }
 
     cancel(claim: Claim, reason: unknown): void {
         const waiter = this.#byOwner.get(claim.owner);
-        if (waiter) void this.#fail(waiter, reason);
+        if (waiter) this.#fail(waiter, reason);
     }
 
-    async close(reason: ClientClosed): Promise<void> {
-        await Promise.all([...this.#byOwner.values()].reverse().map((waiter) => this.#fail(waiter, reason)));
-        for (const pipeline of [this.#ordinary, ...this.#spare]) pipeline.disconnectIfIdle();
+    cancelAll(reason: ClientClosed): void {
+        for (const waiter of [...this.#byOwner.values()].reverse()) this.#fail(waiter, reason);
+    }
+
+    /** Returns when the owners that have given up have left their queues, or after `CLEAN_UP_MS`. */
+    async cleanUps(): Promise<void> {
+        await Promise.all(this.#cleanUps);
     }
 
     /** Asks for the likely successor. If that travels with the release, the hand-over costs one commit, not two. */
     anticipateTurn(released: Claim): void {
-        // Without a subscription, older places may have ended, and the successor would overtake them.
-        if (!this.#listener.isSubscribed && !this.#isFallingBack()) return;
         const successor = this.#first(released);
-        if (successor) this.#ask(successor, this.#urgent);
+        // Without a subscription, older places may have ended, and the successor would overtake them.
+        if (successor && (this.#subscriber.isSubscribed || !this.#usesHints())) this.#ask(successor, this.#urgent);
     }
 
     needsHints(): boolean {
-        return this.#byOwner.size > 0 && !this.#isFallingBack();
+        return this.#byOwner.size > 0 && this.#usesHints();
     }
 
     onHint(owner: string): void {
@@ -110,42 +100,80 @@ export class Waits implements Audience {
 
     /** Sends the request of the waiter, now or after the reply that is under way. */
     #ask(waiter: Waiter, via: Pipeline): void {
+        if (waiter.delivery) return;
         if (waiter.pending?.isInFlight) {
             if (waiter.again !== this.#urgent) waiter.again = via;
             return;
         }
-        if (waiter.pending && !(via === this.#urgent && waiter.last?.via === this.#ordinary)) return;
-        this.#settle(waiter);
-        if (waiter.waitMs === 0) return this.#send(waiter, 'try', via);
-        if (!this.#isFallingBack())
-            return this.#send(waiter, 'queue', via, 'QUEUE', PLACE_TTL_MS, this.#listener.channel);
-        if (waiter !== this.#first(waiter.claim)) return this.#repeatAfter(waiter, REPEAT_MS);
-        const spare = this.#spare.pop();
-        if (spare) this.#send(waiter, 'block', spare, 'BLOCK', BLOCK_MS);
-        else this.#send(waiter, 'poll', this.#ordinary, 'BLOCK', 1);
+        const isFaster =
+            via === this.#urgent && (waiter.last?.via === this.#ordinary || waiter.last?.method === 'head');
+        if (waiter.pending && !isFaster) return;
+        waiter.withdraw();
+        if (waiter.waitMs === 0) this.#send(waiter, 'try', via);
+        else if (this.#usesHints()) this.#send(waiter, 'queue', via);
+        else this.#askWithoutHints(waiter, via);
     }
 
-    #send(waiter: Waiter, method: Method, via: Pipeline, ...how: (string | number)[]): void {
+    #askWithoutHints(waiter: Waiter, via: Pipeline): void {
+        if (waiter !== this.#first(waiter.claim)) {
+            waiter.markRefused();
+            this.#repeatAfter(waiter, REPEAT_MS);
+        } else if (this.#nodes.kind === 'shared') {
+            // Without a subscriber, a place of QUEUE lasts for a second.
+            this.#send(waiter, this.#isQueueRefused() ? 'try' : 'queue', via);
+        } else {
+            // A first request must not block for long, because the limit applies only after its reply.
+            const spare = waiter.wasRefused && this.#spares.find(({ isIdle }) => isIdle);
+            if (spare) this.#send(waiter, 'block', spare, BLOCK_MS);
+            else this.#send(waiter, 'poll', this.#polls, 1);
+        }
+    }
+
+    /** Sends the one BLOCK of a waiter with hints, if that can save a commit. */
+    #blockAtHead(waiter: Waiter): boolean {
+        const { claim, hasBlocked, headBlockMs } = waiter;
+        if (this.#nodes.kind !== 'address' || hasBlocked || headBlockMs < MIN_BLOCK_MS) return false;
+        if (waiter !== this.#first(claim) || this.#holds.hasKeyOf(claim)) return false;
+        const spare = this.#spares.find(({ isIdle }) => isIdle);
+        if (spare) this.#send(waiter, 'head', spare, headBlockMs);
+        return (waiter.hasBlocked = spare !== undefined);
+    }
+
+    #send(waiter: Waiter, method: Method, via: Pipeline, blockMs = 0): void {
+        const how =
+            method === 'queue' ? ['QUEUE', PLACE_TTL_MS, this.#subscriber.channel] : blockMs ? ['BLOCK', blockMs] : [];
+        const options = { blockMs, isOptional: method === 'head' };
         waiter.last = { method, via };
-        waiter.pending = via.send(waiter.claim.lock(...how), (reply) => this.#onReply(waiter, method, reply));
+        waiter.pending = via.send(waiter.claim.lock(...how), (reply) => this.#onReply(waiter, method, reply), options);
     }
 
     #onReply(waiter: Waiter, method: Method, reply: Reply): void {
         const { claim, again } = waiter;
-        this.#settle(waiter);
-        if (reply.error && method === 'queue' && refusesQueue(reply.error)) {
+        waiter.withdraw();
+        if (tokensOf(reply).length > 0) {
+            // Each caller continues in a task of its own. Otherwise the work of one could outlast the grant of the next.
+            waiter.delivery = setImmediate(() => this.#deliver(waiter, method, reply));
+        } else if (method === 'head') {
+            this.#ask(waiter, this.#urgent); // the place lasts only for a second now
+        } else if (!reply.error) {
+            this.#onRefusal(waiter, method, again);
+        } else if (method === 'queue' && refusesQueue(reply.error)) {
             this.#fallbackUntil = performance.now() + FALLBACK_MS;
             this.#ask(waiter, this.#ordinary);
-        } else if (reply.error) {
-            void this.#fail(waiter, translate(reply.error, claim.subject));
-        } else if (tokensOf(reply).length === 0) {
-            this.#onRefusal(waiter, method, again);
-        } else if (method === 'block' || reply.sent.elapsedMs() >= claim.ttlMs / 3) {
-            // Little of the lease may be left. This renews it, on the connection that will keep doing so.
+        } else {
+            this.#fail(waiter, translate(reply.error, claim.subject));
+        }
+    }
+
+    #deliver(waiter: Waiter, method: Method, grant: Reply): void {
+        waiter.delivery = undefined;
+        const isFromDuplicate = this.#nodes.kind === 'client' && (method === 'block' || method === 'poll');
+        if (isFromDuplicate || grant.sent.elapsedMs() >= waiter.claim.ttlMs / 3) {
+            // A duplicate may use another database, and an old grant may have expired. This request confirms it.
             this.#send(waiter, 'try', this.#urgent);
         } else {
             this.#remove(waiter);
-            waiter.resolve(reply);
+            waiter.resolve(grant);
         }
     }
 
@@ -154,59 +182,46 @@ export class Waits implements Audience {
             this.#remove(waiter);
             return waiter.reject(new LockBusy(waiter.claim.subject));
         }
-        if (!waiter.wasRefused) {
-            waiter.wasRefused = true;
-            this.#watchLimit(waiter);
+        const canBlockNow = method === 'block' || (method === 'poll' && !waiter.wasRefused);
+        waiter.markRefused();
+        if (again || canBlockNow) this.#ask(waiter, again ?? this.#ordinary);
+        else if (method !== 'queue' || !this.#usesHints()) this.#repeatAfter(waiter, POLL_MS);
+        else if (!this.#blockAtHead(waiter)) this.#repeatAfter(waiter, this.#repeatPauseMs());
+        this.#subscriber.start();
+    }
+
+    readonly #onLimit = (waiter: Waiter): void => {
+        const { subject } = waiter.claim;
+        const isBusy = waiter.wasRefused && !this.#nodes.failure;
+        this.#fail(waiter, isBusy ? new LockBusy(subject) : this.#nodes.unavailable(subject));
+    };
+
+    /** Gives the error to the waiter. Its place, or the lock that was granted meanwhile, ends in the background. */
+    #fail(waiter: Waiter, error: unknown): void {
+        const { claim, last, pending } = waiter;
+        if (last && this.#nodes.current) {
+            const lifetimeMs = Math.max(PLACE_TTL_MS, claim.ttlMs);
+            // This one ends the BLOCK, for whose reply the other one waits.
+            if (pending?.options.blockMs) this.#urgent.send(claim.unlock(), () => {}, { lifetimeMs });
+            const left = last.via.call(claim.unlock(), { lifetimeMs, after: pending });
+            const cleanUp = within(this.#nodes.failure ? 0 : CLEAN_UP_MS, left);
+            this.#cleanUps.add(cleanUp);
+            void cleanUp.then(() => this.#cleanUps.delete(cleanUp));
         }
-        if (again || method === 'block') this.#ask(waiter, again ?? this.#ordinary);
-        else this.#repeatAfter(waiter, method === 'queue' ? this.#repeatPauseMs() : POLL_MS);
-        this.#listener.start();
-    }
-
-    #watchLimit(waiter: Waiter): void {
-        const { claim, waitMs, since } = waiter;
-        const isBusy = () => waiter.wasRefused || (waitMs > 0 && this.#isFallingBack());
-        const limitMs = waitMs === 0 ? ATTEMPT_MS : isBusy() ? waitMs : Math.max(waitMs, FIRST_REPLY_MS);
-        clearTimeout(waiter.limit);
-        waiter.limit = later(limitMs - since.elapsedMs(), () => {
-            if (since.elapsedMs() < limitMs) this.#watchLimit(waiter);
-            else if (isBusy() && !this.#nodes.failure) void this.#fail(waiter, new LockBusy(claim.subject));
-            else void this.#fail(waiter, this.#nodes.unavailable(claim.subject));
-        });
-    }
-
-    /** Gives up the place, or the lock that was granted meanwhile. Then the waiter gets the error. */
-    async #fail(waiter: Waiter, error: unknown): Promise<void> {
-        const { claim, last } = waiter;
-        const lifetimeMs = Math.max(PLACE_TTL_MS, claim.ttlMs);
-        if (last?.method === 'block') this.#urgent.send(claim.unlock(), () => {}, lifetimeMs); // ends the blocked request
-        // In the same pipeline, UNLOCK cannot overtake the last LOCK.
-        const left = last?.via.call(claim.unlock(), this.#nodes.failure ? 0 : LEAVE_MS, lifetimeMs);
         this.#remove(waiter);
-        await left;
         waiter.reject(error);
     }
 
     #remove(waiter: Waiter): void {
-        const { claim, last } = waiter;
+        const { claim } = waiter;
         const wasFirst = waiter === this.#first(claim);
-        this.#settle(waiter);
-        clearTimeout(waiter.limit);
+        waiter.end();
         this.#byOwner.delete(claim.owner);
         this.#lines.get(claim.line)?.delete(waiter);
         const successor = this.#first(claim);
         if (!successor) this.#lines.delete(claim.line);
-        else if (wasFirst && (last?.method !== 'queue' || this.#isFallingBack())) this.#ask(successor, this.#ordinary);
-    }
-
-    /** Ends the pending request, and what was planned after it. */
-    #settle(waiter: Waiter): void {
-        if (waiter.pending) {
-            waiter.pending.isWithdrawn = true;
-            if (waiter.last?.method === 'block') this.#spare.push(waiter.last.via);
-        }
-        waiter.pending = waiter.again = undefined;
-        clearTimeout(waiter.repetition);
+        else if (wasFirst && (successor.last?.method !== 'queue' || !this.#usesHints()))
+            this.#ask(successor, this.#ordinary);
     }
 
     #repeatAfter(waiter: Waiter, pauseMs: number): void {
@@ -222,7 +237,11 @@ export class Waits implements Audience {
         return this.#lines.get(claim.line)?.values().next().value;
     }
 
-    #isFallingBack(): boolean {
+    #usesHints(): boolean {
+        return this.#nodes.kind !== 'shared' && !this.#isQueueRefused();
+    }
+
+    #isQueueRefused(): boolean {
         return performance.now() < this.#fallbackUntil;
     }
 }

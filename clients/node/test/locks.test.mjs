@@ -1,19 +1,36 @@
 // What is special to Node.js. HOLDFAST_URL names a server. redis-tests/libraries has the tests of all languages.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ClientClosed, LockLost, acquire, connect } from 'holdfast-lock';
-import { createClient, createClientPool } from 'redis';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { ClientClosed, Deadlock, LockBusy, LockLost, acquire, connect } from 'holdfast-lock';
+import { RESP_TYPES, createClient, createClientPool } from 'redis';
 
 const url = process.env.HOLDFAST_URL;
-const locks = connect(url);
+const locks = connect(url, { logger: { warn() {} } });
 
-async function newClient(t, create = createClient) {
-    const client = await create({ url }).connect();
+async function newClient(t, create = createClient, options = {}) {
+    const client = await create({ url, ...options }).connect();
     t.after(() => client.destroy());
     return client;
+}
+
+function connectWithLog(servers, options) {
+    const log = [];
+    return [connect(servers, { logger: { warn: (message) => log.push(message) }, ...options }), log];
+}
+
+function blockEventLoop(ms) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+async function until(condition) {
+    for (const end = Date.now() + 60_000; !(await condition()); await sleep(20)) {
+        assert.ok(Date.now() < end, `never true: ${condition}`);
+    }
 }
 
 test('withLock passes on the result or the error, and releases', async ({ name }) => {
@@ -36,8 +53,8 @@ test('a suspension of the machine aborts the work', async (t) => {
 
 test('check notices a loss while the event loop is blocked', async ({ name }) => {
     const lock = await locks.lock(name, { ttlMs: 1000 });
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
-    assert.throws(lock.check, LockLost);
+    blockEventLoop(1000);
+    assert.throws(lock.check, { name: 'LockLost', reason: 'blocked' });
 });
 
 test('work without a parent may wait for the enclosing lock', async ({ name }) => {
@@ -78,13 +95,129 @@ test('many calls of acquire share a client or a pool', async (t) => {
     }
 });
 
-test('bad arguments are refused before they are sent', async () => {
-    for (const urls of ['', 'a,,b', 'http://a', 'redis://:secret@a:x', 'a/1,b/2', undefined]) {
-        assert.throws(
-            () => connect(urls),
-            (error) => error instanceof TypeError && !error.message.includes('secret'),
-        );
+test('a blocked event loop does not look like a silent server', async ({ name }) => {
+    const granted = connect(`${url},${url}`).withLock(name, { waitMs: 100 }, () => 7);
+    blockEventLoop(2100);
+    assert.equal(await granted, 7);
+});
+
+test('a grant that has aged behind the work of another is confirmed', async ({ name }) => {
+    const work = async (key) => {
+        (await locks.lock(key, { ttlMs: 1000 })).check();
+        blockEventLoop(1000);
+    };
+    await assert.doesNotReject(Promise.all([work(`${name} 1`), work(`${name} 2`)]));
+});
+
+test('a timer, a listener and a call without await wait for the enclosing lock', async ({ name }) => {
+    const requests = [];
+    const request = () => requests.push(locks.withLock(name, ({ owner }) => owner.includes('~~')));
+    await locks.withLock(name, async () => {
+        setTimeout(request, 1);
+        new EventEmitter().on('paid', request).emit('paid');
+        request();
+        await until(() => requests.length === 3);
+    });
+    assert.deepEqual(await Promise.all(requests), [false, false, false]);
+});
+
+test('each client has its own enclosing lock', async ({ name }) => {
+    const other = connect(`${url}/1`);
+    const inside = async ({ owner }) => {
+        assert.doesNotMatch(owner, /~~/);
+        await connect(url).close();
+        await assert.rejects(locks.lock(name, { waitMs: 1 }), Deadlock);
+    };
+    await locks.withLock(name, () => other.withLock(name, inside));
+});
+
+test('an attempt skips only its own busy lock', async ({ name }) => {
+    assert.deepEqual(await locks.tryWithLock(name, () => locks.tryLock(name)), { ran: true, result: null });
+    assert.deepEqual(await locks.withLock(name, () => locks.tryWithLock(name, assert.fail)), { ran: false });
+    await assert.rejects(
+        locks.tryWithLock(name, () => locks.lock(name, { waitMs: 0 })),
+        LockBusy,
+    );
+});
+
+test('no wait and no observer blocks a client without duplicates', async (t) => {
+    const client = await newClient(t);
+    const sent = [];
+    const own = connect({ isOpen: true, sendCommand: (words) => sent.push(words) && client.sendCommand(words) });
+    const holder = await locks.lock(t.name);
+    const leaders = own.observe(t.name);
+    await leaders.next();
+    const [waiter, change] = [own.lock(t.name), leaders.next()];
+    await until(() => sent.length > 6);
+    await holder.release();
+    await change;
+    await (await waiter).release();
+    await own.close();
+    assert.deepEqual(
+        sent.filter((words) => words.includes('BLOCK')),
+        [],
+    );
+});
+
+test('an internal error fails the call with its cause', async () => {
+    const cause = new RangeError('a bug');
+    const broken = connect({ isOpen: true, sendCommand: () => Promise.reject(cause) });
+    await assert.rejects(broken.lock('key'), { name: 'LockError', cause });
+});
+
+test('holders reads each form of a reply', async (t) => {
+    const { owner, token } = await locks.lock(t.name);
+    const typeMapping = { [RESP_TYPES.MAP]: Map, [RESP_TYPES.BLOB_STRING]: Buffer, [RESP_TYPES.NUMBER]: String };
+    for (const options of [{ RESP: 2 }, { RESP: 3 }, { RESP: 3, commandOptions: { typeMapping } }]) {
+        const [holder] = await connect(await newClient(t, createClient, options)).holders(t.name);
+        assert.deepEqual([holder.owner, holder.token], [owner, token]);
     }
+});
+
+test('the keyPrefix of a Redis client gets a warning, unless connect has it too', async (t) => {
+    const client = await newClient(t, createClient, { keyPrefix: 'shop:' });
+    for (const keyPrefix of ['', 'shop:']) {
+        const [own, log] = connectWithLog(client, { keyPrefix });
+        assert.deepEqual(await own.withLock(t.name, ({ keys }) => keys), [keyPrefix + t.name]);
+        assert.match(log.join(), keyPrefix ? /^$/ : /keyPrefix "shop:"/);
+    }
+});
+
+test('each unknown option gets one warning', async ({ name }) => {
+    const [own, log] = connectWithLog(url, { db: 2 });
+    for (const options of [{ wait: 0 }, { wait: 0 }, 500, { waitMs: 0 }]) await own.withLock(name, options, () => {});
+    assert.deepEqual(
+        log.map((line) => line.split(' is ')[0]),
+        ['the option db', 'the option wait', 'a number in place of the options'],
+    );
+});
+
+test('a listener that fails is logged', async ({ name }) => {
+    for (const listener of [() => assert.fail('broken'), async () => assert.fail('broken')]) {
+        const [own, log] = connectWithLog(url, { listener });
+        assert.equal(await own.withLock(name, () => 7), 7);
+        await until(() => log.filter((line) => line.endsWith('broken')).length === 2);
+    }
+});
+
+test('a dropped lock gets a warning and stays held', async ({ name }) => {
+    setFlagsFromString('--expose-gc');
+    const collect = runInNewContext('gc');
+    const [own, log] = connectWithLog(url);
+    const release = await own.lock(`kept ${name}`, { ttlMs: 6000 }).then((lock) => lock.release);
+    await own.lock(name, { ttlMs: 6000 }).then(() => sleep(2000));
+    await until(() => collect() || log.some((line) => line.startsWith(`${name}: the lock was dropped`)));
+    assert.equal(await locks.tryLock(name), null);
+    await release();
+    assert.doesNotMatch(log.join('\n'), /^kept.*was dropped/m);
+});
+
+test('bad arguments are refused before they are sent', async () => {
+    assert.throws(() => connect(undefined), TypeError);
+    assert.throws(() => connect(url, { keyPrefix: 7 }), TypeError);
     for (const keys of [[], 7, undefined]) await assert.rejects(locks.lock(keys), TypeError);
-    await assert.rejects(locks.lock('key', { waitMs: NaN }), RangeError);
+    for (const options of [{ waitMs: NaN }, { holdAtMostMs: 0 }, { holdAtLeastMs: Infinity }]) {
+        await assert.rejects(locks.lock('key', options), RangeError);
+    }
+    await assert.rejects(locks.drain(), RangeError);
 });

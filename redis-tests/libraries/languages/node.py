@@ -3,23 +3,58 @@
 import shutil
 from pathlib import Path
 
+from lib import ROOT
 from lib.packages import SOURCES, packages
 
-DRIVER = Path(__file__).resolve().parents[1] / "drivers" / "node" / "driver.mjs"
+DRIVER = Path("redis-tests/libraries/drivers/node/driver.mjs")
 PEERS = {"redis": "6.4.0", "ioredis": "6.2.0"}
+OLDEST = "5.0.0"
+TOOLS = {"jest": "30.5.2", "webpack": "5.114.5", "esbuild": "0.28.2"}
 
 
-def drivers(_folder):
-    return {f"node-{peer}": ["node", shutil.copy(DRIVER, packages.node_project(f"{peer}@{version}")), peer]
+def command(project, peer, root=ROOT):
+    return ["node", shutil.copy(root / DRIVER, project / ("driver.mjs" if root == ROOT else "old-driver.mjs")), peer]
+
+
+def drivers(_folder, root=ROOT):
+    return {f"node-{peer}": command(packages.node_project(f"{peer}@{version}"), peer, root)
             for peer, version in PEERS.items()}
 
 
 def own_tests(_folder):
-    return ["node", shutil.copy(SOURCES / "node" / "test" / "locks.test.mjs", packages.node_project())]
+    tests = shutil.copytree(SOURCES / "node" / "test", packages.node_project() / "test", dirs_exist_ok=True)
+    return ["env", f"NODE_PATH={packages.npm(**TOOLS)}/node_modules", f"HOLDFAST_MANUAL={ROOT}/docs/libraries/node.md",
+            "node", "--test", "--test-reporter=spec", *tests.glob("*.test.mjs")]
 
 
 def installs(folder, _git_url):
     """A git URL of npm names a whole repository."""
     for peer in PEERS:
         packages.install_node(folder / peer, f"{peer}@5")
-        yield f"its tarball, with {peer} 5", ["node", shutil.copy(DRIVER, folder / peer), peer]
+        yield f"its tarball, with {peer} 5", command(folder / peer, peer)
+
+
+def versions(_folder):
+    for peer in PEERS:
+        for version in (OLDEST, "latest"):
+            yield f"{peer} {version}", command(packages.node_project(f"{peer}@{version}"), peer)
+
+
+def old_drivers(folder, old):
+    return drivers(folder, old)
+
+
+def old_readme(_folder, code):
+    program = packages.node_project() / "old-readme.mjs"
+    program.write_text(code)
+    return ["node", program]
+
+
+def old_libraries(folder, old):
+    """A program inside a package can import that package by its name."""
+    package = folder / "package"
+    if not (package / "dist").exists():
+        shutil.copytree(old / "clients" / "node", package, dirs_exist_ok=True)
+        packages.fetch(["npm", "ci", "--prefer-offline", "--no-audit", "--no-fund"], cwd=package)
+        packages.fetch(["npm", "run", "prepack"], cwd=package)
+    return {"old-node": command(package, "redis", old)}

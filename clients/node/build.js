@@ -1,0 +1,15 @@
+// Builds dist/. Node.js loads dist/cjs for both `require` and `import`, so that a process has each error class once.
+// Bundlers take dist/esm, because a bundle in that format cannot `require` the modules of Node.js.
+
+import { execFileSync } from 'node:child_process';
+import { rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+
+const compiler = createRequire(import.meta.url).resolve('typescript/bin/tsc');
+const compile = (flags) => execFileSync(process.execPath, [compiler, ...flags.split(' ')], { stdio: 'inherit' });
+
+rmSync('dist', { recursive: true, force: true });
+// `npm run check` checks the types.
+compile('--noCheck --outDir dist/esm --declaration false');
+compile('--noCheck --outDir dist/cjs --module commonjs --esModuleInterop --verbatimModuleSyntax false');
+writeFileSync('dist/cjs/package.json', '{ "type": "commonjs" }\n');

@@ -1,0 +1,31 @@
+import { fieldsOf } from './connection.js';
+import { translate } from './errors.js';
+import { ATTEMPT_MS } from './request.js';
+import type { Session } from './session.js';
+import { within } from './time.js';
+
+/** An owner that holds a lock. */
+export interface Holder {
+    /** That of a library has the host and the process: `HOST:PID:RANDOM`. */
+    readonly owner: string;
+    /** The fencing token, or `null` for a kind of lock that has none. */
+    readonly token: number | null;
+    /** How long the key has been locked. All holders of a shared lock have the same value. */
+    readonly heldMs: number;
+    /** The rest of the lease, or `null` if it has no end. */
+    readonly leftMs: number | null;
+}
+
+export async function holders(session: Session, key: string): Promise<Holder[]> {
+    session.closed.throwIfAborted();
+    const reply = await within(ATTEMPT_MS, session.urgent.call(['LOCKS', 'GET', key], { lifetimeMs: ATTEMPT_MS }));
+    if (!reply) throw session.nodes.unavailable(key);
+    if (reply.error) throw translate(reply.error, key);
+    const lock = fieldsOf(reply.value);
+    return ((lock.holders ?? []) as unknown[]).map(fieldsOf).map(({ owner, token, 'left-ms': leftMs }) => ({
+        owner: String(owner),
+        token: token === null ? null : Number(token),
+        heldMs: Number(lock['held-ms']),
+        leftMs: Number(leftMs) < 0 ? null : Number(leftMs),
+    }));
+}

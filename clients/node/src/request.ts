@@ -1,0 +1,67 @@
+import type { Words } from './connection.js';
+import type { Moment } from './time.js';
+
+/** The longest BLOCK. */
+export const BLOCK_MS = 1000;
+/** The pause between the requests of a wait that can neither block nor get a message. */
+export const POLL_MS = 100;
+/** The limit of a call that makes one attempt. */
+export const ATTEMPT_MS = 10_000;
+
+export interface Reply {
+    readonly value?: unknown;
+    readonly error?: Error;
+    /** The server ran the request after this moment. */
+    readonly sent: Moment;
+    /** The request may have run before. */
+    readonly isRepeated: boolean;
+}
+
+export interface RequestOptions {
+    /** No attempt begins after this time. */
+    readonly lifetimeMs?: number;
+    /** How long the server may delay the reply. */
+    readonly blockMs?: number;
+    /** The first failure of a connection is its reply. */
+    readonly isOptional?: boolean;
+    /** A withdrawn request of the same pipeline, which it must not overtake. A pool keeps no order by itself. */
+    readonly after?: Request;
+}
+
+/** A function is called for each attempt. */
+export type Command = Words | (() => Words);
+
+/** A command that is safe to repeat. */
+export class Request {
+    attempts = 0;
+    /** Of connections, while it waited or was in flight. */
+    failures = 0;
+    isInFlight = false;
+    /** No further attempt, and no callback. */
+    isWithdrawn = false;
+    /** Is sent once this request is no longer in flight. */
+    next: Request | undefined;
+    readonly #expires: number;
+
+    constructor(
+        readonly command: Command,
+        readonly onReply: (reply: Reply) => void,
+        readonly options: RequestOptions,
+    ) {
+        this.#expires = options.lifetimeMs === undefined ? Infinity : performance.now() + options.lifetimeMs;
+    }
+
+    get isWanted(): boolean {
+        return !this.isWithdrawn && (this.#expires === Infinity || performance.now() < this.#expires);
+    }
+
+    finish(sent: Moment, value: unknown, error?: Error): void {
+        if (!this.isWithdrawn) this.onReply({ value, error, sent, isRepeated: this.attempts > 1 });
+    }
+}
+
+/** The tokens that LOCK or MLOCK has granted. */
+export function tokensOf({ value }: Reply): number[] {
+    if (value === null || value === undefined) return [];
+    return Array.isArray(value) ? value.map(Number) : [Number(value)];
+}

@@ -1,0 +1,71 @@
+import type { Claim } from './claim.js';
+import type { Pipeline } from './pipeline.js';
+import { ATTEMPT_MS, BLOCK_MS, type Reply, type Request } from './request.js';
+import { type Moment, countDown, later } from './time.js';
+
+/** A shorter wait is extended until its first reply, so that it gets a free lock. */
+const FIRST_REPLY_MS = 1000;
+
+/**
+ * How a request waits. `try` takes no place. `queue` takes one, and `head` is the one BLOCK between two of those.
+ * Without hints, the waiter repeats `block`, or `poll` if no connection is free for that.
+ */
+export type Method = 'try' | 'queue' | 'head' | 'block' | 'poll';
+
+/** The state and the limit of one wait. It has at most one request under way. */
+export class Waiter {
+    pending: Request | undefined;
+    last: { method: Method; via: Pipeline } | undefined;
+    /** Where to ask once more, because a hint has overtaken the reply. */
+    again: Pipeline | undefined;
+    repetition: NodeJS.Timeout | undefined;
+    /** Set while a grant is on its way to the caller. */
+    delivery: NodeJS.Immediate | undefined;
+    hasBlocked = false;
+    wasRefused = false;
+    #limit: NodeJS.Timeout | undefined;
+
+    constructor(
+        readonly claim: Claim,
+        readonly waitMs: number,
+        readonly since: Moment,
+        readonly resolve: (grant: Reply) => void,
+        readonly reject: (error: unknown) => void,
+        readonly onLimit: (waiter: Waiter) => void,
+    ) {
+        if (waitMs < Infinity) this.#limit = countDown(FIRST_REPLY_MS, () => this.#watchLimit());
+    }
+
+    /** The BLOCK of `head`. It ends well before the limit, and its grant is too young to need a confirmation. */
+    get headBlockMs(): number {
+        return Math.floor(Math.min(BLOCK_MS, this.claim.ttlMs / 4, this.#restMs() / 2));
+    }
+
+    /** The lock is busy, so the limit applies from now on. */
+    markRefused(): void {
+        if (!this.wasRefused && this.#limit) this.#watchLimit();
+        this.wasRefused = true;
+    }
+
+    /** Ends the pending request, and what was planned after it. */
+    withdraw(): void {
+        if (this.pending) this.pending.isWithdrawn = true;
+        clearTimeout(this.repetition);
+        clearImmediate(this.delivery);
+        this.pending = this.again = this.delivery = undefined;
+    }
+
+    end(): void {
+        this.withdraw();
+        clearTimeout(this.#limit);
+    }
+
+    #watchLimit(): void {
+        clearTimeout(this.#limit);
+        this.#limit = later(this.#restMs(), () => (this.#restMs() > 0 ? this.#watchLimit() : this.onLimit(this)));
+    }
+
+    #restMs(): number {
+        return (this.waitMs || ATTEMPT_MS) - this.since.elapsedMs();
+    }
+}
