@@ -12,6 +12,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// standaloneLimit is how long Acquire and its release wait for the reply to UNLOCK.
+const standaloneLimit = 2 * time.Second
+
 // Acquire takes a lock without a [Client]. It waits until ctx ends, also while no server answers. The lease is ttl. The
 // options are further arguments of LOCK, such as "SHARED", "LIMIT", 3.
 //
@@ -19,17 +22,13 @@ import (
 func Acquire(
 	ctx context.Context, client redis.UniversalClient, key string, ttl time.Duration, options ...any,
 ) (*Lock, error) {
-	c := implicitClient(client)
-	claim := &claim{keys: []string{key}, owner: newOwner(), ttl: ttl, mode: options}
-	claim.nestIn(c.enclosing(ctx))
-	lock, err := c.acquire(ctx, claim)
+	claim := newClaim("", []string{key}, []Option{TTL(ttl)})
+	claim.mode, claim.isStandalone = options, true
+	lock, err := implicitClient(client).acquire(ctx, claim)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, context.DeadlineExceeded
-	} else if err != nil {
-		return nil, err
 	}
-	lock.reportsOnlyLoss = true
-	return lock, nil
+	return lock, err
 }
 
 // implicitClients lets the calls of Acquire with one client of go-redis share their connections.
@@ -47,7 +46,7 @@ func implicitClient(rdb redis.UniversalClient) *Client {
 	c := implicitClients.of[rdb].Value()
 	if c == nil {
 		c = New(rdb)
-		c.nodes.hasContact = true // so it never gives up on the address
+		c.nodes.hasContact.Store(true) // so it never gives up on the address
 		implicitClients.of[rdb] = weak.Make(c)
 		runtime.AddCleanup(c, forgetImplicitClient, rdb)
 	}

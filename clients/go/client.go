@@ -17,6 +17,8 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,28 +26,40 @@ import (
 )
 
 // Version is the version of this package.
-const Version = "0.2.0"
+const Version = "0.3.0"
 
-const defaultTimeout = 2 * time.Second
+const (
+	cleanupLimit  = time.Second // for the requests that are under way at Close
+	closeInterval = 2 * time.Millisecond
+)
 
-// Config has the settings of [Connect] that a URL cannot carry, or should not.
+// Config has the settings of a client. The zero value is the default.
 type Config struct {
 	// Username and Password apply to each URL that has none.
 	Username, Password string
 	// TLS turns TLS on for all URLs. Without it, rediss:// trusts the certificates of the system.
 	TLS *tls.Config
-	// Timeout is how long a node may take to reply before the client tries the next one. The default is two seconds.
+	// Timeout is the silence after which the client replaces a connection. The default is two seconds.
 	Timeout time.Duration
+	// KeyPrefix is put before each key.
+	KeyPrefix string
+	// Logger gets warnings, and nothing while all is well. The default is [slog.Default].
+	Logger *slog.Logger
+	// Listener gets each grant, refusal, release and loss.
+	Listener Listener
 }
 
 // Client takes locks. It is safe for concurrent use, and one is enough for a process: any number of holds and waits
-// share seven connections at most.
+// share ten connections. Only renewals open more, if the server is slow.
 type Client struct {
-	nodes *nodes
-	// urgent carries renewals, releases, and the requests whose turn has come. Other waits cannot delay it.
-	urgent *pipeline
-	waits  *waits
-	leases leases
+	prefix   string
+	reporter *reporter
+	nodes    *nodes
+	// urgent carries releases, and the requests whose turn has come. Other waits cannot delay it.
+	urgent   *pipeline
+	renewals *pipeline
+	waits    *waits
+	leases   leases
 
 	mu       sync.Mutex // orders the start of a call and Close
 	calls    sync.WaitGroup
@@ -54,88 +68,113 @@ type Client struct {
 }
 
 // Connect returns a client for the nodes in urls, which commas separate. A URL is
-// [redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB] or unix://PATH. The first request opens a connection. config may be nil.
+// [redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB] or unix://PATH. One without a scheme or a login takes that of the first.
+// The first request opens a connection. config may be nil.
 func Connect(urls string, config *Config) (*Client, error) {
-	nodes, err := nodesAt(urls, cmp.Or(config, &Config{}))
+	config = cmp.Or(config, &Config{})
+	addresses, err := parseURLs(urls, config)
 	if err != nil {
 		return nil, err
 	}
-	return newClient(nodes), nil
+	return newClient(addresses, nil, config)
 }
 
 // New returns a client that sends its requests through rdb: a plain, failover or cluster client of go-redis.
 func New(rdb redis.UniversalClient) *Client {
-	return newClient(nodesOf(rdb))
+	c, _ := NewWithConfig(rdb, nil) // the default is valid
+	return c
 }
 
-func newClient(nodes *nodes) *Client {
-	c := &Client{nodes: nodes, urgent: &pipeline{nodes: nodes}}
+// NewWithConfig is like [New]. The login and TLS are those of rdb, so config must not have them.
+func NewWithConfig(rdb redis.UniversalClient, config *Config) (*Client, error) {
+	config = cmp.Or(config, &Config{})
+	if config.Username != "" || config.Password != "" || config.TLS != nil {
+		return nil, errors.New("holdfast: set the login and TLS in the client of go-redis")
+	}
+	return newClient(nil, rdb, config)
+}
+
+func newClient(addresses []*redis.Options, rdb redis.UniversalClient, config *Config) (*Client, error) {
+	if config.Timeout < 0 {
+		return nil, errors.New("holdfast: the timeout is negative")
+	}
+	c := &Client{prefix: config.KeyPrefix, reporter: &reporter{config.Logger, config.Listener}}
+	c.nodes = newNodes(addresses, rdb, config.Timeout, c.reporter)
+	c.urgent, c.renewals = newPipeline(c.nodes, batchesInFlight), newPipeline(c.nodes, 1)
 	c.open, c.shutDown = context.WithCancel(context.Background())
-	c.waits = newWaits(c.open, nodes, c.urgent)
-	return c
+	c.waits = newWaits(c.open, c.nodes, c.urgent)
+	return c, nil
 }
 
 // Lock waits in the queue of key until it has the lock, or ctx ends. After that, ctx has no effect on the lock.
 //
-// If the deadline of ctx ends the wait, the error matches [context.DeadlineExceeded], and also [ErrBusy] or
-// [ErrUnavailable].
+// If the deadline of ctx ends the wait, the error matches [context.DeadlineExceeded], and also [ErrBusy],
+// [ErrUnavailable] or [ErrDeadlock].
 //
-// To take a lock inside another one, derive ctx from [Lock.Context]. The server can then report a deadlock.
+// To take a lock inside another one, derive ctx from [Lock.Context]. The server can then report a deadlock, and the
+// context of the inner lock ends when the outer lock is lost.
 func (c *Client) Lock(ctx context.Context, key string, options ...Option) (*Lock, error) {
 	return c.LockAll(ctx, []string{key}, options...)
 }
 
 // LockAll is like [Client.Lock], and takes all keys or none. While it waits, it holds none of them.
 func (c *Client) LockAll(ctx context.Context, keys []string, options ...Option) (*Lock, error) {
-	claim, err := newClaim(keys, options)
-	if err != nil {
+	claim := newClaim(c.prefix, keys, options)
+	if err := claim.check(); err != nil {
 		return nil, err
 	}
 	if len(keys) > 1 && c.nodes.isSharded {
 		return nil, errors.New("holdfast: a redis.Ring cannot lock several keys at once")
 	}
-	claim.nestIn(c.enclosing(ctx))
-	// A context that cannot end belongs to work that outlives the enclosing lock.
-	if ctx.Done() != nil && claim.waitsForEnclosing() {
-		return nil, claim.wrap(ErrDeadlock)
-	}
-	lock, err := c.acquire(ctx, claim)
-	return lock, claim.wrap(classify(err))
+	return c.acquire(ctx, claim)
 }
 
-// Do calls work while it holds the lock of key. The context of work ends with ctx, and when the lock is lost. Do
-// returns the errors of [Client.Lock], work and [Lock.Release].
-func (c *Client) Do(
-	ctx context.Context, key string, work func(ctx context.Context, token int64) error, options ...Option,
-) (err error) {
-	lock, err := c.Lock(ctx, key, options...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, lock.Release()) }()
-
-	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, enclosingKey{c}, lock))
-	defer cancel(nil)
-	context.AfterFunc(lock.held, func() { cancel(context.Cause(lock.held)) })
-	return work(ctx, lock.Token)
+// Drain ends all waits and refuses new ones, renews the held locks until their release, and then closes the client. If
+// ctx ends first, it closes the client at once, and returns the error of ctx.
+func (c *Client) Drain(ctx context.Context) error {
+	c.endWaits()
+	err := waitUntil(ctx, c.leases.isEmpty)
+	return cmp.Or(err, c.Close())
 }
 
 // Close ends all waits and observers. Locks that are still held are lost: their work may still run, so they stay on the
-// server until their leases end. Close does not close the client that was given to [New].
+// server until their release, or until their leases end. Close does not close the client that was given to [New].
 func (c *Client) Close() error {
-	c.mu.Lock()
-	c.shutDown()
-	c.mu.Unlock()
-
-	c.calls.Wait()
-	for _, lock := range c.leases.all() {
-		lock.end(ErrLost)
+	c.endWaits()
+	for _, hold := range c.leases.all() {
+		hold.end(LossClosed)
+	}
+	ctx, cancel := context.WithTimeout(c.nodes.open, cleanupLimit)
+	defer cancel()
+	for _, p := range slices.Concat([]*pipeline{c.urgent, c.renewals, c.waits.ordinary}, c.waits.spares[:]) {
+		_ = waitUntil(ctx, p.isIdle) // what is left on the server ends with its lease
 	}
 	return c.nodes.close()
 }
 
-func (c *Client) acquire(ctx context.Context, claim *claim) (*Lock, error) {
-	if err := ctx.Err(); err != nil {
+func (c *Client) endWaits() {
+	c.mu.Lock()
+	c.shutDown()
+	c.mu.Unlock()
+	c.calls.Wait()
+}
+
+func waitUntil(ctx context.Context, isDone func() bool) error {
+	for !isDone() {
+		if !sleep(ctx, closeInterval) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+func (c *Client) acquire(ctx context.Context, claim *claim) (_ *Lock, err error) {
+	defer func() {
+		if err = claim.wrap(err); err != nil {
+			c.reporter.tell(Event{Kind: EventRefused, Err: err}, claim, claim.began)
+		}
+	}()
+	if err := cmp.Or(claim.nestIn(ctx, c), ctx.Err()); err != nil {
 		return nil, err
 	}
 	if !c.beginCall() {
@@ -143,11 +182,11 @@ func (c *Client) acquire(ctx context.Context, claim *claim) (*Lock, error) {
 	}
 	defer c.calls.Done()
 
-	grant, err := c.waits.await(ctx, claim)
+	grant, err := c.waits.await(claim)
 	if err != nil {
 		return nil, err
 	}
-	return newLock(ctx, c, claim, grant), nil
+	return newLock(c, claim, grant), nil
 }
 
 func (c *Client) beginCall() bool {
@@ -158,12 +197,4 @@ func (c *Client) beginCall() bool {
 	}
 	c.calls.Add(1)
 	return true
-}
-
-// enclosingKey finds the innermost lock of a client in a context.
-type enclosingKey struct{ client *Client }
-
-func (c *Client) enclosing(ctx context.Context) *Lock {
-	lock, _ := ctx.Value(enclosingKey{c}).(*Lock)
-	return lock
 }

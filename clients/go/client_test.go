@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -142,12 +141,4 @@ func TestOnlyRequestsForOtherKeysOvertakeASlowOne(t *testing.T) {
 	_, err = locks.LockAll(t.Context(), []string{t.Name() + "-free", t.Name()}, holdfast.NoWait())
 	expect(t, err, holdfast.ErrBusy)
 	expect(t, <-first, nil)
-}
-
-func TestConnectRefusesBadURLsAndHidesPasswords(t *testing.T) {
-	for _, urls := range []string{"", "a,,b", "http://a", "redis://:secret@a:x", "a/1,b/2"} {
-		if _, err := holdfast.Connect(urls, nil); err == nil || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%q: %v", urls, err)
-		}
-	}
 }

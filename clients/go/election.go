@@ -2,7 +2,6 @@ package holdfast
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"strings"
@@ -19,23 +18,20 @@ type Leader struct {
 // Campaign waits until the caller leads the election on key. It leads for as long as it holds the lock. Observers see
 // name, for example the address of the caller.
 func (c *Client) Campaign(ctx context.Context, key, name string, options ...Option) (*Lock, error) {
-	claim, err := newClaim([]string{key}, options)
-	if err != nil {
+	claim := newClaim(c.prefix, []string{key}, options)
+	claim.owner, claim.isCampaign = name+"/"+claim.owner, true
+	if err := claim.check(); err != nil {
 		return nil, err
 	}
-	if claim.isShared() {
-		return nil, errors.New("holdfast: a leader cannot share its lock")
-	}
-	claim.owner = name + "/" + claim.owner
-	lock, err := c.acquire(ctx, claim)
-	return lock, claim.wrap(classify(err))
+	return c.acquire(ctx, claim)
 }
 
 // Observe yields the present leader of the election on key, and then each change. It can miss a leader, but never the
 // present one. The sequence ends with an error, such as that of ctx. Each observer uses one connection.
 func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[Leader, error] {
+	key = c.prefix + key
 	return func(yield func(Leader, error) bool) {
-		connection := &pipeline{nodes: c.nodes}
+		connection := newPipeline(c.nodes, 1)
 		// No leader has the token 1, so the first reply comes at once.
 		for known := int64(1); ; {
 			args := []any{"LOCKWATCH", key, known, "BLOCK", blockTime.Milliseconds()}

@@ -28,11 +28,39 @@ var (
 	ErrClosed = errors.New("holdfast: the client is closed")
 )
 
+// LossReason says why a lock was lost.
+type LossReason string
+
+// The reasons of a loss.
+const (
+	LossDeleted     LossReason = "deleted"      // the key was deleted or replaced
+	LossNoServer    LossReason = "no_server"    // no server confirmed a renewal in time
+	LossBlocked     LossReason = "blocked"      // this process did not run in time for a renewal
+	LossNoRight     LossReason = "no_right"     // the server refused the login or the renewal
+	LossLongestHold LossReason = "longest_hold" // see HoldAtMost
+	LossClosed      LossReason = "closed"       // the client was closed
+)
+
+// LostError is the error of [Client.Do] for a lost lock. It matches [ErrLost].
+type LostError struct {
+	Key    string
+	Reason LossReason
+}
+
+func (e *LostError) Error() string { return fmt.Sprintf("lock %s: %v: %s", e.Key, ErrLost, e.Reason) }
+
+// Unwrap returns [ErrLost].
+func (*LostError) Unwrap() error { return ErrLost }
+
+func unavailable(cause error) error {
+	return fmt.Errorf("%w: %w", ErrUnavailable, cause)
+}
+
 // classify adds the matching error of this package to an error of go-redis.
 func classify(err error) error {
 	var kind error
 	switch {
-	case isReply(err, "NOAUTH", "WRONGPASS", "NOPERM", "DENIED"):
+	case refusesLogin(err) || isReply(err, "NOPERM"):
 		kind = ErrDenied
 	case isReply(err, "WRONGTYPE"):
 		kind = ErrWrongType
@@ -69,6 +97,10 @@ func isTemporary(err error) bool {
 			"ERR max number of clients")
 	}
 	return err != nil && !errors.Is(err, redis.ErrClosed)
+}
+
+func refusesLogin(err error) bool {
+	return isReply(err, "NOAUTH", "WRONGPASS", "DENIED")
 }
 
 // refusesQueue reports whether the server is too old for QUEUE, or the user may not use its channel.

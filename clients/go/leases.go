@@ -15,30 +15,36 @@ const (
 // leases has the held locks of a client. It corrects their timers, which do not count a suspension of the machine.
 type leases struct {
 	mu         sync.Mutex
-	locks      map[*Lock]struct{}
+	holds      map[*hold]struct{}
 	isWatching bool
 }
 
-func (ls *leases) add(lock *Lock) {
+func (ls *leases) add(h *hold) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if !ls.isWatching {
-		ls.locks, ls.isWatching = map[*Lock]struct{}{}, true
+		ls.holds, ls.isWatching = map[*hold]struct{}{}, true
 		go ls.watchClocks(time.Now())
 	}
-	ls.locks[lock] = struct{}{}
+	ls.holds[h] = struct{}{}
 }
 
-func (ls *leases) remove(lock *Lock) {
+func (ls *leases) remove(h *hold) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	delete(ls.locks, lock)
+	delete(ls.holds, h)
 }
 
-func (ls *leases) all() []*Lock {
+func (ls *leases) isEmpty() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return slices.Collect(maps.Keys(ls.locks))
+	return len(ls.holds) == 0
+}
+
+func (ls *leases) all() []*hold {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return slices.Collect(maps.Keys(ls.holds))
 }
 
 func (ls *leases) watchClocks(last time.Time) {
@@ -46,8 +52,8 @@ func (ls *leases) watchClocks(last time.Time) {
 		time.Sleep(clockInterval)
 		now := time.Now()
 		if now.Round(0).Sub(last)-now.Sub(last) > clockTolerance {
-			for _, lock := range ls.all() {
-				lock.tend()
+			for _, h := range ls.all() {
+				h.tend()
 			}
 		}
 		last = now
@@ -57,7 +63,7 @@ func (ls *leases) watchClocks(last time.Time) {
 func (ls *leases) keepsWatching() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.isWatching = len(ls.locks) > 0
+	ls.isWatching = len(ls.holds) > 0
 	return ls.isWatching
 }
 

@@ -14,11 +14,12 @@ const pingInterval = time.Second
 // listen keeps a subscription to the channel of the turns for as long as owners wait.
 func (ws *waits) listen() {
 	for ws.keepsListening() {
-		visit := ws.nodes.current()
-		if err := ws.subscribe(visit); isTemporary(err) {
-			ws.nodes.failed(visit, err)
-			time.Sleep(failoverPause)
-		} else if err != nil {
+		v := ws.nodes.current.Load()
+		err := v.explain(ws.subscribe(v))
+		if ws.nodes.isFailure(err) {
+			err = ws.nodes.failOver(v, err, 0)
+		}
+		if err != nil {
 			ws.mu.Lock()
 			ws.fallbackUntil = time.Now().Add(fallbackTime)
 			ws.mu.Unlock()
@@ -47,30 +48,33 @@ func (ws *waits) isEmpty() bool {
 }
 
 // subscribe passes on the messages of one node. It returns nil after a silence in which no owner waits.
-func (ws *waits) subscribe(v visit) error {
-	ctx, cancel := context.WithTimeout(context.Background(), v.timeout)
-	defer cancel()
-	subscription := v.client.Subscribe(ctx)
+func (ws *waits) subscribe(v *visit) error {
+	subscription := v.client.Subscribe(v.ctx)
 	defer subscription.Close()
-	if err := subscription.Subscribe(ctx, ws.channel); err != nil {
-		return err
+	call := func(send func(context.Context, ...string) error, args ...string) (any, error) {
+		timeout := ws.nodes.timeout()
+		ctx, cancel := context.WithTimeout(v.ctx, timeout)
+		defer cancel()
+		defer ws.nodes.watch(v, 0)()
+		if err := send(ctx, args...); err != nil {
+			return nil, err
+		}
+		return subscription.ReceiveTimeout(ctx, timeout)
 	}
-	if _, err := subscription.ReceiveTimeout(ctx, v.timeout); err != nil {
+	if _, err := call(subscription.Subscribe, ws.channel); err != nil {
 		return err
 	}
 	ws.repeatAll()
 	ws.setSubscribed(true)
 	defer ws.setSubscribed(false)
 
-	for ctx := context.Background(); ; {
-		event, err := subscription.ReceiveTimeout(ctx, pingInterval)
+	for {
+		event, err := subscription.ReceiveTimeout(v.ctx, pingInterval)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			if ws.isEmpty() {
 				return nil
 			}
-			if err = subscription.Ping(ctx); err == nil {
-				event, err = subscription.ReceiveTimeout(ctx, v.timeout)
-			}
+			event, err = call(subscription.Ping)
 		}
 		// A refused PING is a sign of life, too.
 		if err != nil && !isReply(err, "NOPERM") {

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,104 +12,187 @@ import (
 )
 
 const (
-	failoverPause = 50 * time.Millisecond
-	// After whole rounds of failures, the timeout grows up to this factor, so that a slow cluster still serves.
+	defaultTimeout = 2 * time.Second
+	minPatience    = 300 * time.Millisecond
+	failoverPause  = 50 * time.Millisecond
+	// After failures, the timeout grows up to this factor, so that a slow cluster still serves.
 	maxTimeoutFactor = 3
-	// The longer timeout lasts this long after the last failure. Under overload, each move would add to the load.
+	// The longer timeout lasts this long after the last failure. Under overload, each repetition would add to the load.
 	failureMemory = 30 * time.Second
-	// Each observer needs a connection, and must never take the last one from the renewals.
-	poolSize = 4096
 )
+
+var errNoNode = errors.New("no node has answered")
 
 // nodes chooses the node that all connections of a client use.
 type nodes struct {
-	clients   []redis.UniversalClient
-	timeout   time.Duration
-	areOwned  bool
-	isSharded bool
-	isClosed  atomic.Bool
+	addresses   []*redis.Options // none if the client of go-redis is the user's
+	baseTimeout time.Duration
+	isSharded   bool
+	reporter    *reporter
+	cluster     *cluster
+	open        context.Context
+	shutDown    context.CancelFunc
 
-	mu         sync.Mutex
-	moves      int
-	failures   int // recent ones
-	failedAt   time.Time
-	lastErr    error
-	hasContact bool // a server has replied, so the addresses are right
+	current    atomic.Pointer[visit] // nil before the first search; changes under mu
+	hasContact atomic.Bool           // a server has replied, so the addresses are right
+	searching  chan struct{}         // has one element during a search, and guards chosenAt
+	chosenAt   time.Time
+
+	mu        sync.Mutex
+	replyTime time.Duration // smoothed
+	failures  int           // recent ones
+	failedAt  time.Time
+	lastErr   error
 }
 
-// visit is the stay at one node.
-type visit struct {
-	client  redis.UniversalClient
-	timeout time.Duration
-	number  int
-}
-
-func nodesOf(rdb redis.UniversalClient) *nodes {
-	_, isSharded := rdb.(*redis.Ring)
-	return &nodes{clients: []redis.UniversalClient{rdb}, timeout: defaultTimeout, isSharded: isSharded}
-}
-
-func nodesAt(urls string, config *Config) (*nodes, error) {
-	if config.Timeout < 0 {
-		return nil, errors.New("holdfast: the timeout is negative")
+// newNodes takes either addresses or rdb.
+func newNodes(addresses []*redis.Options, rdb redis.UniversalClient, timeout time.Duration, r *reporter) *nodes {
+	n := &nodes{
+		addresses: addresses, baseTimeout: cmp.Or(timeout, defaultTimeout), reporter: r,
+		cluster: newCluster(), searching: make(chan struct{}, 1),
 	}
-	n := &nodes{timeout: cmp.Or(config.Timeout, defaultTimeout), areOwned: true}
-	var all []*redis.Options
-	for i, url := range strings.Split(urls, ",") {
-		if url = strings.TrimSpace(url); url != "" && !strings.Contains(url, "://") {
-			url = "redis://" + url
-		}
-		options, err := redis.ParseURL(url)
-		if err != nil {
-			// err can quote the password.
-			return nil, fmt.Errorf("holdfast: URL %d is not redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]", i+1)
-		}
-		if all = append(all, options); options.DB != all[0].DB {
-			return nil, errors.New("holdfast: all URLs must name the same database")
-		}
+	n.open, n.shutDown = context.WithCancel(context.Background())
+	switch len(addresses) {
+	case 0:
+		_, n.isSharded = rdb.(*redis.Ring)
+		n.current.Store(visitThrough(n.open, rdb))
+	case 1:
+		n.current.Store(visitAt(n.open, addresses[0], n.baseTimeout))
 	}
-	for _, options := range all {
-		options.Username = cmp.Or(options.Username, config.Username)
-		options.Password = cmp.Or(options.Password, config.Password)
-		options.TLSConfig = cmp.Or(config.TLS, options.TLSConfig)
-		options.Protocol, options.DisableIdentity, options.PoolSize = 2, true, poolSize
-		// This package limits each attempt, and makes the next one at another node.
-		options.MaxRetries, options.DialerRetries = -1, 1
-		options.ContextTimeoutEnabled, options.ReadTimeout = true, maxTimeoutFactor*n.timeout+blockTime
-		n.clients = append(n.clients, redis.NewClient(options))
-	}
-	return n, nil
+	return n
 }
 
-func (n *nodes) current() visit {
+// reopen returns an open copy of closed nodes that have served a request.
+func (n *nodes) reopen() *nodes {
+	last := n.current.Load()
+	again := newNodes(n.addresses, last.client, n.baseTimeout, n.reporter)
+	if again.cluster = n.cluster; again.hasChoice() {
+		again.current.Store(visitAt(again.open, last.address, n.baseTimeout))
+	}
+	return again
+}
+
+func (n *nodes) areOwned() bool  { return len(n.addresses) > 0 }
+func (n *nodes) hasChoice() bool { return len(n.addresses) > 1 }
+
+// timeout is the silence after which a connection counts as dead.
+func (n *nodes) timeout() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if time.Since(n.failedAt) > failureMemory {
+	if n.failures > 0 && time.Since(n.failedAt) > failureMemory {
 		n.failures = 0
 	}
-	factor := min(1+n.failures/len(n.clients), maxTimeoutFactor)
-	return visit{n.clients[n.moves%len(n.clients)], time.Duration(factor) * n.timeout, n.moves}
+	return time.Duration(min(1+n.failures, maxTimeoutFactor)) * n.baseTimeout
 }
 
-func (n *nodes) succeeded() {
+// patience is the silence after which the client asks the other nodes.
+func (n *nodes) patience() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.lastErr, n.hasContact = nil, true
+	return min(max(4*n.replyTime, minPatience), n.baseTimeout)
 }
 
-// failed moves to the next node, unless another connection has already ended this visit.
-func (n *nodes) failed(v visit, err error) {
-	if cluster, ok := v.client.(*redis.ClusterClient); ok {
-		cluster.ReloadState(context.Background()) // by itself, it can stay with a dead leader for a minute
+// succeeded takes the time of the reply, or zero if the server was free to delay it.
+func (n *nodes) succeeded(replyTime time.Duration) {
+	n.hasContact.Store(true)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.lastErr = nil; replyTime > 0 {
+		n.replyTime += (replyTime - n.replyTime) / 8
+	}
+}
+
+// isFailure reports whether another attempt, perhaps at another node, can avoid err.
+func (n *nodes) isFailure(err error) bool {
+	return err != nil && (isTemporary(err) || n.hasChoice() && refusesLogin(err))
+}
+
+// failOver prepares the next attempt after a failure at v, which is nil before the first search. It returns an error if
+// further attempts are useless.
+func (n *nodes) failOver(v *visit, cause error, attempts int) error {
+	if n.open.Err() != nil {
+		return redis.ErrClosed
+	}
+	if v != nil {
+		n.recordFailure(v, cause)
+		if cluster, ok := v.client.(*redis.ClusterClient); ok {
+			cluster.ReloadState(context.Background()) // by itself, it can stay with a dead leader for a minute
+		}
+	}
+	if n.hasChoice() {
+		if err := n.choose(n.open, v, time.Now()); err != nil || n.current.Load() != v {
+			return err
+		} else if refusesLogin(cause) {
+			return cause
+		}
+	} else if !n.hasContact.Load() && attempts >= 2 {
+		return unavailable(cause)
+	}
+	time.Sleep(failoverPause)
+	return nil
+}
+
+func (n *nodes) recordFailure(v *visit, err error) {
+	if isFromServer(err) {
+		n.hasContact.Store(true)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.hasContact = n.hasContact || isFromServer(err)
-	if v.number == n.moves {
-		n.moves++
+	if v == n.current.Load() {
 		n.failures++
 		n.lastErr, n.failedAt = err, time.Now()
 	}
+}
+
+// watch looks for a better node while a reply of v is overdue. A healthy server may delay that reply for blocks.
+func (n *nodes) watch(v *visit, blocks time.Duration) (replied func()) {
+	if !n.hasChoice() {
+		return func() {}
+	}
+	silent, cancel := context.WithCancel(context.Background())
+	patience := n.patience()
+	timer := time.AfterFunc(blocks+patience, func() {
+		for ok := true; ok; ok = sleep(silent, failoverPause) {
+			if n.choose(silent, v, time.Now().Add(-patience)) != nil {
+				return // the request stays in flight until its timeout
+			}
+		}
+	})
+	return func() { timer.Stop(); cancel() }
+}
+
+// choose searches for the best node, unless the client has left from, or has chosen it again after since.
+func (n *nodes) choose(ctx context.Context, from *visit, since time.Time) error {
+	select {
+	case n.searching <- struct{}{}:
+		defer func() { <-n.searching }()
+	case <-ctx.Done():
+		return nil
+	}
+	if n.current.Load() != from || n.chosenAt.After(since) {
+		return nil
+	}
+	best, err := (&search{nodes: n, from: from}).run(ctx)
+	if best == nil {
+		return err
+	}
+	n.chosenAt = time.Now()
+	if (from == nil || from.address != best) && n.moveTo(best) && from != nil {
+		n.reporter.warn("moved to another node", "from", from.address.Addr, "to", best.Addr)
+		go from.end()
+	}
+	return nil
+}
+
+// moveTo returns false after close.
+func (n *nodes) moveTo(address *redis.Options) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.open.Err() != nil {
+		return false
+	}
+	n.current.Store(visitAt(n.open, address, n.baseTimeout))
+	return true
 }
 
 // outage returns ErrUnavailable with its reason, or nil if the last attempt has succeeded.
@@ -121,21 +202,26 @@ func (n *nodes) outage() error {
 	if n.lastErr == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", ErrUnavailable, n.lastErr)
+	return unavailable(n.lastErr)
 }
 
-// seemWrong reports whether no server has ever replied, although a request has tried each address twice.
-func (n *nodes) seemWrong(attempts int) bool {
+func (n *nodes) close() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return !n.hasContact && attempts >= 2*len(n.clients)
+	wasOpen := n.open.Err() == nil
+	n.shutDown()
+	if v := n.current.Load(); v != nil && wasOpen {
+		return v.end()
+	}
+	return nil
 }
 
-func (n *nodes) close() (err error) {
-	if !n.isClosed.Swap(true) && n.areOwned {
-		for _, client := range n.clients {
-			err = errors.Join(err, client.Close())
-		}
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, pause time.Duration) bool {
+	select {
+	case <-time.After(pause):
+		return true
+	case <-ctx.Done():
+		return false
 	}
-	return err
 }

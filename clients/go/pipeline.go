@@ -2,61 +2,27 @@ package holdfast
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"runtime"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 const (
 	maxBatch = 256
 	// With one batch at a time, a request would wait for the commit of the batch before, and then for its own.
-	maxBatchesInFlight = 3
+	batchesInFlight        = 2
+	hurriedBatchesInFlight = 16
+	// A sender waits this long for more work, because a new goroutine must first grow its stack.
+	lingerTime = 50 * time.Millisecond
 )
 
-// request is a command that is safe to repeat.
-type request struct {
-	args    []any
-	keys    []string      // it does not overtake an earlier request with one of these
-	blocks  time.Duration // how long a healthy server may delay the reply
-	expires time.Time     // when the pipeline stops repeating it; zero: never
-	replies chan reply    // has room for the one reply; nil if nobody reads it
-
-	// The mutex of the pipeline guards the rest.
-	attempts    int
-	isInFlight  bool // stays true after the reply
-	isWithdrawn bool
-}
-
-type reply struct {
-	value      any
-	err        error
-	sent       time.Time // the server ran the request after this time
-	isRepeated bool      // the request may have run before
-}
-
-// tokens returns the fencing tokens in a reply to LOCK or MLOCK, or nil if it grants nothing.
-func (r reply) tokens() (tokens []int64) {
-	values, ok := r.value.([]any)
-	if !ok {
-		values = []any{r.value}
-	}
-	for _, value := range values {
-		if token, ok := value.(int64); ok {
-			tokens = append(tokens, token)
-		}
-	}
-	return tokens
-}
-
 // pipeline sends requests in batches, and repeats them until a node replies. Requests with a common key run in their
-// order. While it is empty, it has no goroutine.
+// order. Each batch in flight needs a connection. An unused pipeline has no goroutine.
 type pipeline struct {
 	nodes *nodes
+	depth int           // the most batches in flight
+	wake  chan struct{} // lingering senders receive from it
 
 	mu       sync.Mutex
 	queue    []*request
@@ -65,13 +31,36 @@ type pipeline struct {
 	hasFree  bool                // one of them is about to take a batch
 }
 
+func newPipeline(nodes *nodes, depth int) *pipeline {
+	return &pipeline{nodes: nodes, depth: depth, wake: make(chan struct{}), inFlight: map[string]struct{}{}}
+}
+
 func (p *pipeline) send(r *request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.queue = append(p.queue, r)
-	if !p.hasFree && p.senders < maxBatchesInFlight && p.canTake() {
-		p.senders++
-		p.hasFree = true
+	p.addSender(p.depth)
+}
+
+// hurry uses one more connection if r still waits for an earlier batch.
+func (p *pipeline) hurry(r *request) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !r.isInFlight {
+		p.addSender(hurriedBatchesInFlight)
+	}
+}
+
+// addSender needs the mutex.
+func (p *pipeline) addSender(limit int) {
+	if p.hasFree || p.senders >= limit || len(p.queue) == 0 || p.mustWait(p.queue[0]) {
+		return
+	}
+	p.senders++
+	p.hasFree = true
+	select {
+	case p.wake <- struct{}{}:
+	default:
 		go p.run()
 	}
 }
@@ -104,35 +93,42 @@ func (p *pipeline) withdrawIfQueued(r *request) bool {
 	return r.isWithdrawn
 }
 
+func (p *pipeline) isIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.senders == 0
+}
+
 func (p *pipeline) run() {
-	for {
+	var batch []*request
+	for linger := time.NewTimer(lingerTime); ; {
 		// The goroutines that were woken together with the first caller can join its batch.
 		runtime.Gosched()
-		batch := p.take()
-		if len(batch) == 0 {
+		if batch = p.take(batch[:0]); len(batch) > 0 {
+			p.finish(batch, p.attempt(batch))
+			continue
+		}
+		linger.Reset(lingerTime)
+		select {
+		case <-p.wake:
+		case <-linger.C:
 			return
 		}
-		p.finish(batch, p.attempt(batch))
 	}
 }
 
-// take returns the next batch. It ends before a request that must wait for another batch.
-func (p *pipeline) take() (batch []*request) {
+// take fills the next batch. It ends before a request that must wait for another batch.
+func (p *pipeline) take(batch []*request) []*request {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
-	for p.canTake() && len(batch) < maxBatch {
-		r := p.queue[0]
-		p.queue[0], p.queue = nil, p.queue[1:]
-		if !r.isWithdrawn && (r.expires.IsZero() || now.Before(r.expires)) {
-			r.attempts++
+	now, taken := time.Now(), 0
+	for ; taken < len(p.queue) && len(batch) < maxBatch && !p.mustWait(p.queue[taken]); taken++ {
+		if r := p.queue[taken]; !r.isWithdrawn && (r.expires.IsZero() || now.Before(r.expires)) {
 			r.isInFlight = true
 			batch = append(batch, r)
 		}
 	}
-	if p.inFlight == nil {
-		p.inFlight = map[string]struct{}{}
-	}
+	p.queue = slices.Delete(p.queue, 0, taken)
 	for _, r := range batch {
 		for _, key := range r.keys {
 			p.inFlight[key] = struct{}{}
@@ -145,17 +141,13 @@ func (p *pipeline) take() (batch []*request) {
 	return batch
 }
 
-// canTake needs the mutex.
-func (p *pipeline) canTake() bool {
-	isInFlight := func(key string) bool { _, ok := p.inFlight[key]; return ok }
-	return len(p.queue) > 0 && !slices.ContainsFunc(p.queue[0].keys, isInFlight)
+// mustWait needs the mutex.
+func (p *pipeline) mustWait(r *request) bool {
+	return slices.ContainsFunc(r.keys, func(key string) bool { _, ok := p.inFlight[key]; return ok })
 }
 
 // finish lets the later requests with the keys of batch begin.
 func (p *pipeline) finish(batch, failed []*request) {
-	if len(failed) > 0 {
-		time.Sleep(failoverPause)
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, r := range batch {
@@ -171,73 +163,42 @@ func (p *pipeline) finish(batch, failed []*request) {
 }
 
 // attempt delivers the replies of the current node, and returns the requests that need another attempt.
-func (p *pipeline) attempt(batch []*request) (failed []*request) {
-	visit := p.nodes.current()
-	replies := p.exchange(visit, batch)
-	if i := slices.IndexFunc(replies, func(r reply) bool { return isTemporary(r.err) }); i >= 0 {
-		p.nodes.failed(visit, replies[i].err)
-	} else {
-		p.nodes.succeeded()
-	}
-	for i, r := range batch {
-		reply := replies[i]
-		if isTemporary(reply.err) {
-			if !p.nodes.seemWrong(r.attempts) {
-				failed = append(failed, r)
-				continue
-			}
-			reply.err = fmt.Errorf("%w: %w", ErrUnavailable, reply.err)
-		}
-		if r.replies != nil {
-			r.replies <- reply
+func (p *pipeline) attempt(batch []*request) []*request {
+	v, failed, cause := p.nodes.current.Load(), batch, errNoNode
+	if v != nil && v.ctx.Err() == nil {
+		if failed, cause = p.exchange(v, batch); cause == nil {
+			return nil
 		}
 	}
-	return failed
+	err := p.nodes.failOver(v, cause, failed[0].attempts)
+	if err == nil {
+		return failed
+	}
+	for _, r := range failed {
+		r.replies <- reply{err: err, isRepeated: r.attempts > 0}
+	}
+	return nil
 }
 
-func (p *pipeline) exchange(v visit, batch []*request) []reply {
-	if p.nodes.isClosed.Load() {
-		return slices.Repeat([]reply{{err: redis.ErrClosed}}, len(batch))
-	}
-	timeout := v.timeout
+func (p *pipeline) exchange(v *visit, batch []*request) (failed []*request, cause error) {
+	var blocks, replyTime time.Duration
 	for _, r := range batch {
-		timeout += r.blocks
+		blocks += r.blocks
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-
-	pipe, cmds := v.client.Pipeline(), make([]*redis.Cmd, len(batch))
+	replied := p.nodes.watch(v, blocks)
+	replies := v.exchange(batch, p.nodes.timeout()+blocks)
+	if replied(); blocks == 0 {
+		replyTime = time.Since(replies[0].sent)
+	}
+	if !p.nodes.isFailure(replies[0].err) {
+		p.nodes.succeeded(replyTime)
+	}
 	for i, r := range batch {
-		cmds[i] = redis.NewCmd(ctx, r.args...)
-		_ = pipe.Process(ctx, singleAttempt{cmds[i]}) // only appends
-	}
-	sent := time.Now()
-	_, batchErr := pipe.Exec(ctx)
-
-	replies := make([]reply, len(batch))
-	for i, cmd := range cmds {
-		value, err := cmd.Result()
-		if errors.Is(err, redis.Nil) {
-			err = nil
-		} else if value == nil && err == nil {
-			err = batchErr // go-redis does not store a failed login in the commands
+		if p.nodes.isFailure(replies[i].err) {
+			failed, cause = append(failed, r), replies[i].err
+		} else {
+			r.replies <- replies[i]
 		}
-		replies[i] = reply{value, err, sent, batch[i].attempts > 1}
 	}
-	return replies
-}
-
-// singleAttempt keeps go-redis from repeating a command unnoticed. A repeated UNLOCK would look like a lost lock.
-type singleAttempt struct{ *redis.Cmd }
-
-func (singleAttempt) NoRetry() bool { return true }
-
-// receive waits for a reply for at most limit.
-func receive(replies <-chan reply, limit time.Duration) (r reply, ok bool) {
-	select {
-	case r = <-replies:
-		return r, true
-	case <-time.After(limit):
-		return r, false
-	}
+	return failed, cause
 }

@@ -1,11 +1,9 @@
 package holdfast
 
 import (
-	"cmp"
 	"container/list"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,13 +14,15 @@ import (
 const (
 	placeTTL       = 30 * time.Second
 	repeatInterval = 5 * time.Second
-	attemptLimit   = 10 * time.Second // of NoWait
-	leaveLimit     = 2 * time.Second
+
+	maxBlocked   = 4
+	blockTime    = time.Second
+	minBlockTime = 10 * time.Millisecond
+	// For this long after a refusal, a request for the same target begins with BLOCK.
+	busyMemory = time.Second
 
 	// For a server that refuses QUEUE.
 	fallbackTime = time.Minute
-	blockTime    = time.Second
-	maxBlocked   = 4
 	pollInterval = 100 * time.Millisecond
 )
 
@@ -31,21 +31,33 @@ const (
 // LOCK with QUEUE gives an owner a place and replies at once. The server publishes the owner when its turn comes, and
 // the same request then takes the lock. A message is only a hint: nothing but a reply grants a lock.
 //
-// If the server refuses QUEUE, only the first waiter of each line asks, with BLOCK.
+// That hand-over costs two commits, and one with BLOCK only one. So the first waiter of a line asks once with BLOCK. If
+// the server refuses QUEUE, it always does, and the others do not ask.
 type waits struct {
 	open             context.Context
 	nodes            *nodes
 	urgent, ordinary *pipeline
+	spares           [maxBlocked]*pipeline // for BLOCK
 	channel          string
+	queueArgs        []any
 
 	mu            sync.Mutex
 	byOwner       map[string]*waiter
-	lines         map[line]*list.List // of *waiter, by claim.line, oldest first
+	lines         map[target]*line
 	arrivals      int
-	blocked       int
+	freeSpares    []*pipeline
+	lastBusy      target
+	lastBusyAt    time.Time
 	fallbackUntil time.Time
 	isListening   bool
 	isSubscribed  bool
+}
+
+// line has the owners of one target.
+type line struct {
+	target  target
+	waiters list.List // of *waiter, oldest first
+	holds   int
 }
 
 // method is how a request waits.
@@ -62,102 +74,79 @@ const (
 type waiter struct {
 	claim   *claim
 	arrival int
-	line    line
+	line    *line
 	place   *list.Element
 	replies chan reply
 
-	pending *request
-	method  method    // of the last request
-	via     *pipeline // of the last request
-	again   *pipeline // where to ask once more, because a hint has overtaken the reply
+	pending    *request
+	method     method    // of the last request
+	via        *pipeline // of the last request; nil if the server cannot know the owner
+	again      *pipeline // where to ask once more, because a hint has overtaken the reply
+	wasRefused bool
+	hasBlocked bool
 }
+
+func (w *waiter) isFirst() bool { return w.place.Prev() == nil }
 
 func newWaits(open context.Context, nodes *nodes, urgent *pipeline) *waits {
-	return &waits{
-		open: open, nodes: nodes, urgent: urgent, ordinary: &pipeline{nodes: nodes},
+	ws := &waits{
+		open: open, nodes: nodes, urgent: urgent, ordinary: newPipeline(nodes, batchesInFlight),
 		channel: "holdfast_queue:" + rand.Text(),
-		byOwner: map[string]*waiter{}, lines: map[line]*list.List{},
+		byOwner: map[string]*waiter{}, lines: map[target]*line{},
 	}
+	ws.queueArgs = []any{"QUEUE", placeTTL.Milliseconds(), ws.channel}
+	for i := range ws.spares {
+		ws.spares[i] = newPipeline(nodes, 1)
+	}
+	ws.freeSpares = slices.Clone(ws.spares[:])
+	return ws
 }
 
-// await returns the reply that grants the claim. After an error, the owner leaves the queue.
-func (ws *waits) await(ctx context.Context, claim *claim) (reply, error) {
-	if claim.noWait {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, attemptLimit)
-		defer cancel()
-	}
-	w := ws.add(claim)
-	grant, err := ws.awaitGrant(ctx, w)
-	ws.remove(w)
-	if err != nil && (!claim.noWait || !errors.Is(err, ErrBusy)) {
-		ws.leave(w)
-	}
-	return grant, err
-}
-
-func (ws *waits) awaitGrant(ctx context.Context, w *waiter) (reply, error) {
-	repeat := time.NewTicker(repeatInterval)
-	defer repeat.Stop()
-	wasRefused := false
-	for {
-		select {
-		case r := <-w.replies:
-			// After a late reply, little of the lease may be left. The next request renews it.
-			if r.tokens() != nil && elapsed(r.sent) < w.claim.ttl/3 {
-				return r, nil
-			}
-			pause, err := ws.keepWaiting(w, r)
-			if err != nil {
-				return reply{}, err
-			}
-			wasRefused = r.value == nil
-			repeat.Reset(pause)
-		case <-repeat.C:
-			ws.repeat(w)
-		case <-ws.open.Done():
-			return reply{}, ErrClosed
-		case <-ctx.Done():
-			return reply{}, ws.explain(ctx.Err(), w, wasRefused)
-		}
-	}
-}
-
-// explain adds to the error of a context why the wait has reached its deadline.
-func (ws *waits) explain(err error, w *waiter, wasRefused bool) error {
-	if !errors.Is(err, context.DeadlineExceeded) {
-		return err
-	}
+func (ws *waits) add(claim *claim) *waiter {
+	w, target := &waiter{claim: claim, replies: make(chan reply, 1)}, claim.target()
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	reason := ErrUnavailable
-	if wasRefused || ws.isFallingBack() && !w.claim.noWait {
-		reason = ErrBusy
+	if w.line = ws.lines[target]; w.line == nil {
+		w.line = &line{target: target}
+		ws.lines[target] = w.line
 	}
-	return fmt.Errorf("%w: %w", cmp.Or(ws.nodes.outage(), reason), err)
+	ws.arrivals++
+	w.arrival, w.place = ws.arrivals, w.line.waiters.PushBack(w)
+	ws.byOwner[claim.owner] = w
+	if wasBusy := target == ws.lastBusy && claim.began.Sub(ws.lastBusyAt) < busyMemory; !wasBusy || !ws.blockOnce(w) {
+		ws.ask(w, ws.ordinary)
+	}
+	return w
 }
 
 // keepWaiting handles a reply without a usable grant. It returns the time until the next repetition.
 func (ws *waits) keepWaiting(w *waiter, r reply) (time.Duration, error) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+	ws.settle(w)
+	w.wasRefused = r.value == nil && r.err == nil
 	switch {
 	case w.method == queueing && refusesQueue(r.err):
 		ws.fallbackUntil = time.Now().Add(fallbackTime)
 		w.again = ws.ordinary
 	case r.err != nil:
 		return 0, r.err
-	case r.value != nil:
+	case r.tokens() != nil:
 		w.again = ws.urgent
+	case r.value != nil:
+		return 0, fmt.Errorf("%w: unexpected reply %v", ErrNotHoldfast, r.value)
 	case w.method == trying:
+		w.via = nil
 		return 0, ErrBusy
 	case w.method == blocking:
-		w.again = ws.ordinary
-	case w.method == queueing && !ws.isListening:
+		w.again = ws.urgent // the place lasts only for a second
+	case w.method == polling:
+	case ws.blockOnce(w):
+		ws.lastBusy, ws.lastBusyAt = w.line.target, r.sent
+	case !ws.isListening:
 		ws.isListening = true
 		go ws.listen()
 	}
-	ws.settle(w)
 	if w.again != nil {
 		ws.ask(w, w.again)
 	}
@@ -168,48 +157,86 @@ func (ws *waits) keepWaiting(w *waiter, r reply) (time.Duration, error) {
 	return min(repeatInterval*time.Duration(max(len(ws.byOwner)/1000, 1)), placeTTL/2), nil
 }
 
-func (ws *waits) add(claim *claim) *waiter {
-	w := &waiter{claim: claim, line: claim.line(), replies: make(chan reply, 1)}
+// isBusy reports whether w waits for another owner, and not for its first reply.
+func (ws *waits) isBusy(w *waiter) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if ws.lines[w.line] == nil {
-		ws.lines[w.line] = list.New()
-	}
-	ws.arrivals++
-	w.arrival, w.place = ws.arrivals, ws.lines[w.line].PushBack(w)
-	ws.byOwner[claim.owner] = w
-	ws.ask(w, ws.ordinary)
-	return w
+	return w.wasRefused
 }
 
-func (ws *waits) remove(w *waiter) {
+// admit turns a waiter that has its grant into a hold of its line.
+func (ws *waits) admit(w *waiter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+	w.line.holds++
 	ws.settle(w)
-	delete(ws.byOwner, w.claim.owner)
-	line, wasFirst := ws.lines[w.line], w.place.Prev() == nil
-	if line.Remove(w.place); line.Len() == 0 {
-		delete(ws.lines, w.line)
-	} else if wasFirst && (w.method != queueing || ws.isFallingBack()) {
-		ws.ask(line.Front().Value.(*waiter), ws.ordinary)
+	ws.remove(w)
+}
+
+// vacate ends a hold, and asks for its likely successor. If that request travels with the release, the hand-over costs
+// one commit instead of two.
+func (ws *waits) vacate(l *line) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	l.holds--
+	// Without a subscription, older places may have ended, and the successor would overtake them.
+	if next := ws.firstOrForget(l); next != nil && (ws.isSubscribed || ws.isFallingBack()) {
+		ws.ask(next, ws.urgent)
 	}
 }
 
-// leave gives up the place of a removed waiter, or the lock that it was granted meanwhile.
-func (ws *waits) leave(w *waiter) {
+// leave gives up the place of a waiter, or the lock that it was granted meanwhile. It returns that request, or nil.
+func (ws *waits) leave(w *waiter) *request {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	defer ws.remove(w)
 	if w.via == nil {
-		return
+		return nil
 	}
 	limit := max(placeTTL, w.claim.ttl)
-	if w.method == blocking {
-		ws.urgent.send(w.claim.unlock(limit)) // ends the blocked request
+	unlock := func(via *pipeline) *request {
+		r := w.claim.unlock().insist(limit)
+		via.send(r)
+		return r
+	}
+	if w.pending == nil {
+		return unlock(ws.ordinary)
 	}
 	// In the same pipeline, UNLOCK cannot overtake the last LOCK.
-	unlock := w.claim.unlock(limit)
-	w.via.send(unlock)
-	if ws.nodes.outage() == nil {
-		receive(unlock.replies, leaveLimit)
+	w.via.withdraw(w.pending)
+	last := unlock(w.via)
+	if w.method != blocking {
+		return last
 	}
+	go func() {
+		last.await(limit)
+		ws.mu.Lock()
+		defer ws.mu.Unlock()
+		ws.settle(w)
+	}()
+	return unlock(ws.ordinary) // ends the blocked request
+}
+
+// remove needs the mutex.
+func (ws *waits) remove(w *waiter) {
+	delete(ws.byOwner, w.claim.owner)
+	wasFirst := w.isFirst()
+	w.line.waiters.Remove(w.place)
+	// No message will call a waiter that has no place on the server.
+	if next := ws.firstOrForget(w.line); next != nil && wasFirst && (next.method != queueing || ws.isFallingBack()) {
+		ws.ask(next, ws.ordinary)
+	}
+}
+
+// firstOrForget returns the first waiter of l, or nil. It forgets an unused line, and needs the mutex.
+func (ws *waits) firstOrForget(l *line) *waiter {
+	if first := l.waiters.Front(); first != nil {
+		return first.Value.(*waiter)
+	}
+	if l.holds == 0 {
+		delete(ws.lines, l.target)
+	}
+	return nil
 }
 
 func (ws *waits) repeat(w *waiter) {
@@ -237,19 +264,7 @@ func (ws *waits) takeTurn(owner string) {
 	}
 }
 
-// anticipateTurn asks for the likely successor of a claim that is being released. If that request travels with the
-// release, the hand-over costs one commit instead of two.
-func (ws *waits) anticipateTurn(released *claim) {
-	name := released.line()
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
-	// Without a subscription, older places may have ended, and the successor would overtake them.
-	if line := ws.lines[name]; line != nil && (ws.isSubscribed || ws.isFallingBack()) {
-		ws.ask(line.Front().Value.(*waiter), ws.urgent)
-	}
-}
-
-// ask sends the request of w, now or after the reply that is under way. The caller holds the mutex.
+// ask sends the request of w, now or after the reply that is under way. It needs the mutex.
 func (ws *waits) ask(w *waiter, via *pipeline) {
 	if w.pending != nil && (via != ws.urgent || w.via != ws.ordinary || !w.via.withdrawIfQueued(w.pending)) {
 		if w.again != ws.urgent {
@@ -257,39 +272,56 @@ func (ws *waits) ask(w *waiter, via *pipeline) {
 		}
 		return
 	}
-	w.pending, w.again = nil, nil
-	var r *request
 	switch {
-	case w.claim.noWait:
-		w.method, r = trying, w.claim.lock()
+	case !w.claim.mayWait():
+		w.send(trying, w.claim.lock(), via)
 	case !ws.isFallingBack():
-		w.method, r = queueing, w.claim.lock("QUEUE", placeTTL.Milliseconds(), ws.channel)
-	case w.place.Prev() != nil:
-		return
-	case ws.blocked < maxBlocked:
-		ws.blocked++
-		w.method, r, via = blocking, w.claim.lockBlocking(blockTime), &pipeline{nodes: ws.nodes}
+		w.send(queueing, w.claim.lock(ws.queueArgs...), via)
+	case !w.isFirst():
+		w.method, w.pending, w.again, w.wasRefused = trying, nil, nil, true
+	case len(ws.freeSpares) > 0:
+		ws.block(w)
 	default:
-		w.method, r, via = polling, w.claim.lockBlocking(time.Millisecond), ws.ordinary
+		w.send(polling, w.claim.lockBlocking(time.Millisecond), ws.ordinary)
 	}
+}
+
+// blockOnce sends BLOCK if that can save a commit, and takes no connection from the user's client. It needs the mutex.
+func (ws *waits) blockOnce(w *waiter) bool {
+	isUseful := !w.hasBlocked && w.isFirst() && w.line.holds == 0 && w.blockTime() >= minBlockTime
+	if !isUseful || !ws.nodes.areOwned() || len(ws.freeSpares) == 0 {
+		return false
+	}
+	ws.block(w)
+	return true
+}
+
+// block needs the mutex, and a free spare.
+func (ws *waits) block(w *waiter) {
+	last := len(ws.freeSpares) - 1
+	w.send(blocking, w.claim.lockBlocking(w.blockTime()), ws.freeSpares[last])
+	w.hasBlocked, ws.freeSpares = true, ws.freeSpares[:last]
+}
+
+// blockTime is so short that a grant is still fresh, and that a refusal arrives before the limit.
+func (w *waiter) blockTime() time.Duration {
+	return max(min(blockTime, w.claim.ttl/4, w.claim.timeLeft()/2), time.Millisecond)
+}
+
+func (w *waiter) send(method method, r *request, via *pipeline) {
 	r.replies = w.replies
-	w.pending, w.via = r, via
+	w.method, w.pending, w.via, w.again = method, r, via, nil
 	via.send(r)
 }
 
-// settle ends the pending request of w. The caller holds the mutex.
+// settle notes that the pending request of w has ended. It needs the mutex.
 func (ws *waits) settle(w *waiter) {
-	if w.pending == nil {
-		return
-	}
-	w.via.withdraw(w.pending)
-	w.pending = nil
-	if w.method == blocking {
-		ws.blocked--
+	if w.pending = nil; w.method == blocking {
+		ws.freeSpares = append(ws.freeSpares, w.via)
 	}
 }
 
 // isFallingBack needs the mutex. A subscription of a Ring would hear only one of its shards.
 func (ws *waits) isFallingBack() bool {
-	return ws.nodes.isSharded || time.Now().Before(ws.fallbackUntil)
+	return ws.nodes.isSharded || !ws.fallbackUntil.IsZero() && time.Now().Before(ws.fallbackUntil)
 }

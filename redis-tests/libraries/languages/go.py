@@ -1,13 +1,20 @@
 """clients/go."""
 
-import shutil
 from pathlib import Path
 
+import excerpts
 from lib.packages import SOURCES, copy_source, packages
 
 DRIVER = Path(__file__).resolve().parents[1] / "drivers" / "go"
 # Those of the other suites, so that go-redis is compiled once.
 FLAGS = ["-trimpath", "-buildvcs=false", "-gcflags=all=-N"]
+URL_FORMS = {"?db", "unix", "unix?db"}
+# The oldest ones are those of go.mod.
+NEWEST_GO, NEWEST_CLIENT = "go1.27.5", "github.com/redis/go-redis/v9@v9.24.1"
+PROGRAM = """package main
+import ("context"; "fmt"; "log"; "holdfast")
+func main() { ctx := context.Background(); %s }
+"""
 
 
 def drivers(folder):
@@ -16,7 +23,8 @@ def drivers(folder):
 
 
 def own_tests(_folder):
-    return ["go", "-C", SOURCES / "go", "test", *FLAGS, "-count=1", "-vet=off"]
+    excerpts.check("go", SOURCES / "go" / "example_test.go")
+    return ["go", "-C", SOURCES / "go", "test", *FLAGS, "-count=1", "-vet=off", "-timeout=3m"]
 
 
 def installs(folder, git_url):
@@ -30,10 +38,38 @@ def installs(folder, git_url):
     environment = {"GOPRIVATE": "git.invalid", "GIT_CONFIG_GLOBAL": str(config)}
     sources = {"a path": copy_source("go", folder), "a git URL": "git.invalid/holdfast.git/clients/go@main"}
     for number, (way, source) in enumerate(sources.items()):
-        project = folder / str(number)
-        project.mkdir()
-        shutil.copy(DRIVER / "main.go", project)
-        for words in (["mod", "init", "driver"], ["mod", "edit", f"-replace=holdfast={source}"], ["get", "holdfast"],
-                      ["build", *FLAGS]):
-            packages.fetch(["go", *words], cwd=project, env=environment)
-        yield way, [project / "driver"]
+        yield way, build(folder / str(number), (DRIVER / "main.go").read_text(), source, environment=environment)
+
+
+def versions(folder):
+    yield "the oldest Go and go-redis", drivers(folder)["go"]
+    environment = {"GOTOOLCHAIN": NEWEST_GO}
+    yield f"{NEWEST_GO}, {NEWEST_CLIENT}", build(
+        folder / "newest", (DRIVER / "main.go").read_text(), SOURCES / "go", NEWEST_CLIENT, environment=environment)
+
+
+def old_drivers(folder, old):
+    return {"go": build(folder, driver_in(old), SOURCES / "go")}
+
+
+def old_libraries(folder, old):
+    return {"go": build(folder, driver_in(old), old / "clients" / "go")}
+
+
+def old_readme(folder, code):
+    return build(folder, PROGRAM % code, SOURCES / "go")
+
+
+def driver_in(checkout):
+    return (checkout / "redis-tests/libraries/drivers/go/main.go").read_text()
+
+
+def build(project, code, library, *modules, environment=None):
+    """Makes a new module as the README says. Returns the command of its program."""
+    project.mkdir(exist_ok=True)
+    (project / "go.mod").unlink(missing_ok=True)
+    (project / "main.go").write_text(code)
+    for words in (["mod", "init", "driver"], ["mod", "edit", f"-replace=holdfast={library}"],
+                  ["get", "holdfast", *modules], ["build", *FLAGS]):
+        packages.fetch(["go", *words], cwd=project, env=environment or {})
+    return [project / "driver"]

@@ -1,0 +1,111 @@
+package holdfast
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Each observer needs a connection, and must never take the last one from the renewals.
+const poolSize = 4096
+
+// visit is the stay at one node, with its connections.
+type visit struct {
+	client  redis.UniversalClient
+	address *redis.Options // nil if the client is the user's
+	ctx     context.Context
+	cancel  context.CancelFunc
+}
+
+func visitThrough(ctx context.Context, client redis.UniversalClient) *visit {
+	v := &visit{client: client}
+	v.ctx, v.cancel = context.WithCancel(ctx)
+	return v
+}
+
+// visitAt opens no connection yet.
+func visitAt(ctx context.Context, address *redis.Options, timeout time.Duration) *visit {
+	options := *address
+	options.Protocol, options.DisableIdentity, options.PoolSize = 2, true, poolSize
+	// One pool with small buffers is enough for these requests.
+	options.PipelinePoolSize = cmp.Or(options.PipelinePoolSize, -1)
+	// This package limits each attempt, and chooses the node of the next one.
+	options.MaxRetries, options.DialerRetries = -1, 1
+	options.ContextTimeoutEnabled, options.ReadTimeout = true, maxTimeoutFactor*timeout+blockTime
+	options.DialTimeout = cmp.Or(options.DialTimeout, maxTimeoutFactor*timeout)
+	dial := redis.NewDialer(&options)
+	options.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if err != nil {
+			unused, _ := net.Pipe()
+			return failedConn{unused, err}, nil
+		}
+		return conn, nil
+	}
+	v := visitThrough(ctx, redis.NewClient(&options))
+	v.address = address
+	return v
+}
+
+// failedConn reports a failed dial at its first use. If the dial itself fails, go-redis prints a line for each attempt,
+// and later dials only once a second.
+type failedConn struct {
+	net.Conn
+	err error
+}
+
+func (c failedConn) Read([]byte) (int, error)  { return 0, c.err }
+func (c failedConn) Write([]byte) (int, error) { return 0, c.err }
+
+// end interrupts all requests, unless the client is the user's.
+func (v *visit) end() error {
+	if v.cancel(); v.address == nil {
+		return nil
+	}
+	return v.client.Close()
+}
+
+// exchange makes one attempt at each request.
+func (v *visit) exchange(batch []*request, timeout time.Duration) []reply {
+	ctx, cancel := context.WithTimeout(v.ctx, timeout)
+	defer cancel()
+
+	pipe, cmds := v.client.Pipeline(), make([]redis.Cmder, len(batch))
+	for i, r := range batch {
+		cmds[i] = singleAttempt{redis.NewCmd(ctx, r.args...)}
+		cmds[i].SetFirstKeyPos(r.keyIndex)
+	}
+	_ = pipe.BatchProcess(ctx, cmds...) // only appends
+	sent := time.Now()
+	_, batchErr := pipe.Exec(ctx)
+
+	replies := make([]reply, len(batch))
+	for i, cmd := range cmds {
+		value, err := cmd.(singleAttempt).Result()
+		if errors.Is(err, redis.Nil) {
+			err = nil
+		} else if value == nil && err == nil {
+			err = batchErr // go-redis does not store a failed login in the commands
+		}
+		batch[i].attempts++
+		replies[i] = reply{value, v.explain(err), sent, batch[i].attempts > 1}
+	}
+	return replies
+}
+
+// explain replaces an error that the end of the visit has caused.
+func (v *visit) explain(err error) error {
+	if err != nil && v.ctx.Err() != nil && !isFromServer(err) {
+		return errNoNode
+	}
+	return err
+}
+
+// singleAttempt keeps go-redis from repeating a command unnoticed. A repeated UNLOCK would look like a lost lock.
+type singleAttempt struct{ *redis.Cmd }
+
+func (singleAttempt) NoRetry() bool { return true }
