@@ -1,4 +1,4 @@
-"""What is special to Python. HOLDFAST_URL names a server. redis-tests/libraries has the tests of all languages."""
+"""What is special to Python. redis-tests/libraries has the tests of all languages."""
 
 import asyncio
 import os
@@ -9,23 +9,21 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
+import pytest
 import redis
+from conftest import LIMIT_S
 
 import holdfast_lock
 from holdfast_lock import LockLost, WaitCancelled
 
-URL = os.environ["HOLDFAST_URL"]
-LIMIT_S = 60
-
 
 class LocksTest(unittest.TestCase):
-    def setUp(self):
-        self.locks, self.admin, self.key = holdfast_lock.connect(URL), redis.Redis.from_url(URL), self.id()
-        self.addCleanup(self.locks.close)
-        self.addCleanup(self.admin.close)
+    @pytest.fixture(autouse=True)
+    def use_server(self, holdfast_url, locks, admin):
+        self.url, self.locks, self.admin, self.key = holdfast_url, locks, admin, self.id()
 
     def test_single_connection_keeps_its_selected_database(self):
-        with redis.Redis.from_url(URL, single_connection_client=True) as client:
+        with redis.Redis.from_url(self.url, single_connection_client=True) as client:
             client.select(3)
             with holdfast_lock.Lock(client, self.key):
                 self.assertEqual((client.exists(self.key), self.admin.exists(self.key)), (1, 0))
@@ -52,7 +50,7 @@ class LocksTest(unittest.TestCase):
             signal.setitimer(signal.ITIMER_REAL, 0.5)
             self.locks.lock(self.key).acquire()
         holder.release()
-        self.locks.lock(self.key, wait=0).acquire().release()
+        self.locks.lock(self.key, wait=LIMIT_S).acquire().release()
 
     def test_suspension_of_the_machine_loses_the_lock(self):
         lock, clock = self.locks.lock(self.key, ttl=600).acquire(), time.clock_gettime
@@ -91,7 +89,7 @@ class LocksTest(unittest.TestCase):
         self.assertTrue(self.admin.exists(self.key))
 
     def test_standalone_locks_need_nothing_from_the_pool(self):
-        client = redis.Redis.from_url(URL, max_connections=1, decode_responses=True)
+        client = redis.Redis.from_url(self.url, max_connections=1, decode_responses=True)
 
         def increment(_):
             with holdfast_lock.Lock(client, self.key, wait=LIMIT_S):
@@ -107,8 +105,8 @@ class LocksTest(unittest.TestCase):
             with self.assertRaises(ValueError) as caught:
                 holdfast_lock.connect(urls)
             self.assertNotIn("secret", str(caught.exception))
-        self.assertRaises(ValueError, holdfast_lock.connect, URL, ssl_ca_certs="ca.crt")
-        self.assertRaises(TypeError, holdfast_lock.connect, URL, pasword="x")
+        self.assertRaises(ValueError, holdfast_lock.connect, self.url, ssl_ca_certs="ca.crt")
+        self.assertRaises(TypeError, holdfast_lock.connect, self.url, pasword="x")
         self.assertRaises(TypeError, self.locks.lock, [None])
         for keys in ([], "\udc80"):
             self.assertRaises(ValueError, self.locks.lock, keys)

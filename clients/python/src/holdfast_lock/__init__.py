@@ -17,34 +17,43 @@ from ._errors import (
     LockBusy,
     LockError,
     LockLost,
+    LossReason,
     NotHoldfast,
     Unavailable,
     WaitCancelled,
     WrongType,
 )
+from ._events import LockEvent
 from ._held import AsyncHeldLock, HeldLock
+from ._holders import Holder
 from ._locks import Locks, connect
-from ._request import LockRequest
+from ._nesting import current_lock
+from ._request import LockAttempt, LockRequest
 from ._standalone import Lock
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 __all__ = [
     "AccessDenied",
     "AsyncHeldLock",
     "Deadlock",
     "HeldLock",
+    "Holder",
     "Leader",
     "Lock",
+    "LockAttempt",
     "LockBusy",
     "LockError",
+    "LockEvent",
     "LockLost",
     "LockRequest",
     "Locks",
+    "LossReason",
     "NotHoldfast",
     "Observer",
     "Unavailable",
     "WaitCancelled",
     "WrongType",
     "connect",
+    "current_lock",
 ]

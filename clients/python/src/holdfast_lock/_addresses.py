@@ -1,13 +1,13 @@
-"""Where the nodes are and how to log in, from URLs or from a client of redis-py."""
+"""Where the nodes are and how to log in, and how to copy that from a client of redis-py."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeAlias, cast
 
 import redis
 import redis.asyncio
-from redis.connection import AbstractConnection, parse_url
+from redis.connection import AbstractConnection
 
 RedisClient: TypeAlias = redis.Redis | redis.RedisCluster | redis.asyncio.Redis | redis.asyncio.RedisCluster
 
@@ -19,6 +19,13 @@ _SETTINGS = {"host", "port", "path", "db", "username", "password", "credential_p
 class Node:
     connection_class: type[AbstractConnection]
     settings: Mapping[str, Any]
+
+    def __str__(self) -> str:
+        host, port = self.settings.get("host", "localhost"), self.settings.get("port", 6379)
+        return str(self.settings.get("path") or (f"[{host}]:{port}" if ":" in host else f"{host}:{port}"))
+
+    def resolve(self, _timeout: float) -> "Node":
+        return self
 
     def connection(self, timeout: float) -> AbstractConnection:
         """A connection that opens at its first use, and repeats nothing."""
@@ -38,7 +45,7 @@ class SentinelMaster:
     name: str
     master: Node
 
-    def connection(self, timeout: float) -> AbstractConnection:
+    def resolve(self, timeout: float) -> Node:
         sentinel = self.sentinel.connection(timeout)
         try:
             sentinel.send_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", self.name)
@@ -51,30 +58,16 @@ class SentinelMaster:
             sentinel.disconnect()
         if not found:
             raise redis.ConnectionError(f"the Sentinel port knows no master {self.name!r}")
-        return self.master.at(found[0].decode(), int(found[1])).connection(timeout)
+        return self.master.at(found[0].decode(), int(found[1]))
 
 
 Address: TypeAlias = Node | SentinelMaster
 
 
-def from_urls(urls: str, defaults: Mapping[str, Any]) -> list[Address]:
-    if unknown := [name for name in defaults if not _is_setting(name)]:
-        raise TypeError(f"connect() has no setting {unknown[0]!r}")
-    nodes = []
-    for number, url in enumerate(map(str.strip, urls.split(",")), 1):
-        try:
-            settings = {**defaults, **parse_url(url if "://" in url else f"redis://{url}")}
-        except ValueError:  # which can quote the password
-            settings = {}
-        if not settings.keys() & {"host", "path"}:
-            raise ValueError(f"URL {number} is not redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]")
-        connection_class = settings.get("connection_class", redis.Connection)
-        if connection_class is not redis.SSLConnection and any(name.startswith("ssl_") for name in settings):
-            raise ValueError("with settings for TLS, each URL must begin with rediss://")
-        nodes.append(_node(connection_class, settings))
-    if len({node.settings.get("db", 0) for node in nodes}) > 1:
-        raise ValueError("all URLs must name the same database")
-    return [*nodes]
+def encoder_of(address: Address) -> Callable[[Any], bytes]:
+    """Encodes a word of a request as the user's client does. Raises if redis-py refuses the settings."""
+    node = address.master if isinstance(address, SentinelMaster) else address
+    return cast("Callable[[Any], bytes]", node.connection(timeout=1).encoder.encode)
 
 
 def from_client(client: Any) -> list[Address]:
@@ -102,7 +95,7 @@ def _node_of(client: Any) -> Node:
 
 
 def _node(connection_class: type, settings: Mapping[str, Any]) -> Node:
-    kept = {name: value for name, value in settings.items() if _is_setting(name)}
+    kept = {name: value for name, value in settings.items() if is_setting(name)}
     if issubclass(connection_class, AbstractConnection) and "connection_pool" not in settings:
         return Node(connection_class, {**kept, "redis_connect_func": settings.get("redis_connect_func")})
     # A connection of asyncio or of Sentinel: take the plain one for the same kind of socket.
@@ -111,5 +104,5 @@ def _node(connection_class: type, settings: Mapping[str, Any]) -> Node:
     return Node(redis.UnixDomainSocketConnection if "path" in kept else redis.Connection, kept)
 
 
-def _is_setting(name: str) -> bool:
+def is_setting(name: str) -> bool:
     return name in _SETTINGS or name.startswith("ssl_")

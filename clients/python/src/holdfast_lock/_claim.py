@@ -1,10 +1,10 @@
 """What one owner asks for, and its commands."""
 
+import math
 import os
 import secrets
 import socket
-from dataclasses import dataclass
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 Key: TypeAlias = str | bytes
 
@@ -13,19 +13,14 @@ _NESTING_SEPARATOR = "~~"
 _MAX_NESTED_OWNER = 1024
 
 
-def new_owner(enclosing: str | None = None) -> str:
-    unique = secrets.token_hex(12)
-    if enclosing and len(nested := enclosing + _NESTING_SEPARATOR + unique) <= _MAX_NESTED_OWNER:
-        return nested
-    return f"{socket.gethostname()}:{os.getpid()}:{unique}"
-
-
-@dataclass(frozen=True, slots=True)
-class Claim:
+class Claim(NamedTuple):
     keys: tuple[Key, ...]
     mode: tuple[str | int, ...]  # further arguments of LOCK
     ttl: float
-    owner: str
+    hold_at_most: float = math.inf
+    hold_at_least: float = 0
+    candidate: str | None = None  # its name in an election
+    owner: str = ""
 
     def __str__(self) -> str:
         return ", ".join(map(str, self.keys))
@@ -35,11 +30,21 @@ class Claim:
         """Equal for claims that differ only in owner and lease."""
         return self.keys, self.mode
 
+    def with_new_owner(self, enclosing: str | None) -> "Claim":
+        unique = secrets.token_hex(12)
+        owner = f"{socket.gethostname()}:{os.getpid()}:{unique}"
+        if self.candidate is not None:
+            owner = f"{self.candidate}/{owner}"
+        elif enclosing and len(nested := enclosing + _NESTING_SEPARATOR + unique) <= _MAX_NESTED_OWNER:
+            owner = nested
+        return self._replace(owner=owner)
+
     def excludes(self, other: "Claim") -> bool:
         return not (self.mode and other.mode) and not set(self.keys).isdisjoint(other.keys)
 
-    def lock(self, *how: str | int) -> tuple[object, ...]:
-        return *self._command("LOCK"), "PX", round(1000 * self.ttl), *how, *self.mode
+    def lock(self, *how: str | int, ttl: float | None = None) -> tuple[object, ...]:
+        ttl_ms = max(round(1000 * (self.ttl if ttl is None else ttl)), 1)
+        return *self._command("LOCK"), "PX", ttl_ms, *how, *self.mode
 
     def unlock(self) -> tuple[object, ...]:
         return self._command("UNLOCK")

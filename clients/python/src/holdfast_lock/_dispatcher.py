@@ -1,28 +1,31 @@
-"""The one thread that runs all callbacks and timers of this package.
+"""The one thread that runs all callbacks, timers and sockets of this package.
 
-Only this thread changes pipelines, waits and holds. So they need no mutex, and neither a KeyboardInterrupt nor a
-blocked event loop can disturb them. It never waits for a socket.
+Only this thread changes pipelines, waits and holds. It shares no mutex with the application, so neither an exception
+from a signal handler nor a blocked event loop can stop it.
 """
 
+import _thread
 import heapq
 import itertools
-import logging
 import os
-import queue
+import selectors
+import socket
 import sys
-import threading
 import time
+from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future
+from contextlib import suppress
 from functools import partial
-from typing import Any, ParamSpec
+from typing import ParamSpec
+
+from ._reporter import Reporter, log
 
 # A sleep does not count a suspension of the machine, so the thread reads the clock this often.
 _LONGEST_SLEEP_S = 0.1
+# Then sockets and timers get their turn.
+_MAX_CALLS_IN_A_ROW = 1000
 
 _P = ParamSpec("_P")
-
-log = logging.getLogger("holdfast_lock")
 
 
 def now() -> float:
@@ -34,77 +37,140 @@ def now() -> float:
     return time.monotonic()
 
 
-def new_future() -> Future[Any]:
-    """A future that the cancellation of an asyncio task leaves alone."""
-    future: Future[Any] = Future()
-    future.set_running_or_notify_cancel()
-    return future
+class Dispatcher:
+    """Any thread may call `post` and read the properties. The rest is for the dispatcher's thread."""
 
+    def __init__(self) -> None:
+        self.reporter = Reporter()
+        self.selector = selectors.DefaultSelector()  # the data of each socket is its callback
+        self.failure_handlers: set[Callable[[Exception], None]] = set()  # get the error of a callback
+        self.numbers = itertools.count()
+        self.timers: dict[int, Callable[[], object]] = {}
+        self.deadlines: list[tuple[float, int]] = []
+        self._calls: deque[Callable[[], object]] = deque()
+        self._wakeups, self._waker = socket.socketpair()
+        self._wakeups.setblocking(False)
+        self._waker.setblocking(False)
+        # Unlike `threading`, these take no mutex, and stay the same if gevent patches the process later.
+        self._start_thread, self._identify_thread = _thread.start_new_thread, _thread.get_ident
+        self._running = _thread.allocate_lock()
+        self._pid, self._thread_id = os.getpid(), 0
+        self._is_started = self._is_asleep = False
 
-def start_thread(name: str, target: Callable[[], None]) -> None:
-    threading.Thread(target=target, name=f"holdfast-{name}", daemon=True).start()
+    @property
+    def is_inherited(self) -> bool:
+        """Whether it belongs to a parent process."""
+        return self._pid != os.getpid()
+
+    @property
+    def can_be_awaited(self) -> bool:
+        """False in a finalizer that runs in the dispatcher's thread, or after the interpreter has stopped that."""
+        return not sys.is_finalizing() and self._identify_thread() != self._thread_id
+
+    def post(self, callback: Callable[_P, object], /, *args: _P.args, **kwargs: _P.kwargs) -> None:
+        """Makes the call after those that were posted before."""
+        if not self._is_started:
+            self._start_thread(self._run, ())
+            self._is_started = True
+        self._calls.append(partial(callback, *args, **kwargs))
+        if self._is_asleep and not self.is_inherited:
+            with suppress(BlockingIOError):
+                self._waker.send(b"\0")
+
+    def run_blocking(self, work: Callable[[], None]) -> None:
+        """Runs `work` in a new thread; in this one if the process can start none, as in `atexit` of Python 3.12."""
+        try:
+            self._start_thread(work, ())
+        except RuntimeError:
+            work()
+
+    def call(self, callback: Callable[..., object], *args: object) -> None:
+        """Makes the call now. Its failure is a fault of this package, and must not leave callers waiting."""
+        try:
+            callback(*args)
+        except Exception as error:  # noqa: BLE001 (the callers get it)
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        self.reporter.post(partial(log.error, "internal error", exc_info=error))
+        for handler in list(self.failure_handlers):
+            handler(error)
+
+    def _run(self) -> None:
+        if not self._running.acquire(blocking=False):
+            return  # two callers have started a thread at the same time
+        self._thread_id = self._identify_thread()
+        self.selector.register(self._wakeups, selectors.EVENT_READ, self._clear_wakeups)
+        while True:
+            ready = self._sleep()
+            if self.is_inherited:
+                return  # a greenlet survives a fork, and must not read the replies of the parent
+            # Sockets come first: after a pause of the process, a reply that has arrived is no timeout.
+            for key, events in ready:
+                self.call(key.data, events)
+            self._run_timers()
+            for _ in range(_MAX_CALLS_IN_A_ROW):
+                if not self._calls:
+                    break
+                self.call(self._calls.popleft())
+
+    def _clear_wakeups(self, _events: int) -> None:
+        with suppress(BlockingIOError):
+            self._wakeups.recv(4096)
+
+    def _sleep(self) -> list[tuple[selectors.SelectorKey, int]]:
+        self._is_asleep = True
+        try:
+            return self.selector.select(self._sleep_s())
+        except (OSError, ValueError) as error:  # other code has closed a descriptor; timers must still signal losses
+            self._fail(error)
+            time.sleep(_LONGEST_SLEEP_S)
+            return []
+        finally:
+            self._is_asleep = False
+
+    def _sleep_s(self) -> float | None:
+        if self._calls:
+            return 0
+        return min(max(self.deadlines[0][0] - now(), 0), _LONGEST_SLEEP_S) if self.timers else None
+
+    def _run_timers(self) -> None:
+        if len(self.deadlines) > 2 * len(self.timers) + 100:  # most are cancelled
+            self.deadlines = sorted(entry for entry in self.deadlines if entry[1] in self.timers)
+        moment = now()
+        while self.deadlines and self.deadlines[0][0] < moment:
+            if callback := self.timers.pop(heapq.heappop(self.deadlines)[1], None):
+                self.call(callback)
 
 
 class Timer:
     """Makes one call later. Only the dispatcher's thread may set or cancel it."""
 
-    def __init__(self) -> None:
-        self._number = -1
+    __slots__ = "_dispatcher", "_number"
 
-    def set(self, deadline: float, callback: Callable[[], None]) -> None:
+    def __init__(self, dispatcher: Dispatcher) -> None:
+        self._dispatcher, self._number = dispatcher, -1
+
+    @property
+    def is_set(self) -> bool:
+        return self._number in self._dispatcher.timers
+
+    def set(self, deadline: float, callback: Callable[[], object]) -> None:
         """Replaces the earlier call."""
         self.cancel()
-        self._number = next(dispatcher.numbers)
-        dispatcher.timers[self._number] = callback
-        heapq.heappush(dispatcher.deadlines, (deadline, self._number))
+        self._number = next(self._dispatcher.numbers)
+        self._dispatcher.timers[self._number] = callback
+        heapq.heappush(self._dispatcher.deadlines, (deadline, self._number))
 
     def cancel(self) -> None:
-        dispatcher.timers.pop(self._number, None)
+        self._dispatcher.timers.pop(self._number, None)
 
 
-class _Dispatcher:
-    def __init__(self) -> None:
-        self.numbers = itertools.count()
-        self._reset()
-        if sys.platform != "win32":
-            os.register_at_fork(after_in_child=self._reset)
-
-    def _reset(self) -> None:
-        self.timers: dict[int, Callable[[], None]] = {}
-        self.deadlines: list[tuple[float, int]] = []
-        self._calls: queue.SimpleQueue[Callable[[], object]] = queue.SimpleQueue()
-        self._starting = threading.Lock()
-        self._is_started = False
-
-    def post(self, callback: Callable[_P, object], /, *args: _P.args, **kwargs: _P.kwargs) -> None:
-        """Makes the call after those that were posted before. Any thread may post."""
-        if not self._is_started:
-            with self._starting:
-                if not self._is_started:
-                    start_thread("dispatcher", self._run)
-                    self._is_started = True
-        self._calls.put(partial(callback, *args, **kwargs))
-
-    def _run(self) -> None:
-        while True:
-            try:
-                self._next_call()()
-            except Exception:
-                log.exception("a callback has failed")
-
-    def _next_call(self) -> Callable[[], object]:
-        if len(self.deadlines) > 2 * len(self.timers):  # most are cancelled
-            self.deadlines = sorted(entry for entry in self.deadlines if entry[1] in self.timers)
-        while self.deadlines:
-            if (left := self.deadlines[0][0] - now()) > 0:
-                try:
-                    return self._calls.get(timeout=min(left, _LONGEST_SLEEP_S))
-                except queue.Empty:
-                    continue
-            _, number = heapq.heappop(self.deadlines)
-            if callback := self.timers.pop(number, None):
-                return callback
-        return self._calls.get()
+# Those of a parent stay: their finalizers would close file descriptors that a daemon has closed and used again.
+_dispatchers: dict[object, Dispatcher] = {}
 
 
-dispatcher = _Dispatcher()
+def current_dispatcher() -> Dispatcher:
+    """A new one after a fork, also if that ran no hooks, and after gevent or eventlet has patched the threads."""
+    runtime = os.getpid(), _thread.allocate_lock
+    return _dispatchers.get(runtime) or _dispatchers.setdefault(runtime, Dispatcher())

@@ -1,6 +1,32 @@
 """The errors of this package, and what those of redis-py mean."""
 
+import enum
+
 from redis import exceptions
+
+
+class LossReason(str, enum.Enum):
+    """Why a lock was lost. Each member equals its text, such as `"deleted"`."""
+
+    DELETED = "deleted"
+    NO_SERVER = "no_server"
+    BLOCKED = "blocked"
+    NO_RIGHT = "no_right"
+    LONGEST_HOLD = "longest_hold"
+    CLOSED = "closed"
+
+    def __str__(self) -> str:
+        return self.value
+
+
+_EXPLANATIONS = {
+    LossReason.DELETED: "the server no longer has it for this owner",
+    LossReason.NO_SERVER: "no server has confirmed a renewal in time",
+    LossReason.BLOCKED: "this process could not run, and so could not renew it",
+    LossReason.NO_RIGHT: "the server has refused the login or the renewal",
+    LossReason.LONGEST_HOLD: "it has reached hold_at_most",
+    LossReason.CLOSED: "the client was closed",
+}
 
 
 class LockError(Exception):
@@ -14,13 +40,20 @@ class LockBusy(LockError):
 class LockLost(LockError):
     """The lock was lost before its release, so another owner may have worked at the same time."""
 
+    reason: LossReason | None
+    """`None` only from `check()` after the release, or in a forked child."""
+
+    def __init__(self, *args: object, reason: LossReason | None = None) -> None:
+        super().__init__(*args)
+        self.reason = reason
+
 
 class Deadlock(LockError):
     """The thread or task would wait for a lock that it holds."""
 
 
 class WaitCancelled(LockError):
-    """`LockRequest.cancel` or `Locks.close` has ended the wait."""
+    """`LockRequest.cancel`, `Locks.drain` or `Locks.close` has ended the wait."""
 
 
 class Unavailable(LockError):
@@ -37,6 +70,10 @@ class WrongType(LockError):
 
 class NotHoldfast(LockError):
     """The server does not know the commands of holdfast."""
+
+
+def loss(subject: object, reason: LossReason) -> LockLost:
+    return LockLost(f"{subject}: the lock is lost ({reason}): {_EXPLANATIONS[reason]}", reason=reason)
 
 
 def translate(cause: Exception, subject: str) -> LockError:
@@ -69,10 +106,21 @@ def is_from_server(error: Exception) -> bool:
     return isinstance(error, exceptions.ResponseError | exceptions.BusyLoadingError)
 
 
+def ends_connection(reply: Exception) -> bool:
+    """Whether an error reply concerns the node or the login, and not only its request."""
+    return is_temporary(reply) or is_refused_login(reply)
+
+
+def is_refused_login(error: Exception) -> bool:
+    return isinstance(error, exceptions.AuthenticationError) or str(error).startswith("DENIED")
+
+
 def is_denial(error: Exception) -> bool:
-    return isinstance(error, exceptions.AuthenticationError | exceptions.NoPermissionError) or str(error).startswith(
-        "DENIED"
-    )
+    return isinstance(error, exceptions.NoPermissionError) or is_refused_login(error)
+
+
+def is_syntax_error(error: Exception | None) -> bool:
+    return str(error).startswith("syntax error")
 
 
 def is_wrong_type(error: Exception | None) -> bool:
@@ -83,4 +131,4 @@ def refuses_queue(error: Exception | None) -> bool:
     """Whether the server is too old for QUEUE, or the user may not use its channel."""
     if isinstance(error, exceptions.NoPermissionError):
         return "channels" in str(error)
-    return str(error).startswith(("syntax error", "'queue' needs feature level"))
+    return is_syntax_error(error) or str(error).startswith("'queue' needs feature level")

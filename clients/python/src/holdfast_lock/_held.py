@@ -1,21 +1,18 @@
 """A granted lock, as its thread or task sees it."""
 
-import asyncio
 import threading
-from concurrent.futures import Future
+import weakref
 
 from ._claim import Key
-from ._dispatcher import dispatcher, new_future, now
-from ._errors import LockError, LockLost
-from ._hold import Hold
+from ._errors import LockError, LockLost, LossReason, loss
+from ._flag import Outcome
+from ._hold import RELEASE_S, Hold
 from ._session import Session
-
-_RELEASE_S = 5.0
 
 
 class _Held:
     key: Key
-    """The key of the lock, or the first of several."""
+    """The key of the lock, or the first of several, with the key prefix of the client."""
     owner: str
     """The name of this hold on the server."""
     token: int
@@ -29,27 +26,36 @@ class _Held:
         self.key, self.owner, self.lost = hold.claim.keys[0], hold.claim.owner, hold.lost
         self.token, self.tokens = hold.tokens[0], hold.tokens
         self._session, self._hold = session, hold
-        self._is_released = False
+        hold.caller.handle = weakref.ref(self)
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._hold.claim} token={self.token}>"
 
+    @property
+    def reason(self) -> LossReason | None:
+        """Why the lock was lost, or `None`."""
+        return self._hold.reason
+
     def check(self) -> None:
         """Raises `LockLost` unless the lock is held. It reads the clock, so it is right directly after a pause."""
-        if self._session.is_inherited:
-            raise LockLost(f"{self._hold.claim}: the parent process holds it")
-        if not self._hold.is_active or now() >= self._hold.deadline:
-            dispatcher.post(self._hold.lose)
-            raise LockLost(str(self._hold.claim))
+        hold, dispatcher = self._hold, self._session.dispatcher
+        if dispatcher.is_inherited:
+            raise LockLost(f"{hold.claim}: the parent process holds it")
+        if hold.caller.is_gone and not hold.reason:
+            raise LockLost(f"{hold.claim}: the lock was released")
+        if not hold.is_valid:
+            reason = hold.reason or hold.expiry_reason
+            dispatcher.post(hold.lose, reason)
+            raise loss(hold.claim, reason)
 
-    def _begin_release(self, limit: float = _RELEASE_S) -> Future[LockError | None]:
-        if self._is_released or self._session.is_inherited:
-            nothing = new_future()
-            nothing.set_result(None)
-            return nothing
-        dispatcher.post(self._session.release, self._hold, limit)
-        self._is_released = True
-        return self._hold.released
+    def _begin_release(self, limit: float = RELEASE_S) -> Outcome[LockError | None] | None:
+        """Returns what the caller must wait for, if anything."""
+        hold, dispatcher = self._hold, self._session.dispatcher
+        if hold.caller.has_left or dispatcher.is_inherited:
+            return None
+        dispatcher.post(hold.release, limit)
+        hold.caller.has_left = True
+        return hold.released if dispatcher.can_be_awaited else None
 
 
 class HeldLock(_Held):
@@ -61,7 +67,7 @@ class HeldLock(_Held):
         Raises `LockLost` if the lock was lost. Raises `Unavailable` if no server answers for five seconds; the library
         then keeps trying until the lease ends.
         """
-        if error := self._begin_release().result():
+        if (released := self._begin_release()) and (error := released.result()):
             raise error
 
 
@@ -70,9 +76,9 @@ class AsyncHeldLock(_Held):
 
     async def release(self) -> None:
         """Like `HeldLock.release`. A cancellation of the task does not stop the release."""
-        if error := await asyncio.wrap_future(self._begin_release()):
+        if (released := self._begin_release()) and (error := await released.result_async()):
             raise error
 
     async def wait_lost(self) -> None:
         """Returns when the lock is lost."""
-        await asyncio.wrap_future(self._hold.loss)
+        await self._hold.lost.wait_async()

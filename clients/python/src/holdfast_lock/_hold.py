@@ -1,88 +1,181 @@
 """The lease of a granted lock: its renewals, its loss and its release."""
 
-import threading
-from concurrent.futures import Future
+from functools import partial
+from typing import TYPE_CHECKING
 
+from ._caller import Caller
 from ._claim import Claim
-from ._dispatcher import Timer, new_future, now
-from ._errors import LockError, LockLost, is_wrong_type, translate
-from ._nodes import Nodes
-from ._pipeline import Pipeline, Reply, Request
+from ._dispatcher import Timer, now
+from ._errors import LockError, LockLost, LossReason, is_denial, is_syntax_error, is_wrong_type, loss, translate
+from ._flag import Flag, Outcome
+from ._pipeline import Reply, Request
 
+if TYPE_CHECKING:
+    from ._session import Session
+
+RELEASE_S = 5.0
 _RENEWAL_PAUSE_S = 0.1  # after an error
 
 
 class Hold:
-    """Any thread may read the public attributes. The hold is in `active` for as long as it is renewed."""
+    """Any thread may read the public attributes and properties."""
 
-    def __init__(self, claim: Claim, grant: Reply, nodes: Nodes, pipeline: Pipeline, active: set["Hold"]) -> None:
-        self.claim, self.tokens = claim, grant.tokens
-        self.lost = threading.Event()
-        self.loss: Future[None] = new_future()  # the same signal, for asyncio
-        self.released: Future[LockError | None] = new_future()
-        self._nodes, self._pipeline, self._active = nodes, pipeline, active
+    def __init__(self, session: "Session", claim: Claim, caller: Caller, grant: Reply) -> None:
+        self.claim, self.caller, self.tokens = claim, caller, grant.tokens
+        self.is_active = True  # neither lost nor released
+        self.is_reported_as_dropped = False
+        self.lost = Flag()
+        self.reason: LossReason | None = None
+        self.released: Outcome[LockError | None] = Outcome()
+        self._session, self._granted = session, now()
+        self._lease = claim.ttl  # of the latest request
+        self._reaches_end = claim.hold_at_most <= claim.ttl  # whether that lease lasts to the longest hold
         self._renewal: Request | None = None
-        self._renewal_timer, self._limit = Timer(), Timer()
+        self._confirmation: Flag | None = None
+        self._renewal_timer, self._limit = Timer(session.dispatcher), Timer(session.dispatcher)
         self._is_releasing = False
-        active.add(self)
         self._confirm(grant.sent)
 
     @property
-    def is_active(self) -> bool:
-        return self in self._active
+    def is_valid(self) -> bool:
+        return self.is_active and now() < self.deadline
 
-    def lose(self) -> None:
+    @property
+    def is_renewal_due(self) -> bool:
+        return not self._is_last_lease and now() >= self._confirmed + self.claim.ttl / 3
+
+    @property
+    def expiry_reason(self) -> LossReason:
+        """Why the deadline has passed."""
+        if self._is_last_lease:
+            return LossReason.LONGEST_HOLD
+        if self._was_denied:
+            return LossReason.NO_RIGHT
+        if not self._began_in_time or now() > self.deadline + self.claim.ttl / 3:
+            return LossReason.BLOCKED
+        return LossReason.NO_SERVER
+
+    def await_renewal(self, done: Flag) -> None:
+        """Sets `done` when the renewal that is due has succeeded, or the hold has ended."""
+        if self.is_active and self.is_renewal_due:
+            self._confirmation = done
+        else:
+            done.set()
+
+    def lose(self, reason: LossReason) -> None:
         if self.is_active:
+            self.reason = reason
             self._stop()
+            self._tell_loss(loss(self.claim, reason))
             self.lost.set()
-            self.loss.set_result(None)
 
-    def release(self, limit: float) -> None:
+    def release(self, limit: float = RELEASE_S) -> None:
         """`released` gets its result within `limit` seconds. The attempts continue for one lease."""
         if self._is_releasing:
             return
-        self._is_releasing = True
-        if now() >= self.deadline:
-            self.lose()
-        self._stop()
-        self._pipeline.send(Request(self.claim.unlock(), self._on_unlock, expires=now() + self.claim.ttl))
-        self._limit.set(now() + limit, lambda: self._report(self._nodes.unavailable(str(self.claim))))
+        self._is_releasing, self._ended = True, now()
+        if self._ended >= self.deadline:
+            self._expire()
+        stays = self.is_active and self.caller.handle and self._rest_of_shortest_hold() >= 0.001
+        if self.is_active:
+            self._stop()
+        self._limit.set(now() + limit, lambda: self._report(self._session.nodes.unavailable(str(self.claim))))
+        if stays:
+            self._keep(is_final=True)
+        else:
+            self._session.urgent.send(Request(self.claim.unlock(), self._on_unlock, expires=now() + self.claim.ttl))
+            self._session.waits.anticipate_turn(self.claim)
 
     def _confirm(self, sent: float) -> None:
         # The lease began after the request was sent. The last tenth is for stopping the work, and for clock drift.
-        self.deadline = sent + 0.9 * self.claim.ttl
-        self._limit.set(self.deadline, self.lose)
-        self._renewal_timer.set(sent + self.claim.ttl / 3, self._renew)
+        self._confirmed, self.deadline = sent, sent + self._lease - self.claim.ttl / 10
+        self._is_last_lease = self._reaches_end
+        self._was_denied = self._began_in_time = False
+        self._limit.set(self.deadline, self._expire)
+        if not self._is_last_lease:
+            self._renewal_timer.set(sent + self.claim.ttl / 3, self._renew)
+        if self._confirmation:
+            self._confirmation.set()
+
+    def _is_late(self) -> bool:
+        return now() > self._confirmed + 2 * self.claim.ttl / 3
 
     def _renew(self) -> None:
-        self._renewal = Request(self.claim.lock("XX"), self._on_renewal)
-        self._pipeline.send(self._renewal)
+        self._began_in_time |= not self._is_late()
+        self._renewal = Request(self._renewal_words, self._on_renewal)
+        self._session.urgent.send(self._renewal)
+
+    def _renewal_words(self) -> tuple[object, ...]:
+        rest = self._granted + self.claim.hold_at_most - now()
+        self._lease, self._reaches_end = min(self.claim.ttl, rest), rest <= self.claim.ttl
+        return self.claim.lock("XX", ttl=self._lease)
 
     def _on_renewal(self, reply: Reply) -> None:
         if reply.tokens == self.tokens:
+            if self._is_late():
+                message = "%s: late renewal, after %.1f s of a lease of %g s"
+                self._session.warn(message, self.claim, now() - self._confirmed, self.claim.ttl)
             self._confirm(reply.sent)
         elif not reply.error or is_wrong_type(reply.error):
-            self.lose()
+            self.lose(LossReason.DELETED if self.is_valid else self.expiry_reason)
         else:
+            self._was_denied = is_denial(reply.error)
             self._renewal_timer.set(now() + _RENEWAL_PAUSE_S, self._renew)
 
+    def _expire(self) -> None:
+        self.lose(self.expiry_reason)
+
     def _stop(self) -> None:
-        self._active.discard(self)
+        self.is_active = False
         self._renewal_timer.cancel()
         self._limit.cancel()
         if self._renewal:
             self._renewal.is_withdrawn = True
+        if self._confirmation:
+            self._confirmation.set()
+        self._session.remove(self)
+
+    def _tell_loss(self, error: LockLost) -> None:
+        self._session.warn("%s", error)
+        self._session.tell("lost", self.claim, now() - self._granted, error)
+
+    def _rest_of_shortest_hold(self) -> float:
+        return self._granted + self.claim.hold_at_least - now()
+
+    def _keep(self, is_final: bool) -> None:
+        """Lets the lease end with the shortest hold. In the pipeline of the renewals, it overtakes none of them."""
+
+        def words() -> tuple[object, ...]:
+            return self.claim.lock("XX", ttl=self._rest_of_shortest_hold()) + (("FINAL",) if is_final else ())
+
+        self._session.urgent.send(Request(words, partial(self._on_kept, is_final), expires=now() + self.claim.ttl))
+
+    def _on_kept(self, was_final: bool, reply: Reply) -> None:
+        if was_final and is_syntax_error(reply.error):  # a server of version 0.1
+            self._keep(is_final=False)
+        else:
+            may_have_ended = reply.is_repeated and self._rest_of_shortest_hold() <= 0
+            self._on_release(reply.error, reply.tokens == self.tokens or may_have_ended)
 
     def _on_unlock(self, reply: Reply) -> None:
-        if reply.error and not is_wrong_type(reply.error):
-            self._report(translate(reply.error, str(self.claim)))
         # If the request was repeated, its first attempt may have released the keys.
-        elif reply.error or (reply.value != len(self.tokens) and not reply.is_repeated):
-            self._report(LockLost(str(self.claim)))
+        self._on_release(reply.error, reply.value == len(self.tokens) or reply.is_repeated)
+
+    def _on_release(self, error: Exception | None, was_held: bool) -> None:
+        if error and not is_wrong_type(error):
+            self._report(translate(error, str(self.claim)))
         else:
-            self._report(None)
+            self._report(None if was_held and not error else loss(self.claim, LossReason.DELETED))
 
     def _report(self, error: LockError | None) -> None:
         self._limit.cancel()
-        if not self.released.done():
-            self.released.set_result(LockLost(str(self.claim)) if self.lost.is_set() else error)
+        if self.released.is_set():
+            return
+        if self.reason:
+            error = loss(self.claim, self.reason)
+        elif isinstance(error, LockLost):
+            self.reason = error.reason
+            self._tell_loss(error)
+        else:
+            self._session.tell("released", self.claim, self._ended - self._granted)
+        self.released.resolve(error)

@@ -1,24 +1,38 @@
 """The client."""
 
+import inspect
 import math
-import os
 import socket
-from collections.abc import Iterable, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Any
 
-from . import _addresses, _nesting
+from . import _addresses, _urls
 from ._addresses import Address, RedisClient
-from ._claim import Claim, Key, new_owner
-from ._dispatcher import dispatcher
+from ._claim import Claim, Key
+from ._decorator import Function, KeyFunction, synchronize
+from ._dispatcher import Dispatcher, current_dispatcher
 from ._election import Observer
-from ._request import LockRequest
+from ._errors import LockError
+from ._events import Listener
+from ._flag import Outcome
+from ._holders import Holder, read_holders
+from ._pipeline import Reply
+from ._request import LockAttempt, LockRequest
 from ._session import DEFAULT_TIMEOUT_S, Session
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 _MIN_TTL_S = 0.1
 
 
 def connect(
-    servers: str | RedisClient = "redis://127.0.0.1", *, timeout: float = DEFAULT_TIMEOUT_S, **settings: Any
+    servers: str | RedisClient = "redis://127.0.0.1",
+    *,
+    timeout: float = DEFAULT_TIMEOUT_S,
+    key_prefix: str = "",
+    listener: Listener | None = None,
+    **settings: Any,
 ) -> "Locks":
     """Returns a client. Its first request opens a connection.
 
@@ -26,28 +40,36 @@ def connect(
         servers: The URLs of the nodes, separated by commas: `[redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB]` or
             `unix://PATH`. Or a plain, Sentinel or cluster client of redis-py, also of `redis.asyncio`: the library
             copies its addresses, database, login and TLS settings, and takes nothing from its pool.
-        timeout: The seconds that a node may take to reply before the library tries the next one.
+        timeout: The seconds that a node may take to reply before the library replaces the connection.
+        key_prefix: Stands before each key on the server.
+        listener: Gets a `LockEvent` for each grant, refusal, release and loss, in a thread of the library.
         settings: For URLs, as in redis-py: `username`, `password`, `credential_provider`, `client_name`, and
             `ssl_ca_certs` and the others that begin with `ssl_`.
     """
     if not 0 < timeout < math.inf:
         raise ValueError(f"timeout must be a positive number of seconds, not {timeout}")
-    if isinstance(servers, str):
-        return Locks(_addresses.from_urls(servers, settings), timeout)
-    if settings:
+    if not isinstance(key_prefix, str):
+        raise TypeError("key_prefix must be str")
+    if listener is not None and (not callable(listener) or inspect.iscoroutinefunction(listener)):
+        raise TypeError("listener must be a function, and not an `async def`")
+    if settings and not isinstance(servers, str):
         raise TypeError("settings apply only to URLs: give them to your client")
-    return Locks(_addresses.from_client(servers), timeout)
+    addresses = _urls.from_urls(servers, settings) if isinstance(servers, str) else _addresses.from_client(servers)
+    return Locks(addresses, timeout, key_prefix, listener)
 
 
 class Locks:
     """Takes locks; `connect` returns it. One serves all threads and event loops of a process, and its forked children.
 
-    Any number of holds and waits share three connections.
+    Any number of holds and waits share at most seven connections. `with` and `async with` close it at their end.
     """
 
-    def __init__(self, addresses: Sequence[Address], timeout: float) -> None:
-        self._addresses, self._timeout = addresses, timeout
-        self._sessions = {os.getpid(): Session(addresses, timeout)}
+    def __init__(
+        self, addresses: Sequence[Address], timeout: float, key_prefix: str = "", listener: Listener | None = None
+    ) -> None:
+        self._addresses, self._timeout, self._key_prefix, self._listener = addresses, timeout, key_prefix, listener
+        self._encode = _addresses.encoder_of(addresses[0])
+        self._sessions: dict[Dispatcher, Session] = {}
 
     def lock(
         self,
@@ -57,6 +79,8 @@ class Locks:
         wait: float | None = None,
         shared: bool = False,
         limit: int | None = None,
+        hold_at_most: float | None = None,
+        hold_at_least: float = 0,
     ) -> LockRequest:
         """Returns a request for a lock, for `with` or `async with`. Each request has a new owner.
 
@@ -66,43 +90,159 @@ class Locks:
             wait: The seconds until `LockBusy`. With 0, it makes one attempt. With `None`, it waits without a limit.
             shared: Takes the lock as a reader, together with other readers.
             limit: Takes the lock as a semaphore with at most so many holders.
+            hold_at_most: The seconds after which the lock is free, also if the work hangs. It is lost shortly before.
+            hold_at_least: The seconds for which the lock stays taken, also after an earlier release.
         """
-        names = (keys,) if isinstance(keys, str | bytes) else tuple(keys)
-        if not names:
-            raise ValueError("a lock needs a key")
-        mode: tuple[str | int, ...] = ("SHARED",) if shared else ()
-        if limit is not None:
-            if limit < 1:
-                raise ValueError(f"limit must be at least 1, not {limit}")
-            mode = "SHARED", "LIMIT", limit
-        return self._request(Claim(names, mode, float(ttl), new_owner(_nesting.enclosing_owner(self._session))), wait)
+        claim = _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least)
+        return LockRequest(self._session, claim, _seconds("wait", wait))
+
+    def try_lock(
+        self,
+        keys: Key | Iterable[Key],
+        *,
+        ttl: float = 30,
+        shared: bool = False,
+        limit: int | None = None,
+        hold_at_most: float | None = None,
+        hold_at_least: float = 0,
+    ) -> LockAttempt:
+        """Like `lock` with `wait=0`, but a busy lock gives `None`. The block runs in both cases, so test the result."""
+        return LockAttempt(self._session, _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least), 0)
+
+    def synchronized(
+        self,
+        key: str | KeyFunction,
+        *,
+        ttl: float = 30,
+        wait: float | None = None,
+        shared: bool = False,
+        limit: int | None = None,
+        hold_at_most: float | None = None,
+        hold_at_least: float = 0,
+    ) -> Callable[[Function], Function]:
+        """Returns a decorator that runs each call of a `def` or `async def` inside `lock`. See also `current_lock`.
+
+        `key` is a format string with the names of parameters, such as `"orders:{order.id}"`. Or it is a function that
+        gets the same arguments, and returns one key or several.
+        """
+        if not isinstance(key, str) and not callable(key):
+            raise TypeError("the key of synchronized() must be a format string or a function")
+        terms, wait_s = _terms((), ttl, shared, limit, hold_at_most, hold_at_least), _seconds("wait", wait)
+
+        def lock(keys: Key | Iterable[Key]) -> LockRequest:
+            return LockRequest(self._session, terms._replace(keys=self._keys(keys)), wait_s)
+
+        return lambda function: synchronize(function, key, lock)
 
     def campaign(self, key: Key, name: str | None = None, *, ttl: float = 30, wait: float | None = None) -> LockRequest:
         """Like `lock`: the holder leads the election on `key`. Observers see `name`, by default the host name."""
-        name = socket.gethostname() if name is None else name
-        return self._request(Claim((key,), (), float(ttl), f"{name}/{new_owner()}"), wait)
+        claim = _terms((self._key(key),), ttl)._replace(candidate=socket.gethostname() if name is None else f"{name}")
+        return LockRequest(self._session, claim, _seconds("wait", wait))
 
     def observe(self, key: Key) -> Observer:
         """Returns the leaders of the election on `key`, for `for` or `async for`."""
-        return Observer(self._session.nodes, key)
+        return Observer(self._session.nodes, self._encode(self._key_prefix) + self._encode(key))
+
+    def holders(self, key: Key) -> list[Holder]:
+        """Returns the holders of a lock; none if it is free. The user needs the right `+locks|get`."""
+        return read_holders(self._ask_for_holders(key).result())
+
+    async def holders_async(self, key: Key) -> list[Holder]:
+        """Like `holders`."""
+        return read_holders(await self._ask_for_holders(key).result_async())
+
+    def drain(self, limit: float | None) -> bool:
+        """Ends all waits, refuses new requests, waits up to `limit` seconds for the open holds, and closes the client.
+
+        Returns whether all holds have ended. The others are lost, as after `close`.
+        """
+        return False not in [outcome.result() for outcome in self._begin_drain(limit)]
+
+    async def drain_async(self, limit: float | None) -> bool:
+        """Like `drain`."""
+        return False not in [await outcome.result_async() for outcome in self._begin_drain(limit)]
 
     def close(self) -> None:
-        """Ends all waits, observers and connections. A program can also end without it.
+        """Ends all waits, observers and connections, and does not block. A program can also end without it.
 
-        Locks that are still held are lost. Their work may still run, so `close` does not release them.
+        Locks that are still held are lost. Their work may still run, so `close` does not release them. A later
+        release still frees the key.
         """
-        dispatcher.post(self._session.close)
+        for session in self._own_sessions():
+            session.dispatcher.post(session.close)
+
+    def __enter__(self) -> "Self":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> "Self":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
 
     @property
     def _session(self) -> Session:
-        pid = os.getpid()
-        return self._sessions.get(pid) or self._sessions.setdefault(pid, Session(self._addresses, self._timeout))
+        dispatcher = current_dispatcher()
+        return self._sessions.get(dispatcher) or self._sessions.setdefault(
+            dispatcher, Session(dispatcher, self._addresses, self._timeout, self._listener)
+        )
 
-    def _request(self, claim: Claim, wait: float | None) -> LockRequest:
-        if not all(isinstance(key, str | bytes) for key in claim.keys):
+    def _own_sessions(self) -> list[Session]:
+        """There are two if gevent has patched this process after its first lock."""
+        return [each for each in {self._session, *self._sessions.values()} if not each.dispatcher.is_inherited]
+
+    def _begin_drain(self, limit: float | None) -> list[Outcome[bool]]:
+        outcomes: list[Outcome[bool]] = []
+        for session in self._own_sessions():
+            outcomes.append(Outcome())
+            session.dispatcher.post(session.drain, _seconds("limit", limit), outcomes[-1])
+        return outcomes
+
+    def _ask_for_holders(self, key: Key) -> Outcome[Reply | LockError]:
+        session, key = self._session, self._key(key)
+        outcome: Outcome[Reply | LockError] = Outcome()
+        session.dispatcher.post(session.query, ("LOCKS", "GET", self._encode(key)), str(key), outcome)
+        return outcome
+
+    def _keys(self, keys: Key | Iterable[Key]) -> tuple[Key, ...]:
+        if not (names := tuple(map(self._key, (keys,) if isinstance(keys, str | bytes) else keys))):
+            raise ValueError("a lock needs a key")
+        return names
+
+    def _key(self, key: Key) -> Key:
+        if not isinstance(key, str | bytes):
             raise TypeError("a key must be str or bytes")
-        if not _MIN_TTL_S <= claim.ttl < math.inf:
-            raise ValueError(f"ttl must be finite and at least {_MIN_TTL_S} seconds, not {claim.ttl}")
-        if wait is not None and not wait >= 0:
-            raise ValueError(f"wait must be None or at least 0, not {wait}")
-        return LockRequest(self._session, claim, math.inf if wait is None else float(wait))
+        if not self._key_prefix:
+            return key
+        return self._key_prefix + key if isinstance(key, str) else self._encode(self._key_prefix) + key
+
+
+def _terms(
+    keys: tuple[Key, ...],
+    ttl: float,
+    shared: bool = False,
+    limit: int | None = None,
+    hold_at_most: float | None = None,
+    hold_at_least: float = 0,
+) -> Claim:
+    """Checks the options of a request."""
+    mode: tuple[str | int, ...] = ("SHARED",) if shared else ()
+    if limit is not None:
+        if limit < 1:
+            raise ValueError(f"limit must be at least 1, not {limit}")
+        mode = "SHARED", "LIMIT", limit
+    if not float(ttl) >= _MIN_TTL_S or math.isinf(1000 * float(ttl)):
+        raise ValueError(f"ttl must be finite and at least {_MIN_TTL_S} seconds, not {ttl}")
+    longest = _seconds("hold_at_most", hold_at_most, _MIN_TTL_S)
+    if not 0 <= hold_at_least <= longest or math.isinf(1000 * hold_at_least):
+        raise ValueError(f"hold_at_least must be finite and from 0 to hold_at_most, not {hold_at_least}")
+    return Claim(keys, mode, min(float(ttl), longest), longest, float(hold_at_least))
+
+
+def _seconds(name: str, limit: float | None, least: float = 0) -> float:
+    if limit is not None and not limit >= least:
+        raise ValueError(f"{name} must be None or at least {least}, not {limit}")
+    return math.inf if limit is None else float(limit)

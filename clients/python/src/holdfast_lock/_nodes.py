@@ -1,60 +1,116 @@
-"""Chooses the node that all connections of a client use."""
+"""Chooses the node that all connections of a client use, and how long they wait for it."""
 
-from collections.abc import Sequence
-from typing import NamedTuple
+import math
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol
 
 import redis
 
-from ._addresses import Address
-from ._dispatcher import now
-from ._errors import LockError, is_from_server, translate
+from ._addresses import Address, Node
+from ._dispatcher import Dispatcher, now
+from ._errors import LockError, is_from_server, is_refused_login, is_temporary, translate
+from ._probe import Membership
+from ._search import ATTEMPTS_WITHOUT_CONTACT, MAX_TIMEOUT_FACTOR, Search
 
-FAILOVER_PAUSE_S = 0.05
-# After whole rounds of failures, the timeout grows up to this factor, so that a slow cluster still serves.
-_MAX_TIMEOUT_FACTOR = 3
-# The longer timeout lasts this long after the last failure. Under overload, each move would add to the load.
-_FAILURE_MEMORY_S = 30.0
+# A longer timeout lasts this long. Under overload, each new connection would add to the load.
+_TIMEOUT_MEMORY_S = 30.0
+_MIN_PATIENCE_S, _MAX_PATIENCE_S = 0.3, 2.0
 
 
-class Visit(NamedTuple):
-    """The stay at one node."""
+class User(Protocol):
+    """A pipeline that has or wants a connection."""
 
-    number: int
-    address: Address
-    timeout: float
+    @property
+    def needs_server(self) -> bool: ...
+    @property
+    def is_releasing(self) -> bool: ...
+    def resume(self) -> None: ...
+    def give_up(self, error: Exception) -> None: ...
 
 
 class Nodes:
-    def __init__(self, addresses: Sequence[Address], timeout: float) -> None:
-        self._addresses, self._timeout = addresses, timeout
-        self._moves = 0
-        self._failures = 0  # recent ones
-        self._failed_at = 0.0
-        self._has_contact = False
-        self.failure: Exception | None = None
-        self.is_closed = False
+    def __init__(
+        self, dispatcher: Dispatcher, addresses: Sequence[Address], timeout: float, encode: Callable[[Any], bytes]
+    ) -> None:
+        self.dispatcher, self.addresses, self.encode = dispatcher, addresses, encode
+        self.membership = Membership(dispatcher.reporter)
+        self.users: set[User] = set()
+        self.current = addresses[0] if len(addresses) == 1 and isinstance(addresses[0], Node) else None
+        self.failure: Exception | None = None  # since the last success
+        self.is_closed = self.has_contact = False
+        self._has_choice = self._must_search = self.current is None
+        self._search: Search | None = None
+        self._timeout, self._timeout_factor, self._timed_out = timeout, 1, -math.inf
+        self._reply_time = 0.0  # smoothed
 
-    def current(self) -> Visit:
-        if now() - self._failed_at > _FAILURE_MEMORY_S:
-            self._failures = 0
-        count = len(self._addresses)
-        factor = min(1 + self._failures // count, _MAX_TIMEOUT_FACTOR)
-        return Visit(self._moves, self._addresses[self._moves % count], factor * self._timeout)
+    @property
+    def timeout(self) -> float:
+        """The silence after which a connection counts as dead. It grows, so that a slow cluster still serves."""
+        if now() - self._timed_out > _TIMEOUT_MEMORY_S:
+            self._timeout_factor = 1
+        return self._timeout_factor * self._timeout
 
-    def succeeded(self) -> None:
-        self.failure, self._has_contact = None, True
+    @property
+    def patience(self) -> float:
+        """The silence after which the client asks all nodes."""
+        return min(max(4 * self._reply_time, _MIN_PATIENCE_S), _MAX_PATIENCE_S, self._timeout)
 
-    def failed(self, visit: Visit, error: Exception) -> None:
-        """Moves to the next node, unless another connection has already ended this visit."""
-        self._has_contact |= is_from_server(error)
-        if visit.number == self._moves:
-            self._moves += 1
-            self._failures += 1
-            self.failure, self._failed_at = error, now()
+    @property
+    def gives_up_early(self) -> bool:
+        """Whether the client is closed, or no server has ever replied."""
+        return self.is_closed or not self.has_contact
 
-    def is_hopeless(self, attempts: int) -> bool:
-        """Whether the client is closed, or no server has ever replied although a request tried each address twice."""
-        return self.is_closed or (not self._has_contact and attempts >= 2 * len(self._addresses))
+    def choose(self) -> Node | None:
+        """The node for a new connection. After `None`, all users get a call of `resume` or `give_up`."""
+        if self._must_search:
+            self.search()
+            return None
+        return self.current
+
+    def search(self) -> None:
+        if self._has_choice and not self._search:
+            self._search = Search(self, self._on_search_end)
+
+    def succeeded(self, reply_time: float | None) -> None:
+        self.failure, self.has_contact = None, True
+        if reply_time is not None:
+            self._reply_time += (min(reply_time, _MAX_PATIENCE_S) - self._reply_time) / 8
+        if self._search and not self._must_search:
+            self._search.end(None)
+
+    def failed(self, error: Exception) -> None:
+        """A connection to the current node has failed."""
+        self.failure, self._must_search = error, self._has_choice
+        self.has_contact |= is_from_server(error)
+        # Connections that time out together count once.
+        if isinstance(error, redis.TimeoutError) and now() - self._timed_out > self.timeout / 2:
+            self._timeout_factor, self._timed_out = min(self._timeout_factor + 1, MAX_TIMEOUT_FACTOR), now()
+
+    def may_repeat(self, error: Exception, attempts: int) -> bool:
+        if self.gives_up_early and attempts >= ATTEMPTS_WITHOUT_CONTACT:
+            return False
+        return is_temporary(error) or (self._has_choice and is_refused_login(error))
 
     def unavailable(self, subject: str) -> LockError:
-        return translate(self.failure or redis.TimeoutError("no reply in time"), subject)
+        cause = self.failure or (self._search.failure if self._search else None)
+        return translate(cause or redis.TimeoutError("no reply in time"), subject)
+
+    def close(self) -> None:
+        self.is_closed = True
+        for user in list(self.users):
+            user.resume()
+
+    def _on_search_end(self, result: Node | Exception | None) -> None:
+        self._search = None
+        if isinstance(result, Node):
+            if self.current and result != self.current:
+                cause = self.failure or "no reply in time"
+                self.dispatcher.reporter.warn("%s", f"moved from node {self.current} to node {result} ({cause})")
+            self.current, self.failure, self.has_contact, self._must_search = result, None, True, False
+        elif result and self._must_search:
+            self.failure = result
+        for user in list(self.users):
+            if isinstance(result, Exception) and self._must_search:
+                user.give_up(result)
+            else:
+                user.resume()

@@ -1,20 +1,20 @@
-"""Sends requests in their order, one batch at a time, and repeats them until a node replies."""
+"""Sends requests in their order, without waiting for replies, and repeats them until a node replies."""
 
 import math
-import queue
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import redis
-from redis.connection import AbstractConnection
 
-from ._dispatcher import Timer, dispatcher, now, start_thread
-from ._errors import is_temporary
-from ._nodes import FAILOVER_PAUSE_S, Nodes, Visit
+from . import _resp
+from ._dispatcher import Timer, now
+from ._errors import ends_connection
+from ._link import Link
+from ._nodes import Nodes
+from ._search import FAILOVER_PAUSE_S
 
-_MAX_BATCH = 256
 _IDLE_S = 30.0
 
 
@@ -34,112 +34,155 @@ class Reply(NamedTuple):
 class Request:
     """A command that is safe to repeat."""
 
-    words: Sequence[object]
+    words: Sequence[object] | Callable[[], Sequence[object]]  # a function is called for each attempt
     on_reply: Callable[[Reply], None]
     blocks: float = 0  # how long a healthy server may delay the reply
-    expires: float = math.inf  # no attempt begins later
+    expires: float = math.inf  # no attempt begins later; only releases expire
     attempts: int = 0
+    sent: float = 0
     is_in_flight: bool = False
     is_withdrawn: bool = False  # no further attempt, and no callback
 
+    @property
+    def is_wanted(self) -> bool:
+        return not self.is_withdrawn and now() < self.expires
+
+    def answer(self, value: Any, error: Exception | None) -> None:
+        self.is_in_flight = False
+        if not self.is_withdrawn:
+            self.on_reply(Reply(value, error, self.sent, self.attempts > 1))
+
 
 class Pipeline:
-    """Has one connection and one thread, and neither after some time without a request."""
+    """Has one connection, and none after some time without a request. It follows the choice of `nodes`."""
 
-    def __init__(self, nodes: Nodes) -> None:
-        self._nodes = nodes
+    def __init__(self, nodes: Nodes, max_in_flight: float = math.inf) -> None:
+        self._nodes, self._max_in_flight = nodes, max_in_flight
         self._queue: deque[Request] = deque()
-        self._is_busy = False
-        self._sender: _Sender | None = None
-        self._timer = Timer()
+        self._in_flight: deque[Request] = deque()
+        self._link: Link | None = None
+        self._silent_since = 0.0
+        self._is_flush_posted = False
+        self._watchdog, self._pause = Timer(nodes.dispatcher), Timer(nodes.dispatcher)
+
+    @property
+    def needs_server(self) -> bool:
+        self._queue = deque(request for request in self._queue if request.is_wanted)
+        return bool(self._queue or self._in_flight)
+
+    @property
+    def is_releasing(self) -> bool:
+        return any(request.expires < math.inf and request.is_wanted for request in (*self._in_flight, *self._queue))
 
     def send(self, request: Request) -> None:
         self._queue.append(request)
-        if not self._is_busy:
-            self._is_busy = True
-            self._timer.cancel()
-            dispatcher.post(self._send_batch)  # later, so that more requests can join
+        self._nodes.users.add(self)
+        self._flush_soon()
 
-    def disconnect(self) -> None:
-        """Ends the thread after the batch in flight. A later request starts another."""
-        if self._sender:
-            self._sender.batches.put(None)
-            self._sender = None
-
-    def _send_batch(self) -> None:
-        batch: list[Request] = []
-        while self._queue and len(batch) < _MAX_BATCH:
-            request = self._queue.popleft()
-            if not request.is_withdrawn and now() < request.expires:
-                request.attempts += 1
-                request.is_in_flight = True
-                batch.append(request)
-        if not batch:
-            self._is_busy = False
-            self._timer.set(now() + (0 if self._nodes.is_closed else _IDLE_S), self.disconnect)
-            return
-        visit = self._nodes.current()
-        try:
-            self._sender = self._sender or _Sender(self._deliver)
-        except RuntimeError as error:  # the process cannot start a thread
-            self._deliver(visit, batch, [Reply(None, error, now(), False)] * len(batch))
-        else:
-            self._sender.batches.put((visit, batch))
-
-    def _deliver(self, visit: Visit, batch: list[Request], replies: list[Reply]) -> None:
-        if failure := next((reply.error for reply in replies if is_temporary(reply.error)), None):
-            self._nodes.failed(visit, failure)
-            self._timer.set(now() + FAILOVER_PAUSE_S, self._send_batch)
-        else:
-            self._nodes.succeeded()
-            dispatcher.post(self._send_batch)
-        failed = []
-        for request, reply in zip(batch, replies, strict=True):
-            request.is_in_flight = False
-            if failure and is_temporary(reply.error) and not self._nodes.is_hopeless(request.attempts):
-                failed.append(request)
-            elif not request.is_withdrawn:
-                request.on_reply(reply)
-        self._queue.extendleft(reversed(failed))
-
-
-class _Sender:
-    """The thread of a pipeline."""
-
-    def __init__(self, deliver: Callable[[Visit, list[Request], list[Reply]], None]) -> None:
-        self.batches: queue.SimpleQueue[tuple[Visit, list[Request]] | None] = queue.SimpleQueue()
-        self._deliver = deliver
-        self._connection: AbstractConnection | None = None
-        self._visit_number = -1
-        start_thread("pipeline", self._run)
-
-    def _run(self) -> None:
-        while job := self.batches.get():
-            visit, batch = job
-            dispatcher.post(self._deliver, visit, batch, self._exchange(visit, batch))
-        self._disconnect()
-
-    def _exchange(self, visit: Visit, batch: list[Request]) -> list[Reply]:
-        replies: list[Reply] = []
-        sent = now()
-        try:
-            if not self._connection or visit.number != self._visit_number:
-                self._disconnect()
-                self._connection, self._visit_number = visit.address.connection(visit.timeout), visit.number
-            self._connection.send_packed_command(self._connection.pack_commands([each.words for each in batch]))
-            for request in batch:
-                if request.blocks:
-                    self._connection.can_read(request.blocks)  # the timeout begins after this
-                try:
-                    replies.append(Reply(self._connection.read_response(), None, sent, request.attempts > 1))
-                except redis.ResponseError as error:
-                    replies.append(Reply(None, error, sent, request.attempts > 1))
-        except Exception as error:  # noqa: BLE001 (the callers get it)
+    def resume(self) -> None:
+        """Continues after a search has ended, or the client was closed."""
+        if self._link and self._link.node != self._nodes.current:
             self._disconnect()
-            replies += [Reply(None, error, sent, True)] * (len(batch) - len(replies))
-        return replies
+        self._flush_soon()
+
+    def give_up(self, error: Exception) -> None:
+        """Fails the requests that wait for a connection."""
+        if not self._link:
+            failed, self._queue = self._queue, deque()
+            for request in failed:
+                request.answer(None, error)
+            self._flush_soon()
+
+    def close(self) -> None:
+        """Drops the connection and all requests. A later request opens another."""
+        self._disconnect()
+        self._queue.clear()
+        self._nodes.users.discard(self)
+
+    def _flush_soon(self) -> None:
+        if not self._is_flush_posted:
+            self._is_flush_posted = True
+            self._nodes.dispatcher.post(self._flush)  # later, so that more requests can join
+
+    def _flush(self) -> None:
+        self._is_flush_posted = False
+        if not (link := self._link or self._connect()):
+            return
+        moment, encode = now(), self._nodes.encode
+        if not self._in_flight:
+            self._silent_since = moment
+            self._watchdog.set(moment + self._nodes.patience, self._watch)
+        while self._queue and len(self._in_flight) < self._max_in_flight:
+            if (request := self._queue.popleft()).is_wanted:
+                words = request.words() if callable(request.words) else request.words
+                link.output += _resp.pack([encode(word) for word in words])
+                request.attempts += 1
+                request.sent, request.is_in_flight = moment, True
+                self._in_flight.append(request)
+        link.flush()
+        if self._nodes.is_closed and not self.needs_server:
+            self.close()
+
+    def _connect(self) -> Link | None:
+        nodes = self._nodes
+        if self._pause.is_set:
+            return None
+        if not self.needs_server:
+            nodes.users.discard(self)
+            return None
+        if node := nodes.choose():
+            self._link = Link(nodes.dispatcher, node, nodes.timeout, self._on_reply, self._on_failure)
+        return self._link
 
     def _disconnect(self) -> None:
-        if self._connection:
-            self._connection.disconnect()
-            self._connection = None
+        """Puts the requests in flight back into the queue."""
+        if self._link:
+            self._link.close()
+            self._link = None
+        self._watchdog.cancel()
+        while self._in_flight:
+            self._queue.appendleft(self._in_flight.pop())
+            self._queue[0].is_in_flight = False
+
+    def _on_reply(self, value: Any) -> None:
+        error = value if isinstance(value, Exception) else None
+        if not self._in_flight or (error and ends_connection(error)):
+            self._on_failure(error or redis.InvalidResponse("a reply without a request"))
+            return
+        request, self._silent_since = self._in_flight.popleft(), now()
+        self._nodes.succeeded(None if request.blocks else self._silent_since - request.sent)
+        if self._queue or self._nodes.is_closed:
+            self._flush_soon()
+        request.answer(None if error else value, error)
+
+    def _on_failure(self, error: Exception) -> None:
+        failed, self._in_flight = self._in_flight, deque()
+        if failed:  # a server may close an idle connection
+            self._nodes.failed(error)
+        hopeless: list[Request] = []
+        for request in failed:
+            (self._in_flight if self._nodes.may_repeat(error, request.attempts) else hopeless).append(request)
+        self._disconnect()
+        self._pause.set(now() + FAILOVER_PAUSE_S, self._flush)
+        for request in hopeless:
+            request.answer(None, error)
+
+    def _watch(self) -> None:
+        assert self._link
+        moment, nodes = now(), self._nodes
+        if not self._in_flight:
+            if self._queue or moment < self._silent_since + _IDLE_S:
+                self._watchdog.set(moment + _IDLE_S, self._watch)
+            else:
+                self.close()
+            return
+        blocks = self._in_flight[0].blocks
+        # Until the connection is open, the timeouts of redis-py apply.
+        limit = max(self._silent_since, self._link.opened) + blocks + nodes.timeout
+        if moment >= limit:
+            self._on_failure(redis.TimeoutError(f"{self._link.node}: no reply in time"))
+            return
+        if moment >= (due := self._silent_since + blocks + nodes.patience):
+            nodes.search()
+            due = moment + nodes.patience
+        self._watchdog.set(min(due, limit), self._watch)

@@ -1,108 +1,180 @@
 """A wait for a lock, as its thread or task sees it."""
 
 import asyncio
-import concurrent.futures
 import threading
-from collections.abc import Generator, Iterator
-from contextlib import contextmanager
-from typing import Any
+from collections.abc import Callable, Coroutine, Generator, Iterator
+from typing import Any, ClassVar, Generic, TypeVar, cast
 
 from . import _nesting
+from ._caller import Caller, Scope, Statement, current_task, tracks_statement
 from ._claim import Claim
-from ._dispatcher import dispatcher, log, new_future, now
-from ._errors import Deadlock, LockError, LockLost, WaitCancelled
+from ._errors import Deadlock, LockBusy, LockError, LockLost, Unavailable, WaitCancelled, loss
+from ._flag import Flag
 from ._held import AsyncHeldLock, HeldLock
 from ._hold import Hold
+from ._reporter import log
 from ._session import Session
-from ._waits import LEAVE_S, Waiter
+from ._waiter import Waiter
+
+_Sync = TypeVar("_Sync", bound=HeldLock | None)
+_Async = TypeVar("_Async", bound=AsyncHeldLock | None)
+_Handle = TypeVar("_Handle", bound=HeldLock | AsyncHeldLock)
 
 
-class LockRequest:
-    """One request for a lock. Begin it with `with`, `async with`, `acquire()` or `await`, and only once."""
+class _Request(Scope, Generic[_Sync, _Async]):
+    _skips_if_busy: ClassVar[bool] = False
+    _refuses_deadlock: ClassVar[bool] = True
 
     def __init__(self, session: Session, claim: Claim, wait: float) -> None:
-        session.check_words(claim.lock())
-        self._session, self._waiter = session, Waiter(claim, wait)
+        super().__init__()
+        for word in (*claim.keys, *claim.mode, claim.candidate or ""):
+            session.nodes.encode(word)  # raises here, instead of in the dispatcher
+        self._session, self._claim, self._wait = session, claim, wait
+        self._waiter: Waiter | None = None
+        self._lock: HeldLock | AsyncHeldLock | None = None  # of the block
         self._unused = threading.Lock()
         self._is_cancelled = False
 
-    def acquire(self) -> HeldLock:
+    def acquire(self) -> _Sync:
         """Waits for the lock. The caller must release it."""
-        self._prepare()
-        return HeldLock(self._session, self._wait())
+        return cast("_Sync", self._acquire(HeldLock, None))
 
-    async def acquire_async(self) -> AsyncHeldLock:
+    async def acquire_async(self) -> _Async:
         """Like `acquire`. If the task is cancelled, the owner leaves the queue and keeps no lock."""
-        self._prepare()
-        try:
-            dispatcher.post(self._begin)
-            return AsyncHeldLock(self._session, await asyncio.wrap_future(self._waiter.outcome))
-        except asyncio.CancelledError:
-            await asyncio.wrap_future(self._abandon())
-            raise
+        return cast("_Async", await self._acquire_async(None))
 
     def cancel(self) -> None:
         """Ends the wait with `WaitCancelled`, from any thread. After the grant, it has no effect."""
         self._is_cancelled = True
-        dispatcher.post(self._session.waits.cancel, self._waiter)
+        if self._waiter:
+            self._session.dispatcher.post(self._session.waits.cancel, self._waiter)
 
-    def __await__(self) -> Generator[Any, None, AsyncHeldLock]:
+    def __await__(self) -> Generator[Any, None, _Async]:
         return self.acquire_async().__await__()
 
-    def __enter__(self) -> HeldLock:
-        self._lock = self.acquire()
-        _nesting.enter(self._session, self._waiter.outcome.result())
-        return self._lock
+    def __enter__(self) -> _Sync:
+        return cast("_Sync", self._enter(self._acquire(HeldLock, self._entering_statement())))
 
+    @tracks_statement
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        with _giving_way_to(error):
-            self._lock.release()
+        if self._lock and (released := self._lock._begin_release()):
+            _end_block(released.result(), error)
 
-    async def __aenter__(self) -> AsyncHeldLock:
-        self._async_lock = await self
-        _nesting.enter(self._session, self._waiter.outcome.result())
-        return self._async_lock
+    async def __aenter__(self) -> _Async:
+        return cast("_Async", self._enter(await self._acquire_async(self._entering_statement())))
 
-    async def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        with _giving_way_to(error):
-            await self._async_lock.release()
+    @tracks_statement
+    def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> Coroutine[Any, Any, None]:
+        # Not `async def`: the release must begin during this call, after which the statement counts as ended.
+        released = self._lock._begin_release() if self._lock else None
+        if self._lock and isinstance(error, GeneratorExit) and self._lock._hold.caller.task() is not current_task():
+            released = None  # the garbage collector closes the coroutine, which then must not wait
 
-    def _prepare(self) -> None:
-        # Two users of one request would have the same owner, and so both get the lock.
-        if not self._unused.acquire(blocking=False) or self._session.is_inherited:
-            raise RuntimeError("a request serves one hold in one process: call lock() again")
-        if self._waiter.wait and _nesting.waits_for_itself(self._session, self._waiter.claim):
-            raise Deadlock(f"{self._waiter.claim}: this thread or task already holds the lock")
+        async def finish() -> None:
+            if released:
+                _end_block(await released.result_async(), error)
 
-    def _wait(self) -> Hold:
+        return finish()
+
+    def _enter(self, lock: _Handle | None) -> _Handle | None:
+        if lock:
+            self._lock = lock
+            _nesting.enter(lock._hold)
+        return lock
+
+    def _acquire(self, new_handle: Callable[[Session, Hold], _Handle], statement: "Statement | None") -> _Handle | None:
+        caller = self._new_caller(statement, None)
         try:
-            dispatcher.post(self._begin)
-            self._waiter.outcome.exception()
-        except BaseException:  # from a signal handler, such as KeyboardInterrupt
-            concurrent.futures.wait([self._abandon()], LEAVE_S)
+            for step in self._steps(caller):
+                step.wait()
+            return self._result(new_handle)
+        except BaseException:  # also from a signal handler, such as KeyboardInterrupt
+            self._abandon(caller)
             raise
-        return self._waiter.outcome.result()
 
-    def _begin(self) -> None:
-        if self._is_cancelled:
-            self._waiter.outcome.set_exception(WaitCancelled(str(self._waiter.claim)))
+    async def _acquire_async(self, statement: "Statement | None") -> AsyncHeldLock | None:
+        caller = self._new_caller(statement, asyncio.get_running_loop())
+        try:
+            for step in self._steps(caller):
+                await step.wait_async()
+            return self._result(AsyncHeldLock)
+        except BaseException:
+            self._abandon(caller)
+            raise
+
+    def _new_caller(self, statement: "Statement | None", loop: asyncio.AbstractEventLoop | None) -> Caller:
+        # The first of two blocks would release the lock of the second.
+        if not self._unused.acquire(blocking=False) or self._session.dispatcher.is_inherited:
+            raise RuntimeError("a request serves one hold in one process: call lock() again")
+        return Caller(statement, loop)
+
+    def _steps(self, caller: Caller) -> Iterator[Flag]:
+        """Yields what the caller must wait for, until the request has failed or has a grant that is still fresh."""
+        post, wait, is_last = self._session.dispatcher.post, self._wait, False
+        while True:
+            waiter = self._ask(caller, wait)
+            yield waiter.outcome
+            if not isinstance(hold := waiter.outcome.value, Hold):
+                return
+            if hold.is_renewal_due:
+                post(hold.await_renewal, renewed := Flag())
+                yield renewed
+            if hold.is_valid:
+                return
+            if is_last:
+                raise loss(hold.claim, hold.reason or hold.expiry_reason)
+            post(hold.release)
+            yield hold.released
+            wait = max(waiter.time_left, 0)
+            is_last = wait == 0
+
+    def _ask(self, caller: Caller, wait: float) -> Waiter:
+        session, claim = self._session, self._claim
+        enclosing = _nesting.enclosing(session)
+        conflicts = [hold for hold in enclosing if hold.claim.excludes(claim)]
+        # A task that has only inherited a block may outlive it. So its wait is no deadlock, also not for the server.
+        claim = claim.with_new_owner(enclosing[-1].claim.owner if enclosing and not conflicts else None)
+        self._waiter = waiter = Waiter(session.dispatcher, claim, wait, caller, conflicts)
+        if wait and self._refuses_deadlock and any(hold.caller.task() is caller.task() for hold in conflicts):
+            error = Deadlock(f"{claim}: this thread or task already holds the lock")
+            session.dispatcher.post(session.refuse, waiter, error)
         else:
-            self._waiter.since = now()
-            self._session.waits.add(self._waiter)
+            session.dispatcher.post(self._begin, waiter)
+        return waiter
 
-    def _abandon(self) -> concurrent.futures.Future[None]:
-        done = new_future()
-        dispatcher.post(self._session.abandon, self._waiter, done)
-        return done
+    def _begin(self, waiter: Waiter) -> None:
+        if self._is_cancelled:
+            self._session.refuse(waiter, WaitCancelled(str(waiter.claim)))
+        else:
+            self._session.begin(waiter)
+
+    def _result(self, new_handle: Callable[[Session, Hold], _Handle]) -> _Handle | None:
+        assert self._waiter
+        if isinstance(outcome := self._waiter.outcome.value, Hold):
+            return new_handle(self._session, outcome)
+        if self._skips_if_busy and isinstance(outcome, LockBusy):
+            return None
+        raise outcome
+
+    def _abandon(self, caller: Caller) -> None:
+        caller.handle, caller.has_left = None, True
+        if self._waiter:
+            self._session.dispatcher.post(self._session.abandon, self._waiter)
 
 
-@contextmanager
-def _giving_way_to(error: BaseException | None) -> Iterator[None]:
-    """A failed release must not replace the exception of the block, which can be a cancellation."""
-    try:
-        yield
-    except LockError as failure:
-        if error is None:
-            raise
-        if not isinstance(error, LockLost):
-            log.warning("the release of a lock has failed: %r", failure)
+class LockRequest(_Request[HeldLock, AsyncHeldLock]):
+    """One request for a lock. Begin it with `with`, `async with`, `acquire()` or `await`, and only once."""
+
+
+class LockAttempt(_Request[HeldLock | None, AsyncHeldLock | None]):
+    """Like `LockRequest`, but it does not wait, and gives `None` if the lock is busy."""
+
+    _skips_if_busy = True
+
+
+def _end_block(failure: LockError | None, error_of_block: BaseException | None) -> None:
+    """A slow release does not undo finished work. And no failure replaces the exception of the block."""
+    if failure and error_of_block is None and not isinstance(failure, Unavailable):
+        raise failure
+    if failure and not isinstance(error_of_block, LockLost):
+        log.warning("the release of a lock has failed: %s", failure)

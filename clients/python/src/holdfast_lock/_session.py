@@ -1,65 +1,175 @@
 """The connections, waits and holds of one client in one process."""
 
-import os
-from collections.abc import Sequence
-from concurrent.futures import Future
+import atexit
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
 
-from ._addresses import Address, SentinelMaster
-from ._claim import Claim
+from ._addresses import Address, encoder_of
+from ._claim import Claim, Key
+from ._dispatcher import Dispatcher, Timer, now
+from ._errors import LockError, LockLost, LossReason, WaitCancelled, translate
+from ._events import EventKind, Listener, LockEvent
+from ._flag import Flag, Outcome
 from ._hold import Hold
 from ._nodes import Nodes
-from ._pipeline import Pipeline, Reply
-from ._waits import LEAVE_S, Waiter, Waits
+from ._pipeline import Pipeline, Reply, Request
+from ._waiter import Waiter
+from ._waits import ATTEMPT_S, Waits
 
 DEFAULT_TIMEOUT_S = 2.0
+_CLEAN_UP_S = 1.0
+_SWEEP_S = 0.25  # for each 1,000 waits and holds
+_POLL_S = 0.02
+
+# Those with waits, holds or releases under way.
+_busy: set["Session"] = set()
 
 
 class Session:
-    """Post its methods to the dispatcher, except `check_words`."""
+    """Post its methods to the dispatcher."""
 
-    def __init__(self, addresses: Sequence[Address], timeout: float) -> None:
-        self._pid = os.getpid()
-        self._holds: set[Hold] = set()
-        self.nodes = Nodes(addresses, timeout)
+    def __init__(
+        self, dispatcher: Dispatcher, addresses: Sequence[Address], timeout: float, listener: Listener | None = None
+    ) -> None:
+        self.dispatcher, self.warn, self._listener = dispatcher, dispatcher.reporter.warn, listener
+        self.nodes = Nodes(dispatcher, addresses, timeout, encoder_of(addresses[0]))
+        self.holds: set[Hold] = set()  # the active ones
+        self.held_keys: Counter[tuple[Key, ...]] = Counter()
         # For renewals, releases, and the requests whose turn has come. Other waits cannot delay it.
-        self._urgent = Pipeline(self.nodes)
-        self.waits = Waits(self.nodes, self._urgent, self._new_hold)
-        node = addresses[0].master if isinstance(addresses[0], SentinelMaster) else addresses[0]
-        self._encoder = node.connection(timeout).encoder
+        self.urgent = Pipeline(self.nodes)
+        self.ordinary = Pipeline(self.nodes, max_in_flight=256)
+        self.waits = Waits(self)
+        self._sweeps = Timer(dispatcher)
+        self._accepts_requests = True
+        self._has_closed_holds = False
 
-    @property
-    def is_inherited(self) -> bool:
-        """Whether it belongs to a parent process."""
-        return self._pid != os.getpid()
+    def begin(self, waiter: Waiter) -> None:
+        self._keep_sweeping()
+        if self._accepts_requests:
+            self.waits.add(waiter)
+        else:
+            self.refuse(waiter, WaitCancelled(f"{waiter.claim}: the client is closed"))
 
-    def check_words(self, words: Sequence[object]) -> None:
-        """Raises if redis-py cannot encode the request. In a pipeline, that would fail the whole batch."""
-        for word in words:
-            self._encoder.encode(word)
+    def grant(self, waiter: Waiter, reply: Reply) -> None:
+        waiter.hold = Hold(self, waiter.claim, waiter.caller, reply)
+        self.holds.add(waiter.hold)
+        self.held_keys[waiter.claim.keys] += 1
+        self.tell("granted", waiter.claim, now() - waiter.since)
+        waiter.outcome.resolve(waiter.hold)
 
-    def release(self, hold: Hold, limit: float) -> None:
-        hold.release(limit)
-        self.waits.anticipate_turn(hold.claim)
+    def refuse(self, waiter: Waiter, error: LockError) -> None:
+        if not waiter.outcome.is_set():
+            self.tell("refused", waiter.claim, now() - waiter.since, error)
+            waiter.outcome.resolve(error)
 
-    def abandon(self, waiter: Waiter, done: Future[None]) -> None:
-        """Ends a wait whose caller has left, and releases the lock if it was granted meanwhile."""
+    def remove(self, hold: Hold) -> None:
+        self.holds.remove(hold)
+        self.held_keys[hold.claim.keys] -= 1
+        if not self.held_keys[hold.claim.keys]:
+            self.held_keys.pop(hold.claim.keys)
 
-        def clean_up(outcome: Future[Hold]) -> None:
-            if outcome.exception():
-                done.set_result(None)
-            else:
-                self.release(outcome.result(), LEAVE_S)
-                outcome.result().released.add_done_callback(lambda _: done.set_result(None))
+    def abandon(self, waiter: Waiter) -> None:
+        """Ends a wait whose caller has left, or releases the lock that was granted meanwhile."""
+        if waiter.hold:
+            waiter.hold.release()
+        else:
+            self.waits.cancel(waiter)
 
-        self.waits.cancel(waiter)
-        waiter.outcome.add_done_callback(clean_up)
+    def query(self, words: Sequence[object], subject: str, outcome: Outcome[Reply | LockError]) -> None:
+        """Sends a command that changes nothing."""
+
+        def finish(result: Reply | LockError) -> None:
+            request.is_withdrawn = True
+            limit.cancel()
+            outcome.resolve(result)
+
+        request = Request(words, lambda reply: finish(translate(reply.error, subject) if reply.error else reply))
+        limit = Timer(self.dispatcher)
+        limit.set(now() + ATTEMPT_S, lambda: finish(self.nodes.unavailable(subject)))
+        self.ordinary.send(request)
+
+    def tell(self, kind: EventKind, claim: Claim, duration: float, error: LockError | None = None) -> None:
+        if self._listener is not None:
+            reason = error.reason if isinstance(error, LockLost) else None
+            event = LockEvent(kind, claim.keys, claim.owner, duration, reason, error)
+            self.dispatcher.reporter.post(partial(self._listener, event))
+
+    def drain(self, limit: float, outcome: Outcome[bool]) -> None:
+        def finish() -> None:
+            self.close()
+            self.clean_up(partial(outcome.resolve, not self._has_closed_holds))
+
+        self._accepts_requests = False
+        self.waits.close()
+        self._when(lambda: not self.holds, now() + limit, finish)
 
     def close(self) -> None:
-        self.nodes.is_closed = True
+        self._accepts_requests = False
+        self._has_closed_holds |= bool(self.holds)
         self.waits.close()
-        for hold in list(self._holds):
-            hold.lose()
-        self._urgent.disconnect()
+        for hold in list(self.holds):
+            hold.lose(LossReason.CLOSED)
+        self.nodes.close()
 
-    def _new_hold(self, claim: Claim, grant: Reply) -> Hold:
-        return Hold(claim, grant, self.nodes, self._urgent, self._holds)
+    def clean_up(self, then: Callable[[], None]) -> None:
+        """Gives releases, log records and events a moment to arrive."""
+        self._inspect_callers()
+        self._when(lambda: not self._is_cleaning_up(), now() + _CLEAN_UP_S, then)
+
+    def _when(self, condition: Callable[[], bool], deadline: float, then: Callable[[], None]) -> None:
+        if condition() or now() >= deadline:
+            then()
+        else:
+            Timer(self.dispatcher).set(now() + _POLL_S, partial(self._when, condition, deadline, then))
+
+    def _is_cleaning_up(self) -> bool:
+        return self.dispatcher.reporter.is_busy or any(user.is_releasing for user in self.nodes.users)
+
+    def _keep_sweeping(self) -> None:
+        if not self._sweeps.is_set:
+            _busy.add(self)
+            self.dispatcher.failure_handlers.add(self._fail_waits)
+            count = len(self.holds) + len(self.waits.by_owner)
+            self._sweeps.set(now() + _SWEEP_S * max(count / 1000, 1), self._sweep)
+
+    def _sweep(self) -> None:
+        if self.holds or self.waits.by_owner or self._is_cleaning_up():
+            self._keep_sweeping()
+            self._inspect_callers()
+        else:
+            _busy.discard(self)
+            self.dispatcher.failure_handlers.discard(self._fail_waits)
+
+    def _inspect_callers(self) -> None:
+        for waiter in list(self.waits.by_owner.values()):
+            if waiter.caller.is_gone:
+                self.waits.cancel(waiter)
+            elif warning := waiter.take_warning():
+                self.warn("%s: %s", waiter.claim, warning)
+        for hold in list(self.holds):
+            if hold.caller.is_gone:
+                if not hold.caller.has_left:
+                    self.warn("%s: released, because its block was interrupted or its event loop is closed", hold.claim)
+                hold.release()
+            elif hold.caller.has_dropped_handle and not hold.caller.has_left and not hold.is_reported_as_dropped:
+                hold.is_reported_as_dropped = True
+                self.warn("%s: the handle was dropped without a release; the lock is still renewed", hold.claim)
+
+    def _fail_waits(self, cause: Exception) -> None:
+        """Each caller then abandons its wait."""
+        for waiter in self.waits.by_owner.values():
+            error = LockError(f"{waiter.claim}: internal error: {cause!r}")
+            error.__cause__ = cause
+            self.refuse(waiter, error)
+
+
+@atexit.register
+def _clean_up_at_exit() -> None:
+    """A wait that was interrupted leaves its queue in the background, also if the program then ends."""
+    deadline = now() + _CLEAN_UP_S
+    for session in _busy.copy():
+        if not session.dispatcher.is_inherited and not session.nodes.failure:
+            done = Flag()
+            session.dispatcher.post(session.clean_up, done.set)
+            done.wait(deadline - now())

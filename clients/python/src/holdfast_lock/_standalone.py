@@ -1,7 +1,6 @@
 """A lock that needs no `connect`."""
 
 import math
-import os
 import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -9,20 +8,26 @@ from typing import TYPE_CHECKING
 import redis
 
 from . import _addresses, _nesting
-from ._claim import Claim, new_owner
-from ._dispatcher import now
+from ._claim import Claim
+from ._dispatcher import Dispatcher, current_dispatcher, now
 from ._errors import LockError, LockLost, Unavailable
 from ._held import HeldLock
-from ._nodes import FAILOVER_PAUSE_S
+from ._hold import Hold
 from ._request import LockRequest
+from ._search import FAILOVER_PAUSE_S
 from ._session import DEFAULT_TIMEOUT_S, Session
-from ._waits import LEAVE_S
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+_RELEASE_S = 2.0
+
 # By process and settings, because a program may make a new client of redis-py for each lock.
-_sessions: dict[tuple[int, str], Session] = {}
+_sessions: dict[tuple[Dispatcher, str], Session] = {}
+
+
+class _PatientRequest(LockRequest):
+    _refuses_deadlock = False
 
 
 class Lock(HeldLock):
@@ -38,12 +43,13 @@ class Lock(HeldLock):
         self, client: redis.Redis, key: str, *, ttl: float = 30, wait: float = math.inf, options: Sequence[str] = ()
     ) -> None:
         addresses, end = _addresses.from_client(client), now() + wait
-        name = os.getpid(), repr(addresses)
-        session = _sessions.get(name) or _sessions.setdefault(name, Session(addresses, DEFAULT_TIMEOUT_S))
+        dispatcher = current_dispatcher()
+        name = dispatcher, repr(addresses)
+        session = _sessions.get(name) or _sessions.setdefault(name, Session(dispatcher, addresses, DEFAULT_TIMEOUT_S))
+        claim = Claim((key,), tuple(options), float(ttl))
         while True:
-            claim = Claim((key,), tuple(options), float(ttl), new_owner(_nesting.enclosing_owner(session)))
             try:
-                super().__init__(session, LockRequest(session, claim, max(0, end - now()))._wait())
+                _PatientRequest(session, claim, max(0, end - now()))._acquire(self._adopt, None)
                 return
             except LockError as error:
                 if not isinstance(error, Unavailable) or now() >= end:
@@ -52,12 +58,16 @@ class Lock(HeldLock):
 
     def release(self) -> None:
         """Releases the lock. Raises `LockLost` if it was lost. If no server answers, the lease ends the lock."""
-        if isinstance(error := self._begin_release(LEAVE_S).result(), LockLost):
+        if (released := self._begin_release(_RELEASE_S)) and isinstance(error := released.result(), LockLost):
             raise error
 
     def __enter__(self) -> "Self":
-        _nesting.enter(self._session, self._hold)
+        _nesting.enter(self._hold)
         return self
 
     def __exit__(self, *_: object) -> None:
         self.release()
+
+    def _adopt(self, session: Session, hold: Hold) -> "Self":
+        super().__init__(session, hold)
+        return self

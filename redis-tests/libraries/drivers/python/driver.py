@@ -1,6 +1,7 @@
 """The driver of clients/python: `driver.py threads|asyncio HOW ADDRESSES`. ../../README.md has its protocol."""
 
 import asyncio
+import logging
 import os
 import queue
 import sys
@@ -18,7 +19,7 @@ KINDS = {
     holdfast_lock.WrongType: "wrongtype", holdfast_lock.NotHoldfast: "notholdfast",
     holdfast_lock.WaitCancelled: "cancelled", asyncio.CancelledError: "cancelled",
 }
-# For each lock: what ends its wait, and the queue from which its task takes nested requests, and None to release.
+# For each lock: what ends its wait, and the queue from which its task takes nested requests, `release` and `fail`.
 cancels, inboxes = {}, {}
 
 
@@ -34,32 +35,66 @@ def say_leader(name, leader):
     say(name, "leader", *((leader.token, leader.name) if leader else (0, "-")))
 
 
+def say_holders(name, holders):
+    say(name, "holders", *(f"{it.owner},{it.token or 0},{ms(it.held)},{ms(it.left)}" for it in holders))
+
+
+def say_event(event):
+    say("- event", event.kind, ",".join(event.keys), ms(event.duration), event.reason or "-")
+
+
+def ms(seconds):
+    return -1 if seconds is None else round(1000 * seconds)
+
+
+class Log(logging.Handler):
+    def emit(self, record):
+        say("- log", *self.format(record).split())
+
+
 @contextmanager
 def reporting(name):
     try:
         yield
     except (holdfast_lock.LockError, ValueError, asyncio.CancelledError) as error:
-        say(name, "error", KINDS.get(type(error), "other"), repr(error))
+        reason = [error.reason] if isinstance(error, holdfast_lock.LockLost) else []
+        say(name, "error", KINDS.get(type(error), "other"), *reason, repr(error), repr(error.__cause__))
 
 
-def connect(module, how, addresses):
+def servers(module, how, addresses):
     if how == "urls":
-        settings = {"ssl_ca_certs": os.environ["DRIVER_CA"]} if "DRIVER_CA" in os.environ else {}
-        return holdfast_lock.connect(addresses, **settings)
+        return addresses
     if how == "client":
-        return holdfast_lock.connect(module.Redis.from_url(addresses))
+        return module.Redis.from_url(addresses)
     nodes = [(host, int(port)) for host, port in (each.split(":") for each in addresses.split(","))]
     if how == "sentinel":
-        return holdfast_lock.connect(module.Sentinel(nodes).master_for("mymaster"))
-    return holdfast_lock.connect(module.RedisCluster(startup_nodes=[module.cluster.ClusterNode(*at) for at in nodes]))
+        return module.Sentinel(nodes).master_for("mymaster")
+    return module.RedisCluster(startup_nodes=[module.cluster.ClusterNode(*at) for at in nodes])
+
+
+def connect(servers):
+    settings = {"ssl_ca_certs": os.environ["DRIVER_CA"]} if "DRIVER_CA" in os.environ else {}
+    return holdfast_lock.connect(servers, key_prefix=os.environ.get("DRIVER_PREFIX", ""),
+                                 listener=say_event if os.environ.get("DRIVER_EVENTS") else None, **settings)
 
 
 def request_of(command, _name, keys, ttl_ms, *rest):
+    options = {"ttl": int(ttl_ms) / 1000}
     if command == "campaign":
-        return locks.campaign(keys, rest[0], ttl=int(ttl_ms) / 1000)
-    wait_ms, mode, _parent = rest
-    return locks.lock(keys.split(","), ttl=int(ttl_ms) / 1000, wait=None if wait_ms == "-1" else int(wait_ms) / 1000,
-                      shared=mode == "shared", limit=int(mode) if mode.isdigit() else None)
+        return locks.campaign(keys, rest[0], **options)
+    for bound, time_ms in (word.split("=") for word in rest if "=" in word):
+        options[f"hold_at_{bound}"] = int(time_ms) / 1000
+    if command == "lock":
+        options.update(shared=rest[1] == "shared", limit=int(rest[1]) if rest[1].isdigit() else None)
+    if rest[0] == "skip":
+        return locks.try_lock(keys, **options)
+    return locks.lock(keys.split(","), wait=None if rest[0] == "-1" else int(rest[0]) / 1000, **options)
+
+
+def is_nested(words):
+    if words[0] == "fail":
+        raise ValueError("the work has failed")
+    return words[0] != "release"
 
 
 class Threads:
@@ -81,20 +116,31 @@ class Threads:
             request = request_of(*words)
             cancels[name], inboxes[name] = request.cancel, queue.SimpleQueue()
             with request as lock:
+                if not lock:
+                    return say(name, "skipped")
                 say_held(name, lock)
                 self.held[name] = lock
-                while nested := inboxes[name].get():
+                while is_nested(nested := inboxes[name].get()):
                     self.hold(nested)
+                if words[0] != "scoped":
+                    lock.release()
             self.held.pop(name, None)
             say(name, "released")
 
     def report_losses(self):
         while True:
-            time.sleep(0.1 + len(self.held) / 2000)
+            time.sleep(0.03 + len(self.held) / 2000)
             for name, lock in self.held.copy().items():
                 if lock.lost.is_set():
                     del self.held[name]
-                    say(name, "lost")
+                    say(name, "lost", lock.reason)
+
+    def holders(self, name, key):
+        with reporting(name):
+            say_holders(name, locks.holders(key))
+
+    def drain(self, name, limit_ms):
+        say(name, "drained", str(locks.drain(int(limit_ms) / 1000)).lower())
 
     def observe(self, name, key):
         with reporting(name):
@@ -121,15 +167,26 @@ class Tasks:
         with reporting(name):
             async with request_of(*words) as lock:
                 cancels[name] = lambda: None
+                if not lock:
+                    return say(name, "skipped")
                 say_held(name, lock)
                 self.spawn(self.report_loss, name, lock)
-                while nested := await inboxes[name].get():
+                while is_nested(nested := await inboxes[name].get()):
                     await self.hold(nested)
+                if words[0] != "scoped":
+                    await lock.release()
             say(name, "released")
 
     async def report_loss(self, name, lock):
         await lock.wait_lost()
-        say(name, "lost")
+        say(name, "lost", lock.reason)
+
+    async def holders(self, name, key):
+        with reporting(name):
+            say_holders(name, await locks.holders_async(key))
+
+    async def drain(self, name, limit_ms):
+        say(name, "drained", str(await locks.drain_async(int(limit_ms) / 1000)).lower())
 
     async def observe(self, name, key):
         with reporting(name):
@@ -138,21 +195,32 @@ class Tasks:
 
 
 def obey(style, words):
+    global locks
     match words:
-        case ["lock", *_, "-"] | ["campaign", *_]:
-            style.spawn(style.hold, words)
-        case ["lock", *_, parent]:
+        case ["lock", _, _, _, _, _, parent, *_] if parent != "-":
             inboxes[parent].put_nowait(words)
-        case ["release", name]:
-            inboxes[name].put_nowait(None)
+        case ["lock" | "scoped" | "campaign", *_]:
+            style.spawn(style.hold, words)
+        case ["release" | "fail", name]:
+            inboxes[name].put_nowait(words)
         case ["cancel", name]:
             cancels[name]()
-        case ["observe", name, key]:
-            style.spawn(style.observe, name, key)
+        case ["observe" | "holders" | "drain" as command, name, argument]:
+            style.spawn(getattr(style, command), name, argument)
+        case ["close", name]:
+            locks.close()
+            say(name, "closed")
+        case ["connect", name, *urls]:
+            with reporting(name):
+                earlier, locks = locks, connect(" ".join(urls))
+                earlier.close()
+                say(name, "connected")
 
 
+logging.getLogger("holdfast_lock").addHandler(Log())
+logging.getLogger("holdfast_lock").setLevel(logging.INFO)
 uses_threads = sys.argv[1] == "threads"
-locks = connect(redis if uses_threads else redis.asyncio, *sys.argv[2:])
+locks = connect(servers(redis if uses_threads else redis.asyncio, *sys.argv[2:]))
 say("- ready")
 if uses_threads:
     Threads().main()

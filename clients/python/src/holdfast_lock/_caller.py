@@ -1,0 +1,76 @@
+"""The code that has asked for a lock, and whether it can still release it.
+
+A signal handler can raise between any two instructions, also before the first line of `__exit__`. And a task of a
+closed event loop never continues. No `finally` covers these cases, so the dispatcher looks for them.
+"""
+
+import asyncio
+import threading
+import weakref
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeAlias, TypeVar, cast
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+
+Statement: TypeAlias = "weakref.ref[Any]"
+"""Alive while a `with` statement runs."""
+
+
+def current_task() -> object:
+    try:
+        return asyncio.current_task() or threading.current_thread()
+    except RuntimeError:
+        return threading.current_thread()
+
+
+class Caller:
+    """The caller's thread writes the attributes, and the dispatcher reads them. It keeps no handle or task alive."""
+
+    def __init__(self, statement: "Statement | None", loop: asyncio.AbstractEventLoop | None) -> None:
+        self.task = weakref.ref(current_task())
+        self.handle: weakref.ref[Any] | None = None  # once the caller has seen the grant
+        self.has_left = False  # it has asked for the release, or has given up its wait
+        self._statement, self._loop = statement, loop
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether it is certain that the caller no longer relies on the lock."""
+        if self.has_left or (self._statement and self._statement() is None):
+            return True
+        # A plain handle may outlive its event loop.
+        return bool(self._loop and self._loop.is_closed() and (self._statement or not self.handle))
+
+    @property
+    def has_dropped_handle(self) -> bool:
+        return self.handle is not None and self.handle() is None
+
+
+class Scope:
+    """A context manager that can tell when its `with` statement has ended. Mark its exit with `tracks_statement`."""
+
+    def __init__(self) -> None:
+        self._statements: dict[int, Statement] = {}  # by thread
+
+    def _entering_statement(self) -> "Statement | None":
+        """`None` if the program itself calls `__enter__`, as `ExitStack` does."""
+        statement = self._statements.pop(threading.get_ident(), None)
+        return statement if statement and statement() else None
+
+
+class _TrackedExit:
+    """A `with` statement looks up its exit method before it enters, and has the only reference until it ends."""
+
+    def __init__(self, method: Callable[..., Any]) -> None:
+        self._method = method
+
+    def __get__(self, scope: Scope | None, _owner: type | None = None) -> Callable[..., Any]:
+        if scope is None:
+            return self._method
+        bound = partial(self._method, scope)
+        scope._statements[threading.get_ident()] = weakref.ref(bound)
+        return bound
+
+
+def tracks_statement(method: _F) -> _F:
+    return cast("_F", _TrackedExit(method))

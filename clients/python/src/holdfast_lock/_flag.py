@@ -1,0 +1,90 @@
+"""How the dispatcher wakes threads and tasks."""
+
+import _thread
+import asyncio
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Generic, TypeVar
+
+_T = TypeVar("_T")
+
+
+class Flag(threading.Event):
+    """An event that tasks can await, too.
+
+    It replaces all of its base class, whose mutex stays locked if a signal handler raises at the wrong moment.
+    """
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._wakers: dict[Callable[[], None], None] = {}
+
+    def __repr__(self) -> str:
+        return f"<Event: {'set' if self._is_set else 'unset'}>"
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def set(self) -> None:
+        self._is_set = True
+        while self._wakers:
+            try:
+                wake, _ = self._wakers.popitem()
+            except KeyError:  # the last one has left meanwhile
+                return
+            wake()
+
+    def clear(self) -> None:
+        self._is_set = False
+
+    def wait(self, timeout: float | None = None) -> bool:
+        sleep = _thread.allocate_lock()
+        sleep.acquire()
+        wake = sleep.release
+        try:
+            self._wakers[wake] = None
+            if timeout is None or timeout > _thread.TIMEOUT_MAX:
+                return self._is_set or sleep.acquire()
+            return self._is_set or sleep.acquire(timeout=max(timeout, 0)) or self._is_set
+        finally:
+            self._wakers.pop(wake, None)
+
+    async def wait_async(self) -> None:
+        loop = asyncio.get_running_loop()
+        future = loop.create_future()
+
+        def resume() -> None:
+            if not future.done():
+                future.set_result(None)
+
+        def wake() -> None:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(resume)
+
+        try:
+            self._wakers[wake] = None
+            if not self._is_set:
+                await future
+        finally:
+            self._wakers.pop(wake, None)
+
+
+class Outcome(Flag, Generic[_T]):
+    """A value that the dispatcher delivers once."""
+
+    value: _T
+
+    def resolve(self, value: _T) -> None:
+        """A second call does nothing."""
+        if not self._is_set:
+            self.value = value
+            self.set()
+
+    def result(self) -> _T:
+        self.wait()
+        return self.value
+
+    async def result_async(self) -> _T:
+        await self.wait_async()
+        return self.value

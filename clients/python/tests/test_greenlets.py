@@ -1,0 +1,46 @@
+"""gevent and eventlet, in each order of import, patch, first lock and fork that web servers use."""
+
+import pytest
+
+STEPS = {
+    "import": """
+        import os, sys, time, holdfast_lock
+        locks = holdfast_lock.connect(URL)""",
+    "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
+    "eventlet": "import eventlet; eventlet.monkey_patch()",
+    "lock": "early = locks.lock('early').acquire()",
+    # The child must not read the replies that the parent gets meanwhile.
+    "fork": """
+        if child := os.fork():
+            while not (ended := os.waitpid(child, os.WNOHANG))[0]:
+                with locks.lock("parent", wait=0):
+                    time.sleep(0.005)
+            sys.exit(ended[1] != 0)""",
+    "release": "early.release()",
+    "work": """
+        import threading
+        count = 0
+        def increment():
+            global count
+            with locks.lock("count", wait=30):
+                seen = count
+                time.sleep(0.001)
+                count = seen + 1
+        threads = [threading.Thread(target=increment) for _ in range(100)]
+        [thread.start() for thread in threads]
+        [thread.join() for thread in threads]
+        assert count == 100""",
+}
+
+
+@pytest.mark.parametrize(
+    "order",
+    [
+        "import lock fork gevent work",
+        "gevent import lock fork work",
+        "import lock gevent work release",
+        "import eventlet work",
+    ],
+)
+def test_greenlets_exclude_each_other(run_program, order):
+    assert "internal error" not in run_program(*(STEPS[step] for step in order.split()))
