@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>holdfast</groupId>
   <artifactId>holdfast-lock</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <name>holdfast-lock</name>
   <description>Locks, semaphores and leader election on a holdfast server</description>
 
@@ -17,18 +17,27 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <checkstyle.sources>src</checkstyle.sources>
+    <lettuce.version>7.9.0.RELEASE</lettuce.version>
+    <junit.version>5.12.2</junit.version>
   </properties>
 
   <dependencies>
     <dependency>
       <groupId>io.lettuce</groupId>
       <artifactId>lettuce-core</artifactId>
-      <version>7.9.0.RELEASE</version>
+      <version>${lettuce.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter-api</artifactId>
+      <version>${junit.version}</version>
+      <scope>provided</scope>
+      <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.12.2</version>
+      <version>${junit.version}</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -68,6 +77,27 @@
             <manifestEntries><Automatic-Module-Name>holdfast.lock</Automatic-Module-Name></manifestEntries>
           </archive>
         </configuration>
+      </plugin>
+      <!-- In the phase verify, so that `mvn package` leaves only the jar of the classes. -->
+      <plugin>
+        <artifactId>maven-source-plugin</artifactId>
+        <version>3.3.1</version>
+        <executions>
+          <execution><phase>verify</phase><goals><goal>jar-no-fork</goal></goals></execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <version>3.11.2</version>
+        <configuration>
+          <doclint>all,-missing</doclint>
+          <legacyMode>true</legacyMode>
+          <detectJavaApiLink>false</detectJavaApiLink>
+          <javadocExecutable>${java.home}/bin</javadocExecutable>
+        </configuration>
+        <executions>
+          <execution><phase>verify</phase><goals><goal>jar</goal></goals></execution>
+        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>

@@ -53,11 +53,11 @@ record Claim(Target target, String owner, long ttlMillis) {
     }
 
     List<Object> lock(Object... how) {
-        List<Object> words = command("LOCK", "MLOCK");
-        Collections.addAll(words, "PX", ttlMillis);
-        Collections.addAll(words, how);
-        words.addAll(target.mode);
-        return words;
+        return lockFor(ttlMillis, how);
+    }
+
+    List<Object> renew(long millis) {
+        return lockFor(millis, "XX");
     }
 
     List<Object> unlock() {
@@ -68,9 +68,12 @@ record Claim(Target target, String owner, long ttlMillis) {
         return ttlMillis / 3 - sent.elapsedMillis();
     }
 
-    /** The last tenth of a lease is for stopping the work, and for clock drift. */
-    long millisUntilLoss(Moment sent) {
-        return ttlMillis - ttlMillis / 10 - sent.elapsedMillis();
+    private List<Object> lockFor(long millis, Object... how) {
+        List<Object> words = command("LOCK", "MLOCK");
+        Collections.addAll(words, "PX", millis);
+        Collections.addAll(words, how);
+        words.addAll(target.mode);
+        return words;
     }
 
     private List<Object> command(String forOneKey, String forSeveral) {

@@ -1,35 +1,30 @@
 package holdfast.lock;
 
 import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.atomic.AtomicReference;
 
 /** A held lock. Its client renews the lease until {@link #close}. Any thread may use it. */
 public final class Hold implements AutoCloseable {
-    final Claim claim;
-    /** Null unless the user has named one. */
-    final Hold enclosing;
+    final Lease lease;
 
-    private final Loop loop;
-    private final Leases leases;
-    private final List<Long> tokens;
-    private final AtomicReference<State> state = new AtomicReference<>(State.HELD);
-    private final CompletableFuture<Void> lost = new CompletableFuture<>();
-    private final CompletableFuture<Void> released = new CompletableFuture<>();
-    /** When the last request that got the tokens was sent. */
-    private volatile Moment confirmed;
+    private final Session session;
 
-    private enum State { HELD, LOST, RELEASED }
+    Hold(Session session, Lease lease) {
+        this.session = session;
+        this.lease = lease;
+    }
 
-    Hold(Loop loop, Leases leases, Claim claim, Pipeline.Reply grant, Hold enclosing) {
-        this.loop = loop;
-        this.leases = leases;
-        this.claim = claim;
-        this.enclosing = enclosing;
-        this.tokens = grant.values().stream().map(Long.class::cast).toList();
-        this.confirmed = grant.sent();
+    /** The keys on the server, so with the prefix of the client. */
+    public List<String> keys() {
+        return lease.claim.keys();
+    }
+
+    /** From {@link LockOptions#named}; empty without one. */
+    public String name() {
+        return lease.request.options().name;
     }
 
     /**
@@ -37,31 +32,28 @@ public final class Hold implements AutoCloseable {
      * seen.
      */
     public long token() {
-        return tokens.get(0);
+        return lease.tokens.get(0);
     }
 
     /** The fencing token of each key, in the order of the keys. */
     public List<Long> tokens() {
-        return tokens;
+        return lease.tokens;
     }
 
     /** The name of this hold on the server, for example for LOCKCHECK. */
     public String owner() {
-        return claim.owner();
+        return lease.claim.owner();
     }
 
     /** False after the loss or the release. This reads the clock, so it is right directly after a pause of the JVM. */
     public boolean isHeld() {
-        if (millisUntilLoss() <= 0) {
-            lose();
-        }
-        return state.get() == State.HELD;
+        return lease.isHeld();
     }
 
     /** Throws {@link LockException.Lost} unless the lock {@linkplain #isHeld is held}. */
     public void check() {
         if (!isHeld()) {
-            throw new LockException.Lost(claim.keys());
+            throw lease.lossError();
         }
     }
 
@@ -70,7 +62,20 @@ public final class Hold implements AutoCloseable {
      * signals all losses of a client, so an action must not block.
      */
     public CompletionStage<Void> lost() {
-        return lost.minimalCompletionStage();
+        return lease.lost.minimalCompletionStage();
+    }
+
+    /** Why the lock was lost; empty while it is held, and after a release in time. */
+    public Optional<LossReason> lossReason() {
+        return isHeld() ? Optional.empty() : Optional.ofNullable(lease.reason());
+    }
+
+    /**
+     * Reports a loss that your code has found, as when the storage refuses the token. Renewals end, and the log, the
+     * listeners and {@link #lost} learn of it. No effect after a loss or the release.
+     */
+    public void markLost(LossReason reason) {
+        lease.lose(Objects.requireNonNull(reason));
     }
 
     /**
@@ -82,51 +87,64 @@ public final class Hold implements AutoCloseable {
      */
     @Override
     public void close() {
-        try {
-            if (beginRelease()) {
-                released.join();
-            }
-        } catch (CompletionException failed) {
-            throw Errors.rethrown(failed);
+        if (beginRelease()) {
+            Errors.join(lease.released);
         }
     }
 
     /** Like {@link #close}, without blocking. Further calls get the same outcome. */
     public CompletableFuture<Void> releaseAsync() {
         beginRelease();
-        return loop.handOut(released, unused -> {});
+        return session.loop.handOut(lease.released);
+    }
+
+    /**
+     * Releases the lock as {@link LockClient#withLock} does. Unlike {@link #close}, this only logs a slow or failed
+     * release, so that finished work does not look like work that never began.
+     *
+     * @throws LockException.Lost if the lock was lost
+     */
+    public void finish() {
+        if (beginRelease()) {
+            Errors.join(lease.released.exceptionally(this::logUnlessLost));
+        }
+    }
+
+    /** Like {@link #finish}, without blocking. */
+    public CompletableFuture<Void> finishAsync() {
+        beginRelease();
+        return session.loop.handOut(lease.released.exceptionally(this::logUnlessLost));
     }
 
     @Override
     public String toString() {
-        return "Hold[keys=" + claim.keys() + ", owner=" + owner() + ", tokens=" + tokens + "]";
+        return "Hold[keys=" + keys() + ", owner=" + owner() + ", tokens=" + tokens() + "]";
     }
 
-    long millisUntilRenewal() {
-        return claim.millisUntilRenewal(confirmed);
+    /** Null unless the user has named one. */
+    Hold enclosing() {
+        return lease.request.options().enclosing;
     }
 
-    long millisUntilLoss() {
-        return claim.millisUntilLoss(confirmed);
-    }
-
-    void confirm(Moment sent) {
-        confirmed = sent;
-    }
-
-    void lose() {
-        if (state.compareAndSet(State.HELD, State.LOST)) {
-            lost.completeAsync(() -> null, loop.lossSignals);
+    private Void logUnlessLost(Throwable error) {
+        if (error instanceof LockException.Lost lost) {
+            throw lost;
         }
+        session.reports.warn("the release of the lock " + keys()
+                + " is not confirmed, so the lock may stay until its lease ends: " + error.getMessage());
+        return null;
     }
 
     /** Returns false if the release had begun before. */
     private boolean beginRelease() {
-        boolean wasHeld = isHeld();
-        State before = state.getAndSet(State.RELEASED);
-        if (before != State.RELEASED) {
-            loop.execute(() -> leases.release(this, !wasHeld || before == State.LOST, released));
+        if (!lease.end()) {
+            return false;
         }
-        return before != State.RELEASED;
+        try {
+            session.reports.beforeRelease(this);
+        } finally {
+            lease.release(lease.request.options().atLeastMillis);
+        }
+        return true;
     }
 }

@@ -4,138 +4,175 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.function.Supplier;
 
-/** Renews and releases the holds of a client. */
+/** The holds of a client, from their grant until their release has an outcome. */
 final class Leases {
-    private static final long RENEWAL_PAUSE_MILLIS = 100;
     private static final long RELEASE_MILLIS = 5000;
     private static final long CLOCK_CHECK_MILLIS = 100;
     private static final long CLOCK_TOLERANCE_MILLIS = 10;
 
-    private final Loop loop;
-    private final Nodes nodes;
-    private final Pipeline urgent;
-    private final Waits waits;
-    private final Map<Hold, Lease> all = new HashMap<>();
-    private final Set<CompletableFuture<?>> releases = new HashSet<>();
+    private final Session session;
+    private final Map<Lease, Renewal> renewals = new HashMap<>();
+    /** How many holds begin with each key. */
+    private final Map<String, Integer> firstKeys = new HashMap<>();
+    private final Set<Release> releases = new HashSet<>();
+    /** Null unless a caller waits for the end of all holds. */
+    private CompletableFuture<Void> ended;
     private boolean isWatchingClocks;
 
-    Leases(Loop loop, Nodes nodes, Pipeline urgent, Waits waits) {
-        this.loop = loop;
-        this.nodes = nodes;
-        this.urgent = urgent;
-        this.waits = waits;
+    Leases(Session session) {
+        this.session = session;
     }
 
-    Hold add(Claim claim, Pipeline.Reply grant, Hold enclosing) {
-        Hold hold = new Hold(loop, this, claim, grant, enclosing);
-        all.put(hold, new Lease(hold));
+    Hold add(Request request, Pipeline.Reply grant) {
+        Hold hold = new Hold(session, new Lease(session, request, grant));
+        session.reports.event(LockEvent.Kind.GRANTED, request, request.began(), null);
+        renewals.put(hold.lease, new Renewal(session, hold));
+        firstKeys.merge(hold.keys().get(0), 1, Integer::sum);
         if (!isWatchingClocks) {
             watchClocks(Moment.now());
         }
         return hold;
     }
 
-    void release(Hold hold, boolean wasLost, CompletableFuture<Void> outcome) {
-        Claim claim = hold.claim;
-        Optional.ofNullable(all.get(hold)).ifPresent(Lease::stop);
-        var unlocked = urgent.insist(claim.unlock(), Math.max(claim.ttlMillis(), RELEASE_MILLIS));
-        waits.anticipateTurn(claim.target());
-        releases.add(outcome);
-        loop.within(RELEASE_MILLIS, unlocked, (reply, timeout) -> {
-            releases.remove(outcome);
-            if (wasLost || timeout == null && showsLoss(reply, claim)) {
-                outcome.completeExceptionally(new LockException.Lost(claim.keys()));
-            } else if (timeout != null) {
-                outcome.completeExceptionally(nodes.unavailable());
-            } else if (reply.error() != null) {
-                outcome.completeExceptionally(Errors.classify(reply.error()));
-            } else {
-                outcome.complete(null);
-            }
-        });
+    /** A hint, which looks only at the first key. */
+    boolean holds(Claim.Target target) {
+        return firstKeys.containsKey(target.keys().get(0));
     }
 
-    /** Signals the loss to all holders. Completes when the releases that have begun have an outcome. */
-    CompletableFuture<Void> close() {
-        List.copyOf(all.values()).forEach(Lease::lose);
-        return CompletableFuture.allOf(releases.toArray(CompletableFuture<?>[]::new)).exceptionally(reported -> null);
-    }
-
-    private static boolean showsLoss(Pipeline.Reply unlocked, Claim claim) {
-        if (unlocked.error() != null) {
-            return Errors.isReply(unlocked.error(), "WRONGTYPE");
+    void stopRenewing(Lease lease) {
+        Renewal renewal = renewals.remove(lease);
+        if (renewal != null) {
+            renewal.stop();
+            firstKeys.compute(lease.claim.keys().get(0), (key, count) -> count == 1 ? null : count - 1);
+            signalIfEnded();
         }
-        // If the request was repeated, its first attempt may have released the keys.
-        return !unlocked.isRepeated() && !unlocked.values().equals(List.of((long) claim.keys().size()));
+    }
+
+    void release(Lease lease, long atLeastMillis) {
+        releases.add(new Release(lease, atLeastMillis));
+        stopRenewing(lease);
+        session.waits.anticipateTurn(lease.claim.target());
+        session.disconnectIfClosed();
+    }
+
+    boolean haveEnded() {
+        return renewals.isEmpty() && releases.isEmpty();
+    }
+
+    /** Completes when no hold is renewed, and each release has an outcome. */
+    CompletableFuture<Void> awaitEnd() {
+        if (haveEnded()) {
+            return CompletableFuture.completedFuture(null);
+        }
+        ended = Objects.requireNonNullElseGet(ended, CompletableFuture::new);
+        return ended;
+    }
+
+    void loseAll() {
+        renewals.keySet().forEach(lease -> lease.lose(LossReason.CLOSED));
+    }
+
+    void failReleases(Supplier<LockException> error) {
+        List.copyOf(releases).forEach(release -> release.settle(false, error.get()));
+    }
+
+    private void signalIfEnded() {
+        if (ended != null && haveEnded()) {
+            ended.complete(null);
+            ended = null;
+        }
     }
 
     /** Corrects the timers, which do not count a suspension of the machine. */
     private void watchClocks(Moment last) {
         Moment now = Moment.now();
         if (last.elapsedMillis() - last.monotonicMillis() > CLOCK_TOLERANCE_MILLIS) {
-            List.copyOf(all.values()).forEach(Lease::tend);
+            renewals.values().forEach(Renewal::tend);
         }
-        isWatchingClocks = !all.isEmpty();
+        isWatchingClocks = !renewals.isEmpty();
         if (isWatchingClocks) {
-            loop.after(CLOCK_CHECK_MILLIS, () -> watchClocks(now));
+            session.loop.after(CLOCK_CHECK_MILLIS, () -> watchClocks(now));
         }
     }
 
-    private final class Lease {
-        final Hold hold;
+    /** An UNLOCK, or a last renewal for the rest of the shortest hold. It follows the renewals in their pipeline. */
+    private final class Release {
+        final Lease lease;
+        final long atLeastMillis;
         Future<?> timer;
-        Pipeline.Pending renewal;
+        Pipeline.Pending pending;
+        /** Whether the latest attempt was a renewal. */
+        boolean keepsLock;
+        /** Servers of 0.1 lack FINAL. */
+        boolean saysFinal = true;
 
-        Lease(Hold hold) {
-            this.hold = hold;
-            this.timer = loop.after(hold.millisUntilRenewal(), this::tend);
+        Release(Lease lease, long atLeastMillis) {
+            this.lease = lease;
+            this.atLeastMillis = atLeastMillis;
+            this.timer = session.loop.after(RELEASE_MILLIS, this::timeOut);
+            send();
         }
 
-        /** Signals the loss or begins a renewal if one is due, and sets the timer for the next of them. */
-        void tend() {
-            if (!hold.isHeld()) {
-                stop();
+        void send() {
+            pending = session.waits.urgent.send(this::words, 0, this::replied);
+        }
+
+        long restMillis() {
+            return atLeastMillis - lease.granted.monotonicMillis();
+        }
+
+        List<Object> words() {
+            long restMillis = restMillis();
+            keepsLock = restMillis > 0;
+            List<Object> words = keepsLock ? lease.claim.renew(restMillis) : lease.claim.unlock();
+            if (keepsLock && saysFinal) {
+                words.add("FINAL");
+            }
+            return words;
+        }
+
+        void replied(Pipeline.Reply reply) {
+            if (keepsLock && saysFinal && Errors.isReply(reply.error(), "ERR syntax error")) {
+                saysFinal = false;
+                send();
+            } else {
+                Loop.stop(timer);
+                settle(showsLoss(reply), Errors.classify(reply.error()));
+            }
+        }
+
+        boolean showsLoss(Pipeline.Reply reply) {
+            if (reply.error() != null) {
+                return Errors.isReply(reply.error(), "WRONGTYPE");
+            }
+            boolean mayHaveEndedItself = reply.isRepeated() && restMillis() <= 0;
+            List<Long> expected = keepsLock ? lease.tokens : List.of((long) lease.tokens.size());
+            return !mayHaveEndedItself && !expected.equals(reply.values());
+        }
+
+        /** The attempts continue for as long as the lock can last. */
+        void timeOut() {
+            timer = session.loop.after(lease.claim.ttlMillis() - RELEASE_MILLIS, () -> pending.withdraw());
+            settle(false, session.nodes.unavailable());
+        }
+
+        void settle(boolean wasDeleted, LockException error) {
+            if (!releases.remove(this)) {
                 return;
             }
-            if (renewal == null && hold.millisUntilRenewal() <= 0) {
-                renewal = urgent.send(hold.claim.lock("XX"), 0, this::renewed);
+            if (lease.reason() == null && wasDeleted) {
+                lease.recordLoss(LossReason.DELETED);
+            } else if (lease.reason() == null) {
+                session.reports.event(LockEvent.Kind.RELEASED, lease.request, lease.granted, null);
             }
-            tendAfter(renewal == null ? hold.millisUntilRenewal() : Long.MAX_VALUE);
-        }
-
-        void renewed(Pipeline.Reply reply) {
-            renewal = null;
-            if (hold.tokens().equals(reply.values())) {
-                hold.confirm(reply.sent());
-                tend();
-            } else if (reply.error() == null || Errors.isReply(reply.error(), "WRONGTYPE")) {
-                lose();
-            } else {
-                tendAfter(RENEWAL_PAUSE_MILLIS);
-            }
-        }
-
-        void tendAfter(long millis) {
-            timer.cancel(false);
-            timer = loop.after(Math.min(millis, hold.millisUntilLoss()), this::tend);
-        }
-
-        void lose() {
-            hold.lose();
-            stop();
-        }
-
-        void stop() {
-            all.remove(hold);
-            timer.cancel(false);
-            if (renewal != null) {
-                renewal.withdraw();
-            }
+            Loop.complete(lease.released, null, lease.reason() == null ? error : lease.lossError());
+            signalIfEnded();
         }
     }
 }

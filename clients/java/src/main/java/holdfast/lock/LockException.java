@@ -7,7 +7,8 @@ import java.util.Objects;
 public sealed class LockException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
-    LockException(String message, Throwable cause) {
+    /** The constructors are public for tests of code that takes locks. {@code cause} may be null. */
+    public LockException(String message, Throwable cause) {
         super(message, cause);
     }
 
@@ -15,7 +16,8 @@ public sealed class LockException extends RuntimeException {
     public static final class Busy extends LockException {
         private static final long serialVersionUID = 1;
 
-        Busy(List<String> keys) {
+        /** For a request for {@code keys}. */
+        public Busy(List<String> keys) {
             super("the lock " + keys + " is busy", null);
         }
     }
@@ -24,8 +26,18 @@ public sealed class LockException extends RuntimeException {
     public static final class Lost extends LockException {
         private static final long serialVersionUID = 1;
 
-        Lost(List<String> keys) {
-            super("the lock " + keys + " was lost", null);
+        /** Why the lock was lost. */
+        private final LossReason reason;
+
+        /** For a hold of {@code keys}. */
+        public Lost(List<String> keys, LossReason reason) {
+            super("the lock " + keys + " was lost: " + reason, null);
+            this.reason = Objects.requireNonNull(reason);
+        }
+
+        /** Why the lock was lost. */
+        public LossReason reason() {
+            return reason;
         }
     }
 
@@ -33,7 +45,8 @@ public sealed class LockException extends RuntimeException {
     public static final class Deadlock extends LockException {
         private static final long serialVersionUID = 1;
 
-        Deadlock(List<String> keys) {
+        /** For an enclosing hold of {@code keys}. */
+        public Deadlock(List<String> keys) {
             super("deadlock: an enclosing lock holds " + keys, null);
         }
     }
@@ -42,8 +55,9 @@ public sealed class LockException extends RuntimeException {
     public static final class Unavailable extends LockException {
         private static final long serialVersionUID = 1;
 
-        Unavailable(Throwable cause) {
-            super("no server: " + Objects.toString(cause.getMessage(), "the connection was closed"), cause);
+        /** With the last failure, or null. */
+        public Unavailable(Throwable cause) {
+            super("no server: " + Errors.describe(cause), cause);
         }
     }
 
@@ -51,7 +65,8 @@ public sealed class LockException extends RuntimeException {
     public static final class Denied extends LockException {
         private static final long serialVersionUID = 1;
 
-        Denied(String reply, Throwable cause) {
+        /** With the error that the server has sent. */
+        public Denied(String reply, Throwable cause) {
             super("access denied: " + reply, cause);
         }
     }
@@ -60,7 +75,8 @@ public sealed class LockException extends RuntimeException {
     public static final class WrongType extends LockException {
         private static final long serialVersionUID = 1;
 
-        WrongType(Throwable cause) {
+        /** With the exception of Lettuce, or null. */
+        public WrongType(Throwable cause) {
             super("the key holds data", cause);
         }
     }
@@ -69,7 +85,8 @@ public sealed class LockException extends RuntimeException {
     public static final class NotHoldfast extends LockException {
         private static final long serialVersionUID = 1;
 
-        NotHoldfast(Throwable cause) {
+        /** With the exception of Lettuce, or null. */
+        public NotHoldfast(Throwable cause) {
             super("this server is not holdfast", cause);
         }
     }
@@ -78,7 +95,8 @@ public sealed class LockException extends RuntimeException {
     public static final class Closed extends LockException {
         private static final long serialVersionUID = 1;
 
-        Closed() {
+        /** Without a cause. */
+        public Closed() {
             super("the client or the observer is closed", null);
         }
     }

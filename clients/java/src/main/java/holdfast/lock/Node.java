@@ -1,47 +1,49 @@
 package holdfast.lock;
 
+import io.lettuce.core.AbstractRedisClient;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulConnection;
 import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.List;
-import java.util.function.Function;
+import java.util.Objects;
 
-/** One way to a server. Both functions get a timeout, and block until they have a new connection. */
-record Node(
-        Function<Duration, StatefulConnection<String, String>> commands,
-        Function<Duration, StatefulRedisPubSubConnection<String, String>> messages) {
+/** One way to a server. Its methods block until they have a new connection. */
+final class Node {
+    /** Null for a client of the user, which has its own address and timeout. */
+    private final RedisURI uri;
 
-    static Node at(RedisClient client, RedisURI uri) {
-        Function<Duration, RedisURI> limited = timeout -> RedisURI.builder(uri).withTimeout(timeout).build();
-        return new Node(limited.andThen(client::connect), limited.andThen(client::connectPubSub));
+    Node(RedisURI uri) {
+        this.uri = uri;
     }
 
-    static Node of(RedisClient client) {
-        return new Node(timeout -> client.connect(), timeout -> client.connectPubSub());
-    }
-
-    static Node of(RedisClusterClient client) {
-        return new Node(timeout -> client.connect(), timeout -> client.connectPubSub());
-    }
-
-    static List<RedisURI> parse(String urls) {
-        List<RedisURI> uris = new ArrayList<>();
-        for (String url : urls.strip().split("\\s*,\\s*", -1)) {
-            String full = url.contains("://") ? url.replaceFirst("^unix:", "redis-socket:") : "redis://" + url;
-            try {
-                uris.add(RedisURI.create(full));
-            } catch (IllegalArgumentException | IllegalStateException quotesThePassword) {
-                throw new IllegalArgumentException(
-                        "URL " + (uris.size() + 1) + " is not redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]");
-            }
+    StatefulConnection<String, String> connect(AbstractRedisClient client, Duration timeout) {
+        if (client instanceof RedisClient plain) {
+            return uri == null ? plain.connect() : plain.connect(limited(timeout));
         }
-        if (uris.stream().map(RedisURI::getDatabase).distinct().count() > 1) {
-            throw new IllegalArgumentException("all URLs must name the same database");
+        return ((RedisClusterClient) client).connect();
+    }
+
+    StatefulRedisPubSubConnection<String, String> connectPubSub(AbstractRedisClient client, Duration timeout) {
+        if (client instanceof RedisClient plain) {
+            return uri == null ? plain.connectPubSub() : plain.connectPubSub(limited(timeout));
         }
-        return uris;
+        return ((RedisClusterClient) client).connectPubSub();
+    }
+
+    /** Without the login. */
+    @Override
+    public String toString() {
+        if (uri == null) {
+            return "the server of the given client";
+        } else if (uri.getHost() == null) {
+            return Objects.toString(uri.getSocket(), uri.getSentinelMasterId());
+        }
+        return (uri.getHost().contains(":") ? "[" + uri.getHost() + "]" : uri.getHost()) + ":" + uri.getPort();
+    }
+
+    private RedisURI limited(Duration timeout) {
+        return RedisURI.builder(uri).withTimeout(timeout).build();
     }
 }

@@ -1,54 +1,121 @@
 package holdfast.lock;
 
-import io.lettuce.core.RedisChannelHandler;
-import io.lettuce.core.RedisConnectionStateListener;
-import io.lettuce.core.api.StatefulConnection;
 import java.time.Duration;
-import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.function.BiConsumer;
-import java.util.function.Function;
+import java.util.function.Consumer;
 
-/** Chooses the node that all connections of a client use, and opens and closes these. */
+/** Chooses the node that all connections of a client use. With one address, it only paces the attempts. */
 final class Nodes {
     static final long FAILOVER_PAUSE_MILLIS = 50;
-    /** After whole rounds of failures, the timeout grows up to this factor, so that a slow cluster still serves. */
-    private static final int MAX_TIMEOUT_FACTOR = 3;
-    /** The longer timeout lasts this long after the last failure. Under overload, each move would add to the load. */
-    private static final long FAILURE_MEMORY_MILLIS = 30_000;
-    /** The first connection of a JVM loads many classes. */
-    private static final long FIRST_CONNECTION_MILLIS = 10_000;
+    /** How often each address may fail before the first reply of any server. */
+    private static final int ATTEMPTS_WITHOUT_CONTACT = 2;
+
+    final Connections connections;
+    final Timeouts timeouts;
 
     private final Loop loop;
+    private final Reports reports;
+    private final Probes probes;
     private final List<Node> all;
-    private final long timeoutMillis;
-    private final Set<StatefulConnection<?, ?>> connections = new HashSet<>();
-    private int moves;
+    private final Set<User> users = new LinkedHashSet<>();
+    /** Null before the first choice. */
+    private Node current;
+    /** No connection has failed since the choice. */
+    private boolean isUsable;
+    private boolean isPausing;
+    private Search search;
+    /** Of the only address. */
     private int failures;
-    private Moment lastFailure;
     /** Null after a success. */
     private Throwable lastError;
     /** A server has replied, so the addresses are right. */
     private boolean hasContact;
-    private boolean isClosed;
 
-    /** The stay at one node. */
-    record Visit(Node node, int number, long timeoutMillis) {}
+    /** The owner of one connection. */
+    interface User {
+        /** Whether it has work, and no connection that replies. */
+        boolean isStalled();
 
-    Nodes(Loop loop, List<Node> all, Duration timeout) {
-        this.loop = loop;
-        this.all = all;
-        this.timeoutMillis = timeout.toMillis();
+        /** It may connect now. */
+        void resume();
+
+        /** It must close its connection, and keep its work for the next one. */
+        void leave();
+
+        /** No node will accept a connection, so work that needs a new one fails. */
+        void refuse(Throwable error);
     }
 
-    Visit current() {
-        if (failures > 0 && lastFailure.monotonicMillis() > FAILURE_MEMORY_MILLIS) {
-            failures = 0;
+    Nodes(Loop loop, Reports reports, Connections connections, List<Node> all, Duration timeout) {
+        this.loop = loop;
+        this.reports = reports;
+        this.connections = connections;
+        this.all = all;
+        this.timeouts = new Timeouts(timeout);
+        this.probes = new Probes(loop, connections, reports);
+    }
+
+    Node current() {
+        return current;
+    }
+
+    /** If not, {@code user} is resumed or refused later. */
+    boolean mayConnect(User user) {
+        users.add(user);
+        if (all.size() == 1 && !isPausing) {
+            current = all.get(0);
+            return true;
         }
-        int factor = Math.min(1 + failures / all.size(), MAX_TIMEOUT_FACTOR);
-        return new Visit(all.get(moves % all.size()), moves, factor * timeoutMillis);
+        if (!isUsable) {
+            searchAll();
+        }
+        return isUsable;
+    }
+
+    void forget(User user) {
+        users.remove(user);
+    }
+
+    /** Looks for a better node for as long as a user is stalled. */
+    void searchAll() {
+        if (all.size() > 1 && search == null && !isPausing) {
+            search = new Search(loop, this, probes, all, current);
+            loop.execute(search::start);
+        }
+    }
+
+    /** Whether {@code running} has no result yet, and is still needed. */
+    boolean continues(Search running) {
+        if (search == running && users.stream().filter(User::isStalled).count() == 0) {
+            search = null;
+        }
+        return search == running;
+    }
+
+    void choose(Node node) {
+        if (current != null && node != current) {
+            reports.warn("moving from the node " + current + " to " + node);
+            tell(User::leave);
+        }
+        search = null;
+        current = node;
+        isUsable = true;
+        hasContact = true;
+        tell(User::resume);
+    }
+
+    void giveUp(Throwable error) {
+        search = null;
+        failures = 0;
+        tell(user -> user.refuse(error));
+    }
+
+    /** Whether a request with this error deserves another attempt. */
+    boolean mayCure(Throwable error) {
+        return Errors.isTemporary(error) || all.size() > 1 && Errors.refusesLogin(error);
     }
 
     void succeeded() {
@@ -56,14 +123,33 @@ final class Nodes {
         hasContact = true;
     }
 
-    /** Moves to the next node, unless another connection has already ended this visit. */
-    void failed(Visit visit, Throwable error) {
+    /** A user has left the current node after an error that another attempt {@linkplain #mayCure may cure}. */
+    void failed(Throwable error) {
+        if (isPausing) {
+            return;
+        }
+        isUsable = false;
+        isPausing = true;
+        loop.after(FAILOVER_PAUSE_MILLIS, () -> {
+            isPausing = false;
+            tell(User::resume);
+        });
+        if (Errors.isTimeout(error)) {
+            timeouts.timedOut();
+            // Otherwise each connection would need its own timeout.
+            tell(User::leave);
+        }
+        attemptFailed(error, ++failures);
+    }
+
+    /** Each address has now failed at least {@code rounds} times. */
+    void attemptFailed(Throwable error, int rounds) {
         hasContact |= Errors.isFromServer(error);
-        if (visit.number == moves) {
-            moves++;
-            failures++;
-            lastFailure = Moment.now();
+        if (rounds > 0) {
             lastError = error;
+        }
+        if (!hasContact && rounds >= ATTEMPTS_WITHOUT_CONTACT) {
+            giveUp(error);
         }
     }
 
@@ -71,57 +157,23 @@ final class Nodes {
         return lastError != null;
     }
 
+    /** Whether the first connection is under way, which may take long for reasons in this JVM. */
+    boolean areStarting() {
+        return !areFailing() && (current == null || !connections.hasConnected());
+    }
+
     LockException unavailable() {
         return new LockException.Unavailable(areFailing() ? lastError : Errors.timedOut());
     }
 
-    /** Whether no server has ever replied, although a request has tried each address twice. */
-    boolean seemWrong(int attempts) {
-        return !hasContact && attempts >= 2 * all.size();
+    /** Ends all requests and connections. A later request connects again. */
+    CompletableFuture<Void> disconnect() {
+        tell(User::leave);
+        giveUp(new LockException.Closed());
+        return connections.closeAll();
     }
 
-    /** Passes a new connection, or an error, to {@code action}. */
-    <C extends StatefulConnection<?, ?>> void open(
-            Visit visit, Function<Duration, C> connect, BiConsumer<C, Throwable> action) {
-        CompletableFuture<C> opened = isClosed
-                ? CompletableFuture.failedFuture(new LockException.Closed())
-                : CompletableFuture.completedFuture(Duration.ofMillis(visit.timeoutMillis))
-                        .thenApplyAsync(connect, loop.connector);
-        loop.within(visit.timeoutMillis + (hasContact ? 0 : FIRST_CONNECTION_MILLIS), opened, (connection, error) -> {
-            if (error != null || isClosed) {
-                opened.thenAccept(StatefulConnection::closeAsync);
-                action.accept(null, isClosed ? new LockException.Closed() : error);
-                return;
-            }
-            connections.add(connection);
-            // Lettuce must not repeat a command unnoticed: a repeated UNLOCK would look like a lost lock.
-            onDisconnect(connection, () -> close(connection));
-            action.accept(connection, null);
-        });
-    }
-
-    void onDisconnect(StatefulConnection<?, ?> connection, Runnable action) {
-        connection.addListener(new RedisConnectionStateListener() {
-            @Override
-            public void onRedisDisconnected(RedisChannelHandler<?, ?> handler) {
-                loop.execute(action);
-            }
-        });
-    }
-
-    /** False for null. */
-    boolean isOpen(StatefulConnection<?, ?> connection) {
-        return connections.contains(connection);
-    }
-
-    /** Fails the commands that wait for a reply. No effect unless the connection is open. */
-    CompletableFuture<Void> close(StatefulConnection<?, ?> connection) {
-        return connections.remove(connection) ? connection.closeAsync() : CompletableFuture.completedFuture(null);
-    }
-
-    CompletableFuture<Void> close() {
-        isClosed = true;
-        return CompletableFuture.allOf(
-                List.copyOf(connections).stream().map(this::close).toArray(CompletableFuture<?>[]::new));
+    private void tell(Consumer<User> message) {
+        List.copyOf(users).forEach(message);
     }
 }

@@ -1,29 +1,34 @@
 package holdfast.lock;
 
-import io.lettuce.core.RedisException;
 import io.lettuce.core.api.StatefulConnection;
+import io.lettuce.core.protocol.AsyncCommand;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
-import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Future;
 import java.util.function.Consumer;
-import java.util.function.IntFunction;
-import java.util.stream.IntStream;
+import java.util.function.Supplier;
 
-/** One connection, which sends requests in their order, a batch at a time, and repeats them until a node replies. */
-final class Pipeline {
+/**
+ * One connection, which sends requests in their order, and repeats them until a node replies. On a fast link, requests
+ * gather while a batch is in flight.
+ */
+final class Pipeline implements Nodes.User {
     static final int MAX_BATCH = 256;
+    /** Silence is counted in these steps, so that a pause of this process does not look like one of the node. */
+    private static final long TICK_MILLIS = 50;
 
     private final Loop loop;
     private final Nodes nodes;
-    private final Deque<Request> queue = new ArrayDeque<>();
+    private final Deque<Pending> queue = new ArrayDeque<>();
+    private final Deque<Batch> inFlight = new ArrayDeque<>();
     private StatefulConnection<String, String> connection;
-    private int visitNumber;
-    private boolean isRunning;
-    private boolean isClosed;
+    /** Identifies the attempt to connect that is under way; otherwise null. */
+    private Object connecting;
+    private boolean isFlushDue;
+    private boolean isHurried;
+    private boolean isTicking;
+    private long silentMillis;
 
     /**
      * The outcome of a request.
@@ -34,25 +39,42 @@ final class Pipeline {
      */
     record Reply(List<Object> values, Throwable error, Moment sent, boolean isRepeated) {}
 
-    /** A command that is safe to repeat. A healthy server may delay its reply for {@code blockMillis}. */
-    private static final class Request {
-        final List<Object> words;
-        final long blockMillis;
-        final Consumer<Reply> onReply;
-        int attempts;
-        boolean isWithdrawn;
+    /** A request that is safe to repeat, and has no reply yet. */
+    static final class Pending {
+        private final Supplier<List<Object>> words;
+        private final long blockMillis;
+        private final Consumer<Reply> onReply;
+        private int attempts;
+        private boolean isWithdrawn;
 
-        Request(List<Object> words, long blockMillis, Consumer<Reply> onReply) {
+        private Pending(Supplier<List<Object>> words, long blockMillis, Consumer<Reply> onReply) {
             this.words = words;
             this.blockMillis = blockMillis;
             this.onReply = onReply;
         }
+
+        /** Prevents further attempts, and the delivery of the reply. */
+        void withdraw() {
+            isWithdrawn = true;
+        }
+
+        boolean wasSent() {
+            return attempts > 0;
+        }
+
+        private void deliver(List<Object> values, Throwable error, Moment sent) {
+            if (!isWithdrawn) {
+                isWithdrawn = true;
+                onReply.accept(new Reply(values, error, sent, attempts > 1));
+            }
+        }
     }
 
-    /** A request that has no reply yet. */
-    interface Pending {
-        /** Prevents further attempts, and the delivery of the reply. */
-        void withdraw();
+    private static final class Batch {
+        final Moment sent = Moment.now();
+        final List<Pending> requests = new ArrayList<>();
+        final List<AsyncCommand<String, String, List<Object>>> commands = new ArrayList<>();
+        long blockMillis;
     }
 
     Pipeline(Loop loop, Nodes nodes) {
@@ -60,112 +82,210 @@ final class Pipeline {
         this.nodes = nodes;
     }
 
-    Pending send(List<Object> words, long blockMillis, Consumer<Reply> onReply) {
-        Request request = new Request(words, blockMillis, onReply);
+    /** Each attempt calls {@code words}. A healthy server may delay its reply for {@code blockMillis}. */
+    Pending send(Supplier<List<Object>> words, long blockMillis, Consumer<Reply> onReply) {
+        Pending request = new Pending(words, blockMillis, onReply);
         queue.add(request);
-        if (!isRunning) {
-            isRunning = true;
-            // After the tasks that wait in the loop, whose requests then join the batch.
-            loop.execute(this::attempt);
+        resume();
+        return request;
+    }
+
+    /** Like {@link #send}, without a wait for the batches in flight. */
+    Pending sendAtOnce(Supplier<List<Object>> words, Consumer<Reply> onReply) {
+        isHurried = true;
+        return send(words, 0, onReply);
+    }
+
+    boolean isIdle() {
+        return queue.isEmpty() && inFlight.isEmpty() && connecting == null;
+    }
+
+    boolean isConnected() {
+        return connection != null;
+    }
+
+    /** Makes one attempt to connect, unless one is under way or no node is chosen. */
+    void connect(Runnable onSuccess) {
+        if (connecting != null || !nodes.mayConnect(this)) {
+            return;
         }
-        return () -> request.isWithdrawn = true;
+        Object attempt = new Object();
+        nodes.connections.open(nodes.current(), Node::connect, nodes.timeouts.limitMillis(), (opened, error) -> {
+            if (connecting != attempt) {
+                nodes.connections.close(opened);
+                return;
+            }
+            connecting = null;
+            connection = opened;
+            silentMillis = 0;
+            if (error == null) {
+                nodes.connections.onBreak(opened, () -> fail(Errors.disconnected()));
+                onSuccess.run();
+                resume();
+            } else if (nodes.mayCure(error)) {
+                fail(error);
+            } else {
+                refuse(error);
+            }
+        });
+        connecting = attempt;
+        watchSilence();
     }
 
-    /** Repeats a request for up to {@code limitMillis}. After that time, the future never completes. */
-    CompletableFuture<Reply> insist(List<Object> words, long limitMillis) {
-        CompletableFuture<Reply> reply = new CompletableFuture<>();
-        Future<?> limit = loop.after(limitMillis, send(words, 0, reply::complete)::withdraw);
-        reply.thenRun(() -> limit.cancel(false));
-        return reply;
-    }
-
-    /** Closes the connection. The caller has withdrawn its requests. */
+    /** Fails all requests, and closes the connection. */
     void close() {
-        isClosed = true;
-        nodes.close(connection);
+        leave();
+        refuse(new LockException.Closed());
+        nodes.forget(this);
     }
 
-    private void attempt() {
-        Nodes.Visit visit = nodes.current();
-        if (queue.isEmpty()) {
-            isRunning = false;
-        } else if (nodes.isOpen(connection) && visitNumber == visit.number()) {
-            exchange(visit);
-        } else {
-            nodes.close(connection);
-            nodes.open(visit, visit.node().commands(), (opened, error) -> connected(visit, opened, error));
+    @Override
+    public boolean isStalled() {
+        if (connection != null) {
+            return overdueMillis() >= nodes.timeouts.patienceMillis();
+        }
+        // Calls that give up during an outage must not pile up here.
+        queue.removeIf(request -> request.isWithdrawn);
+        return !queue.isEmpty();
+    }
+
+    @Override
+    public void resume() {
+        if (!isFlushDue && mayWrite()) {
+            isFlushDue = true;
+            // After the tasks that wait in the loop, whose requests then join the batch.
+            loop.execute(this::flush);
         }
     }
 
-    private void connected(Nodes.Visit visit, StatefulConnection<String, String> opened, Throwable error) {
-        connection = opened;
-        visitNumber = visit.number();
-        if (isClosed) {
-            close();
-        } else if (error == null) {
-            exchange(visit);
-        } else {
-            List<Request> batch = takeBatch();
-            settle(visit, batch, index -> new Reply(null, error, Moment.now(), false));
+    @Override
+    public void leave() {
+        nodes.connections.close(connection);
+        connection = null;
+        connecting = null;
+        silentMillis = 0;
+        while (!inFlight.isEmpty()) {
+            new ArrayDeque<>(inFlight.removeLast().requests).descendingIterator().forEachRemaining(queue::push);
+        }
+        queue.removeIf(request -> request.isWithdrawn);
+    }
+
+    @Override
+    public void refuse(Throwable error) {
+        if (connection == null) {
+            List<Pending> refused = List.copyOf(queue);
+            queue.clear();
+            refused.forEach(request -> request.deliver(null, error, Moment.now()));
         }
     }
 
-    private List<Request> takeBatch() {
-        List<Request> batch = new ArrayList<>();
-        while (batch.size() < MAX_BATCH && !queue.isEmpty()) {
-            Request request = queue.remove();
-            if (!request.isWithdrawn) {
-                request.attempts++;
-                batch.add(request);
+    private boolean hasQueued() {
+        while (!queue.isEmpty() && queue.peek().isWithdrawn) {
+            queue.remove();
+        }
+        return !queue.isEmpty();
+    }
+
+    private boolean mayWrite() {
+        return hasQueued() && (inFlight.isEmpty() || isHurried || nodes.timeouts.isLinkSlow());
+    }
+
+    private void flush() {
+        isFlushDue = false;
+        if (connection != null) {
+            while (mayWrite()) {
+                writeBatch();
             }
+            isHurried = false;
+        } else if (hasQueued()) {
+            connect(() -> {});
         }
-        return batch;
     }
 
-    private void exchange(Nodes.Visit visit) {
-        List<Request> batch = takeBatch();
-        if (batch.isEmpty()) {
-            isRunning = false;
+    private void writeBatch() {
+        Batch batch = new Batch();
+        while (batch.requests.size() < MAX_BATCH && hasQueued()) {
+            Pending request = queue.remove();
+            request.attempts++;
+            batch.requests.add(request);
+            batch.commands.add(Commands.of(request.words.get()));
+            batch.blockMillis += request.blockMillis;
+        }
+        inFlight.add(batch);
+        watchSilence();
+        Commands.dispatch(connection, batch.commands)
+                .whenComplete((unused, error) -> loop.execute(() -> settle(batch)));
+    }
+
+    /** Delivers the replies. The requests that need another attempt return to the queue. */
+    private void settle(Batch batch) {
+        if (!inFlight.contains(batch)) {
             return;
         }
-        var commands = batch.stream().map(request -> Commands.of(request.words)).toList();
-        Moment sent = Moment.now();
-        try {
-            connection.dispatch(commands);
-        } catch (RedisException error) {
-            commands.forEach(command -> command.completeExceptionally(error));
-        }
-        long limitMillis = visit.timeoutMillis() + batch.stream().mapToLong(request -> request.blockMillis).sum();
-        var replied = CompletableFuture.allOf(commands.toArray(CompletableFuture<?>[]::new));
-        loop.within(limitMillis, replied, (unused, timeout) -> settle(visit, batch, index -> commands.get(index)
-                .handle((values, error) -> new Reply(values, error, sent, batch.get(index).attempts > 1))
-                .getNow(new Reply(null, timeout, sent, false))));
-    }
-
-    /** Delivers the replies, and puts back the requests that need another attempt. */
-    private void settle(Nodes.Visit visit, List<Request> batch, IntFunction<Reply> replyAt) {
-        if (isClosed) {
-            return;
-        }
-        List<Reply> replies = IntStream.range(0, batch.size()).mapToObj(replyAt).toList();
-        Optional<Throwable> failure = replies.stream().map(Reply::error).filter(Errors::isTemporary).findFirst();
-        if (failure.isPresent()) {
-            nodes.failed(visit, failure.get());
-            nodes.close(connection);
-            queue.removeIf(request -> request.isWithdrawn);
-        } else if (!batch.isEmpty()) {
-            nodes.succeeded();
-        }
-        Deque<Request> failed = new ArrayDeque<>();
-        for (int index = 0; index < batch.size(); index++) {
-            Request request = batch.get(index);
-            if (Errors.isTemporary(replies.get(index).error) && !nodes.seemWrong(request.attempts)) {
-                failed.push(request);
-            } else if (!request.isWithdrawn) {
-                request.onReply.accept(replies.get(index));
+        Throwable failure = null;
+        for (var command : batch.commands) {
+            if (failure == null && nodes.mayCure(Commands.errorOf(command))) {
+                failure = Commands.errorOf(command);
             }
         }
-        failed.forEach(queue::push);
-        loop.after(failed.isEmpty() ? 0 : Nodes.FAILOVER_PAUSE_MILLIS, this::attempt);
+        if (failure == null) {
+            succeeded(batch);
+        } else {
+            fail(failure);
+        }
+        for (int index = 0; index < batch.requests.size(); index++) {
+            var command = batch.commands.get(index);
+            Throwable error = Commands.errorOf(command);
+            if (!nodes.mayCure(error)) {
+                batch.requests.get(index).deliver(error == null ? command.join() : null, error, batch.sent);
+            }
+        }
+        resume();
+    }
+
+    private void succeeded(Batch batch) {
+        inFlight.remove(batch);
+        silentMillis = 0;
+        nodes.succeeded();
+        if (batch.blockMillis == 0) {
+            nodes.timeouts.replied(batch.sent.monotonicMillis());
+        }
+    }
+
+    /** The end of an idle connection says nothing about the node. */
+    private void fail(Throwable error) {
+        boolean hadWork = !inFlight.isEmpty() || hasQueued();
+        leave();
+        if (hadWork) {
+            nodes.failed(error);
+        }
+    }
+
+    private long overdueMillis() {
+        return silentMillis - (inFlight.isEmpty() ? 0 : inFlight.peek().blockMillis);
+    }
+
+    private void watchSilence() {
+        if (!isTicking) {
+            isTicking = true;
+            loop.after(TICK_MILLIS, this::tick);
+        }
+    }
+
+    private void tick() {
+        isTicking = false;
+        if (inFlight.isEmpty() && connecting == null) {
+            return;
+        }
+        watchSilence();
+        // The first step may have begun before the request.
+        boolean hasTimedOut = connection != null && overdueMillis() >= nodes.timeouts.limitMillis();
+        silentMillis += TICK_MILLIS;
+        long patienceMillis = nodes.timeouts.patienceMillis();
+        if (hasTimedOut) {
+            fail(Errors.timedOut());
+        } else if (overdueMillis() >= patienceMillis && overdueMillis() % patienceMillis < TICK_MILLIS) {
+            nodes.searchAll();
+        }
     }
 }

@@ -1,11 +1,13 @@
 package holdfast.lock;
 
-import io.lettuce.core.RedisException;
 import io.lettuce.core.pubsub.RedisPubSubAdapter;
 import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
+import java.util.function.Consumer;
 
 /** Keeps a subscription to the channel of the turns for as long as owners wait. */
-final class Subscriber {
+final class Subscriber implements Nodes.User {
     private static final long PING_MILLIS = 1000;
 
     final String channel = "holdfast_queue:" + Claim.randomWord();
@@ -13,8 +15,8 @@ final class Subscriber {
     private final Loop loop;
     private final Nodes nodes;
     private final Waits waits;
-    private boolean isRunning;
-    private boolean isSubscribed;
+    private boolean isWanted;
+    private Subscription current;
 
     Subscriber(Loop loop, Nodes nodes, Waits waits) {
         this.loop = loop;
@@ -23,32 +25,46 @@ final class Subscriber {
     }
 
     boolean isSubscribed() {
-        return isSubscribed;
+        return current != null && current.isConfirmed;
     }
 
     void start() {
-        if (!isRunning) {
-            subscribeIfNeeded();
+        isWanted = true;
+        resume();
+    }
+
+    @Override
+    public boolean isStalled() {
+        return isWanted && waits.needMessages() && (current == null || current.isSilent);
+    }
+
+    @Override
+    public void resume() {
+        if (current == null && isStalled() && nodes.mayConnect(this)) {
+            current = new Subscription();
+            nodes.connections.open(nodes.current(), Node::connectPubSub, nodes.timeouts.limitMillis(), current::opened);
         }
     }
 
-    private void subscribeIfNeeded() {
-        isRunning = waits.needMessages();
-        if (isRunning) {
-            Nodes.Visit visit = nodes.current();
-            nodes.open(visit, visit.node().messages(), new Subscription(visit)::connected);
+    @Override
+    public void leave() {
+        if (current != null) {
+            nodes.connections.close(current.connection);
+            current = null;
         }
     }
 
-    /** The subscription at one node. */
+    /** The waiters get the error with their next request, or start this again. */
+    @Override
+    public void refuse(Throwable error) {
+        isWanted &= current != null;
+    }
+
+    /** The subscription at one node. It has ended unless it is the current one. */
     private final class Subscription extends RedisPubSubAdapter<String, String> {
-        private final Nodes.Visit visit;
-        private StatefulRedisPubSubConnection<String, String> connection;
-        private boolean hasEnded;
-
-        Subscription(Nodes.Visit visit) {
-            this.visit = visit;
-        }
+        StatefulRedisPubSubConnection<String, String> connection;
+        boolean isConfirmed;
+        boolean isSilent;
 
         @Override
         public void message(String from, String owner) {
@@ -56,19 +72,20 @@ final class Subscriber {
             loop.execute(owner.isEmpty() ? waits::repeatAll : () -> waits.takeTurn(owner));
         }
 
-        void connected(StatefulRedisPubSubConnection<String, String> opened, Throwable failure) {
-            if (failure != null) {
+        void opened(StatefulRedisPubSubConnection<String, String> opened, Throwable failure) {
+            if (current != this || failure != null) {
+                nodes.connections.close(opened);
                 end(failure);
                 return;
             }
             connection = opened;
             connection.addListener(this);
-            nodes.onDisconnect(connection, () -> end(new RedisException("the connection was closed")));
-            loop.within(visit.timeoutMillis(), connection.async().subscribe(channel), (unused, error) -> {
+            nodes.connections.onBreak(connection, () -> end(Errors.disconnected()));
+            await(connection.async().subscribe(channel), error -> {
                 if (error != null) {
                     end(error);
-                } else if (!hasEnded) {
-                    isSubscribed = true;
+                } else if (current == this) {
+                    isConfirmed = true;
                     waits.repeatAll();
                     loop.after(PING_MILLIS, this::ping);
                 }
@@ -76,11 +93,11 @@ final class Subscriber {
         }
 
         private void ping() {
-            if (hasEnded || !waits.needMessages()) {
+            if (current != this || !waits.needMessages()) {
                 end(null);
                 return;
             }
-            loop.within(visit.timeoutMillis(), connection.async().ping(), (unused, error) -> {
+            await(connection.async().ping(), error -> {
                 // A refused PING is a sign of life, too.
                 if (Errors.isTemporary(error)) {
                     end(error);
@@ -90,20 +107,30 @@ final class Subscriber {
             });
         }
 
+        private void await(CompletionStage<?> command, Consumer<Throwable> action) {
+            Future<?> patience = loop.after(nodes.timeouts.patienceMillis(), () -> {
+                isSilent = true;
+                nodes.searchAll();
+            });
+            loop.within(nodes.timeouts.limitMillis(), command, (unused, error) -> {
+                patience.cancel(false);
+                isSilent = false;
+                action.accept(error);
+            });
+        }
+
         private void end(Throwable error) {
-            if (hasEnded) {
+            if (current != this) {
                 return;
             }
-            hasEnded = true;
-            isSubscribed = false;
-            nodes.close(connection);
-            if (Errors.isTemporary(error)) {
-                nodes.failed(visit, error);
+            leave();
+            isWanted = nodes.mayCure(error);
+            if (isWanted) {
+                nodes.failed(error);
             } else if (error != null) {
                 waits.fallBack();
                 waits.repeatAll();
             }
-            loop.after(error == null ? 0 : Nodes.FAILOVER_PAUSE_MILLIS, Subscriber.this::subscribeIfNeeded);
         }
     }
 }

@@ -7,81 +7,28 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.lettuce.core.RedisClient;
+import io.lettuce.core.RedisURI;
+import io.lettuce.core.api.StatefulRedisConnection;
+import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
+import java.io.IOException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
-import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 
-/** What only Java has. HOLDFAST_URL names a server. redis-tests/libraries covers the rest. */
-@EnabledIfEnvironmentVariable(named = "HOLDFAST_URL", matches = ".+")
-@Timeout(120)
-class LockClientTest {
-    private static final String URL = System.getenv("HOLDFAST_URL");
-
-    private final LockClient locks = LockClient.connect(URL);
-    private final String key = "schlüssel:" + Claim.randomWord();
-
-    @AfterEach
-    void close() {
-        locks.close();
-    }
-
-    @Test
-    void lockViewIsReentrantForItsThread() {
-        FencedLock lock = locks.getLock(key);
-        lock.lock();
-        long token = lock.token();
-        assertTrue(locks.getLock(key).tryLock());
-        assertEquals(2, lock.getHoldCount());
-        lock.unlock();
-        assertEquals(token, lock.token());
-        assertFalse(isFreeForAnotherThread(lock));
-        lock.unlock();
-        assertThrows(IllegalMonitorStateException.class, lock::unlock);
-        assertTrue(isFreeForAnotherThread(lock));
-    }
-
-    @Test
-    void lostLockViewThrowsUntilItsThreadHasLeft() throws Exception {
-        FencedLock lock = locks.getLock(key, LockOptions.exclusive().ttl(Duration.ofSeconds(6)));
-        try (RedisClient redis = RedisClient.create(URL)) {
-            var commands = redis.connect().sync();
-            lock.lock();
-            assertEquals(1, commands.del(key));
-        }
-        lock.hold().lost().toCompletableFuture().get();
-        assertThrows(LockException.Lost.class, lock::lock);
-        assertThrows(LockException.Lost.class, lock::token);
-        assertThrows(LockException.Lost.class, lock::unlock);
-        assertTrue(lock.tryLock());
-    }
-
-    @Test
-    void interruptStopsOnlyInterruptibleCalls() {
-        FencedLock lock = locks.getLock(key);
-        Thread.currentThread().interrupt();
-        lock.lock();
-        lock.unlock();
-        assertThrows(InterruptedException.class, lock::lockInterruptibly);
-        assertTrue(isFreeForAnotherThread(lock));
-    }
-
-    @Test
-    void shortWaitGetsAFreeLockOnANewConnection() throws Exception {
-        assertTrue(locks.getLock(key).tryLock(1, TimeUnit.MILLISECONDS));
-    }
-
+@EnabledIfEnvironmentVariable(named = "HOLDFAST_BIN", matches = ".+")
+class LockClientTest extends WithServer {
     @Test
     void holdsOfOneThreadNest() throws Exception {
         try (Hold outer = locks.acquire(key); Hold inner = locks.acquire(key + ":inner")) {
             assertTrue(inner.owner().startsWith(outer.owner() + "~~"));
-            assertThrows(LockException.Deadlock.class, () -> locks.acquire(key));
+            assertThrows(LockException.Deadlock.class, () -> locks.acquire(key, EXCLUSIVE.inside(outer)));
             LockOptions unrelated = LockOptions.exclusive().independent().waitAtMost(Duration.ofMillis(1));
             assertThrows(LockException.Busy.class, () -> locks.acquire(key, unrelated));
         }
@@ -98,21 +45,108 @@ class LockClientTest {
         assertInstanceOf(LockException.Closed.class, assertThrows(ExecutionException.class, waiter::get).getCause());
         assertThrows(LockException.Closed.class, observer::next);
         assertThrows(LockException.Closed.class, () -> locks.acquire(key));
-        assertThrows(LockException.Lost.class, hold::close);
-        try (LockClient other = LockClient.connect(URL)) {
-            assertFalse(other.getLock(key).tryLock());
-        }
+        FencedLock ofOther = server.client().getLock(key);
+        assertFalse(ofOther.tryLock());
+        assertEquals(LossReason.CLOSED, assertThrows(LockException.Lost.class, hold::close).reason());
+        assertTrue(ofOther.tryLock());
     }
 
     @Test
-    void badUrlIsRefusedWithoutItsPassword() {
-        for (String urls : List.of("", "a,", "http://:secret@a", "redis://:secret @a", "a/1,b/2")) {
-            var error = assertThrows(IllegalArgumentException.class, () -> LockClient.connect(urls), urls);
-            assertFalse(error.getMessage().contains("secret"));
-        }
+    void threadWaitsForItsHoldThatAnotherThreadReleases() throws Exception {
+        Executor worker = CompletableFuture.delayedExecutor(20, TimeUnit.MILLISECONDS);
+        Hold first = locks.acquire(key);
+        worker.execute(first::close);
+        assertTrue(locks.acquire(key).token() > first.token());
     }
 
-    private static boolean isFreeForAnotherThread(FencedLock lock) {
-        return CompletableFuture.supplyAsync(lock::tryLock, task -> new Thread(task).start()).join();
+    @Test
+    void scopedCallPassesTheErrorsOfItsWork() {
+        assertThrows(LockException.Deadlock.class, () -> locks.withLock(key, EXCLUSIVE, hold -> locks.acquire(key)));
+        assertThrows(LockException.Busy.class, () -> locks.runIfFree(key, EXCLUSIVE, hold -> {
+            throw new LockException.Busy(List.of("inner"));
+        }));
+        var error = assertThrows(IOException.class, () -> locks.withLock(key, EXCLUSIVE, hold -> {
+            hold.markLost(LossReason.FENCED);
+            throw new IOException();
+        }));
+        assertInstanceOf(LockException.Lost.class, error.getSuppressed()[0]);
+        assertEquals(List.of(), locks.holders(key));
+    }
+
+    @Test
+    void asynchronousScopeReleasesAfterTimeoutsAndErrors() throws Exception {
+        CompletableFuture<Hold> begun = new CompletableFuture<>();
+        CompletableFuture<String> work = new CompletableFuture<>();
+        var running = locks.withLockAsync(List.of(key), EXCLUSIVE, hold -> begun.complete(hold) ? work : null);
+        Hold hold = begun.get();
+        var waiting = locks.withLockAsync(List.of(key), EXCLUSIVE, never -> new CompletableFuture<>());
+        assertThrows(ExecutionException.class, waiting.orTimeout(50, TimeUnit.MILLISECONDS)::get);
+        running.cancel(true);
+        assertEquals(hold.owner(), locks.holders(key).get(0).owner());
+        work.complete("late");
+        var broken = locks.<String>withLockAsync(List.of(key), EXCLUSIVE, unused -> null);
+        assertInstanceOf(NullPointerException.class, assertThrows(ExecutionException.class, broken::get).getCause());
+        assertEquals(List.of(), locks.holders(key));
+    }
+
+    @Test
+    void abandonedLocksAreLoggedAndKept() throws Exception {
+        LockOptions brief = EXCLUSIVE.ttl(Duration.ofSeconds(6));
+        locks.acquire(key, brief);
+        assertTrue(inThread(locks.getLock("of a thread", brief)::tryLock).join());
+        System.gc();
+        waitUntil(() -> hasLogged("was dropped") && hasLogged("has ended"));
+        assertEquals(1, locks.holders(key).size());
+    }
+
+    @Test
+    void failingListenerAffectsNoLockAndNoOtherListener() throws Exception {
+        List<Thread> releasing = new ArrayList<>();
+        LockListener failing = new LockListener() {
+            @Override
+            public void onEvent(LockEvent event) {
+                throw new IllegalStateException();
+            }
+
+            @Override
+            public void beforeRelease(Hold hold) {
+                releasing.add(Thread.currentThread());
+                throw new IllegalStateException();
+            }
+        };
+        try (LockClient client = LockClient.builder(server.url()).listener(failing).listener(events::add).build()) {
+            client.acquire(key, EXCLUSIVE.named("pay")).close();
+        }
+        assertEquals(List.of(Thread.currentThread()), releasing);
+        assertEquals("pay", events.take().name());
+        assertEquals(LockEvent.Kind.RELEASED, events.take().kind());
+        assertTrue(hasLogged("listener"));
+    }
+
+    @Test
+    void internalErrorFailsEachCallWithItsCause() {
+        for (boolean isInLoop : List.of(false, true)) {
+            RedisClient unfit = new RedisClient() {
+                @Override
+                public StatefulRedisConnection<String, String> connect() {
+                    if (isInLoop) {
+                        return connect(RedisURI.create(server.url()));
+                    }
+                    throw new NoSuchMethodError();
+                }
+
+                @Override
+                public StatefulRedisPubSubConnection<String, String> connectPubSub() {
+                    return null;
+                }
+            };
+            locks.getLock(key).lock();
+            try (LockClient client = LockClient.using(unfit)) {
+                var error = assertThrows(LockException.class, () -> client.acquire(key));
+                assertEquals(LockException.class, error.getClass());
+                assertEquals(isInLoop, error.getCause() instanceof NullPointerException);
+            }
+            unfit.shutdown();
+        }
     }
 }

@@ -1,0 +1,92 @@
+package holdfast.lock;
+
+import java.util.Collections;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.BiConsumer;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+
+/** Asks a node whether it leads, and to which cluster it belongs. Remembers which cluster the client uses. */
+final class Probes {
+    private static final Pattern MEMBER = Pattern.compile("(?m)^node\\d+:id=(\\w+)");
+    private static final Pattern RUN = Pattern.compile("(?m)^run_id:(\\w+)");
+
+    private final Loop loop;
+    private final Connections connections;
+    private final Reports reports;
+    /** Their ids may change, as after a restart or a restore. */
+    private final Set<Node> trusted = new HashSet<>();
+    private final Set<Node> strangers = new HashSet<>();
+    /** The latest answer with ids of a trusted node; null before the first. */
+    private Answer home;
+    private boolean mayReadInfo = true;
+
+    /** A leader serves through this node. {@code ids} is empty if the user may not read them. */
+    record Answer(Node node, boolean leads, Set<String> ids) {
+        boolean contradicts(Answer other) {
+            return !ids.isEmpty() && !other.ids.isEmpty() && Collections.disjoint(ids, other.ids);
+        }
+
+        String describeContradiction(Answer other) {
+            return node + " and " + other.node + " are not nodes of the same cluster, so each grants its own locks";
+        }
+    }
+
+    Probes(Loop loop, Connections connections, Reports reports) {
+        this.loop = loop;
+        this.connections = connections;
+        this.reports = reports;
+    }
+
+    void ask(Node node, long timeoutMillis, BiConsumer<Answer, Throwable> action) {
+        connections.open(node, Node::connect, timeoutMillis, (connection, failure) -> {
+            if (failure != null) {
+                action.accept(null, failure);
+                return;
+            }
+            var hello = Commands.of(List.of("HELLO"));
+            var info = Commands.of(List.of("INFO", "server", "nodes"));
+            var replied = Commands.dispatch(connection, mayReadInfo ? List.of(hello, info) : List.of(hello));
+            loop.within(timeoutMillis, replied, (unused, error) -> {
+                boolean hasFailed = Errors.isTemporary(error) || Errors.refusesLogin(error);
+                mayReadInfo &= !Errors.isReply(Commands.errorOf(info), "NOPERM");
+                Answer answer = hasFailed ? null : new Answer(node, !valuesOf(hello).contains("replica"), ids(info));
+                connections.close(connection);
+                action.accept(answer, hasFailed ? error : null);
+            });
+        });
+    }
+
+    void trust(Answer answer) {
+        trusted.add(answer.node);
+        if (!answer.ids.isEmpty()) {
+            home = answer;
+        }
+    }
+
+    /** Whether the node may have the locks of this client. */
+    boolean admit(Answer answer) {
+        boolean isComparable = home != null && !answer.ids.isEmpty();
+        if (trusted.contains(answer.node) || isComparable && !home.contradicts(answer)) {
+            trust(answer);
+            return true;
+        }
+        if (isComparable && strangers.add(answer.node)) {
+            reports.warn(home.describeContradiction(answer) + "; this client does not use " + answer.node);
+        }
+        return !isComparable;
+    }
+
+    private static Set<String> ids(CompletableFuture<List<Object>> info) {
+        String text = valuesOf(info).stream().map(String::valueOf).collect(Collectors.joining());
+        Pattern id = MEMBER.matcher(text).find() ? MEMBER : RUN;
+        return id.matcher(text).results().map(match -> match.group(1)).collect(Collectors.toSet());
+    }
+
+    private static List<Object> valuesOf(CompletableFuture<List<Object>> command) {
+        return command.isCompletedExceptionally() ? List.of() : command.getNow(List.of());
+    }
+}
