@@ -5,6 +5,7 @@ use percent_encoding::percent_decode_str;
 use std::fmt;
 
 const DEFAULT_PORT: u16 = 6379;
+const FORMS: &str = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB] or unix://PATH";
 
 /// A server, and how to log in.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,11 +17,31 @@ pub(super) struct Address {
 }
 
 impl Address {
+    /// Parses the addresses of one cluster. An address without a scheme or a login takes those of the first.
+    pub(super) fn parse_list(urls: &[String]) -> Result<Vec<Self>, String> {
+        let mut addresses = Vec::<Self>::new();
+        for (url, number) in urls.iter().zip(1..) {
+            let parsed = if number == 1 { Self::parse(url) } else { Self::parse_after(url, addresses.first()) };
+            addresses.push(parsed.map_err(|why| format!("invalid URL {number}: {why}; write {FORMS}"))?);
+        }
+        Ok(addresses)
+    }
+
     /// Parses `[redis[s]://][USER[:PASSWORD]@]HOST[:PORT][/DB]` or `unix://[USER[:PASSWORD]@]PATH`.
     pub(super) fn parse(url: &str) -> Result<Self, &'static str> {
-        let (scheme, rest) = url.trim().split_once("://").unwrap_or(("redis", url.trim()));
+        Self::parse_after(url, None)
+    }
+
+    fn parse_after(url: &str, first: Option<&Self>) -> Result<Self, &'static str> {
+        let inherited = if first.is_some_and(Self::uses_tls) { "rediss" } else { "redis" };
+        let (scheme, rest) = url.trim().split_once("://").unwrap_or((inherited, url.trim()));
+        let scheme = &*scheme.to_ascii_lowercase();
         let is_path = scheme == "unix" && rest.starts_with('/');
-        let (login, rest) = rest.rsplit_once('@').filter(|_| !is_path).unwrap_or(("", rest));
+        let with_login = rest.rsplit_once('@').filter(|_| !is_path);
+        let (login, rest) = with_login.unwrap_or(("", rest));
+        if rest.split_once('?').is_some_and(|(_, query)| query.contains('=')) {
+            return Err("it takes no options after `?`: TLS is rediss://, and the database is /DB");
+        }
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
         let (socket, db) = match scheme {
@@ -34,7 +55,13 @@ impl Address {
             _ => return Err("it must begin with redis://, rediss:// or unix://"),
         };
         let db = if db.is_empty() { 0 } else { db.parse().map_err(|_| "the database must be a number")? };
-        Ok(Self { socket, user: decode(user), password: decode(password), db })
+        // A password that was given for TLS must not cross the network without it.
+        let drops_tls = (inherited, scheme) == ("rediss", "redis");
+        match first {
+            Some(first) if first.db != db => Err("all URLs must name the same database"),
+            Some(first) if with_login.is_none() && !drops_tls => Ok(Self { socket, ..first.clone() }),
+            _ => Ok(Self { socket, user: decode(user), password: decode(password), db }),
+        }
     }
 
     pub(super) fn uses_tls(&self) -> bool {
@@ -95,6 +122,23 @@ mod tests {
         assert_eq!(Address::parse("rediss://cron:p@:%2C/@a:1/3"), Ok(full));
         for url in ["", "http://a", "redis://", "a:", "a:0", "a:65536", "a/x", "::1", "[::1", "[::1]7", "unix://"] {
             assert!(Address::parse(url).is_err(), "{url}");
+        }
+    }
+
+    #[test]
+    fn later_addresses_take_scheme_and_login_but_no_database() {
+        let parse = |list: &str| Address::parse_list(&list.split(',').map(String::from).collect::<Vec<_>>());
+        for (list, last) in [
+            ("REDISS://u:p@a/2,b/2", "rediss://u:p@b/2"),
+            ("u:p@a,v:q@b,redis://c_1", "u:p@c_1"),
+            ("rediss://u:p@a,v@b", "rediss://v@b"),
+            ("rediss://u:p@a,redis://b", "b"),
+            ("unix://u:p@/a,b", "u:p@b"),
+        ] {
+            assert_eq!(parse(list).expect(list).pop(), Address::parse(last).ok(), "{list}");
+        }
+        for list in ["a/2,b", "a,b/2", "a,", "a,b?ssl=true", "a,unix:///b?db=2"] {
+            assert!(parse(list).expect_err(list).starts_with("invalid URL 2: "), "{list}");
         }
     }
 

@@ -7,13 +7,18 @@ use super::address::Address;
 use super::advice::{NO_MAJORITY, explain};
 use super::arguments::Servers;
 use super::connection::{Connection, Failure, Request};
+use super::console;
+use super::identity::{self, Identity, OwnCluster};
 use super::outcome::{Exit, Outcome};
+use super::status::text;
 use super::system::{Uptime, now, sleep_until};
-use crate::limits::CLI_LIST_TIMEOUT;
+use crate::limits::{CLI_LIST_TIMEOUT, CLI_SURVEY_TIME};
 use crate::net::tls::Connector;
+use parking_lot::Mutex;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStringExt;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -104,6 +109,8 @@ pub(super) struct Client {
     /// The last failure of each address that was tried since the last answer.
     failures: BTreeMap<usize, Failure>,
     has_answer: bool,
+    /// `None` if the user has given only one address.
+    cluster: Option<Arc<Mutex<OwnCluster>>>,
     /// The name of each connection.
     name: Option<&'static [u8]>,
 }
@@ -111,8 +118,7 @@ pub(super) struct Client {
 impl Client {
     /// Checks the URLs and reads the certificates. Connects to nothing yet.
     pub(super) fn new(servers: &Servers) -> Result<Self, Outcome> {
-        let addresses: Result<Vec<_>, _> = servers.urls.iter().map(|url| Address::parse(url)).collect();
-        let mut addresses = addresses.map_err(|why| Exit::Usage.because(format_args!("invalid URL: {why}")))?;
+        let mut addresses = Address::parse_list(&servers.urls).map_err(|why| Exit::Usage.because(why))?;
         let password = std::env::var_os("REDISCLI_AUTH").filter(|password| !password.is_empty());
         for address in addresses.iter_mut().filter(|address| address.password.is_none()) {
             address.password = password.clone().map(OsStringExt::into_vec);
@@ -123,7 +129,40 @@ impl Client {
         let identity = servers.cert.as_deref().zip(servers.key.as_deref());
         let tls = addresses.iter().any(Address::uses_tls).then(|| Connector::new(servers.cacert.as_deref(), identity));
         let tls = tls.transpose().map_err(|error| Exit::Usage.because(error))?;
-        Ok(Self { addresses, tls, next: 0, connection: None, failures: BTreeMap::new(), has_answer: false, name: None })
+        let cluster = (addresses.len() > 1).then(Arc::default);
+        Ok(Self {
+            addresses,
+            tls,
+            cluster,
+            next: 0,
+            connection: None,
+            failures: BTreeMap::new(),
+            has_answer: false,
+            name: None,
+        })
+    }
+
+    /// Asks all addresses at once, and fails if two share no locks. After the first answer, the others have the time
+    /// `patience`. The next request goes to the leader, or else to the address that has answered first.
+    pub(super) async fn compare_addresses(&mut self, patience: Duration) -> Result<(), Outcome> {
+        let mut questions = JoinSet::new();
+        for index in (0..self.addresses.len()).filter(|_| self.cluster.is_some()) {
+            let open = self.open(index);
+            questions.spawn(async move { (index, open.await) });
+        }
+        let (mut end, mut answers) = (now() + CLI_SURVEY_TIME, Vec::new());
+        while let Some(ended) = tokio::select! { it = questions.join_next() => it, () = sleep_until(end) => None } {
+            match ended.expect("a question does not panic") {
+                (index, Ok((_, identity))) => {
+                    end = end.min(now() + patience);
+                    answers.push((index, identity.is_leader));
+                }
+                (_, Err(Failure::Separate(why))) => return Err(Exit::Usage.because(why)),
+                (_, Err(_)) => {}
+            }
+        }
+        self.next = answers.into_iter().min_by_key(|(_, is_leader)| !is_leader).map_or(0, |(index, _)| index);
+        Ok(())
     }
 
     /// The addresses with their logins, and what those with TLS need.
@@ -163,7 +202,7 @@ impl Client {
     pub(super) async fn ask(
         &mut self,
         make_request: impl Fn() -> Request,
-        timing: Timing,
+        mut timing: Timing,
     ) -> Result<Answer, ClientError> {
         let mut attempts = JoinSet::new();
         let (mut next_attempt_at, mut started) = (now(), 0_u64);
@@ -193,16 +232,44 @@ impl Client {
                 }
                 Err(failure) => {
                     has_contact |= !matches!(failure, Failure::Unreachable(_));
+                    if failure.is_refused_login() {
+                        // Each other address gets one attempt.
+                        let round = timing.blocks_for + timing.patience * self.addresses.len() as u32;
+                        timing.give_up_at = timing.give_up_at.min(now() + round);
+                    }
                     self.note_failure(index, failure)?;
                 }
             }
-            let unreachable = self.failures.values().filter(|failure| matches!(failure, Failure::Unreachable(_)));
-            if !has_contact && unreachable.count() == self.addresses.len() {
+            let is_final =
+                |failure: &&Failure| matches!(failure, Failure::Unreachable(_)) || failure.is_refused_login();
+            let have_all_failed = self.failures.values().filter(is_final).count() == self.addresses.len();
+            if have_all_failed && (!has_contact || self.refused_login().is_some()) {
                 break;
             }
             next_attempt_at = next_attempt_at.min(now() + RETRY_PAUSE);
         }
-        Err(ClientError::NoServer(self.failures().unwrap_or_default()))
+        Err(self.refused_login().unwrap_or_else(|| ClientError::NoServer(self.failures().unwrap_or_default())))
+    }
+
+    fn refused_login(&self) -> Option<ClientError> {
+        let refusal = self.failures.values().find(|failure| failure.is_refused_login())?;
+        Some(ClientError::Refused(refusal.text().to_owned()))
+    }
+
+    /// Connects to an address. If there are several, also checks that it belongs to the cluster of the others.
+    fn open(&self, index: usize) -> impl Future<Output = Result<(Connection, Identity), Failure>> + use<> {
+        let (address, name) = (self.addresses[index].clone(), self.name);
+        let (tls, cluster) = (self.tls.clone(), self.cluster.clone());
+        async move {
+            let mut connection = Connection::open(&address, tls.as_ref(), name).await?;
+            let Some(cluster) = cluster else { return Ok((connection, Identity::default())) };
+            let identity = match connection.call(&identity::QUESTION.map(Vec::from)).await {
+                Err(Failure::Refused(error)) if !is_temporary(&error) => Identity::default(),
+                reply => Identity::from_info(&text(&reply?)),
+            };
+            cluster.lock().admit(&address, &identity).map_err(Failure::Separate)?;
+            Ok((connection, identity))
+        }
     }
 
     /// Sends the request to the next address. The future returns the index of that address and the start time.
@@ -211,13 +278,12 @@ impl Client {
         request: Request,
         timeout: Duration,
     ) -> impl Future<Output = (usize, Uptime, Result<(Connection, OwnedFrame), Failure>)> + use<> {
-        let (index, idle, tls) = (self.next, self.connection.take(), self.tls.clone());
-        let (address, name) = (self.addresses[index].clone(), self.name);
+        let (index, idle, open) = (self.next, self.connection.take(), self.open(self.next));
         self.next = (index + 1) % self.addresses.len();
         let call = async move {
             let mut connection = match idle {
                 Some(connection) => connection,
-                None => Connection::open(&address, tls.as_ref(), name).await?,
+                None => open.await?.0,
             };
             let reply = connection.call(&request).await?;
             Ok((connection, reply))
@@ -234,9 +300,14 @@ impl Client {
                     self.addresses.push(target);
                     self.addresses.len() - 1
                 });
-            } else if !is_temporary(error) {
+            } else if !is_temporary(error) && !failure.is_refused_login() {
                 result = Err(ClientError::Refused(error.clone()));
             }
+        }
+        if let Failure::Separate(why) = &failure
+            && !matches!(self.failures.get(&index), Some(Failure::Separate(_)))
+        {
+            console::note(format_args!("warning: {why}"));
         }
         self.failures.insert(index, failure);
         result

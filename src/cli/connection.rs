@@ -23,6 +23,8 @@ pub(super) enum Failure {
     Interrupted(String),
     /// The server has replied with this error.
     Refused(String),
+    /// The server shares no locks with the other addresses, so it has not got the request.
+    Separate(String),
 }
 
 impl Failure {
@@ -46,8 +48,12 @@ impl Failure {
         Self::Unreachable("the reply is not in the Redis protocol".to_owned())
     }
 
+    pub(super) fn is_refused_login(&self) -> bool {
+        matches!(self, Self::Refused(error) if error.starts_with("NOAUTH") || error.starts_with("WRONGPASS"))
+    }
+
     pub(super) fn text(&self) -> &str {
-        let (Self::Unreachable(text) | Self::Interrupted(text) | Self::Refused(text)) = self;
+        let (Self::Unreachable(text) | Self::Interrupted(text) | Self::Refused(text) | Self::Separate(text)) = self;
         text
     }
 }

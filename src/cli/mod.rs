@@ -19,6 +19,7 @@ mod columns;
 mod connection;
 mod console;
 mod entry;
+mod identity;
 mod invocation;
 mod lock;
 mod locks;

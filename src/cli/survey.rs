@@ -4,6 +4,7 @@ use super::address::Address;
 use super::arguments::Servers;
 use super::client::Client;
 use super::connection::Connection;
+use super::identity::describe_separate;
 use super::outcome::{Exit, Outcome};
 use super::status::{ask_patiently, explain, text};
 use super::system::{Uptime, now, sleep_until};
@@ -75,20 +76,13 @@ impl Survey {
         if self.ids.is_empty() || other.ids.is_empty() || self.ids.iter().any(|id| other.ids.contains(id)) {
             return Ok(());
         }
-        Err(Exit::Usage.because(format_args!(
-            "{} and {} are not nodes of the same cluster, so each grants its own locks. Correct --url or HOLDFAST_URL",
-            self.address, other.address
-        )))
+        Err(Exit::Usage.because(describe_separate(&self.address, &other.address)))
     }
 }
 
 /// A client whose addresses are not known to belong to two clusters. The user may lack the right to ask.
 pub(super) async fn checked_client(servers: &Servers) -> Result<Client, Outcome> {
-    if servers.urls.len() > 1
-        && let Ok(Err(failure)) = timeout(CLI_SURVEY_TIME, Survey::of(servers)).await
-        && failure.code == Exit::Usage as u8
-    {
-        return Err(failure);
-    }
-    Client::new(servers)
+    let mut client = Client::new(servers)?;
+    client.compare_addresses(CLI_SURVEY_TIME).await?;
+    Ok(client)
 }

@@ -32,9 +32,17 @@ fn after_a_normal_end_only_a_daemon_stays_and_the_others_are_named() {
     let [daemon, _] = [(); 2].map(|()| wrapper.line().parse().expect("a process id"));
     let ended = wrapper.finish();
     ended.assert_failure(0, &format!("killed what the command left running: timeout ({helper}), sleep ("));
-    assert!(ended.errors.lines().count() == 1 && !is_held(&server, "k"));
+    ended.assert_failure(0, &format!("left running without the lock: sleep ({daemon})"));
+    assert!(ended.errors.lines().count() == 2 && !is_held(&server, "k"));
     assert!(state(helper).is_none() && state(daemon).is_some());
     send_signal(daemon, Signal::SIGKILL);
+}
+
+#[test]
+fn daemon_ends_if_a_signal_kills_the_command() {
+    let server = Server::start(&[]);
+    let (wrapper, daemon) = Running::holding(server.port, "--kill-after 0.1 k", &format!("{DAEMON}; kill -KILL $$"));
+    assert_eq!((wrapper.finish().code, state(daemon)), (137, None));
 }
 
 #[test]

@@ -53,6 +53,8 @@ fn streams_signals_and_exit_codes_are_those_of_flock() {
         ("$L sh -c 'kill -INT $$; echo ignored' & wait", "ignored\n"),
         ("$L sh -c 'timeout 0.1 sleep 60; echo $?'", "124\n"),
         ("$L setsid -w sh -c 'exit 3'; echo $?", "3\n"),
+        ("$L setsid sh -c 'sleep 0.2; echo job; exit 3'; echo $?", "job\n3\n"),
+        ("$L nice setsid sh -c 'kill -KILL $$'; echo $?", "137\n"),
         ("seq 3 | $L xargs -P 3 -n 1 echo | sort", "1\n2\n3\n"),
         ("$L bash -c 'set -m; echo job & wait'", "job\n"),
         // Last, because with flock the helper keeps the lock for a moment.

@@ -112,7 +112,11 @@ impl Guard {
         }
     }
 
-    fn finish(self, survivors: Option<&Processes>) -> Outcome {
+    fn finish(mut self, survivors: Option<&Processes>) -> Outcome {
+        let daemons = (survivors.is_none() && self.reap()).then(|| self.descendants.find());
+        if let Some(daemons) = daemons.filter(|daemons| !daemons.is_empty()) {
+            self.outcome = self.outcome.with_message(format_args!("left running without the lock: {daemons}"));
+        }
         let code = self.code.filter(|_| !self.schedule.is_lost());
         self.reports.send(&Report::Ended { code, has_survivors: survivors.is_some() });
         survivors.map(Processes::describe_survivors).into_iter().fold(self.outcome, Outcome::with_message)
@@ -179,9 +183,7 @@ impl Guard {
             match waitpid(None, Some(WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED)) {
                 Ok(WaitStatus::Exited(pid, code)) if pid == self.group => self.note_exit(code as u8),
                 Ok(WaitStatus::Signaled(pid, signal, _)) if pid == self.group => {
-                    if INTERRUPTS.contains(&signal) {
-                        self.schedule.interrupt();
-                    }
+                    self.schedule.interrupt();
                     self.note_exit(Outcome::code_of_signal(signal));
                 }
                 Ok(WaitStatus::Stopped(pid, signal)) if pid == self.group && !self.has_suspended => {
@@ -196,7 +198,10 @@ impl Guard {
                 }
                 Ok(WaitStatus::Signaled(pid, ..)) if Some(pid) == self.witness => self.witness = None,
                 // A real-time signal has ended a child. nix tells neither the child nor the signal then.
-                Err(Errno::EINVAL) if kill(self.group, None) == Err(Errno::ESRCH) => self.note_exit(u8::MAX),
+                Err(Errno::EINVAL) if kill(self.group, None) == Err(Errno::ESRCH) => {
+                    self.schedule.interrupt();
+                    self.note_exit(u8::MAX);
+                }
                 Ok(WaitStatus::StillAlive) => return true,
                 Ok(_) | Err(Errno::EINVAL) => {}
                 Err(_) => return false,

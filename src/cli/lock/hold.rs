@@ -24,6 +24,8 @@ const BLOCK: Duration = Duration::from_secs(1);
 const PATIENCE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// The pause after a renewal that got an error, and between two searches for a server that has not started.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long a silent address delays the first request.
+const COMPARISON_TIME: Duration = Duration::from_millis(300);
 /// How often a grant may turn out to be too old before the wrapper gives up.
 const CONFIRMATIONS: usize = 3;
 
@@ -149,6 +151,7 @@ impl Hold {
     /// Takes the lock; `None` if it is still busy after `wait`. The future may be dropped.
     pub(super) async fn take(&mut self, wait: Option<Duration>) -> Result<Option<Grant>, Outcome> {
         let wait_end = wait.map(|wait| now() + wait);
+        self.client.compare_addresses(COMPARISON_TIME).await?;
         for _ in 0..CONFIRMATIONS {
             if !self.wait_for_grant(wait_end).await? {
                 return Ok(None);

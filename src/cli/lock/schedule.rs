@@ -42,7 +42,7 @@ impl Schedule {
         }
     }
 
-    /// A signal has asked the command to end. The command decides when it does.
+    /// A signal has ended the command, or has asked it to end. The command decides when it does.
     pub(super) fn interrupt(&mut self) {
         self.is_interrupted = true;
     }
