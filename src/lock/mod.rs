@@ -39,7 +39,8 @@
 //!
 //! # Invariants
 //!
-//! In tests, and so in the simulator, `engine/lock/invariants.rs` asserts these after each entry.
+//! In tests, and so in the simulator, `engine/lock/invariants.rs` asserts these after each entry. A debug build of the
+//! server asserts those of the places, while there are few.
 //!
 //! - A hold ends only by a command, by the end of its last session, or after its deadline has passed.
 //! - A later hold has a larger token than each earlier one, under any key.

@@ -1,7 +1,7 @@
 //! The grant rule: a request gets its locks when it fits all of them and is first in all of their queues.
 
 use super::Queues;
-use super::place::{Place, is_plain};
+use super::place::{Class, Place};
 use crate::lock::Name;
 use crate::lock::claim::{Claim, Order};
 use crate::lock::request::{Action, LockRequest, Occupancy};
@@ -69,9 +69,9 @@ impl Queues {
             Some((order, place)) => rank(order, place),
             None => Order::MAX,
         };
-        let is_plain = is_plain(request.mode, request.keys.len());
+        let class = Class::of(request.mode, request.keys.len());
         let mut keys = request.keys.iter().zip(actions);
-        Ok(keys.all(|(key, action)| self.allows(request.db, key, *action, (order, is_plain))))
+        Ok(keys.all(|(key, action)| self.allows(request.db, key, *action, (order, class))))
     }
 
     /// A request that [`Queues::admits`] takes its locks. If the owner waits for them again, its place is the last one.
@@ -85,10 +85,10 @@ impl Queues {
         }
     }
 
-    /// Whether a request with this rank, which is plain or not, may carry out `action` on one lock.
-    fn allows(&self, db: usize, key: &[u8], action: Option<Action>, (rank, is_plain): (Order, bool)) -> bool {
+    /// Whether a request with this rank and class may carry out `action` on one lock.
+    fn allows(&self, db: usize, key: &[u8], action: Option<Action>, (rank, class): (Order, Class)) -> bool {
         match action {
-            Some(Action::Take) => self.table.queue(db, key).is_none_or(|queue| queue.admits(rank, is_plain)),
+            Some(Action::Take) => self.table.queue(db, key).is_none_or(|queue| queue.admits(rank, class)),
             Some(Action::Renew) => true,
             None => false,
         }
@@ -96,6 +96,8 @@ impl Queues {
 
     /// Removes and returns the lock that changed first.
     pub(crate) fn next_changed(&mut self) -> Option<(usize, Name)> {
+        #[cfg(debug_assertions)]
+        self.assert_invariants_if_few();
         self.table.next_changed()
     }
 
@@ -108,7 +110,7 @@ impl Queues {
         surroundings: &mut impl Surroundings,
     ) -> Option<Next> {
         let queue = self.table.queue_mut(db, key).filter(|queue| !queue.turns.is_running())?;
-        if state == KeyState::AwaitedByOutsiders && (queue.head().is_none() || queue.turns.is_due()) {
+        if state == KeyState::AwaitedByOutsiders && (!queue.has_candidate() || queue.turns.is_due()) {
             self.turn_ends.insert((queue.turns.begin(surroundings.now()), db, Arc::clone(&queue.key)));
             return Some(Next::Outsiders);
         }
@@ -119,10 +121,17 @@ impl Queues {
             if !self.is_grantable(head, surroundings) {
                 break;
             }
-            if surroundings.may_grant() {
-                return self.grant_or_invite(head, surroundings.now()).map(Next::Owner);
+            if !surroundings.may_grant() {
+                self.postponed.insert((db, key.into()));
+                return None;
             }
-            self.postponed.insert((db, key.into()));
+            let calls = self.grant_or_invite(head, surroundings.now());
+            // An invited reader is no longer the head, and the next one may fit, too.
+            if calls.is_some() || self.table.queue(db, key)?.head() == Some(head) {
+                return calls.map(Next::Owner);
+            }
+        }
+        if self.table.queue(db, key)?.awaits_reader() {
             return None;
         }
         if state != KeyState::Held {
@@ -159,7 +168,7 @@ impl Queues {
         let Claim { db, keys, owner, mode, .. } = &place.claim;
         keys.iter().all(|key| {
             let action = mode.action(surroundings.occupancy(*db, key, owner));
-            self.allows(*db, key, action, (rank(order, place), place.is_plain()))
+            self.allows(*db, key, action, (rank(order, place), place.class()))
         })
     }
 

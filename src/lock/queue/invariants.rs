@@ -1,9 +1,18 @@
-//! The invariants of the queues, as assertions. Only tests compile this file.
+//! The invariants of the queues, as assertions. Only tests and debug builds compile this file.
 
 use super::Queues;
 use super::place::Presence;
 
 impl Queues {
+    /// A check visits each pair of places, so a running server omits it while there are many.
+    #[cfg(debug_assertions)]
+    pub(super) fn assert_invariants_if_few(&self) {
+        const PLACES_MAX: usize = 8;
+        if self.table.places(..).nth(PLACES_MAX).is_none() {
+            self.assert_invariants();
+        }
+    }
+
     /// Each call belongs to a place, and each place without a call ends by a timer or with its subscription.
     pub(crate) fn assert_invariants(&self) {
         self.table.assert_indexes();

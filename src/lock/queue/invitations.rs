@@ -4,6 +4,8 @@
 //! channel, and has [`LOCK_TURN_MS`] to repeat the request. Only that request takes the locks, by the usual rule. So a
 //! lost, repeated or forged message cannot make two holders, and an owner that has gone never gets a lease.
 //!
+//! Consecutive readers are invited at once, and may come in any order.
+//!
 //! A channel stands for one process. If that misses a turn or stops listening, all of its places give way at once.
 
 use super::Queues;

@@ -14,7 +14,7 @@
 //! waits without a call, `table.rs` the indexes, and `succession.rs` what the next leader gets.
 
 mod grants;
-#[cfg(test)]
+#[cfg(any(test, debug_assertions))]
 mod invariants;
 mod invitations;
 mod place;
@@ -168,13 +168,15 @@ impl Queues {
             let Some(queue) = self.table.queue_mut(db, &key) else { continue };
             queue.turns.timed_out(at);
             // Without a place, `serve` would only give the outsiders one turn after the other.
-            if queue.head().is_some() {
+            if queue.has_candidate() {
                 self.key_changed(db, &key);
             } else if is_free(db, &key) {
                 self.drop_if_empty(db, &key);
             }
         }
         self.durability.run_timer(&mut self.table, now);
+        #[cfg(debug_assertions)]
+        self.assert_invariants_if_few();
     }
 
     /// Changes a presence in a way that may give a lock to another place.

@@ -53,16 +53,33 @@ pub(crate) struct Contact {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Blocks {
     All,
-    /// All except [plain](is_plain) ones.
+    /// All except [`Class::Plain`].
     NonPlain,
+    /// All except [`Class::Reader`].
+    NonReaders,
     Nobody,
 }
 
-/// Whether a request is exclusive and for one key. Such a request gets its lock at the first release after its next
-/// call, so another one of its kind may use the time between its calls. All others need a moment at which several holds
-/// have ended, which may never come unless later requests wait.
-pub(super) fn is_plain(mode: Mode, key_count: usize) -> bool {
-    mode == Mode::Exclusive && key_count == 1
+/// The requests that may pass a place of their own class, because that costs the place little or nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Class {
+    /// Exclusive and for one key. Such a request gets its lock at the first release after its next call, so another one
+    /// may use the time between its calls. All others need a moment at which several holds have ended, which may never
+    /// come unless later requests wait.
+    Plain,
+    /// Shared without a limit, and for one key. An invited reader still fits after any number of other readers.
+    Reader,
+    Other,
+}
+
+impl Class {
+    pub(super) fn of(mode: Mode, key_count: usize) -> Self {
+        match (mode, key_count) {
+            (Mode::Exclusive, 1) => Self::Plain,
+            (Mode::SHARED, 1) => Self::Reader,
+            _ => Self::Other,
+        }
+    }
 }
 
 pub(crate) struct Place {
@@ -99,8 +116,8 @@ impl Place {
         }
     }
 
-    pub(super) fn is_plain(&self) -> bool {
-        is_plain(self.claim.mode, self.claim.keys.len())
+    pub(super) fn class(&self) -> Class {
+        Class::of(self.claim.mode, self.claim.keys.len())
     }
 
     pub(super) fn channel(&self) -> Option<&Name> {
@@ -109,7 +126,8 @@ impl Place {
 
     pub(super) fn blocks(&self) -> Blocks {
         match self.presence {
-            Presence::BetweenCalls { .. } if self.is_plain() => Blocks::NonPlain,
+            Presence::BetweenCalls { .. } if self.class() == Class::Plain => Blocks::NonPlain,
+            Presence::Invited { .. } if self.class() == Class::Reader => Blocks::NonReaders,
             Presence::Calling
             | Presence::BetweenCalls { .. }
             | Presence::Awaited { .. }

@@ -1,6 +1,6 @@
 //! [`Table`]: all places, indexed by order, key, channel and timer. It keeps these indexes equal, and decides nothing.
 
-use super::place::{Blocks, Place};
+use super::place::{Blocks, Class, Place};
 use crate::lock::Name;
 use crate::lock::claim::Order;
 use crate::lock::libraries::turns::Turns;
@@ -26,7 +26,7 @@ pub(super) struct Table {
 
 /// The places of each channel that has any.
 #[derive(Default)]
-#[cfg_attr(test, derive(Debug, PartialEq))]
+#[cfg_attr(any(test, debug_assertions), derive(Debug, PartialEq))]
 struct Channels(BTreeMap<Name, BTreeSet<Order>>);
 
 impl Channels {
@@ -54,6 +54,8 @@ pub(super) struct Queue {
     blocking_all: BTreeSet<Order>,
     /// The places with [`Blocks::NonPlain`].
     blocking_non_plain: BTreeSet<Order>,
+    /// The places with [`Blocks::NonReaders`].
+    invited_readers: BTreeSet<Order>,
     pub(super) turns: Turns,
     /// Whether [`Table::changed`] contains the lock.
     is_changed: bool,
@@ -69,21 +71,35 @@ impl Queue {
         self.by_owner.values().copied()
     }
 
-    /// The only place that can get the lock next, unless another one overtakes it.
+    /// The only place that can get the lock next, apart from invited readers and a place that overtakes.
     pub(super) fn head(&self) -> Option<Order> {
         self.blocking_all.first().copied()
     }
 
+    /// Whether the first place is that of an invited reader.
+    pub(super) fn awaits_reader(&self) -> bool {
+        self.invited_readers.first().is_some_and(|reader| self.head().is_none_or(|head| *reader < head))
+    }
+
+    /// Whether any place may take the lock once it is free.
+    pub(super) fn has_candidate(&self) -> bool {
+        self.head().is_some() || self.awaits_reader()
+    }
+
     /// Whether no place keeps the lock from a request with this order, and it is not the turn of the outsiders.
-    pub(super) fn admits(&self, order: Order, is_plain: bool) -> bool {
+    pub(super) fn admits(&self, order: Order, class: Class) -> bool {
         let is_first = |places: &BTreeSet<Order>| places.first().is_none_or(|first| *first >= order);
-        !self.turns.is_running() && is_first(&self.blocking_all) && (is_plain || is_first(&self.blocking_non_plain))
+        !self.turns.is_running()
+            && is_first(&self.blocking_all)
+            && (class == Class::Plain || is_first(&self.blocking_non_plain))
+            && (class == Class::Reader || is_first(&self.invited_readers))
     }
 
     fn set_blocking(&mut self, order: Order, blocks: Blocks, is_blocking: bool) {
         let places = match blocks {
             Blocks::All => &mut self.blocking_all,
             Blocks::NonPlain => &mut self.blocking_non_plain,
+            Blocks::NonReaders => &mut self.invited_readers,
             Blocks::Nobody => return,
         };
         let has_changed = if is_blocking { places.insert(order) } else { places.remove(&order) };
@@ -204,6 +220,7 @@ impl Table {
                 by_owner: AHashMap::new(),
                 blocking_all: BTreeSet::new(),
                 blocking_non_plain: BTreeSet::new(),
+                invited_readers: BTreeSet::new(),
                 turns: Turns::after_grants(grants),
                 is_changed: false,
             }
@@ -257,7 +274,7 @@ impl Shrink for Table {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, debug_assertions))]
 impl Table {
     /// The indexes have all places and nothing else. So an owner has at most one place in a queue, and two places have
     /// the same order in all queues.
@@ -271,6 +288,7 @@ impl Table {
                 assert_eq!(queue.order_of(&place.claim.owner), Some(order), "an owner has one place in a queue");
                 assert_eq!(queue.blocking_all.contains(&order), place.blocks() == Blocks::All);
                 assert_eq!(queue.blocking_non_plain.contains(&order), place.blocks() == Blocks::NonPlain);
+                assert_eq!(queue.invited_readers.contains(&order), place.blocks() == Blocks::NonReaders);
                 assert!(queue.orders().chain(queue.head()).all(|order| self.places.contains_key(&order)));
             }
         }

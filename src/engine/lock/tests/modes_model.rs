@@ -17,7 +17,7 @@ const CHANNELS: usize = 2;
 struct Request {
     owner: usize,
     keys: BTreeSet<usize>,
-    /// `None` for an exclusive request.
+    /// `None` for an exclusive request, and [`OWNERS`] for a shared one without LIMIT.
     limit: Option<usize>,
     lease_ms: i64,
     /// 0 for no limit.
@@ -27,6 +27,10 @@ struct Request {
 }
 
 impl Request {
+    fn is_reader(&self) -> bool {
+        self.limit == Some(OWNERS) && self.keys.len() == 1
+    }
+
     fn is_plain(&self) -> bool {
         self.limit.is_none() && self.keys.len() == 1
     }
@@ -112,6 +116,9 @@ impl Model {
     /// The rule: a request fits all its locks, and no place among the first `position` keeps one from it.
     fn is_grantable(&self, request: &Request, position: usize) -> bool {
         let blocks = |place: &Place| {
+            if place.is_invited && place.request.is_reader() {
+                return !request.is_reader();
+            }
             place.deadline.is_some() || self.is_queued(place) || !(place.request.is_plain() && request.is_plain())
         };
         request.keys.iter().filter(|key| !self.holds.contains_key(&(**key, request.owner))).all(|key| {
@@ -170,20 +177,21 @@ impl Model {
     }
 
     fn serve(&mut self) {
+        for at in 0..self.queue.len() {
+            self.queue[at].is_invited &= self.is_queued(&self.queue[at]);
+        }
         let is_next = |model: &Self, at: usize| {
-            model.queue[at].deadline.is_some() && model.is_grantable(&model.queue[at].request, at)
+            let place = &model.queue[at];
+            let awaits_turn = place.deadline.is_some() || model.is_queued(place) && !place.is_invited;
+            awaits_turn && model.is_grantable(&place.request, at)
         };
         while let Some(at) = (0..self.queue.len()).find(|at| is_next(self, *at)) {
-            let place = self.queue.remove(at);
-            self.grant(&place.request);
-        }
-        for at in 0..self.queue.len() {
-            let place = &self.queue[at];
-            if !self.is_queued(place) {
-                self.queue[at].is_invited = false;
-            } else if !place.is_invited && self.is_grantable(&place.request, at) {
-                self.messages.extend(place.request.channel.map(|channel| (channel, place.request.owner)));
+            if let Some(channel) = self.queue[at].request.channel {
+                self.messages.push((channel, self.queue[at].request.owner));
                 self.queue[at].is_invited = true;
+            } else {
+                let place = self.queue.remove(at);
+                self.grant(&place.request);
             }
         }
     }
@@ -221,7 +229,11 @@ impl Pair {
             Step::Lock(request) if !self.model.is_calling(request.owner) => {
                 let Request { owner, keys, limit, lease_ms, wait_ms, channel } = &request;
                 let names: String = keys.iter().map(|key| format!("k{key} ")).collect();
-                let mode = limit.map_or(String::new(), |limit| format!(" SHARED LIMIT {limit}"));
+                let mode = match *limit {
+                    None => String::new(),
+                    Some(OWNERS) => " SHARED".to_owned(),
+                    Some(limit) => format!(" SHARED LIMIT {limit}"),
+                };
                 let wait = wait_ms.map_or(String::new(), |ms| format!(" BLOCK {ms}"));
                 let wait = channel.map_or(wait, |channel| format!(" QUEUE 0 holdfast_queue:{channel}"));
                 let command = if keys.len() == 1 { "LOCK" } else { "MLOCK 2" };

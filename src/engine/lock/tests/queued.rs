@@ -55,16 +55,54 @@ fn queued_and_blocked_owners_get_the_lock_in_one_order() {
 }
 
 #[test]
+fn readers_before_the_next_writer_are_invited_at_once_and_come_in_any_order() {
+    check(
+        "A: LOCK k a PX 9000 SHARED QUEUE 9000 @p
+        B: LOCK k b PX 9000 SHARED BLOCK 0
+        A: LOCK k c PX 9000 SHARED QUEUE 9000 @q
+        W: LOCK k w PX 9000 BLOCK 0
+        A: LOCK k late PX 9000 SHARED QUEUE 9000 @q
+        A: UNLOCK k h
+        P< a
+        B~ :
+        Q< c
+        C: LOCK k c PX 9000 SHARED QUEUE 9000 @q
+        C~ :
+        A: UNLOCK k b
+        A: UNLOCK k c
+        W! nothing
+        C: LOCK k a PX 9000 SHARED QUEUE 9000 @p
+        C~ :
+        A: UNLOCK k a
+        W~ :
+        Q! nothing",
+    );
+}
+
+#[test]
+fn invited_readers_keep_their_turn_from_redisson() {
+    check(
+        r#"R: SUBSCRIBE redisson_lock__channel:{k}
+        R~ ["subscribe"
+        A: LOCK k a PX 9000 SHARED QUEUE 9000 @p
+        A: LOCK k b PX 9000 SHARED QUEUE 9000 @p
+        A: UNLOCK k h
+        A: UNLOCK k a
+        R! nothing
+        B: LOCK k b PX 9000 SHARED QUEUE 9000 @p
+        B~ :"#,
+    );
+}
+
+#[test]
 fn a_frozen_process_with_many_waits_costs_one_second_and_keeps_their_order() {
     let mut stage = stage();
     (0..1000).for_each(|nth| play(&mut stage, &format!("A: LOCK k {nth} PX 9000 SHARED QUEUE 9000 @p\nA= nil")));
+    play(&mut stage, "A: LOCK k b PX 9000 QUEUE 9000 @q\nA: LOCK k c PX 9000 QUEUE 9000 @q\nA: UNLOCK k h");
+    (0..1000).for_each(|nth| play(&mut stage, &format!("P< {nth}")));
     play(
         &mut stage,
-        "A: LOCK k b PX 9000 QUEUE 9000 @q
-        A: LOCK k c PX 9000 QUEUE 9000 @q
-        A: UNLOCK k h
-        P< 0
-        advance 999
+        "advance 999
         Q! nothing
         advance 1
         P<
