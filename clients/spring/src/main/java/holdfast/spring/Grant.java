@@ -1,0 +1,103 @@
+package holdfast.spring;
+
+import holdfast.lock.Hold;
+import holdfast.lock.LockClient;
+import holdfast.lock.LockException;
+import jakarta.persistence.Id;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/**
+ * A hold that nested sections and transactions share. Each of them enters it, leaves it, and releases it. The thread
+ * can enter again until the last one has left. The lock lasts until the last one has released, which a future delays.
+ */
+final class Grant {
+    private static final ThreadLocal<Map<Id, Grant>> ENTERED = ThreadLocal.withInitial(HashMap::new);
+    private static final ThreadLocal<Hold> RELEASING = new ThreadLocal<>();
+
+    final Hold hold;
+    /** The open transaction that has stored a token of this hold, and so has locked its row. Otherwise null. */
+    TransactionLocks fencedIn;
+
+    private final LockClient client;
+    /** Without the prefix of the client. */
+    private final List<String> keys;
+    private final int holders;
+    private final Map<Id, Grant> ofThread = ENTERED.get();
+    private final AtomicInteger users = new AtomicInteger();
+    private int entries;
+
+    private record Id(LockClient client, String key) {}
+
+    Grant(LockClient client, List<String> keys, Hold hold, int holders) {
+        this.client = client;
+        this.keys = keys;
+        this.hold = hold;
+        this.holders = holders;
+    }
+
+    /** The grant of this thread that satisfies a request, or null. */
+    static Grant find(LockClient client, String key, int holders) {
+        Grant grant = ENTERED.get().get(new Id(client, key));
+        if (grant == null || grant.holders == LockPolicy.EXCLUSIVE || grant.holders == holders) {
+            return grant;
+        }
+        if (holders == LockPolicy.EXCLUSIVE) {
+            throw new LockException.Deadlock(List.of(key));
+        }
+        return null;
+    }
+
+    /** Whether a grant, and not the application, is releasing {@code hold} in this thread. */
+    static boolean isReleasing(Hold hold) {
+        return RELEASING.get() == hold;
+    }
+
+    long token(String key) {
+        return hold.tokens().get(keys.indexOf(key));
+    }
+
+    Fence.Row row(String key) {
+        return new Fence.Row(hold.keys().get(keys.indexOf(key)), token(key));
+    }
+
+    void enter() {
+        users.incrementAndGet();
+        if (entries++ == 0) {
+            keys.forEach(key -> ofThread.putIfAbsent(new Id(client, key), this));
+        }
+    }
+
+    void leave() {
+        if (--entries == 0) {
+            keys.forEach(key -> ofThread.remove(new Id(client, key), this));
+        }
+    }
+
+    /** Returns the loss, which the library has logged, or null. */
+    LockException.Lost release() {
+        try {
+            if (users.decrementAndGet() == 0) {
+                RELEASING.set(hold);
+                hold.finish();
+            }
+            return null;
+        } catch (LockException.Lost lost) {
+            return lost;
+        } finally {
+            RELEASING.set(null);
+        }
+    }
+
+    CompletableFuture<Void> releaseAsync() {
+        RELEASING.set(hold);
+        try {
+            return users.decrementAndGet() == 0 ? hold.finishAsync() : CompletableFuture.completedFuture(null);
+        } finally {
+            RELEASING.set(null);
+        }
+    }
+}

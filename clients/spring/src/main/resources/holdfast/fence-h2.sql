@@ -1,0 +1,1 @@
+CREATE TABLE IF NOT EXISTS holdfast_fence (lock_key VARCHAR(255) PRIMARY KEY, token BIGINT NOT NULL);

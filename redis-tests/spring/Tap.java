@@ -1,0 +1,38 @@
+import org.junit.platform.engine.TestExecutionResult;
+import org.junit.platform.engine.discovery.DiscoverySelectors;
+import org.junit.platform.launcher.TestExecutionListener;
+import org.junit.platform.launcher.TestIdentifier;
+import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
+import org.junit.platform.launcher.core.LauncherFactory;
+
+/** {@code Tap CLASS ...}: runs tests of the starter, and prints their results in the Test Anything Protocol. */
+final class Tap implements TestExecutionListener {
+    private int count;
+
+    public static void main(String[] classes) {
+        LauncherDiscoveryRequestBuilder request = LauncherDiscoveryRequestBuilder.request();
+        for (String name : classes) {
+            request.selectors(DiscoverySelectors.selectClass("holdfast.spring." + name));
+        }
+        Tap tap = new Tap();
+        LauncherFactory.create().execute(request.build(), tap);
+        System.out.println("1.." + tap.count);
+        System.exit(0);
+    }
+
+    @Override
+    public void executionFinished(TestIdentifier test, TestExecutionResult result) {
+        if (test.isTest() || result.getThrowable().isPresent()) {
+            String name = test.getUniqueId().replaceAll(".*holdfast\\.spring\\.|]|#", "").replaceAll("/\\[.*?:", " ");
+            String line = "ok " + ++count + " - " + name;
+            switch (result.getStatus()) {
+                case SUCCESSFUL -> System.out.println(line);
+                case ABORTED -> System.out.println(line + " # SKIP " + result.getThrowable().get().getMessage());
+                default -> {
+                    System.out.println("not " + line);
+                    result.getThrowable().get().printStackTrace(System.out);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+"""Builds the starter, its tests and the shop, outside of their sources. A build is kept until its sources change."""
+
+import functools
+import shutil
+import zipfile
+from pathlib import Path
+
+from lib import ROOT
+from lib.downloads import Downloads
+from lib.packages import BUILT, SOURCES, copy_source, digest, packages
+
+HERE = Path(__file__).resolve().parent
+SHOP = ROOT / "docs/examples/shop"
+QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+# With each Boot, a ShedLock and a Redisson of its time.
+BOOTS = {"3.2.12": ("5.16.0", "3.37.0"), "3.5.16": ("6.9.2", "3.52.0"), "4.2.0": ("7.2.1", "4.8.0")}
+
+
+def state(project):
+    return digest(project / "pom.xml", *filter(Path.is_file, project.glob("src/**/*")))
+
+
+class Builds(Downloads):
+    def mvn(self, folder, *words):
+        self.fetch(["mvn", "-B", "-q", *words], cwd=folder, env={"MAVEN_OPTS": " ".join(QUICK_JVM)})
+
+    @functools.cached_property
+    def jars(self):
+        """The library and the starter of this checkout, which are also installed for Maven."""
+        library, folder = packages.java_project() / "target/holdfast-lock-0.3.0.jar", self.home / "starter"
+
+        def make():
+            self.mvn(folder, "org.apache.maven.plugins:maven-install-plugin:3.1.4:install-file", f"-Dfile={library}")
+            shutil.copy(library, folder)
+            self.mvn(copy_source("spring", folder), "-DskipTests", "install")
+
+        self._once(folder, digest(library) + state(SOURCES / "spring"), make)
+        return [folder / library.name, folder / "spring/target/holdfast-spring-boot-starter-0.3.0.jar"]
+
+    @property
+    def tests(self):
+        return self.jars[1].with_name("test-classes")
+
+    def class_path(self, boot, with_redisson=False):
+        """The jars of an application that depends on the starter, with the versions that `boot` selects."""
+        shedlock, redisson = BOOTS[boot]
+        versions = [f"-Dboot.version={boot}", f"-Dshedlock.version={shedlock}"]
+        versions += [f"-Dredisson.version={redisson}"] if with_redisson else []
+        ours, folder = self.jars, self.home / f"boot-{boot}-{with_redisson}"
+        poms = digest(HERE / "pom.xml", SOURCES / "java/pom.xml", SOURCES / "spring/pom.xml")
+        self._once(folder, f"{versions} {poms}", lambda: self.mvn(
+            HERE, "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", *versions,
+            "-DexcludeGroupIds=holdfast", f"-DoutputDirectory={folder}"))
+        return [*ours, *sorted(folder.glob("*.jar"))]
+
+    def shop(self, fenced):
+        """The class path of the shop. Without `fenced`, that attribute is removed from its source."""
+        folder = self.home / ("shop" if fenced else "shop-without-fence")
+
+        def make():
+            copy = shutil.copytree(SHOP, folder / "source", ignore=shutil.ignore_patterns(*BUILT))
+            if not fenced:
+                self.patch(copy / "src/main/java/shop/Shop.java", ", fenced = true", "")
+            self.mvn(copy, "package")
+            # Unpacked, it starts faster.
+            zipfile.ZipFile(copy / "target/shop.jar").extractall(folder)
+            for jar in folder.glob("BOOT-INF/lib/holdfast-*"):
+                jar.unlink()
+
+        ours = self.jars
+        self._once(folder, state(SHOP) + digest(SOURCES / "java/pom.xml", SOURCES / "spring/pom.xml"), make)
+        return [*ours, folder / "BOOT-INF/classes", folder / "BOOT-INF/lib/*"]
+
+
+def java(class_path, *words):
+    return ["java", *QUICK_JVM, "-Xmx512m", "-cp", ":".join(map(str, class_path)), *words]
+
+
+builds = Builds("spring")
