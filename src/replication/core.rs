@@ -4,19 +4,20 @@ use super::log_index::LogIndex;
 use super::members::{MemberChange, Members};
 use super::message::decode;
 use super::mistake::{Mistake, is_made};
+use super::options::RaftOptions;
 use super::snapshot_message::SnapshotMessage;
 use super::store::Store;
 use super::work::{HardState, Outgoing, RaftEntry, Space, Status, Work};
 use crate::journal::{EntryId, NodeId, changes_members};
 use bytes::Bytes;
+use election::Election;
 use raft::eraftpb::{self, Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, StateRole};
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 mod catch_up;
+mod election;
 
 /// Bytes of entries in one message.
 const MESSAGE_BYTES: u64 = 1 << 20;
@@ -24,38 +25,6 @@ const MESSAGE_BYTES: u64 = 1 << 20;
 const MESSAGES_IN_FLIGHT: usize = 256;
 /// A learner that lags by less than this votes from then on.
 const LEARNER_LAG_TICKS: u32 = 100;
-
-/// Options of a node.
-#[derive(Debug, Clone)]
-pub struct RaftOptions {
-    /// The id of this node.
-    pub node: NodeId,
-    /// The members of the cluster before the first entry that changes them.
-    pub members: Members,
-    /// Ticks between two heartbeats of the leader.
-    pub heartbeat_ticks: usize,
-    /// Ticks without a heartbeat after which a node wants to lead; drawn anew each time.
-    pub election_ticks: Range<usize>,
-    /// Seeds these draws.
-    pub seed: u64,
-    /// Whether this node founds the cluster: it has the data, or the lowest id if no node has data. It turns the log of
-    /// a single server into its own. Other nodes are not elected before they have entries, so they cannot found a
-    /// cluster without the data.
-    pub is_founder: bool,
-    /// The id that this node had in an earlier cluster. As a founder it takes the data of that node.
-    pub former: Option<NodeId>,
-    /// Bytes of the newest entries that stay in memory, for followers that lag slightly.
-    pub kept_bytes: usize,
-}
-
-impl RaftOptions {
-    /// A leader is replaced 300 to 500 ms after it has failed.
-    pub fn new(node: NodeId, members: Members, seed: u64) -> Self {
-        let (heartbeat_ticks, election_ticks) = (5, 30..50);
-        let (is_founder, former, kept_bytes) = (false, None, 8 << 20);
-        Self { node, members, heartbeat_ticks, election_ticks, seed, is_founder, former, kept_bytes }
-    }
-}
 
 /// The part of the log that is on disk when a node starts.
 #[derive(Debug, Default)]
@@ -71,22 +40,22 @@ pub(super) struct Saved {
     pub(super) members: Option<Members>,
 }
 
-/// A node that has not answered the leader for so many ticks can store no entries.
-const SILENT_TICKS: u32 = 100;
-/// A leader steps down if it can commit nothing for so many ticks, because no client can renew a lock meanwhile.
-const STALLED_TICKS_MAX: u64 = 200;
 /// The least time between two attempts to send a long entry to a follower whose log is unknown.
 const RESEND_TICKS: u64 = 100;
-/// [`STALLED_TICKS_MAX`] and [`RESEND_TICKS`] grow by one tick for this many bytes of the entries that wait.
+/// [`RaftOptions::stall_ticks_max`] and [`RESEND_TICKS`] grow by one tick for this many bytes of waiting entries.
 const BYTES_PER_TICK: u64 = 100_000;
 
 /// A Raft node without I/O, clock or threads.
 pub(super) struct Core {
     node: RawNode<Store>,
     options: RaftOptions,
-    random: SmallRng,
-    /// The term and role for which the election timeout was drawn.
-    drawn_for: (u64, StateRole),
+    election: Election,
+    /// See [`Core::set_applied`].
+    applied: u64,
+    /// The last entry that the crate has offered to apply. It offers only those that this node has on disk.
+    offered: u64,
+    /// The tick of the last answer of each follower to this leader.
+    answered: BTreeMap<NodeId, u32>,
     /// The members since each of these entries, oldest first. Never empty.
     members: Vec<(u64, Members)>,
     ticks: u32,
@@ -148,15 +117,16 @@ impl Core {
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let node = RawNode::new(&config, store, &logger).expect("the options are valid");
-        let random = SmallRng::seed_from_u64(options.seed);
+        let election = Election::new(options.seed);
         let is_alone = members.voters.keys().eq([&options.node]);
-        let (drawn_for, members) = ((u64::MAX, StateRole::Follower), vec![(0, members)]);
         let mut core = Self {
             node,
             options,
-            random,
-            drawn_for,
-            members,
+            election,
+            applied: commit,
+            offered: commit,
+            answered: BTreeMap::new(),
+            members: vec![(0, members)],
             ticks: 0,
             earlier_last: u64::MAX,
             space: BTreeMap::new(),
@@ -172,34 +142,18 @@ impl Core {
         core
     }
 
-    /// The crate draws from a generator of the thread. Drawn again, so that a seed determines the run.
-    fn draw_election_timeout(&mut self) {
-        let raft = &mut self.node.raft;
-        if self.drawn_for != (raft.term, raft.state) {
-            self.drawn_for = (raft.term, raft.state);
-            raft.set_randomized_election_timeout(self.random.random_range(self.options.election_ticks.clone()));
-        }
+    pub(super) fn options(&self) -> &RaftOptions {
+        &self.options
     }
 
-    /// Time has passed. While its engine `is_behind`, this node can serve no client, so it does not stand for election.
-    pub(super) fn tick(&mut self, is_behind: bool) {
-        if self.ticks.is_multiple_of(self.election_backoff()) {
-            if self.status().leads || !is_behind && (self.options.is_founder || self.status().last > 0) {
-                self.node.tick();
-            } else {
-                // It votes, but does not stand for election.
-                self.node.raft.election_elapsed += 1;
-            }
-        }
-        if !self.node.raft.promotable() && self.node.raft.pass_election_timeout() {
-            // A voter forgets a silent leader when it stands for election. A learner never stands for election.
-            self.node.raft.leader_id = 0;
-        }
-        self.draw_election_timeout();
+    /// Time has passed. A node that `is_unfit` can serve no client, so it does not stand for election.
+    pub(super) fn tick(&mut self, is_unfit: bool) {
+        self.tick_election(is_unfit);
         self.ticks += 1;
         if !self.status().leads {
             let others = self.members().voters.keys().copied().filter(|node| *node != self.options.node);
             self.space = others.map(|node| (node, (Space::UNLIMITED, self.ticks))).collect();
+            self.answered.clear();
         }
         if self.ticks.is_multiple_of(LEARNER_LAG_TICKS) {
             self.earlier_last = self.node.raft.raft_log.last_index();
@@ -208,20 +162,7 @@ impl Core {
         self.unload_entries();
     }
 
-    /// The factor for the election timeout while no node leads. It doubles after each failed election, because on a
-    /// slow disk a vote can take longer than the timeout.
-    fn election_backoff(&self) -> u32 {
-        const DOUBLINGS_MAX: u64 = 4;
-        let raft = &self.node.raft;
-        if raft.leader_id != 0 {
-            return 1;
-        }
-        let (_, committed_term) = raft.raft_log.commit_info();
-        1 << raft.term.saturating_sub(committed_term + 1).min(DOUBLINGS_MAX)
-    }
-
-    /// Must be called with each tick, and with the number of ticks that were due: a slow disk makes the caller skip
-    /// some.
+    /// Must be called with each tick, and with the number of ticks that were due: a pause makes the caller skip some.
     ///
     /// A follower that lags or has a full disk answers heartbeats, so the crate does not notice that no majority stores
     /// entries. If the majority `is_full`, the engine refuses even renewals, so no entry waits. That also counts as
@@ -235,7 +176,7 @@ impl Core {
         // Later entries add no time, or a client that writes all the time could extend the wait forever.
         let ticks_left = match earlier {
             Some(stall) => stall.ticks_left.saturating_sub(due_ticks),
-            None => STALLED_TICKS_MAX + self.node.store().bytes_after(committed) / BYTES_PER_TICK,
+            None => self.options.stall_ticks_max() + self.node.store().bytes_after(committed) / BYTES_PER_TICK,
         };
         self.stall = Some(Stall { committed, ticks_left });
         if ticks_left == 0 {
@@ -266,12 +207,15 @@ impl Core {
         is_repeat
     }
 
-    /// Ends the leadership of this node, unless no other node votes, or it has served no client yet.
-    pub(super) fn step_down(&mut self) {
-        if self.status().leads && self.node.raft.commit_to_current_term() && self.members().voters.len() > 1 {
+    /// Ends the leadership of this node, unless no other node votes, or it has served no client yet. Returns whether it
+    /// has done so.
+    pub(super) fn step_down(&mut self) -> bool {
+        let ends = self.status().leads && self.node.raft.commit_to_current_term() && self.members().voters.len() > 1;
+        if ends {
             self.node.raft.become_follower(self.node.raft.term, 0);
             self.draw_election_timeout();
         }
+        ends
     }
 
     /// Takes a message of another node. Ignores one that is invalid, or not for this node. Returns one about a
@@ -303,7 +247,9 @@ impl Core {
         }
         if let Some(space) = Space::of(&message) {
             self.space.insert(from, (space, self.ticks));
+            self.answered.extend((message.term == self.node.raft.term).then_some((from, self.ticks)));
         }
+        self.observe_election(&message);
         if message.get_msg_type() == MessageType::MsgHeartbeatResponse && self.is_probing(from) {
             // A node that has hung answers thousands of heartbeats at once. For each answer the crate copies entries.
             self.node.raft.max_msg_size = 0;
@@ -315,11 +261,10 @@ impl Core {
         Ok(None)
     }
 
-    /// Removes the answers to heartbeats from the next [`Work`], unless they must wait for a new term. The crate keeps
-    /// a record of each `Work` until it is durable, which can take days on a full disk.
+    /// Removes the answers to heartbeats from the next [`Work`]. They promise only their term, and must not wait for
+    /// entries. Also, the crate keeps a record of each `Work` until it is durable, which can take days.
     pub(super) fn take_heartbeat_answers(&mut self) -> Vec<Outgoing> {
-        let term = self.node.store().hard_state().term;
-        let is_answer = |it: &mut Message| it.get_msg_type() == MessageType::MsgHeartbeatResponse && it.term == term;
+        let is_answer = |it: &mut Message| it.get_msg_type() == MessageType::MsgHeartbeatResponse;
         self.node.raft.msgs.extract_if(.., is_answer).map(Outgoing).collect()
     }
 
@@ -335,22 +280,12 @@ impl Core {
         self.outgoing(to, message)
     }
 
-    /// Messages that prevent an election while this node writes a long entry and does nothing else: the heartbeats of a
-    /// leader, or the answer of a follower.
+    /// Heartbeats that prevent an election while this leader encodes long entries and does nothing else.
     pub(super) fn signs_of_life(&self) -> Vec<Outgoing> {
-        let status = self.status();
-        let (kind, to) = if status.leads {
-            (MessageType::MsgHeartbeat, self.members().iter().map(|(node, _)| node).collect())
-        } else {
-            (MessageType::MsgHeartbeatResponse, vec![status.leader])
-        };
-        let others = to.into_iter().filter(|to| ![0, self.options.node].contains(to));
-        let message = |to| {
-            let mut message = Message::default();
-            message.set_msg_type(kind);
-            self.outgoing(to, message)
-        };
-        others.map(message).collect()
+        let mut heartbeat = Message::default();
+        heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+        let others = self.members().iter().filter(|(node, _)| *node != self.options.node && self.status().leads);
+        others.map(|(to, _)| self.outgoing(to, heartbeat.clone())).collect()
     }
 
     fn outgoing(&self, to: NodeId, message: Message) -> Outgoing {
@@ -422,7 +357,7 @@ impl Core {
     fn promote_learner(&mut self) {
         let progress = self.node.raft.prs();
         let has_caught_up = |node: &&NodeId| {
-            progress.get(**node).is_some_and(|learner| learner.recent_active && learner.matched >= self.earlier_last)
+            progress.get(**node).is_some_and(|learner| self.answers(**node) && learner.matched >= self.earlier_last)
         };
         if let Some(node) = self.members().learners.keys().find(has_caught_up).copied() {
             // If another change is under way, the next tick tries again.
@@ -462,14 +397,18 @@ impl Core {
         let (raft, own) = (&self.node.raft, self.options.node);
         let last = raft.raft_log.last_index();
         let peers = raft.prs().iter().filter(move |(node, _)| **node != own);
-        peers.map(move |(node, progress)| (*node, progress.matched..last, progress.recent_active))
+        peers.map(move |(node, progress)| (*node, progress.matched..last, self.answers(*node)))
+    }
+
+    fn answers(&self, node: NodeId) -> bool {
+        self.answered.get(&node).is_some_and(|tick| self.ticks.wrapping_sub(*tick) <= self.options.answer_ticks_max())
     }
 
     /// How many bytes a majority of the members can still write, minus the uncommitted entries. Correct on the leader
     /// only. The leader's own disk counts as one with space, a node that does not answer as a full one.
     pub(super) fn majority_space(&self) -> Space {
         let of = |node| match self.space.get(node) {
-            Some((_, reported_at)) if self.ticks - reported_at > SILENT_TICKS => Space::NONE,
+            Some((_, reported_at)) if self.ticks - reported_at > self.options.silent_ticks_max() => Space::NONE,
             known => known.map_or(Space::UNLIMITED, |(space, _)| *space),
         };
         let of_majority = |field: fn(Space) -> u64| {
@@ -519,12 +458,27 @@ impl Core {
         work.entries = entries.iter().map(from_entry).collect();
         store.append(entries);
         work.messages_when_durable = ready.take_persisted_messages().into_iter().map(Outgoing).collect();
-        work.committed = ready.take_committed_entries().iter().map(from_entry).collect();
+        self.offered = ready.committed_entries().last().map_or(self.offered, |entry| entry.index);
         self.node.advance_append_async(ready);
-        if let Some(last) = work.committed.last() {
-            self.node.advance_apply_to(last.number);
-        }
+        self.set_applied(self.applied);
         Some(work)
+    }
+
+    /// The committed entry after the applied one. It need not be on the disk of this node. The caller must have taken
+    /// all work.
+    pub(super) fn next_committed(&self) -> Option<RaftEntry> {
+        let number = self.applied + 1;
+        (number <= self.node.raft.raft_log.committed).then(|| from_entry(self.node.store().entry(number)))
+    }
+
+    /// The caller has taken the committed entries up to `number`.
+    pub(super) fn set_applied(&mut self, number: u64) {
+        self.applied = number;
+        self.node.advance_apply_to(number.min(self.offered));
+    }
+
+    pub(super) fn last_applied(&self) -> u64 {
+        self.applied
     }
 
     /// Hard state and entries of all work up to this number are durable.
@@ -544,6 +498,7 @@ impl Core {
                 && (raft.commit_to_current_term() || is_made(Mistake::ServeEarly)),
             last: raft.raft_log.last_index(),
             committed: raft.raft_log.committed,
+            durable: raft.raft_log.persisted,
             memory_bytes: self.node.store().memory_bytes() as u64,
         }
     }

@@ -29,9 +29,8 @@ mod tests {
     use super::*;
     use crate::journal::wal_tests::{entries, open, options, recovered, take_snapshot, write};
     use crate::journal::{Journal, Simulated, Wal};
-    use crate::replication::startup::start_node;
+    use crate::replication::startup::run_node;
     use crate::replication::{Members, Membership, RaftOptions};
-    use crate::time::Clock;
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
     use std::sync::Arc;
@@ -44,8 +43,7 @@ mod tests {
         let options_of_node =
             RaftOptions { is_founder: true, former, ..RaftOptions::new(node, Members::voting([node]), 1) };
         let membership = Membership { options: options_of_node, send: Arc::new(|_, _| ()) };
-        let (wal, writer) = start_node(disk.log_of_node(&options())?, Clock::system(), membership)?;
-        wal.with_thread(writer)
+        run_node(disk.log_of_node(&options())?, membership)
     }
 
     /// The power fails after each operation in turn. The log then belongs to the single server or to the node, and has

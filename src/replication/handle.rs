@@ -7,6 +7,7 @@ use crate::journal::{NodeId, PeerStatus, Wal};
 use bytes::Bytes;
 use std::any::Any;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The Raft node of a log, for other threads.
 #[derive(Clone)]
@@ -23,13 +24,24 @@ impl Wal {
 }
 
 impl NodeHandle {
-    /// Takes a message of another node.
+    /// Takes a message of another node. May send messages before it returns, but never waits.
     pub fn receive(&self, from: NodeId, message: Bytes) {
-        self.node.submit(|inbox| inbox.push_message(from, message));
+        self.node.submit_and_step(|inbox| inbox.push_message(from, message));
     }
 
-    /// Makes this node step down as soon as its disk answers. A new term continues from the newest entry, so the time
-    /// until then shortens no lease.
+    /// The process of another node has ended. If that one has led, the election begins at once.
+    pub(crate) fn note_ended(&self, node: NodeId) {
+        self.node.submit_and_step(|inbox| inbox.ended.push(node));
+    }
+
+    /// The median of the last syncs, or the age of the running operation of the disk if that is greater.
+    pub(crate) fn sync_time(&self) -> Duration {
+        let time = self.node.log.disk_time();
+        Duration::from_micros(time.sync_us().max(time.busy_us(self.node.clock.now_us())).unsigned_abs())
+    }
+
+    /// Makes this node step down with its next tick. A new term continues from the newest entry, so the time until then
+    /// shortens no lease.
     pub fn step_down(&self) {
         self.node.state.note_pause();
     }

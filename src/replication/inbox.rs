@@ -1,5 +1,6 @@
 //! What other threads have for a node, until its next step.
 
+use super::jobs::Outcome;
 use super::members::MemberChange;
 use crate::journal::NodeId;
 use bytes::Bytes;
@@ -11,6 +12,10 @@ pub(super) struct Inbox {
     pub(super) messages: Vec<(NodeId, Bytes)>,
     /// An estimate of the memory that `messages` take, while there are any.
     message_bytes: usize,
+    /// What the log's thread has done, in order.
+    pub(super) outcomes: Vec<Outcome>,
+    /// Nodes whose process has ended.
+    pub(super) ended: Vec<NodeId>,
     /// The newest question whether this node still leads.
     pub(super) question: Option<u64>,
     /// The node to which this one transfers the leadership. The engine has ended its own part.
@@ -21,10 +26,15 @@ pub(super) struct Inbox {
 
 impl Inbox {
     pub(super) fn is_empty(&self) -> bool {
-        self.messages.is_empty() && self.question.is_none() && self.successor.is_none() && self.changes.is_empty()
+        self.messages.is_empty()
+            && self.outcomes.is_empty()
+            && self.ended.is_empty()
+            && self.question.is_none()
+            && self.successor.is_none()
+            && self.changes.is_empty()
     }
 
-    /// Drops the message if too many wait, because a disk can hang for days. Other nodes repeat lost messages.
+    /// Drops the message if too many wait. Other nodes repeat lost messages.
     pub(super) fn push_message(&mut self, from: NodeId, message: Bytes) {
         const MESSAGE_BYTES_MAX: usize = 256 << 20;
         const OVERHEAD_BYTES: usize = 128;

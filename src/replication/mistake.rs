@@ -43,6 +43,12 @@ pub(crate) enum Mistake {
     ProposeLater,
     /// A node confirms entries before they are durable.
     ConfirmBeforeSync,
+    /// After a sync, a node also confirms the entries that have arrived during it.
+    ConfirmLaterEntries,
+    /// A node sends its vote before that is durable.
+    VoteBeforeSync,
+    /// A deposed leader expects all committed entries in its files, although its disk lags.
+    ReadUnstoredEntries,
     /// A new leader continues its own clock, not the server time of the leader before it.
     TrustOwnClock,
     /// A node does not store its vote.

@@ -2,26 +2,30 @@
 //!
 //! This module makes every Raft decision, and only this module uses the crate `raft`. It has no sockets and starts no
 //! thread. Messages leave through [`SendMessage`] and arrive through [`NodeHandle::receive`]; `cluster/` carries them.
-//! The write-ahead log stores batches, the ballot and snapshots, and lends its thread (`journal/wal/replicated.rs`).
+//! The write-ahead log stores batches, the ballot and snapshots, and lends two threads (`journal/wal/replicated.rs`).
 //! One Raft entry holds one batch of that log, or a list of the members.
 //!
 //! # Structures
 //!
 //! ```text
-//! engine -> Wal -> Consensus --+                      +-- LogDriver <- the log's thread
-//!                              v                      v
-//! cluster -> NodeHandle ----> Node <--------------- Driver ----> Storage (batches, ballot, snapshots)
-//!                    (NodeState, Inbox)               |
-//!                                                    Core (the crate `raft`)
+//! engine -> Wal -> Consensus --+      Batcher -> Proposer
+//!                              v                    v          jobs
+//! cluster -> NodeHandle ----> Node <------------> Driver <------------> DiskWorker -> Storage
+//!                    (NodeState, Inbox)             |        outcomes   (on the log's thread)
+//!                                                  Core (the crate `raft`)
 //! ```
 //!
 //! - `Core` (`core.rs`) adapts the crate, without I/O or clock. It takes messages, proposals and ticks, and returns
-//!   `Work` (`work.rs`): what to save, send and apply. `store.rs` keeps the newest entries in memory, and
+//!   `Work` (`work.rs`): what to save and send. `store.rs` keeps the newest entries in memory, and
 //!   `log_index.rs` the places of the others on the disk. `message.rs` and `snapshot_message.rs` encode messages; the
 //!   parser of protobuf never sees them.
-//! - `Driver` (`driver.rs`) does that work on the log's thread, and compacts the log. For a follower that lags, it
-//!   reads the entries since the newest snapshot (`driver/catch_up.rs`). A follower that lags more gets the snapshot
-//!   (`driver/snapshot_transfer.rs`).
+//!   `core/election.rs` decides when the node stands for election, and `options.rs` has the times.
+//! - `Driver` (`driver.rs`) does that work, and compacts the log. For a follower that lags, it sends the entries since
+//!   the newest snapshot (`driver/catch_up.rs`). A follower that lags more gets the snapshot
+//!   (`driver/snapshot_transfer.rs`). The driver runs on the thread that has input for it: that of a connection, that
+//!   of the log, or the node's own one, which brings ticks and the engine's records (`proposer.rs`).
+//! - `DiskWorker` (`disk_worker.rs`) does all that needs the disk (`jobs.rs`). So heartbeats, reads and the commit by
+//!   other disks continue during a sync.
 //! - `Node` (`node.rs`) is what other threads see. Its `NodeState` (`state.rs`) has the role, the commit position and
 //!   the entries that the engine must apply. Its `Inbox` (`inbox.rs`) has the input for the next step. `majority.rs`
 //!   knows how much the disks of the other nodes can still take.
@@ -41,19 +45,24 @@
 //! 5. A snapshot replaces entries only when all of its State is committed and durable.
 //! 6. The members change by one voter at a time. The node stores that such a change is committed before it continues.
 //! 7. A node that has lost its vote or a durable entry stops, because others count on what it has confirmed.
+//! 8. A committed entry may be missing on the disk of the leader. The engine reads only durable entries from the files.
 
 mod core;
+mod disk_worker;
 mod driver;
 mod feature_level;
 mod first_snapshot;
 mod handle;
 mod inbox;
+mod jobs;
 mod log_index;
 mod majority;
 mod members;
 mod message;
 pub(crate) mod mistake;
 mod node;
+mod options;
+mod proposer;
 mod snapshot_message;
 mod startup;
 mod state;
@@ -63,11 +72,11 @@ mod work;
 #[cfg(test)]
 mod stepper;
 
-pub use self::core::RaftOptions;
 pub(crate) use feature_level::{FeatureLevel, LevelSupport};
 pub use handle::NodeHandle;
 pub use members::{MemberChange, Members};
 pub use message::carries_data;
+pub use options::RaftOptions;
 pub use startup::{Membership, SendMessage};
 #[cfg(test)]
 pub(crate) use stepper::Stepper;

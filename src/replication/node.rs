@@ -1,32 +1,47 @@
-//! A Raft node as other threads than that of its log see it. The engine reaches it through the log, as [`Consensus`].
+//! A Raft node as all threads see it. The engine reaches it through the log, as [`Consensus`].
 
+use super::driver::Driver;
 use super::inbox::Inbox;
 use super::majority::MajoritySpace;
 use super::mistake::{Mistake, is_made};
 use super::state::NodeState;
 use crate::journal::{Consensus, Entry, Full, LogHandle, NodeId, PeerStatus, Position, Ticket};
+use crate::time::Clock;
 use parking_lot::Mutex;
 use std::io;
 use std::ops::RangeInclusive;
+use std::sync::{Arc, Weak};
 
 /// What all threads share of a node.
 pub(super) struct Node {
     pub(super) log: LogHandle,
     pub(super) state: NodeState,
     pub(super) majority: MajoritySpace,
-    /// The log's thread locks it while it holds the lock of the log's queue. So its holder must not call the log.
+    pub(super) clock: Arc<Clock>,
     inbox: Mutex<Inbox>,
+    /// It ends with the log.
+    driver: Weak<Mutex<Driver>>,
 }
 
 impl Node {
-    pub(super) fn new(log: LogHandle, state: NodeState) -> Self {
-        Self { majority: MajoritySpace::new(log.segment_bytes()), log, state, inbox: Mutex::default() }
+    pub(super) fn new(log: LogHandle, state: NodeState, clock: Arc<Clock>, driver: Weak<Mutex<Driver>>) -> Self {
+        Self { majority: MajoritySpace::new(log.segment_bytes()), log, state, clock, inbox: Mutex::default(), driver }
     }
 
-    /// Adds input for the next step, and wakes the log's thread.
+    /// Adds input for the next step, and wakes the node's thread.
     pub(super) fn submit(&self, add: impl FnOnce(&mut Inbox)) {
         add(&mut self.inbox.lock());
-        self.log.wake_writer();
+        self.log.wake_batcher();
+    }
+
+    /// Like [`Node::submit`], but the caller takes the step itself, unless another thread is taking one.
+    pub(super) fn submit_and_step(&self, add: impl FnOnce(&mut Inbox)) {
+        let Some(driver) = self.driver.upgrade() else { return };
+        add(&mut self.inbox.lock());
+        match driver.try_lock() {
+            Some(mut driver) => driver.step(None),
+            None => self.log.wake_batcher(),
+        }
     }
 
     pub(super) fn has_input(&self) -> bool {
@@ -93,7 +108,7 @@ impl Consensus for Node {
 
     fn recover(&self, last: Position) -> io::Result<(u64, Position)> {
         let state = &self.state;
-        self.log.wait_until(|| state.is_lost() || state.leads_in().is_none() || state.revealed() >= last)?;
+        self.log.wait_until(|| state.is_lost() || state.leads_in().is_none() || state.last_stored() >= last)?;
         let (number, last) = state.recover();
         self.restart(last);
         Ok((number, last))

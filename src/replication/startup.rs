@@ -1,11 +1,13 @@
 //! Opens the log of a Raft node: finds its entries, checks that the node may use them, and starts the node.
 
-use super::core::RaftOptions;
+use super::disk_worker::DiskWorker;
 use super::driver::Driver;
 use super::first_snapshot::found_cluster;
 use super::log_index::LogIndex;
 use super::members::Members;
 use super::mistake::{Mistake, is_made};
+use super::options::RaftOptions;
+use super::proposer::Proposer;
 use super::state::Committed;
 use super::work::RaftEntry;
 use crate::journal::{
@@ -35,19 +37,33 @@ impl Wal {
     /// # Errors
     /// [`WalError`]
     pub fn open_member(dir: &Path, options: &WalOptions, membership: Membership) -> Result<Self, WalError> {
-        let (wal, writer) = start_node(ClosedLog::of_node(dir, options)?, Clock::system(), membership)?;
-        wal.with_thread(writer)
+        run_node(ClosedLog::of_node(dir, options)?, membership)
     }
 }
 
-/// Opens `log`, and returns the writer that a thread or a simulator must run.
-pub(super) fn start_node(log: ClosedLog, clock: Clock, membership: Membership) -> Result<(Wal, Writer), WalError> {
+/// Opens `log`, and starts its threads.
+pub(super) fn run_node(log: ClosedLog, membership: Membership) -> Result<Wal, WalError> {
+    let (wal, writer, mut proposer) = start_node(log, Clock::system(), membership)?;
+    wal.with_batcher_thread(move || proposer.step())?.with_thread(writer)
+}
+
+/// Opens `log`, and returns the writer and the proposer, which two threads or a simulator must run.
+pub(super) fn start_node(
+    log: ClosedLog,
+    clock: Clock,
+    membership: Membership,
+) -> Result<(Wal, Writer, Proposer), WalError> {
     if let RaftOptions { node, is_founder: true, former, .. } = membership.options {
         found_cluster(&log, node, former)?;
     }
     let ((log, found), clock) = (log.read(0, FoundEntries::after, FoundEntries::add)?, Arc::new(clock));
-    let driver = Driver::open(membership, &log, found, Arc::clone(&clock)).map_err(WalError::Membership)?;
-    log.finish(clock, Some((driver.node(), Box::new(driver))))
+    let jobs = Arc::default();
+    let driver =
+        Driver::open(membership, &log, found, Arc::clone(&clock), Arc::clone(&jobs)).map_err(WalError::Membership)?;
+    let (node, batcher) = (driver.lock().node(), log.batcher());
+    let worker = DiskWorker::new(Arc::clone(&node), Arc::clone(&driver), jobs);
+    let (wal, writer) = log.finish(clock, Some((Arc::clone(&node) as _, Box::new(worker))))?;
+    Ok((wal, writer, Proposer { node, driver, batcher }))
 }
 
 /// The entries of the Raft log that are found on the disk. Only the uncommitted ones stay in memory.

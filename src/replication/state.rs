@@ -1,4 +1,4 @@
-//! What the engine and the log's thread share about a Raft node: its role, how far entries are committed, and the
+//! What the engine and the driver share about a Raft node: its role, how far entries are committed, and the
 //! entries that the engine must apply.
 
 use super::members::Members;
@@ -76,6 +76,11 @@ struct Inner {
     /// The term of positions. Rises with each recovery, so that later positions are greater than lost ones.
     term: u32,
     committed: Committed,
+    /// The last committed entry that the disk of this node has. A follower applies no later one, because it must be
+    /// able to compact its log while its disk is full.
+    stored: Committed,
+    /// The committed entries after that one, each with the index of its last record.
+    unstored: VecDeque<(RaftEntry, u64)>,
     /// How many of the newest committed entries are known to have no records.
     empty_commits: u64,
     /// The newest committed entries, oldest first.
@@ -121,7 +126,7 @@ impl PeerStatus {
     }
 }
 
-/// The state of a node that the engine and the log's thread both change.
+/// The state of a node that the engine and the driver both change.
 #[derive(Default)]
 pub(super) struct NodeState {
     state: Mutex<Inner>,
@@ -136,7 +141,8 @@ pub(super) struct NodeState {
 impl NodeState {
     /// A node that starts with these committed entries.
     pub(super) fn new(term: u32, committed: Committed) -> Self {
-        let state = Inner { term, committed, applied: committed, revealed: committed.index, ..Inner::default() };
+        let (stored, applied) = (committed, committed);
+        let state = Inner { term, committed, stored, applied, revealed: committed.index, ..Inner::default() };
         Self { state: Mutex::new(state), ..Self::default() }
     }
 
@@ -145,7 +151,7 @@ impl NodeState {
         self.has_paused.store(true, Ordering::Relaxed);
     }
 
-    // The log's thread.
+    // The driver.
 
     /// Whether [`NodeState::note_pause`] was called since the last call.
     pub(super) fn take_pause(&self) -> bool {
@@ -228,6 +234,7 @@ impl NodeState {
         state.has_progressed |= state.leads_in.is_some();
         #[cfg(test)]
         state.ledger.push((entry.term, entry.number, crc32c::crc32c(&entry.body)));
+        state.unstored.push_back((entry, index));
         if self.is_lost() && !is_made(Mistake::RevealAfterDeposition) {
             return;
         }
@@ -238,9 +245,22 @@ impl NodeState {
             assert_eq!(index, last, "a snapshot ends with a batch");
             state.snapshot = Some(Snapshot::Committed(state.committed));
         }
-        if state.leads_in.is_none() {
-            state.waiting.push(entry, index);
-            state.ticks_behind.get_or_insert(0);
+    }
+
+    /// The disk of this node has the entries up to `number`.
+    pub(super) fn set_durable(&self, number: u64) {
+        let state = &mut *self.state.lock();
+        let number = if is_made(Mistake::ReadUnstoredEntries) { u64::MAX } else { number };
+        let count = state.unstored.partition_point(|(entry, _)| entry.number <= number);
+        for (entry, index) in state.unstored.drain(..count) {
+            state.stored = Committed { term: entry.term, number: entry.number, index };
+            // An engine that has resigned has executed some of them itself.
+            if state.leads_in.is_none() && !self.is_lost() && entry.number > state.applied.number {
+                state.waiting.push(entry, index);
+                state.ticks_behind.get_or_insert(0);
+                // A new leader must not wait for the next tick.
+                state.has_progressed |= state.status.leads;
+            }
         }
     }
 
@@ -282,7 +302,8 @@ impl NodeState {
     pub(super) fn install_snapshot(&self, last: Committed) {
         let mut state = self.state.lock();
         assert!(state.leads_in.is_none() && last.number > state.committed.number, "only a follower lacks entries");
-        (state.committed, state.empty_commits) = (last, 0);
+        (state.committed, state.stored, state.empty_commits) = (last, last, 0);
+        state.unstored.clear();
         state.waiting = WaitingEntries::default();
         (state.snapshot, state.has_progressed) = (None, true);
         self.is_lost.store(true, Ordering::Release);
@@ -359,10 +380,10 @@ impl NodeState {
         state.committed.number - state.empty_commits..=state.committed.number
     }
 
-    /// The position up to which replies may be sent.
-    pub(super) fn revealed(&self) -> Position {
+    /// The position of the last committed record that the disk of this node has.
+    pub(super) fn last_stored(&self) -> Position {
         let state = self.state.lock();
-        Position { term: state.term, index: state.revealed }
+        Position { term: state.term, index: state.stored.index }
     }
 
     /// What replies may depend on to be sent.
@@ -380,7 +401,7 @@ impl NodeState {
     /// last record then.
     pub(super) fn try_lead(&self) -> Option<Position> {
         let mut state = self.state.lock();
-        let has_applied_all = state.waiting.is_empty() && state.committed.number == state.status.last;
+        let has_applied_all = state.applied.number == state.status.last;
         let is_ready = state.status.accepts && (has_applied_all || is_made(Mistake::ServeEarly));
         if self.is_lost() || state.leads_in.is_some() || state.resigns || !is_ready {
             return None;
@@ -455,10 +476,13 @@ impl NodeState {
             (state.leads_in, state.ticks_behind) = (None, None);
             state.term += 1;
             state.revealed = state.committed.index;
-            state.applied = state.committed;
+            let stored = state.stored;
+            state.applied = stored;
+            // The engine must not find a snapshot in the files whose entries it will also apply.
+            state.snapshot.take_if(|it| matches!(it, Snapshot::Committed(last) if last.number > stored.number));
             self.is_lost.store(false, Ordering::Release);
         }
-        (state.committed.number, Position { term: state.term, index: state.committed.index })
+        (state.stored.number, Position { term: state.term, index: state.stored.index })
     }
 
     /// The engine, whose last record is `last`, begins a snapshot. Returns the index of the last record that the
@@ -488,56 +512,4 @@ impl NodeState {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::journal::{Effects, push_record};
-    use crate::time::Millis;
-
-    fn with_committed_entries(count: u64) -> NodeState {
-        let (node, mut body) = (NodeState::default(), Vec::new());
-        push_record(&mut body, &Entry { at: Millis(1), effects: Effects::default() });
-        (1..=count).for_each(|number| node.commit(RaftEntry { term: 1, number, body: body.clone().into() }, number));
-        node
-    }
-
-    #[test]
-    fn slow_follower_applies_entries_in_several_calls() {
-        let (node, mut calls) = (with_committed_entries(100), 0);
-        let mut applied = Vec::new();
-        let mut apply = |position: Position, _| {
-            node.set_peers(std::iter::empty());
-            applied.push(position.index);
-            Ok(())
-        };
-        while node.is_behind() {
-            node.take_committed(&mut apply).expect("valid records");
-            calls += 1;
-        }
-        assert_eq!((calls, applied), (20, (1..=100).collect()));
-    }
-
-    #[test]
-    fn follower_is_far_behind_while_hundreds_of_megabytes_wait() {
-        let (node, body) = (NodeState::default(), bytes::Bytes::from(vec![0; 1 << 20]));
-        for number in 1..=257 {
-            assert!(!node.is_far_behind());
-            node.commit(RaftEntry { term: 1, number, body: body.clone() }, number);
-        }
-        assert!(node.is_far_behind());
-        node.state.lock().waiting.pop();
-        assert!(!node.is_far_behind());
-    }
-
-    #[test]
-    fn node_cannot_lead_while_it_applies_a_slow_entry() {
-        let node = with_committed_entries(1);
-        let mut apply = |_, _| {
-            assert!(node.is_behind() && node.has_applied_entries());
-            (0..100).for_each(|_| node.set_peers(std::iter::empty()));
-            assert!(!node.has_applied_entries());
-            Ok(())
-        };
-        node.take_committed(&mut apply).expect("a valid record");
-        assert!(!node.is_behind() && node.has_applied_entries());
-    }
-}
+mod tests;

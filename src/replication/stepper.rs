@@ -1,7 +1,8 @@
-//! Runs the writer of a Raft node in the hands of a simulator.
+//! Runs the two threads of a Raft node in the hands of a simulator.
 
 use super::handle::NodeHandle;
 use super::members::{MemberChange, Members};
+use super::proposer::Proposer;
 use super::startup::{Membership, start_node};
 use super::state::Ledger;
 use super::work::Status;
@@ -9,10 +10,13 @@ use crate::journal::{Next, NodeId, Simulated, Task, Wal, WalError, WalOptions, W
 use crate::time::Clock;
 use bytes::Bytes;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// The writer of a log, and the way by which messages reach it.
+/// The writer and the proposer of a node, and the way by which messages reach it.
 pub(crate) struct Stepper {
     writer: Writer,
+    /// `None` after its end.
+    proposer: Option<Proposer>,
     handle: NodeHandle,
 }
 
@@ -24,9 +28,16 @@ impl Stepper {
         clock: Clock,
         membership: Membership,
     ) -> Result<(Wal, Self), WalError> {
-        let (wal, writer) = start_node(disk.log_of_node(options)?, clock, membership)?;
+        let (wal, writer, proposer) = start_node(disk.log_of_node(options)?, clock, membership)?;
         let handle = wal.node().expect("it is a member");
-        Ok((wal, Self { writer, handle }))
+        Ok((wal, Self { writer, proposer: Some(proposer), handle }))
+    }
+
+    /// See [`Proposer::step`].
+    pub(crate) fn step(&mut self) -> Option<Duration> {
+        let wait = self.proposer.as_mut()?.step();
+        self.proposer.take_if(|_| wait.is_none());
+        wait
     }
 
     /// What the writer does next.
@@ -73,7 +84,6 @@ mod tests {
     use crate::replication::RaftOptions;
     use crate::time::{LoggedTime, Machine, Millis};
     use parking_lot::Mutex;
-    use std::time::Duration;
 
     /// The engine opens files, too. If it hangs on the disk first, it appends no entry that the writer would hang on.
     #[test]
@@ -85,6 +95,7 @@ mod tests {
         let (_wal, mut writer) = Stepper::open(&disk, &WalOptions::default(), clock, membership).expect("no log");
         let mut works_after = |us| {
             machine.advance_us(us);
+            writer.step();
             while let Next::Perform(task) = writer.next() {
                 if !writer.perform(task) {
                     return false;
@@ -131,6 +142,7 @@ mod tests {
         /// Returns the number of the leader's last batch.
         fn work(&mut self) -> u64 {
             for (_, writer) in &mut self.nodes {
+                writer.step();
                 while let Next::Perform(task) = writer.next() {
                     assert!(writer.perform(task));
                 }
@@ -175,7 +187,7 @@ mod tests {
             if is_delivered {
                 pair.deliver();
             }
-            assert_eq!(pair.nodes[0].1.next(), Next::Wait(Some(Duration::from_micros(100))));
+            assert_eq!(pair.nodes[0].1.step(), Some(Duration::from_micros(100)));
             pair.machine.advance_us(100);
             assert_eq!(pair.work(), first + 1);
         }
@@ -190,7 +202,10 @@ mod tests {
         let (mut wal, mut writer) =
             Stepper::open(&Simulated::default(), &WalOptions::default(), clock, membership).expect("no log");
         wal.close().expect("a sound disk");
-        writer.receive(8, vec![0]);
+        assert_eq!(writer.step(), None);
+        // A heartbeat from node 8 to node 7, whose term 1 the node would have to store.
+        let numbers = [7_u64, 8, 1, 0, 0, 0, 0, 0].map(u64::to_le_bytes).concat();
+        writer.receive(8, [&[4, 0], &numbers[..], &[0; 4]].concat());
         assert_eq!(writer.next(), Next::Perform(Task::End));
     }
 }

@@ -46,6 +46,11 @@ impl Store {
         self.unloaded + self.entries.len() as u64
     }
 
+    /// Panics unless the entry is in memory.
+    pub(super) fn entry(&self, number: u64) -> &Entry {
+        &self.entries[(number - self.unloaded - 1) as usize]
+    }
+
     /// The size of the entries in memory after `number`.
     pub(super) fn bytes_after(&self, number: u64) -> u64 {
         self.entries.iter().rev().take_while(|entry| entry.index > number).map(|entry| entry.data.len() as u64).sum()
@@ -113,10 +118,6 @@ impl Store {
     /// The followers that need a snapshot, since the last call.
     pub(super) fn take_lagging(&mut self) -> BTreeSet<NodeId> {
         self.lagging.take()
-    }
-
-    pub(super) fn hard_state(&self) -> &HardState {
-        &self.hard_state
     }
 
     pub(super) fn set_hard_state(&mut self, hard_state: HardState) {

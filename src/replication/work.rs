@@ -33,8 +33,8 @@ impl Outgoing {
         Some((self.0.to, message::encode(&self.0)?))
     }
 
-    pub(super) fn answers_heartbeat(&self) -> bool {
-        self.0.get_msg_type() == raft::eraftpb::MessageType::MsgHeartbeatResponse
+    pub(super) fn term(&self) -> u64 {
+        self.0.term
     }
 
     /// Tells the leader how many bytes this node can still write.
@@ -83,8 +83,6 @@ pub(super) struct Work {
     pub(super) entries: Vec<RaftEntry>,
     /// To be sent once hard state and entries are durable: they promise that.
     pub(super) messages_when_durable: Vec<Outgoing>,
-    /// To be applied.
-    pub(super) committed: Vec<RaftEntry>,
     /// The newest question that the other nodes have confirmed.
     pub(super) confirmed: Option<u64>,
 }
@@ -115,6 +113,8 @@ pub(crate) struct Status {
     pub(crate) last: u64,
     /// Number of the last committed entry.
     pub(crate) committed: u64,
+    /// Number of the last entry on the disk of this node.
+    pub(crate) durable: u64,
     /// The memory that the entries of this node take.
     pub(crate) memory_bytes: u64,
 }

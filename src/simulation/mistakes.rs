@@ -177,6 +177,56 @@ fn a_reply_waits_until_a_majority_has_synced() {
 }
 
 #[test]
+fn a_sync_does_not_count_for_entries_that_arrive_during_it() {
+    reveals(Mistake::ConfirmLaterEntries, |world| {
+        let old = world.wait_for_leader(None);
+        world.pass(300);
+        world.slow_disks.extend(1..4);
+        world.request(old, "other", "SET other a");
+        world.pass(20);
+        assert_eq!(world.ask(old, "a", "SET lock a NX"), text("+OK"));
+        for id in 1..4 {
+            world.crash(id, 0.0);
+            world.restart_after(id, 10);
+        }
+        let new = world.wait_for_leader(None);
+        world.pass(200);
+        assert_eq!(world.ask(new, "b", "GET lock"), text("\"a\""));
+    });
+}
+
+#[test]
+fn a_vote_leaves_only_when_it_is_durable() {
+    reveals(Mistake::VoteBeforeSync, |world| {
+        let old = world.wait_for_leader(None);
+        world.pass(300);
+        let stalled = old % 3 + 1;
+        world.stall_disk(stalled, 2_000);
+        world.kill(old);
+        world.pass(1_000);
+        world.crash(stalled, 0.0);
+        world.isolate(stalled);
+        world.restart_after(stalled, 10);
+        world.pass(100);
+    });
+}
+
+#[test]
+fn a_deposed_leader_keeps_the_committed_entries_that_its_disk_lacks() {
+    reveals(Mistake::ReadUnstoredEntries, |world| {
+        let old = world.wait_for_leader(None);
+        world.pass(300);
+        world.stall_disk(old, 3_000);
+        assert_eq!(world.ask(old, "a", "SET lock a NX"), text("+OK"));
+        world.isolate(old);
+        world.wait_for_leader(Some(old));
+        world.cut.clear();
+        world.pass(4_000);
+        world.assert_converged();
+    });
+}
+
+#[test]
 fn a_node_remembers_its_term_and_vote() {
     reveals(Mistake::ForgetVote, |world| {
         world.wait_for_leader(None);

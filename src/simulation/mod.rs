@@ -6,6 +6,7 @@
 //! messages, slow disks, clocks that run at different speeds, and nodes that are lost, replaced, added or removed.
 //! `modes.rs` adds clients that wait for shared locks and for several keys, and run into deadlocks.
 //! `planned.rs` changes the leader and stops nodes after such faults, with clients that never connect again.
+//! `stalls.rs` has slow links and disks, with the default election timeout.
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
@@ -26,6 +27,7 @@ mod seeds;
 mod sessions;
 mod settings;
 mod snapshots;
+mod stalls;
 mod transfers;
 mod workload;
 mod world;

@@ -270,7 +270,7 @@ impl Workload {
         let id = world.leader().filter(|_| world.random.random_ratio(2, 3)).unwrap_or(any);
         let kept = world.random.random_range(0.0..=1.0);
         let ms = world.random.random_range(1..600);
-        match world.random.random_range(0..16) {
+        match world.random.random_range(0..19) {
             0 | 1 => {
                 world.crash(id, kept);
                 world.restart_after(id, ms);
@@ -289,6 +289,16 @@ impl Workload {
                 world.step_wall_clock(id, step_ms);
             }
             13 => world.stop(id, ms % 4 > 0, ms),
+            14 => world.stall_disk(id, 2 * ms),
+            15 => {
+                // The power fails after the others have continued without this disk.
+                world.stall_disk(id, ms);
+                world.crash_after_operations(id, ms as u64 % 8);
+            }
+            16 => {
+                world.kill(id);
+                world.restart_after(id, ms);
+            }
             _ => world.heal(),
         }
     }

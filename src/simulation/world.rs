@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 mod planned;
 mod routes;
@@ -38,6 +39,10 @@ pub(super) const ENTRIES_STORED: u8 = 1;
 pub(super) const CAMPAIGN_NOW: u8 = 7;
 const SNAPSHOT_PART: u8 = 10;
 const SNAPSHOT_REQUEST: u8 = 11;
+/// Types of messages whose sender must have stored their term: also the request for a vote, the vote, and the answer to
+/// a heartbeat. And the place of the term in a message.
+const PROMISE_TERM: [u8; 4] = [ENTRIES_STORED, 2, 3, 5];
+const TERM_BYTES: Range<usize> = 18..26;
 
 /// Messages that nodes have sent: sender, receiver, bytes.
 type Sent = Arc<Mutex<Vec<(NodeId, NodeId, Vec<u8>)>>>;
@@ -48,6 +53,8 @@ enum Event {
     /// A node may have something to do.
     Wake(NodeId),
     Message(NodeId, NodeId, Vec<u8>),
+    /// The first node notices that the process of the second has ended.
+    Ended(NodeId, NodeId),
     Request(NodeId, String, String),
     Reply(String, Option<String>),
     Resume(Box<Move>),
@@ -74,7 +81,10 @@ struct Server {
     stage: Stage,
     stepper: Stepper,
     background: Arc<Background>,
+    /// Whether the writer performs a task.
     is_busy: bool,
+    /// The term of the node when the last step of the writer began.
+    stepped_term: u64,
     /// When the node wakes up by itself.
     wake_us: i64,
     /// The engine runs a slow command until then.
@@ -95,7 +105,9 @@ struct Node {
     seen_us: i64,
     starts: u64,
     paused_until_us: i64,
-    /// The newest term that the node has stored.
+    /// No operation of its disk ends before this time.
+    disk_stalled_until_us: i64,
+    /// The newest term that the node has stored or promised.
     stored_term: u64,
     /// The last entry that it has committed since its start.
     committed: Option<u64>,
@@ -114,6 +126,7 @@ impl Node {
             seen_us: now_us,
             starts: 0,
             paused_until_us: 0,
+            disk_stalled_until_us: 0,
             stored_term: 0,
             committed: None,
             server: None,
@@ -134,6 +147,10 @@ pub(super) struct World {
     pub(super) lost: Option<(NodeId, u8)>,
     /// Share of the messages that are lost, and of those that arrive twice, the second time late.
     pub(super) loss: f64,
+    /// Each message takes this much longer.
+    pub(super) delay_us: i64,
+    /// That of the nodes that start from now on.
+    pub(super) election_timeout: Duration,
     /// The longest sync of a disk.
     pub(super) sync_us_max: i64,
     /// Nodes whose syncs take 50 ms.
@@ -178,6 +195,8 @@ impl World {
             cut: BTreeSet::new(),
             lost: None,
             loss: 0.0,
+            delay_us: 0,
+            election_timeout: Duration::from_millis(300),
             sync_us_max: 2_000,
             slow_disks: BTreeSet::new(),
             compaction: (i64::MAX as u64, 0),
@@ -239,7 +258,7 @@ impl World {
                 Route::Closing(_) | Route::Closed => return self.replies.push((client.clone(), None)),
             },
             Event::Done(id, ..) | Event::Wake(id) | Event::Message(_, id, _) | Event::Tick(id, _) => *id,
-            Event::Planned(id, ..) => *id,
+            Event::Planned(id, ..) | Event::Ended(id, _) => *id,
             Event::Reply(client, text) => return self.replies.push((client.clone(), text.clone())),
             Event::Restart(id) if self.nodes.contains_key(id) => return self.restart(*id),
             Event::Restart(_) | Event::Resume(_) => return,
@@ -255,6 +274,10 @@ impl World {
             // Messages wait in the sockets, and are not read in the order in which they came.
             let late_us = if matches!(event, Event::Message(..)) { self.random.random_range(0..3_000) } else { 0 };
             return self.add(paused_us + late_us, event);
+        }
+        let stalled_us = self.nodes[&node].disk_stalled_until_us - self.now_us;
+        if stalled_us > 0 && matches!(event, Event::Done(..)) {
+            return self.add(stalled_us, event);
         }
         if self.nodes[&node].server.is_some() && self.nodes[&node].disk.has_failed() {
             // Without power it does not even refuse a request.
@@ -283,6 +306,7 @@ impl World {
                 assert!(is_open, "the log of node {node} has failed");
             }
             Event::Message(from, _, bytes) => server.stepper.receive(from, bytes),
+            Event::Ended(_, ended) => server.stepper.handle().note_ended(ended),
             Event::Tick(_, start) if start == starts => {
                 if server.engine_free_us <= now_us {
                     server.stage.engine.tick();
@@ -325,6 +349,7 @@ impl World {
     fn restart(&mut self, id: NodeId) {
         self.advance_clock(id);
         let (sent, seed, (log_bytes, kept_bytes)) = (Arc::clone(&self.sent), self.random.random(), self.compaction);
+        let options = RaftOptions::new(id, Members::voting(NODES), seed).with_election_timeout(self.election_timeout);
         let node = self.node(id);
         if node.server.is_some() {
             return;
@@ -333,11 +358,7 @@ impl World {
         node.committed = None;
         let clock = |logged| Clock::resume(node.machine.clone(), logged);
         let membership = Membership {
-            options: RaftOptions {
-                is_founder: id == 1,
-                kept_bytes,
-                ..RaftOptions::new(id, Members::voting(NODES), seed)
-            },
+            options: RaftOptions { is_founder: id == 1, kept_bytes, ..options },
             send: Arc::new(move |to, bytes| sent.lock().push((id, to, bytes))),
         };
         let options = WalOptions { segment_bytes: SEGMENT_BYTES, ..WalOptions::default() };
@@ -366,6 +387,7 @@ impl World {
             stepper,
             background,
             is_busy,
+            stepped_term: node.stored_term,
             wake_us,
             engine_free_us,
             timers_ran: Millis::default(),
@@ -377,7 +399,7 @@ impl World {
         self.start_task(id);
     }
 
-    /// Has a node begin its next task, unless it is busy.
+    /// Runs the proposer of a node, and has its writer begin the next task, unless that is busy.
     fn start_task(&mut self, id: NodeId) {
         let sync_us = match self.random.random_range(0..100) {
             _ if self.slow_disks.contains(&id) => 50_000,
@@ -387,28 +409,44 @@ impl World {
         let now_us = self.now_us;
         let node = self.node(id);
         let start = node.starts;
-        let Some(server) = node.server.as_mut().filter(|server| !server.is_busy) else { return };
-        match server.stepper.next() {
-            Next::Perform(task) => {
-                server.is_busy = true;
-                let takes_us = if task == Task::Sync { sync_us } else { 20 };
-                self.add(takes_us, Event::Done(id, start, task));
-            }
-            Next::Wait(time) => {
-                node.stored_term = server.stepper.status().term;
-                let time_us = 100 + time.map_or(10_000, |time| time.as_micros() as i64);
-                if server.wake_us <= now_us || server.wake_us > now_us + time_us {
-                    server.wake_us = now_us + time_us;
-                    self.add(time_us, Event::Wake(id));
-                }
-            }
+        let Some(server) = node.server.as_mut() else { return };
+        let before = server.stepper.status();
+        let mut wait = server.stepper.step().unwrap_or_else(|| panic!("the log of node {id} has failed"));
+        let (status, mut done) = (server.stepper.status(), None);
+        if (before.term, before.leads, before.accepts) != (status.term, status.leads, status.accepts) {
+            // The engine must follow.
+            wait = Duration::ZERO;
         }
+        match (!server.is_busy).then(|| server.stepper.next()) {
+            Some(Next::Perform(task)) => {
+                server.is_busy = true;
+                let saves_ballot =
+                    task == Task::Step && std::mem::replace(&mut server.stepped_term, status.term) < status.term;
+                done =
+                    Some((if task == Task::Sync || saves_ballot { sync_us } else { 20 }, Event::Done(id, start, task)));
+            }
+            Some(Next::Wait(time)) => {
+                node.stored_term = node.stored_term.max(status.term);
+                wait = wait.min(time.unwrap_or(wait));
+            }
+            None => {}
+        }
+        let time_us = 100 + wait.as_micros() as i64;
+        if server.wake_us <= now_us || server.wake_us > now_us + time_us + 100 {
+            server.wake_us = now_us + time_us;
+            self.add(time_us, Event::Wake(id));
+        }
+        done.into_iter().for_each(|(takes_us, event)| self.add(takes_us, event));
     }
 
     /// Gives the messages that nodes have sent to the network.
     fn deliver(&mut self) {
         let sent = std::mem::take(&mut *self.sent.lock());
         for (from, to, bytes) in sent {
+            if let Some(node) = self.nodes.get_mut(&from).filter(|_| PROMISE_TERM.contains(&bytes[0])) {
+                let term = u64::from_le_bytes(bytes[TERM_BYTES].try_into().expect("eight bytes"));
+                node.stored_term = node.stored_term.max(term);
+            }
             self.snapshot_parts += u64::from(bytes[0] == SNAPSHOT_PART);
             self.snapshot_requests += u64::from(bytes[0] == SNAPSHOT_REQUEST);
             let is_lost = self.cut.contains(&(from, to)) || self.lost == Some((from, bytes[0]));
@@ -420,7 +458,7 @@ impl World {
                 self.add(late_us, Event::Message(from, to, bytes.clone()));
             }
             let time_us = self.random.random_range(50..600);
-            self.add(time_us, Event::Message(from, to, bytes));
+            self.add(self.delay_us + time_us, Event::Message(from, to, bytes));
         }
     }
 

@@ -180,7 +180,7 @@ pub(crate) fn entries_of_batch(body: &[u8]) -> Option<Vec<Entry>> {
 }
 
 /// How many records `body` consists of; `None` if it is invalid.
-pub(super) fn count_records(mut body: &[u8]) -> Option<u32> {
+pub(crate) fn count_records(mut body: &[u8]) -> Option<u32> {
     let mut count = 0;
     while !body.is_empty() && !changes_members(body) {
         let (head, rest) = body.split_at_checked(RECORD_HEAD)?;

@@ -19,13 +19,16 @@
 //! The log reserves disk space ahead, so that locks can be renewed and released on a full disk (`reserve/`).
 //!
 //! The log of a Raft node has the same files and the same thread, but `replication` decides what it writes and what is
-//! committed. `replicated.rs` is the whole interface between the two.
+//! committed. A second thread passes the records to it (`batcher.rs`), and never waits for the disk. `replicated.rs` is
+//! the whole interface between the two modules.
 //!
 //! After a failed sync the server ends: the state of the written pages is unknown, and a second sync would report
 //! success.
 
+mod batcher;
 mod contents;
 mod disk;
+mod disk_time;
 mod error;
 mod files;
 mod frame;
@@ -81,7 +84,7 @@ pub struct Wal {
     disk: Arc<dyn Disk>,
     manifest: Arc<Manifest>,
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
     /// The term of new positions.
     term: u32,
     /// Index of the newest record.
@@ -318,7 +321,7 @@ impl Journal for Wal {
 
     fn close(&mut self) -> Result<(), String> {
         self.shared.close();
-        if let Some(thread) = self.thread.take() {
+        for thread in self.threads.drain(..) {
             // A panic of the thread was reported when it happened.
             let _ = thread.join();
         }

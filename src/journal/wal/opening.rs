@@ -1,6 +1,7 @@
 //! Opens a log, in three steps: check and repair the directory ([`ClosedLog`]), read the files ([`OpeningLog`]), and
 //! begin to write ([`Wal`]). The owner of a replicated log acts between the steps.
 
+use super::batcher::Batcher;
 use super::contents::{Contents, check_usable};
 use super::disk::{Directory, Disk, is_gone};
 use super::files::{BatchStart, End, Files, Span, Tail, drop_cached_tail, segment_name, snapshot_name};
@@ -16,6 +17,7 @@ use crate::journal::{Position, Snapshot};
 use crate::time::{Clock, LoggedTime};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 impl Wal {
     /// Whether there is a log in the directory `dir`. Also true if `dir` cannot be read: opening the log reports that.
@@ -56,7 +58,21 @@ impl Wal {
     /// Starts the thread that runs the `writer` of this log.
     pub(crate) fn with_thread(mut self, writer: Writer) -> Result<Self, WalError> {
         let thread = std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run());
-        self.thread = Some(thread.map_err(WalError::io("the log's thread"))?);
+        self.threads.push(thread.map_err(WalError::io("the log's thread"))?);
+        Ok(self)
+    }
+
+    /// Starts the thread that owns the [`Batcher`]. It calls `step` until that returns `None`. In between it waits for
+    /// new work, at most for the returned time.
+    pub(crate) fn with_batcher_thread(
+        mut self,
+        mut step: impl FnMut() -> Option<Duration> + Send + 'static,
+    ) -> Result<Self, WalError> {
+        let run = move || std::iter::from_fn(&mut step).for_each(std::thread::park_timeout);
+        let thread = std::thread::Builder::new().name("replication".to_owned()).spawn(run);
+        let thread = thread.map_err(WalError::io("the thread of the replication"))?;
+        self.shared.batcher_thread.get_or_init(|| thread.thread().clone());
+        self.threads.push(thread);
         Ok(self)
     }
 }
@@ -208,6 +224,16 @@ impl OpeningLog {
         self.manifest.parts().ballot
     }
 
+    /// A Raft node must make exactly one.
+    pub(crate) fn batcher(&self) -> Batcher {
+        Batcher::new(Arc::clone(&self.shared))
+    }
+
+    /// Index of the last record in the files.
+    pub(crate) fn last_record(&self) -> u64 {
+        self.last.index
+    }
+
     pub(crate) fn handle(&self) -> LogHandle {
         LogHandle(Arc::clone(&self.shared))
     }
@@ -231,11 +257,11 @@ impl OpeningLog {
         reserve::restore_at_start(&*disk, &shared, &contents.files);
         let mut writer = Writer::new(Arc::clone(&shared), log, clock, driver);
         writer.prepare().map_err(WalError::io("the newest segment"))?;
-        let (thread, checked, anchor, lock) = (None, contents.snapshot, logged_time.anchor, None);
+        let (threads, checked, anchor, lock) = (Vec::new(), contents.snapshot, logged_time.anchor, None);
         // A node of a cluster counts only what is committed.
         let last = consensus.as_ref().map_or(last, |consensus| consensus.committed().position.index);
         let wal =
-            Wal { disk, manifest, shared, thread, term, last, logged_time, anchor, checked, records, consensus, lock };
+            Wal { disk, manifest, shared, threads, term, last, logged_time, anchor, checked, records, consensus, lock };
         Ok((wal, writer))
     }
 }

@@ -10,7 +10,10 @@ use bytes::Bytes;
 /// The thread writes a queue of this size without waiting for [`Shared::flush`](super::shared::Shared::flush).
 pub(super) const FLUSHED_BYTES: usize = 1 << 20;
 
-/// The work that waits for the log's thread.
+/// Larger buffers are freed after use.
+pub(super) const KEPT_BYTES: usize = 4 << 20;
+
+/// The work that waits for the log's thread. In a cluster, the batcher takes the records and the snapshot.
 #[derive(Default)]
 pub(super) struct Queue {
     /// A batch without its head.
@@ -26,7 +29,7 @@ pub(super) struct Queue {
     pub(super) free_bytes: u64,
     /// The records are to be written now. Until then they wait, so that one write takes more of them.
     pub(super) flush_wanted: bool,
-    /// In a cluster, the last batch is not committed yet. A flush has no effect meanwhile (`writer/schedule.rs`).
+    /// In a cluster, the last batch is not committed yet. A flush has no effect meanwhile (`batcher.rs`).
     pub(super) ignores_flush: bool,
     /// A caller waits until all records are durable.
     pub(super) sync_wanted: bool,
@@ -35,6 +38,8 @@ pub(super) struct Queue {
     /// The thread waits for work.
     pub(super) is_idle: bool,
     pub(super) is_closing: bool,
+    /// In a cluster, the Raft node has taken its last records.
+    pub(super) has_batcher_ended: bool,
     pub(super) has_snapshot_under_way: bool,
     /// The snapshot of a Raft node that only has to be committed.
     pub(super) snapshot: Option<Box<SnapshotWriter>>,
@@ -44,6 +49,20 @@ impl Queue {
     /// The bytes of the records in `batch`.
     pub(super) fn record_bytes(&self) -> usize {
         self.batch.len() - BATCH_HEAD
+    }
+
+    /// Removes the records from `batch`.
+    pub(super) fn take_batch(&mut self) -> Bytes {
+        self.records = 0;
+        if self.batch.len() > KEPT_BYTES {
+            // Spare capacity would count for `maxmemory`.
+            self.batch.shrink_to_fit();
+            return Bytes::from(std::mem::replace(&mut self.batch, vec![0; BATCH_HEAD])).slice(BATCH_HEAD..);
+        }
+        let records = Bytes::copy_from_slice(&self.batch[BATCH_HEAD..]);
+        self.batch.truncate(BATCH_HEAD);
+        self.batch.shrink_to(KEPT_BYTES);
+        records
     }
 
     /// Whether it has records for which a caller waits.

@@ -2,12 +2,13 @@
 //! nothing about them.
 //!
 //! `replication` implements two traits: [`Consensus`] answers the engine, and [`LogDriver`] runs on the log's thread.
-//! It opens the log with [`ClosedLog`], writes it through [`Storage`], and reaches it from other threads through
-//! [`LogHandle`].
+//! It opens the log with [`ClosedLog`], takes the engine's records from the [`Batcher`], writes through [`Storage`],
+//! and reaches the log from other threads through [`LogHandle`].
 
+pub(crate) use super::batcher::{Appended, Batcher};
 pub(crate) use super::disk::is_full;
 pub(crate) use super::files::Span;
-pub(crate) use super::frame::{MEMBERS_MARK, Place, changes_members, entries_of_batch};
+pub(crate) use super::frame::{MEMBERS_MARK, Place, changes_members, count_records, entries_of_batch};
 pub(crate) use super::log::PIECE_BYTES;
 pub(crate) use super::manifest::Ballot;
 pub(crate) use super::opening::{ClosedLog, OpeningLog, StoredBatch};
@@ -16,13 +17,14 @@ pub(crate) use super::storage::{ReceivedSnapshot, Storage};
 pub(crate) use super::writer::Writer;
 
 use super::PeerStatus;
+use super::disk_time::DiskTime;
 use super::shared::Shared;
 use crate::journal::{Entry, Full, NodeId, Position, Ticket};
-use bytes::Bytes;
 use std::any::Any;
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Decides whether the engine leads, and which entries are committed. A method that has the name of one of
 /// [`Journal`](crate::journal::Journal) has its contract. `last` is the newest record of the engine.
@@ -42,8 +44,8 @@ pub(crate) trait Consensus: Any + Send + Sync {
     /// The greatest ticket whose output can be sent.
     fn committed(&self) -> Ticket;
     fn is_lost(&self) -> bool;
-    /// Waits until `last` is committed or lost. Returns the number of the batch up to which the engine must rebuild its
-    /// State, and the position of the last record up to there.
+    /// Waits until `last` is lost, or committed and durable. Returns the number of the batch up to which the engine
+    /// must rebuild its State, and the position of the last record up to there.
     fn recover(&self, last: Position) -> io::Result<(u64, Position)>;
     /// Notes whether the engine reads the log to rebuild its State.
     fn set_reading(&self, is_reading: bool);
@@ -58,34 +60,19 @@ pub(crate) trait Consensus: Any + Send + Sync {
 
 /// Decides what the log's thread writes. After an error the log fails.
 pub(crate) trait LogDriver: Send {
-    /// Whether it needs a step although the engine has appended nothing. Called under the lock of the log's queue.
+    /// Whether it has work for a step. Called under the lock of the log's queue.
     /// [`LogHandle::wake_writer`] makes the thread ask again.
     fn has_input(&self) -> bool;
     /// When it needs the next step at the latest.
-    fn next_tick_us(&self) -> i64;
-    /// Whether it leads, and has proposed a batch that is not committed yet.
-    fn awaits_commit(&self) -> bool;
+    fn next_step_us(&self) -> i64;
     /// Whether batches wait for space on the disk.
     fn wants_space(&self) -> bool;
-    /// Takes all input, and does the work that follows from it. The thread syncs after that.
-    fn step(&mut self, log: &mut Storage<'_>, appended: Appended) -> io::Result<()>;
-    /// All that was written is durable. Does the work that follows from this.
+    /// Does all work that has arrived. The thread syncs after that.
+    fn step(&mut self, log: &mut Storage<'_>) -> io::Result<()>;
+    /// All that was written is durable.
     fn synced(&mut self, log: &mut Storage<'_>) -> io::Result<()>;
-    /// Whether something has changed since the last call that the engine acts on.
-    fn take_progress(&self) -> bool;
     /// The engine has had the log look for a file that a restart needs, and that someone has deleted.
     fn check_files(&mut self, deleted_file: Option<String>) -> io::Result<()>;
-}
-
-/// What the engine has passed to the log since the last step.
-pub(crate) struct Appended {
-    /// The records of each batch.
-    pub(crate) batches: Vec<Bytes>,
-    /// The term of their positions, and the index of the last record.
-    pub(crate) term: u32,
-    pub(crate) last: u64,
-    /// A complete snapshot that is not published yet.
-    pub(crate) snapshot: Option<Box<SnapshotWriter>>,
 }
 
 /// The log, for any thread.
@@ -97,7 +84,49 @@ impl LogHandle {
         self.0.wake_writer();
     }
 
-    /// Waits until `is_done`, which a step or a sync can change. Fails if the log has failed.
+    /// Unparks the thread of [`Wal::with_batcher_thread`](super::Wal::with_batcher_thread).
+    pub(crate) fn wake_batcher(&self) {
+        self.0.wake_consumer();
+    }
+
+    /// No batch waits for its commit, so the next flush has its effect.
+    pub(crate) fn end_gathering(&self) {
+        self.0.queue().ignores_flush = false;
+    }
+
+    /// Wakes the engine, and the threads in [`LogHandle::wait_until`].
+    pub(crate) fn report_progress(&self) {
+        self.0.report_progress();
+    }
+
+    /// Ends the log: no record is committed any more.
+    pub(crate) fn fail(&self, error: &io::Error) {
+        self.0.fail(error);
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.0.failure().is_some()
+    }
+
+    pub(crate) fn disk_time(&self) -> &DiskTime {
+        &self.0.disk_time
+    }
+
+    /// Counts a batch that waits for the log's thread, until [`LogHandle::remove_unwritten`].
+    pub(crate) fn add_unwritten(&self, bytes: usize) {
+        self.0.unwritten_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn remove_unwritten(&self, bytes: usize) {
+        self.0.unwritten_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Whether so many batches wait for the disk that the node must take no more.
+    pub(crate) fn is_disk_far_behind(&self) -> bool {
+        self.0.is_disk_far_behind()
+    }
+
+    /// Waits until `is_done`, and looks after each [`LogHandle::report_progress`]. Fails if the log has failed.
     pub(crate) fn wait_until(&self, is_done: impl Fn() -> bool) -> io::Result<()> {
         self.0.wait_until(is_done)
     }

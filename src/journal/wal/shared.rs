@@ -1,5 +1,6 @@
 //! What the engine and the log's thread share: the queue of records, and how far they are written.
 
+use super::disk_time::DiskTime;
 use super::frame::{BATCH_HEAD, push_record};
 use super::queue::{FLUSHED_BYTES, Queue};
 use super::reserve::{Space, SpaceStatus};
@@ -8,10 +9,14 @@ use super::status::WalStatus;
 use super::{FsyncPolicy, NO_SPACE, WalOptions, log_warning};
 use crate::journal::{Callback, Entry, Position};
 use crate::limits::JOURNAL_QUEUE_BYTES_MAX;
-use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::thread::Thread;
+
+/// A Raft node takes no further entries while more bytes than this wait for its own disk.
+const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 /// The state that both sides see.
 pub(super) struct Shared {
@@ -19,6 +24,11 @@ pub(super) struct Shared {
     queue: Mutex<Queue>,
     /// Wakes the thread.
     pub(super) work: Condvar,
+    /// In a cluster, the thread that takes the records. It parks while it has no work.
+    pub(super) batcher_thread: OnceLock<Thread>,
+    /// In a cluster, the bytes of the batches that Raft has, and the log's thread has not written yet.
+    pub(super) unwritten_bytes: AtomicU64,
+    pub(super) disk_time: DiskTime,
     /// Wakes those that wait until a record is durable.
     progress: Condvar,
     policy: AtomicU8,
@@ -55,6 +65,9 @@ impl Shared {
             is_cluster,
             queue: Mutex::new(Queue { batch: vec![0; BATCH_HEAD], last, ..Queue::default() }),
             work: Condvar::new(),
+            batcher_thread: OnceLock::new(),
+            unwritten_bytes: AtomicU64::new(0),
+            disk_time: DiskTime::default(),
             progress: Condvar::new(),
             policy: AtomicU8::new(options.fsync as u8),
             term: AtomicU32::new(term),
@@ -112,7 +125,7 @@ impl Shared {
         queue.records += 1;
         let bytes = (queue.batch.len() - before) as u64;
         self.space.count_record(&mut queue, bytes);
-        let (last, wake) = (queue.last, queue.batch.len() > FLUSHED_BYTES && std::mem::take(&mut queue.is_idle));
+        let (last, wake) = (queue.last, queue.batch.len() > FLUSHED_BYTES && self.take_idle(&mut queue));
         let queued_bytes = queue.batch.len();
         drop(queue);
         if queued_bytes > JOURNAL_QUEUE_BYTES_MAX && !self.space.refuses_writes() {
@@ -121,7 +134,7 @@ impl Shared {
             self.refuse_writes("the disk does not keep up".to_owned(), free);
         }
         if wake {
-            self.work.notify_one();
+            self.wake_consumer();
         }
         last
     }
@@ -130,11 +143,29 @@ impl Shared {
     pub(super) fn flush(&self) {
         let mut queue = self.queue.lock();
         queue.flush_wanted = queue.records > 0 && !queue.ignores_flush;
-        let wake = queue.flush_wanted && std::mem::take(&mut queue.is_idle);
+        let wake = queue.flush_wanted && self.take_idle(&mut queue);
         drop(queue);
         if wake {
-            self.work.notify_one();
+            self.wake_consumer();
         }
+    }
+
+    /// Whether the thread that takes the records may be waiting. The caller must wake it then.
+    fn take_idle(&self, queue: &mut Queue) -> bool {
+        self.is_cluster || std::mem::take(&mut queue.is_idle)
+    }
+
+    /// Wakes the thread that takes the records.
+    pub(super) fn wake_consumer(&self) {
+        match self.batcher_thread.get() {
+            Some(thread) => thread.unpark(),
+            None => _ = self.work.notify_one(),
+        }
+    }
+
+    /// Whether a Raft node must take no further entries, because they would fill the memory.
+    pub(super) fn is_disk_far_behind(&self) -> bool {
+        self.unwritten_bytes.load(Ordering::Relaxed) > UNWRITTEN_BYTES_MAX
     }
 
     /// The term of the next record.
@@ -254,7 +285,7 @@ impl Shared {
                 return Err(io::Error::other(text));
             }
             queue.sync_wanted = true;
-            self.work.notify_one();
+            self.wake_consumer();
             self.progress.wait(&mut queue);
         }
         Ok(())
@@ -271,7 +302,7 @@ impl Shared {
     /// Has the thread sync when it has written the queued records.
     pub(super) fn sync_soon(&self) {
         self.queue.lock().sync_wanted = true;
-        self.work.notify_one();
+        self.wake_consumer();
     }
 
     /// Whether a snapshot may begin: only one can be under way.
@@ -283,10 +314,8 @@ impl Shared {
     pub(super) fn end_batch(&self) {
         let mut queue = self.queue.lock();
         if queue.records > 0 {
-            let batch = Bytes::copy_from_slice(&queue.batch[BATCH_HEAD..]);
+            let batch = queue.take_batch();
             queue.full_batches.push(batch);
-            queue.batch.truncate(BATCH_HEAD);
-            queue.records = 0;
         }
     }
 
@@ -296,7 +325,7 @@ impl Shared {
         // After the thread has ended, it would stay there.
         if !queue.is_closing {
             queue.snapshot = Some(snapshot);
-            self.work.notify_one();
+            self.wake_consumer();
         }
     }
 
@@ -383,6 +412,6 @@ impl Shared {
     /// Has the thread write and sync all records, and end.
     pub(super) fn close(&self) {
         self.queue.lock().is_closing = true;
-        self.work.notify_one();
+        self.wake_consumer();
     }
 }

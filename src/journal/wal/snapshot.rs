@@ -209,11 +209,6 @@ impl Snapshot for SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Index of the last record that the snapshot covers.
-    pub(crate) fn index(&self) -> u64 {
-        self.index
-    }
-
     /// Must be called after the last entry. The file is durable then.
     pub(super) fn complete_file(&mut self) -> io::Result<()> {
         let sum = crc32c::crc32c_append(self.sum, &self.frames.to_le_bytes());

@@ -3,7 +3,7 @@
 
 use super::disk::{DiskFile, unless_full};
 use super::files::{Span, keep_snapshots, segment_name, snapshot_name};
-use super::frame::{BATCH_HEAD, Batch, Place, count_records};
+use super::frame::{BATCH_HEAD, Batch, Place};
 use super::log::Log;
 use super::manifest::Ballot;
 use super::reserve::{free_space_for_download, rename_on_full_disk};
@@ -36,17 +36,15 @@ impl ReceivedSnapshot {
 }
 
 impl Storage<'_> {
-    /// Writes a batch, which replaces those with its number and later ones. Returns how many records it has, and where
-    /// it is. Calls `progress` between the pieces of a long batch. If the disk is full, the caller may write the batch
-    /// again.
-    pub(crate) fn append(&mut self, place: Place, body: &[u8], progress: &dyn Fn()) -> io::Result<(u32, Span)> {
+    /// Writes a batch of `records` records, which replaces those with its number and later ones. Returns where it is.
+    /// Calls `progress` between the pieces of a long batch. If the disk is full, the caller may write the batch again.
+    pub(crate) fn append(&mut self, place: Place, body: &[u8], records: u32, progress: &dyn Fn()) -> io::Result<Span> {
         let mut batch = Vec::with_capacity(BATCH_HEAD + body.len());
         batch.resize(BATCH_HEAD, 0);
         batch.extend_from_slice(body);
-        let records = count_records(body).ok_or(io::ErrorKind::InvalidData)?;
         let span = self.log.write_in_pieces(&mut batch, records, place, Some(progress))?;
         self.shared.space.count_stored_batch(body.len() as u64);
-        Ok((records, span))
+        Ok(span)
     }
 
     /// Reads the entries of this term with these `numbers`, which `span` begins with. The text of an error is complete.
@@ -69,16 +67,6 @@ impl Storage<'_> {
             Ok((EntryId { term, number }, bytes.slice_ref(batch.body())))
         };
         numbers.map(read_entry).collect()
-    }
-
-    /// Index of the last record that was written.
-    pub(crate) fn last(&self) -> u64 {
-        self.log.last()
-    }
-
-    /// Index of the last durable record.
-    pub(crate) fn durable(&self) -> u64 {
-        self.log.durable()
     }
 
     /// Whether a batch is written but not durable.
@@ -106,7 +94,7 @@ impl Storage<'_> {
         self.log.manifest().set_ballot(ballot)
     }
 
-    /// Writes and syncs without a change. Does not return while the disk hangs.
+    /// Writes and syncs twice, without a change. Does not return while the disk hangs.
     pub(crate) fn probe_disk(&self) -> io::Result<()> {
         self.log.manifest().update(|_| ()).or_else(unless_full)
     }

@@ -11,18 +11,15 @@ pub(crate) use schedule::{Next, Task};
 use super::disk::{can_succeed_later, unless_full};
 use super::frame::{BATCH_HEAD, Place};
 use super::log::Log;
-use super::replicated::{Appended, LogDriver};
+use super::queue::KEPT_BYTES;
+use super::replicated::LogDriver;
 use super::reserve::Keeper;
 use super::shared::Shared;
 use super::storage::Storage;
 use super::{FsyncPolicy, log_warning};
 use crate::time::Clock;
-use bytes::Bytes;
 use std::io;
 use std::sync::Arc;
-
-/// Larger buffers are freed after use.
-const KEPT_BYTES: usize = 4 << 20;
 
 /// What the log's thread owns.
 pub(crate) struct Writer {
@@ -32,17 +29,13 @@ pub(crate) struct Writer {
     clock: Arc<Clock>,
     /// Time of the last sync.
     synced_us: i64,
-    /// How long the last sync took.
-    sync_us: i64,
-    /// When the Raft node last took records; `None` if the next ones have waited long enough since.
-    proposed_us: Option<i64>,
     /// The buffer that the queue does not have.
     batch: Vec<u8>,
     /// Records in `batch` that are not written yet.
     unwritten: u32,
     /// An attempt to write `batch` may have changed files of the log.
     has_begun_batch: bool,
-    /// In a cluster, the Raft node that decides what is written.
+    /// In a cluster, the part of the Raft node that decides what is written.
     driver: Option<Box<dyn LogDriver>>,
 }
 
@@ -50,8 +43,8 @@ impl Writer {
     pub(super) fn new(shared: Arc<Shared>, log: Log, clock: Arc<Clock>, driver: Option<Box<dyn LogDriver>>) -> Self {
         let (synced_us, keeper) = (clock.now_us(), Keeper::new(Arc::clone(&shared), Arc::clone(&clock), &log));
         let batch = vec![0; BATCH_HEAD];
-        let (sync_us, proposed_us, unwritten, has_begun_batch) = (0, None, 0, false);
-        Self { shared, log, keeper, clock, synced_us, sync_us, proposed_us, batch, unwritten, has_begun_batch, driver }
+        let (unwritten, has_begun_batch) = (0, false);
+        Self { shared, log, keeper, clock, synced_us, batch, unwritten, has_begun_batch, driver }
     }
 
     #[cfg(test)]
@@ -104,6 +97,7 @@ impl Writer {
             Task::Check => self.check(),
             Task::End => self.end(),
         };
+        self.shared.disk_time.end();
         if let Err(error) = &done {
             self.shared.fail(error);
         }
@@ -154,7 +148,7 @@ impl Writer {
             self.batch.len() - BATCH_HEAD
         ));
         self.end_batch()?;
-        self.report_progress();
+        self.shared.report_progress();
         Ok(true)
     }
 
@@ -198,58 +192,21 @@ impl Writer {
         Ok(())
     }
 
-    /// Passes all input to the Raft node.
+    /// Does the work that the Raft node has for the disk.
     fn step(&mut self) -> io::Result<()> {
-        let appended = self.take_appended();
         let driver = self.driver.as_mut().expect("only a node of a cluster takes steps");
-        driver.step(&mut Storage { log: &mut self.log, shared: &self.shared }, appended)?;
+        driver.step(&mut Storage { log: &mut self.log, shared: &self.shared })?;
         if driver.wants_space() {
             self.keeper.wait_for_space_of_node(&self.log);
         }
-        self.report_progress();
         self.end_batch()
-    }
-
-    /// Leaves records that are not due, at most until the next tick. Otherwise each message of another node would cause
-    /// a small batch.
-    fn take_appended(&mut self) -> Appended {
-        let is_tick = self.driver.as_ref().is_some_and(|driver| driver.next_tick_us() <= self.clock.now_us());
-        let mut queue = self.shared.queue();
-        let is_due = queue.is_due() || queue.is_awaited() || is_tick && !queue.ignores_flush;
-        (queue.flush_wanted, queue.sync_wanted) = (false, false);
-        let mut batches = std::mem::take(&mut queue.full_batches);
-        if is_due && queue.records > 0 {
-            (queue.records, queue.ignores_flush, self.proposed_us) = (0, true, Some(self.clock.now_us()));
-            std::mem::swap(&mut queue.batch, &mut self.batch);
-            batches.push(if self.batch.len() > KEPT_BYTES {
-                // Spare capacity would count for `maxmemory`.
-                self.batch.shrink_to_fit();
-                Bytes::from(std::mem::replace(&mut self.batch, vec![0; BATCH_HEAD])).slice(BATCH_HEAD..)
-            } else {
-                Bytes::copy_from_slice(&self.batch[BATCH_HEAD..])
-            });
-        }
-        Appended { batches, term: self.shared.term(), last: queue.last, snapshot: queue.snapshot.take() }
-    }
-
-    /// Wakes all that wait for what the last task has changed.
-    fn report_progress(&self) {
-        if self.driver.as_ref().is_some_and(|driver| !driver.awaits_commit()) {
-            self.shared.queue().ignores_flush = false;
-        }
-        if self.driver.as_ref().is_none_or(|driver| driver.take_progress()) {
-            self.shared.report_progress();
-        } else {
-            self.shared.wake_waiting_threads();
-        }
     }
 
     fn sync(&mut self) -> io::Result<()> {
         if self.log.is_dirty() {
             let start_us = self.clock.now_us();
             self.log.sync()?;
-            self.sync_us = self.clock.now_us() - start_us;
-            self.shared.count_sync(self.sync_us);
+            self.shared.count_sync(self.clock.now_us() - start_us);
         }
         self.synced_us = self.clock.now_us();
         if let Some(driver) = &mut self.driver {
@@ -268,7 +225,9 @@ impl Writer {
     /// Must be called after a sync.
     fn report_durable(&mut self) -> io::Result<()> {
         self.shared.set_durable(self.log.durable());
-        self.report_progress();
+        if self.driver.is_none() {
+            self.shared.report_progress();
+        }
         // After the callback, so that no reply waits for it.
         self.log.fill().or_else(unless_full)
     }

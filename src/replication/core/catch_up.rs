@@ -42,8 +42,11 @@ impl Core {
         wanted
     }
 
-    /// Sends the entries of a run that [`Core::take_wanted_runs`] has just returned.
-    pub(in crate::replication) fn send_stored(&mut self, to: NodeId, entries: Vec<(EntryId, Bytes)>) {
+    /// Sends the entries of a run that [`Core::take_wanted_runs`] has returned in this `term`.
+    pub(in crate::replication) fn send_stored(&mut self, to: NodeId, term: u64, entries: Vec<(EntryId, Bytes)>) {
+        if !self.status().leads || term != self.node.raft.term || self.node.raft.prs().get(to).is_none() {
+            return;
+        }
         let convert = |(EntryId { term, number }, body)| to_entry(RaftEntry { term, number, body });
         self.node.mut_store().lend(entries.into_iter().map(convert).collect());
         if self.is_probing(to) {

@@ -2,6 +2,8 @@
 
 use super::*;
 
+const STALLED_TICKS_MAX: u64 = 200;
+
 #[test]
 fn node_with_an_older_copy_of_its_log_stops() {
     let mut core = Core::new(RaftOptions::new(1, Members::voting([1, 2, 3]), 0), Saved::default());
@@ -125,10 +127,9 @@ fn leader_sends_one_entry_after_many_answers_of_a_node_that_has_hung() {
 }
 
 #[test]
-fn heartbeats_cause_no_work_once_their_term_is_stored() {
+fn heartbeats_cause_no_work_in_a_known_term() {
     let mut core = founder();
     receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });
-    assert!(core.take_heartbeat_answers().is_empty());
     assert_eq!(work(&mut core).len(), 1);
     receive(&mut core, MessageType::MsgHeartbeat, Message { term: 1, ..Message::default() });
     assert_eq!(core.take_heartbeat_answers().len(), 1);

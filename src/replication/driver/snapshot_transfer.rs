@@ -9,14 +9,14 @@
 //! on disk, and needs no messages about snapshots itself.
 
 use super::Driver;
-use crate::journal::{Ballot, EntryId, NodeId, ReceivedSnapshot, SoundSnapshot, Storage, is_full};
+use crate::journal::{Ballot, NodeId, SoundSnapshot};
+use crate::replication::jobs::{DownloadJob, DownloadOutcome, Job};
 use crate::replication::members::Members;
 use crate::replication::mistake::{Mistake, is_made};
 use crate::replication::snapshot_message::{SnapshotMessage, SnapshotPart};
 use crate::replication::state::Committed;
 use crate::replication::work::HardState;
 use bytes::Bytes;
-use std::io;
 
 /// Bytes of a part. In tests a snapshot has several parts, too.
 const PART_BYTES: u64 = if cfg!(test) { 100 } else { 1 << 20 };
@@ -29,14 +29,20 @@ const RETRY_US: i64 = 2_000_000;
 
 /// A snapshot that this node receives.
 pub(super) struct Download {
-    file: ReceivedSnapshot,
     /// The node that sends it. The file of another node has other bytes, even if it ends with the same entry.
     from: NodeId,
-    last: EntryId,
-    /// Number of the next part.
-    next: u64,
-    /// When the last part came, or the node last asked for one.
-    asked_us: i64,
+    /// The part that the node needs next.
+    next: SnapshotPart,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The node has asked for the next part at this time.
+    Asked(i64),
+    Writing,
+    /// The node takes no entries meanwhile, because they would follow the wrong ones in the log.
+    Installing,
 }
 
 impl Driver {
@@ -53,121 +59,103 @@ impl Driver {
         let Some(newest) = self.snapshots.first() else { return };
         let part = SnapshotPart { last: newest.last, length: newest.bytes, number: 0 };
         for to in lagging {
-            self.send_about_snapshot(to, SnapshotMessage::Send(part.clone(), Bytes::new()));
+            self.send_part(to, part.clone(), Bytes::new());
         }
     }
 
-    fn send_about_snapshot(&self, to: NodeId, message: SnapshotMessage) {
-        self.send_all(vec![self.core.about_snapshot(to, message)]);
+    pub(super) fn send_part(&mut self, to: NodeId, part: SnapshotPart, bytes: Bytes) {
+        self.send_all(vec![self.core.about_snapshot(to, SnapshotMessage::Send(part, bytes))]);
     }
 
-    pub(super) fn take_snapshot_message(
-        &mut self,
-        log: &mut Storage<'_>,
-        from: NodeId,
-        message: SnapshotMessage,
-        now_us: i64,
-    ) -> io::Result<()> {
-        let received = match message {
-            SnapshotMessage::Request(part) => {
-                self.send_part(log, from, part);
-                return Ok(());
-            }
+    pub(super) fn installs_snapshot(&self) -> bool {
+        self.download.as_ref().is_some_and(|download| download.stage == Stage::Installing)
+    }
+
+    pub(super) fn take_snapshot_message(&mut self, from: NodeId, message: SnapshotMessage, now_us: i64) {
+        match message {
+            SnapshotMessage::Request(part) => self.read_part(from, part),
             // An earlier leader still answers requests. Its parts would restart the download from the new one forever.
-            SnapshotMessage::Send(..) if from != self.core.status().leader => return Ok(()),
-            SnapshotMessage::Send(part, bytes) => self.receive_part(log, from, &part, &bytes, now_us),
-        };
-        match received {
-            Err(error) if is_full(&error) => {
-                tracing::warn!(limited = true, "Cannot store a snapshot of the leader: {error}");
-                (self.download, self.next_download_us) = (None, now_us + RETRY_US);
-                log.give_up_received_snapshot();
-                Ok(())
-            }
-            received => received,
-        }
-    }
-
-    /// Sends the part that a follower has asked for. If the log has removed the snapshot, the next offer names another.
-    fn send_part(&self, log: &Storage<'_>, to: NodeId, part: SnapshotPart) {
-        let Some(snapshot) = self.snapshots.iter().find(|snapshot| snapshot.last == part.last) else { return };
-        match log.read_snapshot(snapshot.index, part.number * PART_BYTES, PART_BYTES as usize) {
-            Ok(bytes) => self.send_about_snapshot(to, SnapshotMessage::Send(part, bytes.into())),
-            Err(error) => tracing::warn!("{error}"),
-        }
-    }
-
-    /// Takes a part, or an offer without bytes, and asks for the next part.
-    fn receive_part(
-        &mut self,
-        log: &mut Storage<'_>,
-        from: NodeId,
-        part: &SnapshotPart,
-        bytes: &[u8],
-        now_us: i64,
-    ) -> io::Result<()> {
-        if self.core.has_entry(part.last) {
-            // The leader does not know that, and would offer it forever.
-            if self.core.last_durable() >= part.last.number && !is_made(Mistake::IgnoreOldSnapshot) {
-                self.send_all(vec![self.core.confirm_entries(from, part.last.number)]);
-            }
-            return Ok(());
-        }
-        match self.download.as_mut().filter(|download| download.from == from) {
-            Some(download) if download.last == part.last && download.next == part.number && !bytes.is_empty() => {
-                download.file.write_at(bytes, part.number * PART_BYTES)?;
-                (download.next, download.asked_us) = (part.number + 1, now_us);
-                if part.number % UNSYNCED_PARTS == UNSYNCED_PARTS - 1 {
-                    download.file.sync()?;
+            SnapshotMessage::Send(..) if from != self.core.status().leader => {}
+            SnapshotMessage::Send(part, _) if self.core.has_entry(part.last) => {
+                // The leader does not know that, and would offer it forever.
+                if self.core.last_durable() >= part.last.number && !is_made(Mistake::IgnoreOldSnapshot) {
+                    self.send_in_saved_term(vec![self.core.confirm_entries(from, part.last.number)]);
                 }
             }
-            Some(download) if now_us - download.asked_us < REPEAT_US || is_made(Mistake::AskOnce) => return Ok(()),
-            Some(download) if download.last == part.last => download.asked_us = now_us,
-            _ if now_us < self.next_download_us => return Ok(()),
-            _ => {
-                // Reserves the space, so that the leader sends nothing to a node that cannot store all of it.
-                let file = log.receive_snapshot(part.length)?;
-                self.download = Some(Download { file, from, last: part.last, next: 0, asked_us: now_us });
-            }
+            SnapshotMessage::Send(part, bytes) => self.receive_part(from, part, bytes, now_us),
         }
-        let next = self.download.as_ref().map_or(0, |download| download.next);
-        if next * PART_BYTES >= part.length {
-            return self.install_snapshot(log, from, now_us);
-        }
-        self.send_about_snapshot(from, SnapshotMessage::Request(SnapshotPart { number: next, ..part.clone() }));
-        Ok(())
     }
 
-    /// Replaces the log by the snapshot that was received.
-    fn install_snapshot(&mut self, log: &mut Storage<'_>, from: NodeId, now_us: i64) -> io::Result<()> {
-        let Some(Download { mut file, last, .. }) = self.download.take() else { return Ok(()) };
-        let index = log.complete_snapshot(&mut file, last)?;
-        if !is_made(Mistake::InstallBeforeSync) {
-            file.sync()?;
-        }
-        // If it is damaged, a later offer of the leader begins again.
-        let checked = log.check_received_snapshot(index);
-        let Some((Ok(members), snapshot)) = checked.map(|snapshot| (Members::of_snapshot(&snapshot), snapshot)) else {
-            self.next_download_us = now_us + RETRY_US;
-            return Ok(());
+    /// Reads the part that a follower has asked for. If the log has removed the snapshot, the next offer names another.
+    fn read_part(&mut self, to: NodeId, part: SnapshotPart) {
+        let Some(snapshot) = self.snapshots.iter().find(|snapshot| snapshot.last == part.last) else { return };
+        let bytes = part.number * PART_BYTES..(part.number + 1) * PART_BYTES;
+        self.jobs.push(Job::ReadPart { to, part, index: snapshot.index, bytes });
+    }
+
+    /// Takes a part, or an offer without bytes.
+    fn receive_part(&mut self, from: NodeId, part: SnapshotPart, bytes: Bytes, now_us: i64) {
+        let is_recent = match self.download.as_ref().map(|download| download.stage) {
+            Some(Stage::Writing | Stage::Installing) => return,
+            Some(Stage::Asked(asked_us)) => now_us - asked_us < REPEAT_US || is_made(Mistake::AskOnce),
+            None => false,
         };
-        let ballot = Ballot { committed: last.number, ..self.ballot };
-        // If the disk is too full for this, nothing has changed, and a later offer begins again.
-        log.install_snapshot(&snapshot, ballot)?;
-        self.ballot = ballot;
+        match self.download.as_mut().filter(|download| download.from == from) {
+            Some(download) if download.next == part && !bytes.is_empty() => {
+                (download.next.number, download.stage) = (part.number + 1, Stage::Writing);
+                let (offset, syncs) = (part.number * PART_BYTES, download.next.number.is_multiple_of(UNSYNCED_PARTS));
+                self.jobs.push(Job::Download(DownloadJob::Write { bytes, offset, syncs }));
+            }
+            Some(_) if is_recent => {}
+            Some(download) if (download.next.last, download.next.length) == (part.last, part.length) => {
+                self.continue_download(DownloadOutcome::Continues, now_us);
+            }
+            _ if now_us < self.next_download_us => {}
+            _ => {
+                self.jobs.push(Job::Download(DownloadJob::Begin(part.length)));
+                self.download =
+                    Some(Download { from, next: SnapshotPart { number: 0, ..part }, stage: Stage::Writing });
+            }
+        }
+    }
+
+    /// Asks for the next part, or installs the complete snapshot. After a failure, a later offer begins again.
+    pub(super) fn continue_download(&mut self, outcome: DownloadOutcome, now_us: i64) {
+        let Download { from, next, .. } = self.download.take().expect("each job belongs to the download");
+        let stage = match outcome {
+            DownloadOutcome::Failed => return self.next_download_us = now_us + RETRY_US,
+            DownloadOutcome::Installed(snapshot, members) => return self.restart_after(snapshot, members, from),
+            // Entries have arrived meanwhile. The node may have confirmed some that the snapshot lacks.
+            DownloadOutcome::Continues if self.core.has_entry(next.last) => return,
+            DownloadOutcome::Continues if next.number * PART_BYTES < next.length => {
+                self.send_all(vec![self.core.about_snapshot(from, SnapshotMessage::Request(next.clone()))]);
+                Stage::Asked(now_us)
+            }
+            DownloadOutcome::Continues => {
+                let ballot = Ballot { committed: next.last.number, ..self.ballot };
+                self.jobs.push(Job::Download(DownloadJob::Install { last: next.last, ballot }));
+                Stage::Installing
+            }
+        };
+        self.download = Some(Download { from, next, stage });
+    }
+
+    /// Continues after the snapshot of the node `from`, which has replaced the log.
+    fn restart_after(&mut self, snapshot: SoundSnapshot, members: Option<Members>, from: NodeId) {
+        let SoundSnapshot { last, index, .. } = snapshot;
+        self.ballot.committed = last.number;
         let hard_state = HardState { term: self.ballot.term, vote: self.ballot.vote, committed: last.number };
         self.core.install_snapshot(hard_state, last, members);
         self.node.state.set_members(self.core.members());
-        self.committed = last.number;
+        self.last_record = index;
         self.last_records.clear();
-        self.unwritten.clear();
-        self.unsent.clear();
+        self.promises.forget();
         self.snapshots = vec![snapshot];
         self.node.state.set_status(self.core.status());
         self.node.state.install_snapshot(Committed::new(last, index));
         tracing::info!("Received a snapshot of the leader, with all entries up to {}", last.number);
-        self.send_all(vec![self.core.confirm_entries(from, last.number)]);
+        self.send_in_saved_term(vec![self.core.confirm_entries(from, last.number)]);
         // If the engine still reads older files, it gets an error and begins again.
-        log.remove_replaced_files()
+        self.jobs.push(Job::RemoveReplacedFiles);
     }
 }

@@ -80,6 +80,32 @@ impl World {
         self.node(id).paused_until_us = end_us;
     }
 
+    /// The disk of a node ends no operation for this time.
+    pub(in crate::simulation) fn stall_disk(&mut self, id: NodeId, ms: i64) {
+        let end_us = self.now_us + ms * 1000;
+        self.node(id).disk_stalled_until_us = end_us;
+    }
+
+    /// The process of a node ends. The nodes that it can reach notice that, one after the other.
+    pub(in crate::simulation) fn kill(&mut self, id: NodeId) {
+        self.crash(id, 1.0);
+        for other in self.ids() {
+            let after_us = 3 * self.delay_us + self.random.random_range(600..=self.delay_us + 20_000);
+            if other != id && !self.cut.contains(&(id, other)) {
+                self.add(after_us, Event::Ended(other, id));
+            }
+        }
+    }
+
+    /// The highest term of a node that runs.
+    pub(in crate::simulation) fn term(&self) -> u64 {
+        self.nodes.values().filter_map(|node| Some(node.server.as_ref()?.stepper.status().term)).max().unwrap_or(0)
+    }
+
+    pub(in crate::simulation) fn sync_time_ms(&mut self, id: NodeId) -> u128 {
+        self.server(id).stepper.handle().sync_time().as_millis()
+    }
+
     /// The engine of a node runs a slow command. The other threads continue.
     pub(in crate::simulation) fn occupy_engine(&mut self, id: NodeId, ms: i64) {
         let end_us = self.now_us + ms * 1000;
@@ -253,11 +279,12 @@ impl World {
         self.assert_converged();
     }
 
-    /// Waits until a node has all entries.
+    /// Waits until a node has all entries on its disk.
     pub(in crate::simulation) fn wait_for_entries(&mut self, id: NodeId) {
         for _ in 0..4_000 {
             let server = self.nodes[&id].server.as_ref().expect("it runs");
-            if server.stepper.status().committed == self.committed.len() as u64 {
+            let status = server.stepper.status();
+            if status.committed.min(status.durable) == self.committed.len() as u64 {
                 return;
             }
             self.pass(1);

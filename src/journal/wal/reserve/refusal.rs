@@ -48,7 +48,7 @@ impl Shared {
     /// Sets the free space of the log to `free` bytes. Returns how many of them the queued records leave.
     pub(super) fn set_free(&self, free: u64) -> u64 {
         let mut queue = self.queue();
-        queue.free_bytes = free.saturating_sub(queue.batch.len() as u64);
+        queue.free_bytes = free.saturating_sub(queue.batch.len() as u64 + self.unwritten_bytes.load(Ordering::Relaxed));
         self.space.free_bytes.store(queue.free_bytes, Ordering::Relaxed);
         queue.free_bytes
     }
@@ -63,7 +63,8 @@ impl Shared {
     /// Must be called when the writer has written all records that it took, and has reserved space for more.
     pub(super) fn reset_backlog(&self) {
         let queue = self.queue();
-        self.space.backlog_bytes.store(queue.record_bytes() as u64, Ordering::Relaxed);
+        let bytes = queue.record_bytes() as u64 + self.unwritten_bytes.load(Ordering::Relaxed);
+        self.space.backlog_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Whether the data are too large for the log to take more.

@@ -4,7 +4,6 @@ use super::Writer;
 use crate::journal::FsyncPolicy;
 use crate::journal::wal::queue::Queue;
 use crate::journal::wal::replicated::LogDriver;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Idle time before a mark is written.
@@ -16,9 +15,6 @@ const SECOND_US: i64 = 1_000_000;
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 /// Time between two checks whether a background sync has ended.
 const POLL_US: i64 = 5_000;
-/// In a cluster, records wait for the batch before them for at most so many times its sync, within these bounds.
-const GATHER_SYNCS: i64 = 8;
-const GATHER_US: RangeInclusive<i64> = 100..=5_000;
 
 /// What the writer does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +29,7 @@ pub(crate) enum Task {
     Write {
         sync: bool,
     },
-    /// The Raft node takes all input.
+    /// The work that the Raft node has for the disk.
     Step,
     Sync,
     BeginBackgroundSync,
@@ -48,13 +44,19 @@ pub(crate) enum Task {
 impl Writer {
     /// Takes the queued records if the task writes them.
     pub(super) fn next_task(&mut self, queue: &mut Queue) -> Next {
+        let next = self.choose_task(queue);
+        if self.driver.is_some() && matches!(next, Next::Perform(_)) {
+            self.shared.disk_time.begin(self.clock.now_us());
+        }
+        next
+    }
+
+    fn choose_task(&mut self, queue: &mut Queue) -> Next {
         if std::mem::take(&mut queue.check_wanted) {
             return Next::Perform(Task::Check);
         }
-        // Not before the sync of the last batch, whose duration decides.
-        let gathers_us = if self.log.wants_sync() { None } else { self.gather_records(queue) };
         if let Some(driver) = &self.driver {
-            return self.next_driver_task(&**driver, queue, gathers_us);
+            return self.next_driver_task(&**driver, queue);
         }
         if self.unwritten > 0 {
             let left_us = self.keeper.retry_in_us();
@@ -94,38 +96,21 @@ impl Writer {
         self.next_idle_task(policy, queue.records > 0)
     }
 
-    /// Returns how much longer records wait for the batch before them. After that time they are due.
-    ///
-    /// Each batch costs a sync on each node and four messages, as much as twenty requests. So a leader begins no batch
-    /// while the last one is not committed. The server flushes again when it has sent the replies for that one, and has
-    /// run the requests that have arrived meanwhile. But if the network is slow compared with the disk, several batches
-    /// must be on their way, or each request would wait for two round trips.
-    fn gather_records(&mut self, queue: &mut Queue) -> Option<i64> {
-        let gather_us = (GATHER_SYNCS * self.sync_us).clamp(*GATHER_US.start(), *GATHER_US.end());
-        let left_us = self.left_us(self.proposed_us?, gather_us);
-        if left_us <= 0 {
-            (self.proposed_us, queue.ignores_flush, queue.flush_wanted) = (None, false, queue.records > 0);
-        }
-        (left_us > 0).then_some(left_us)
-    }
-
-    /// What the Raft node does next. It takes all input that has arrived, then syncs, and so on.
-    fn next_driver_task(&self, driver: &dyn LogDriver, queue: &Queue, gathers_us: Option<i64>) -> Next {
+    /// In a cluster, the writer does all work that has arrived, then syncs, and so on.
+    fn next_driver_task(&self, driver: &dyn LogDriver, queue: &Queue) -> Next {
         if self.log.wants_sync() {
             return Next::Perform(Task::Sync);
         }
-        let has_records = queue.is_due() || queue.is_awaited();
-        // Before the messages and the ticks, because on a slow disk there are always new ones.
-        if queue.is_closing && !has_records && queue.snapshot.is_none() {
-            return Next::Perform(Task::End);
-        }
-        let has_input = has_records || queue.snapshot.is_some() || driver.has_input();
-        let wants_space = driver.wants_space() && self.keeper.retry_in_us() <= 0;
-        let tick_us = driver.next_tick_us() - self.clock.now_us();
-        if has_input || wants_space || tick_us <= 0 {
+        if driver.has_input() {
             return Next::Perform(Task::Step);
         }
-        let wait_us_max = tick_us.min(gathers_us.unwrap_or(i64::MAX));
+        if queue.has_batcher_ended {
+            return Next::Perform(Task::End);
+        }
+        let wait_us_max = driver.next_step_us() - self.clock.now_us();
+        if wait_us_max <= 0 || driver.wants_space() && self.keeper.retry_in_us() <= 0 {
+            return Next::Perform(Task::Step);
+        }
         match self.next_idle_task(FsyncPolicy::Always, queue.records > 0) {
             Next::Wait(Some(time)) if time.as_micros() < wait_us_max as u128 => Next::Wait(Some(time)),
             Next::Wait(_) => wait_us(wait_us_max),

@@ -1,0 +1,81 @@
+//! In a cluster, decides when the queued records become a batch for Raft. Never uses the disk.
+
+use super::shared::Shared;
+use super::snapshot::SnapshotWriter;
+use bytes::Bytes;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// Records wait for the batch before them for at most so many times a sync, within these bounds.
+const GATHER_SYNCS: i64 = 8;
+const GATHER_US: RangeInclusive<i64> = 100..=5_000;
+
+/// What the engine has passed to the log.
+#[derive(Default)]
+pub(crate) struct Appended {
+    /// The records of each batch.
+    pub(crate) batches: Vec<Bytes>,
+    /// The term of their positions, and the index of the last record.
+    pub(crate) term: u32,
+    pub(crate) last: u64,
+    /// A complete snapshot that is not published yet.
+    pub(crate) snapshot: Option<Box<SnapshotWriter>>,
+    /// The log closes, so nothing follows.
+    pub(crate) is_final: bool,
+}
+
+impl Appended {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.batches.is_empty() && self.snapshot.is_none()
+    }
+}
+
+/// Takes records from the queue. The log's thread ends after this is dropped.
+///
+/// Each batch costs a sync on each node and four messages, as much as twenty requests. So a leader begins no batch
+/// while the last one is not committed. The server flushes again when it has sent the replies for that one, and has run
+/// the requests that have arrived meanwhile. But if the network is slow compared with the disk, several batches must be
+/// on their way, or each request would wait for two round trips.
+pub(crate) struct Batcher {
+    shared: Arc<Shared>,
+    gather_deadline_us: Option<i64>,
+}
+
+impl Batcher {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, gather_deadline_us: None }
+    }
+
+    /// When records have waited long enough for the last batch; `None` after that time.
+    pub(crate) fn gather_deadline_us(&self) -> Option<i64> {
+        self.gather_deadline_us
+    }
+
+    /// Takes the records that are due. With `is_tick`, they need no flush for that.
+    pub(crate) fn take(&mut self, now_us: i64, is_tick: bool) -> Appended {
+        let shared = &*self.shared;
+        let mut queue = shared.queue();
+        if self.gather_deadline_us.take_if(|deadline_us| *deadline_us <= now_us).is_some() {
+            (queue.ignores_flush, queue.flush_wanted) = (false, true);
+        }
+        let is_due = queue.is_due() || queue.is_awaited() || is_tick && !queue.ignores_flush;
+        (queue.flush_wanted, queue.sync_wanted) = (false, false);
+        let may_take = !shared.is_disk_far_behind() || queue.is_closing;
+        let mut batches = if may_take { std::mem::take(&mut queue.full_batches) } else { Vec::new() };
+        if may_take && is_due && queue.records > 0 {
+            let gather_us = (GATHER_SYNCS * shared.disk_time.sync_us()).clamp(*GATHER_US.start(), *GATHER_US.end());
+            self.gather_deadline_us = Some(now_us + gather_us);
+            batches.push(queue.take_batch());
+            queue.ignores_flush = true;
+        }
+        let (snapshot, is_final) = (queue.snapshot.take(), queue.is_closing);
+        Appended { batches, term: shared.term(), last: queue.last, snapshot, is_final }
+    }
+}
+
+impl Drop for Batcher {
+    fn drop(&mut self) {
+        self.shared.queue().has_batcher_ended = true;
+        self.shared.wake_writer();
+    }
+}
