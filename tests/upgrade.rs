@@ -5,7 +5,10 @@ use crate::certificates::Certificates;
 use crate::cluster::{Cluster, SOON};
 use crate::harness::{Connection, Scratch, Server, info, wait_for};
 use std::fs;
+use std::io::{BufReader, Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 fn restart(cluster: &mut Cluster, node: usize, options: &str) {
     cluster.kill(node);
@@ -73,33 +76,56 @@ fn assert_recorded_places(port: u16) {
     }
 }
 
-#[test]
-fn files_of_a_single_server_of_0_1_2_open_completely() {
-    let (files, dir) = (recorded("tests/old-data/0.1.2/single"), Scratch::new("upgrade-single"));
-    copy_journal(&files.join("0"), dir.path());
-    let start = || Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--lock-session-timeout", "600"]);
-    assert_recorded_replies(&mut start().connect(), &files);
-    // Now the log also has entries of this version.
-    let server = start();
-    assert_recorded_replies(&mut server.connect(), &files);
-    assert_recorded_places(server.port);
+/// An agent gets the replies that it has missed.
+fn assert_recorded_receipts(port: u16, files: &Path) {
+    const REPLY: &[u8] = b"$19\r\nonly-in-the-receipt\r\n";
+    for name in ["early.attach", "late.attach"] {
+        let (mut link, mut answer) = (TcpStream::connect(("127.0.0.1", port)).expect("a server"), Vec::new());
+        link.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
+        link.write_all(&fs::read(files.join(name)).expect("a file")).expect("sent");
+        let has_reply = BufReader::new(link).bytes().map_while(Result::ok).any(|byte| {
+            answer.push(byte);
+            answer.ends_with(REPLY)
+        });
+        assert!(has_reply, "{name}: {}", answer.escape_ascii());
+    }
 }
 
 #[test]
-fn files_of_a_cluster_of_0_1_2_open_completely_before_and_after_the_level_rises() {
-    for (recorded_level, files) in [(1, "tests/old-data/0.1.2/level-1"), (2, "tests/old-data/0.1.2/level-2")] {
-        let files = recorded(files);
+fn files_of_a_single_server_open_completely() {
+    for (level, files) in [(2, "tests/old-data/0.1.2/single"), (3, "tests/old-data/0.2.0/single")] {
+        let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
+        copy_journal(&files.join("0"), dir.path());
+        let start = || Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--lock-session-timeout", "600"]);
+        assert_recorded_replies(&mut start().connect(), &files);
+        // Now the log also has entries of this version.
+        let server = start();
+        assert_recorded_replies(&mut server.connect(), &files);
+        assert_recorded_places(server.port);
+        if level >= 3 {
+            assert_recorded_receipts(server.port, &files);
+        }
+    }
+}
+
+#[test]
+fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
+    for (recorded_level, release) in [(1, "0.1.2"), (2, "0.1.2"), (3, "0.2.0")] {
+        let files = recorded(&format!("tests/old-data/{release}/level-{recorded_level}"));
         let mut cluster = old_cluster("upgrade-levels", &files);
-        for level in [recorded_level, 3] {
+        for level in [recorded_level, 4] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");
             (0..3).for_each(|node| restart(&mut cluster, node, &options));
             wait_for_reply(cluster.sentinel_ports[0], "CLUSTER INFO", &format!("cluster_feature_level:{level}"));
             for node in [1, 0] {
                 cluster.make_leader(node);
                 assert_recorded_replies(&mut cluster.connect_to_leader(), &files);
+                if recorded_level >= 3 {
+                    assert_recorded_receipts(cluster.ports[node].0, &files);
+                }
             }
         }
-        if recorded_level == 2 {
+        if recorded_level >= 2 {
             assert_recorded_places(cluster.ports[cluster.leader()].0);
         }
     }
@@ -127,7 +153,7 @@ fn files_of_level_0_open_completely_and_the_level_rises_when_no_node_holds_it() 
     wait_for_reply(port, "INFO replication", &why);
     for options in ["", HOLD_BACK] {
         restart(&mut cluster, 2, options);
-        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:3");
+        wait_for_reply(cluster.sentinel_ports[2], "CLUSTER INFO", "cluster_feature_level:4");
         wait_for_reply(port, NEW_SETTING, "+OK");
     }
 }

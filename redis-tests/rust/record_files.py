@@ -6,12 +6,14 @@ Each kind of data is written twice: before a snapshot of the first node, and aft
 servers run, as a crash leaves them. Only the reserves and the zeros at the end of each segment are left out.
 """
 
+import os
+import struct
 import sys
 import time
 from pathlib import Path
 
 from lib.nodes import Cluster, Node
-from lib.resp import Error, Status, TypedConnection
+from lib.resp import Error, Status, TypedConnection, encode
 from lib.server import Server
 from lib.waiting import wait_until
 
@@ -39,6 +41,7 @@ DATA = {
         PFADD @visitors a b c ? PFCOUNT @visitors
         GEOADD @places 13.4 52.5 a ? GEOHASH @places a""",
 }
+REPLY_FRAME, STAMP_FRAME = 0, 3
 # Only a cluster stores users and settings.
 OF_CLUSTER = "ACL SETUSER @user on >pw +get ~@* ? ACL DRYRUN @user GET @string ; CONFIG GET lock-shared-tokens"
 
@@ -85,6 +88,30 @@ def enqueue(server, key, owner):
     return waiter
 
 
+def read_frame(link, wanted):
+    """Returns the note of the next frame of this kind: see src/agent_protocol/frame.rs."""
+    while True:
+        kind, _, note_bytes, output_bytes = struct.unpack("<BHHI", link.file.read(9))
+        content = link.file.read(note_bytes + output_bytes)
+        if kind == wanted:
+            return content[:note_bytes]
+
+
+def write_with_receipt(server, key, file):
+    """Writes as an agent does. `file` gets the request with which the agent would ask for the lost reply."""
+    def attach(sent, stamp):
+        return encode("AGENT", "ATTACH", secret + struct.pack("<QQ", 0, sent) + stamp)
+
+    link, secret = server.connect(), os.urandom(16)
+    server.ask("SET", key, "only-in-the-receipt")
+    link.socket.sendall(attach(0, bytes(16)))
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_bytes(attach(1, read_frame(link, STAMP_FRAME)))
+    link.send("GETDEL", key)
+    read_frame(link, REPLY_FRAME)
+    return link
+
+
 def record(servers, level, target):
     leader, reads, waiters = servers[0], ["DBSIZE"], []
     lines = [line for needed, part in DATA.items() if needed <= level for line in part.strip().splitlines()]
@@ -100,6 +127,8 @@ def record(servers, level, target):
             reads += requests
         if level >= 2:
             waiters.append(enqueue(leader, f"{prefix}lock", "first"))
+        if level >= 3:
+            waiters.append(write_with_receipt(leader, f"{prefix}receipt", target / f"{prefix[:-1]}.attach"))
         if prefix == "early:":
             leader.ask("BGREWRITEAOF")
             wait_until("the log is compacted", leader.has_snapshot)
