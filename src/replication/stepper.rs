@@ -71,6 +71,12 @@ impl Stepper {
         self.handle.node.state.status()
     }
 
+    /// Whether the engine leads, or can begin to: it applies only the entries that its own disk has.
+    pub(crate) fn lets_engine_lead(&self) -> bool {
+        let (state, status) = (&self.handle.node.state, self.status());
+        status.accepts && (state.leads_in().is_some() || status.durable.min(state.last_committed()) >= status.committed)
+    }
+
     /// The entries that were committed since the last call.
     pub(crate) fn take_ledger(&self) -> Vec<Ledger> {
         self.handle.node.state.take_ledger()

@@ -85,7 +85,8 @@ fn a_deposed_leader_discards_what_others_do_not_know() {
 fn a_leader_that_was_replaced_during_a_pause_returns_no_old_data() {
     reveals(Mistake::ReadLocally, |world| {
         let old = world.wait_for_leader(None);
-        world.pause(old, 3_000);
+        // After a longer pause it would step down by itself.
+        world.pause(old, 1_500);
         let new = world.wait_for_leader(Some(old));
         assert_eq!(world.ask(new, "a", "SET lock a NX"), text("+OK"));
         world.request(old, "b", "GET lock");

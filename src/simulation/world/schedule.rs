@@ -9,7 +9,7 @@ use rand::Rng;
 impl World {
     /// The leader, once all nodes that run can know it.
     pub(in crate::simulation) fn leader(&self) -> Option<NodeId> {
-        let leads = |node: &Node| node.server.as_ref().is_some_and(|server| server.stepper.status().accepts);
+        let leads = |node: &Node| node.server.as_ref().is_some_and(|server| server.stepper.lets_engine_lead());
         let newest =
             |(_, node): &(&NodeId, &Node)| node.server.as_ref().map_or(0, |server| server.stepper.status().term);
         self.nodes.iter().filter(|(_, node)| leads(node)).max_by_key(newest).map(|(id, _)| *id)
