@@ -44,3 +44,14 @@ STEPS = {
 )
 def test_greenlets_exclude_each_other(run_program, order):
     assert "internal error" not in run_program(*(STEPS[step] for step in order.split()))
+
+
+def test_interrupt_in_the_greenlet_of_the_library_leaves_no_lock(run_program):
+    program = """
+        import contextlib, signal
+        from unittest import mock
+        with contextlib.suppress(KeyboardInterrupt), locks.lock("outer", ttl=600):
+            with mock.patch("holdfast_lock._resp.parse", lambda _: signal.default_int_handler(signal.SIGINT, None)):
+                locks.lock("inner", ttl=600).acquire()
+        locks.lock(["outer", "inner"], wait=30).acquire().release()"""
+    assert "KeyboardInterrupt" in run_program(STEPS["gevent"], STEPS["import"], program)

@@ -43,7 +43,7 @@ class Dispatcher:
     def __init__(self) -> None:
         self.reporter = Reporter()
         self.selector = selectors.DefaultSelector()  # the data of each socket is its callback
-        self.failure_handlers: set[Callable[[Exception], None]] = set()  # get the error of a callback
+        self.failure_handlers: set[Callable[[BaseException], None]] = set()  # get the error of a callback
         self.numbers = itertools.count()
         self.timers: dict[int, Callable[[], object]] = {}
         self.deadlines: list[tuple[float, int]] = []
@@ -91,7 +91,7 @@ class Dispatcher:
         except Exception as error:  # noqa: BLE001 (the callers get it)
             self._fail(error)
 
-    def _fail(self, error: Exception) -> None:
+    def _fail(self, error: BaseException) -> None:
         self.reporter.post(partial(log.error, "internal error", exc_info=error))
         for handler in list(self.failure_handlers):
             handler(error)
@@ -99,8 +99,20 @@ class Dispatcher:
     def _run(self) -> None:
         if not self._running.acquire(blocking=False):
             return  # two callers have started a thread at the same time
-        self._thread_id = self._identify_thread()
         self.selector.register(self._wakeups, selectors.EVENT_READ, self._clear_wakeups)
+        self._keep_running()
+
+    def _keep_running(self) -> None:
+        self._thread_id = self._identify_thread()
+        try:
+            self._loop()
+        except (Exception, KeyboardInterrupt, SystemExit) as error:
+            # Under gevent, a signal handler raises in any greenlet. gevent passes Ctrl-C on to the main one.
+            self._start_thread(self._keep_running, ())
+            self._fail(error)
+            raise
+
+    def _loop(self) -> None:
         while True:
             ready = self._sleep()
             if self.is_inherited:

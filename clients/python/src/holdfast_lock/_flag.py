@@ -2,10 +2,15 @@
 
 import _thread
 import asyncio
+import math
 import threading
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Generic, TypeVar
+
+from ._errors import LockError
+
+_GRACE_S = 10.0
 
 _T = TypeVar("_T")
 
@@ -50,6 +55,12 @@ class Flag(threading.Event):
         finally:
             self._wakers.pop(wake, None)
 
+    def expect(self, limit: float) -> None:
+        """Waits for what the dispatcher does within `limit` seconds, and does not hang if it fails to."""
+        # In two steps, because a pause of the whole process can use up one.
+        if not (self.wait(limit + _GRACE_S) or self.wait(_GRACE_S)):
+            raise LockError("internal error: the thread of the library does not respond")
+
     async def wait_async(self) -> None:
         loop = asyncio.get_running_loop()
         future = loop.create_future()
@@ -81,8 +92,8 @@ class Outcome(Flag, Generic[_T]):
             self.value = value
             self.set()
 
-    def result(self) -> _T:
-        self.wait()
+    def result(self, limit: float = math.inf) -> _T:
+        self.expect(limit)
         return self.value
 
     async def result_async(self) -> _T:

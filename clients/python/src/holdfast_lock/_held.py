@@ -67,7 +67,7 @@ class HeldLock(_Held):
         Raises `LockLost` if the lock was lost. Raises `Unavailable` if no server answers for five seconds; the library
         then keeps trying until the lease ends.
         """
-        if (released := self._begin_release()) and (error := released.result()):
+        if (released := self._begin_release()) and (error := released.result(RELEASE_S)):
             raise error
 
 

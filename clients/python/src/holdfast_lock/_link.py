@@ -3,6 +3,7 @@
 import math
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from selectors import EVENT_READ, EVENT_WRITE
 from typing import Any, cast
 
@@ -61,7 +62,8 @@ class Link:
     def close(self) -> None:
         self._is_closed = True
         if self._socket:
-            self._dispatcher.selector.unregister(self._socket)
+            with suppress(KeyError, ValueError):  # an internal error may have left it unregistered
+                self._dispatcher.selector.unregister(self._socket)
             self._socket = None
             self._connection.disconnect()
 

@@ -85,6 +85,11 @@ class Pipeline:
             self._disconnect()
         self._flush_soon()
 
+    def reconnect(self) -> None:
+        """Repeats the requests in flight on a new connection, after a pause."""
+        self._disconnect()
+        self._pause.set(now() + FAILOVER_PAUSE_S, self._flush)
+
     def give_up(self, error: Exception) -> None:
         """Fails the requests that wait for a connection."""
         if not self._link:
@@ -162,8 +167,7 @@ class Pipeline:
         hopeless: list[Request] = []
         for request in failed:
             (self._in_flight if self._nodes.may_repeat(error, request.attempts) else hopeless).append(request)
-        self._disconnect()
-        self._pause.set(now() + FAILOVER_PAUSE_S, self._flush)
+        self.reconnect()
         for request in hopeless:
             request.answer(None, error)
 

@@ -11,7 +11,7 @@ from ._claim import Claim
 from ._errors import Deadlock, LockBusy, LockError, LockLost, Unavailable, WaitCancelled, loss
 from ._flag import Flag
 from ._held import AsyncHeldLock, HeldLock
-from ._hold import Hold
+from ._hold import RELEASE_S, Hold
 from ._reporter import log
 from ._session import Session
 from ._waiter import Waiter
@@ -58,7 +58,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
     @tracks_statement
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         if self._lock and (released := self._lock._begin_release()):
-            _end_block(released.result(), error)
+            _end_block(released.result(RELEASE_S), error)
 
     async def __aenter__(self) -> _Async:
         return cast("_Async", self._enter(await self._acquire_async(self._entering_statement())))
@@ -86,7 +86,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
         caller = self._new_caller(statement, None)
         try:
             for step in self._steps(caller):
-                step.wait()
+                step.expect(self._wait + self._claim.ttl)
             return self._result(new_handle)
         except BaseException:  # also from a signal handler, such as KeyboardInterrupt
             self._abandon(caller)

@@ -129,7 +129,7 @@ class Session:
     def _keep_sweeping(self) -> None:
         if not self._sweeps.is_set:
             _busy.add(self)
-            self.dispatcher.failure_handlers.add(self._fail_waits)
+            self.dispatcher.failure_handlers.add(self._recover)
             count = len(self.holds) + len(self.waits.by_owner)
             self._sweeps.set(now() + _SWEEP_S * max(count / 1000, 1), self._sweep)
 
@@ -139,7 +139,7 @@ class Session:
             self._inspect_callers()
         else:
             _busy.discard(self)
-            self.dispatcher.failure_handlers.discard(self._fail_waits)
+            self.dispatcher.failure_handlers.discard(self._recover)
 
     def _inspect_callers(self) -> None:
         for waiter in list(self.waits.by_owner.values()):
@@ -156,8 +156,10 @@ class Session:
                 hold.is_reported_as_dropped = True
                 self.warn("%s: the handle was dropped without a release; the lock is still renewed", hold.claim)
 
-    def _fail_waits(self, cause: Exception) -> None:
-        """Each caller then abandons its wait."""
+    def _recover(self, cause: BaseException) -> None:
+        """Fails the waits, which their callers then abandon. Holds continue."""
+        for user in list(self.nodes.users):
+            user.reconnect()  # if a reply was dropped, the later ones would reach the wrong requests
         for waiter in self.waits.by_owner.values():
             error = LockError(f"{waiter.claim}: internal error: {cause!r}")
             error.__cause__ = cause

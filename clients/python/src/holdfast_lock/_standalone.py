@@ -58,7 +58,8 @@ class Lock(HeldLock):
 
     def release(self) -> None:
         """Releases the lock. Raises `LockLost` if it was lost. If no server answers, the lease ends the lock."""
-        if (released := self._begin_release(_RELEASE_S)) and isinstance(error := released.result(), LockLost):
+        released = self._begin_release(_RELEASE_S)
+        if released and isinstance(error := released.result(_RELEASE_S), LockLost):
             raise error
 
     def __enter__(self) -> "Self":
