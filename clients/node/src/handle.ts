@@ -13,7 +13,7 @@ export interface Lock extends AsyncDisposable {
     readonly tokens: readonly number[];
     /** Aborts with `LockLost` when the lock is lost. Stop the work then, within a tenth of the lease. */
     readonly signal: AbortSignal;
-    /** Throws `LockLost` unless the lock is held. It reads the clock, so it also works while the event loop is blocked. */
+    /** Throws `LockLost` unless the lock is held. It reads the clock, so it also works in synchronous code. */
     readonly check: () => void;
     /**
      * Rejects with `LockLost` if the lock was lost. Rejects with `Unavailable` if no server answers for five seconds;
@@ -67,7 +67,7 @@ const dropped = new FinalizationRegistry<Hold>(({ isActive, session, claim }) =>
     session.reporter.warn(`${claim.subject}: the lock was dropped without a release; the library still renews it`);
 });
 
-/** Warns once no code can release `lock`. The renewals continue, because a program may guard its whole run in this way. */
+/** Warns once no code can release `lock`. Renewals continue: a program may guard its whole run in this way. */
 export function watchForDrop<T extends Lock>(lock: T, hold: Hold): T {
     // A registered object survives until a full collection, which is too expensive for each short hold.
     hold.onFirstRenewal = () => dropped.register(lock.release, hold);

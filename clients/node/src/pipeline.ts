@@ -13,10 +13,10 @@ const DUPLICATE_IDLE_MS = 1000;
 /** One use of a connection. Replies that arrive after its end are ignored. */
 interface Link {
     readonly connection: Connection;
-    readonly epoch: number;
     /** Oldest first. */
     readonly inFlight: Set<Request>;
     readonly idleTimer: NodeJS.Timeout;
+    epoch: number;
     isReady: boolean;
 }
 
@@ -125,6 +125,7 @@ export class Pipeline implements Visitor {
                 if (link !== this.#link) return;
                 if (link.connection.isClosed) return this.#fail(link, new Error('the connection has closed'));
                 link.isReady = true;
+                link.epoch = this.#nodes.epoch; // it has outlived the failures of others
                 this.#watchdog.rest();
                 this.#flush();
             },

@@ -1,6 +1,11 @@
 // Only a call that the user awaits keeps the process alive. All other timers, and the sockets, do not.
 
-export const MAX_DELAY_MS = 2 ** 31 - 1;
+import timers from 'node:timers';
+
+/** Each grant needs an immediate, also in a test that has replaced the timers with fake ones. */
+export const { setImmediate, clearImmediate } = timers;
+
+const MAX_DELAY_MS = 2 ** 31 - 1;
 /** The silence of a server is counted in ticks. A blocked event loop then counts as one tick, however long it lasts. */
 export const TICK_MS = 50;
 

@@ -1,7 +1,7 @@
 import type { Claim } from './claim.js';
 import type { Pipeline } from './pipeline.js';
 import { ATTEMPT_MS, BLOCK_MS, type Reply, type Request } from './request.js';
-import { type Moment, countDown, later } from './time.js';
+import { type Moment, clearImmediate, countDown, later } from './time.js';
 
 /** A shorter wait is extended until its first reply, so that it gets a free lock. */
 const FIRST_REPLY_MS = 1000;

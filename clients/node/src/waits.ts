@@ -5,7 +5,7 @@ import type { Nodes } from './nodes.js';
 import { Pipeline } from './pipeline.js';
 import { BLOCK_MS, POLL_MS, type Reply, tokensOf } from './request.js';
 import { type Audience, Subscriber } from './subscriber.js';
-import { type Moment, later, within } from './time.js';
+import { type Moment, later, setImmediate, within } from './time.js';
 import { type Method, Waiter } from './waiter.js';
 
 const PLACE_TTL_MS = 30_000;
@@ -151,7 +151,7 @@ export class Waits implements Audience {
         const { claim, again } = waiter;
         waiter.withdraw();
         if (tokensOf(reply).length > 0) {
-            // Each caller continues in a task of its own. Otherwise the work of one could outlast the grant of the next.
+            // Each caller continues in a task of its own, or the work of one could outlast the grant of the next.
             waiter.delivery = setImmediate(() => this.#deliver(waiter, method, reply));
         } else if (method === 'head') {
             this.#ask(waiter, this.#urgent); // the place lasts only for a second now

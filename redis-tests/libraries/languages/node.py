@@ -9,6 +9,10 @@ from lib.packages import SOURCES, packages
 DRIVER = Path("redis-tests/libraries/drivers/node/driver.mjs")
 PEERS = {"redis": "6.4.0", "ioredis": "6.2.0"}
 OLDEST = "5.0.0"
+NO_FAILOVER = {
+    (f"node (redis {OLDEST})", "sentinel"): "this client has no duplicates, so only the first waiter has a place",
+    (f"node (redis {OLDEST})", "cluster"): "this client looks for a new leader only after MOVED",
+}
 TOOLS = {"jest": "30.5.2", "webpack": "5.114.5", "esbuild": "0.28.2"}
 
 
