@@ -1,20 +1,22 @@
 //! Takes, releases and observes locks as its input says. `redis-tests/libraries` has the protocol, and tests the
 //! library through this program.
 
-use holdfast_lock::{Acquire, Error, LockGuard, Locks, Observer};
+use holdfast_lock::{Acquire, Error, Event, EventKind, Holder, LockGuard, Locks, LossReason, Observer};
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use std::collections::HashMap;
 use std::time::Duration;
 use std::{env, fs, io};
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tracing_subscriber::fmt::format::Writer;
 
-type Failure = Box<dyn std::error::Error>;
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 enum Order {
     Cancel,
     Release,
+    Fail,
     /// Starts a task whose lock is inside that of the receiver.
-    Enclose(Task),
+    Enclose(Box<Task>),
 }
 
 struct Task {
@@ -23,42 +25,113 @@ struct Task {
     orders: UnboundedReceiver<Order>,
 }
 
+struct Driver {
+    locks: Locks,
+    tasks: HashMap<String, UnboundedSender<Order>>,
+}
+
 fn main() -> Result<(), Failure> {
+    let line_start: fn(&mut Writer<'_>) -> std::fmt::Result = |line| line.write_str("- log");
+    tracing_subscriber::fmt().with_timer(line_start).init();
     let runtime = tokio::runtime::Runtime::new()?;
     let _context = runtime.enter();
     let [_, how, addresses] = &env::args().collect::<Vec<_>>()[..] else { return Err("driver HOW ADDRESSES".into()) };
-    let (locks, mut tasks) = (connect(how, addresses)?, HashMap::new());
+    let mut driver = Driver { locks: configure(connect(how, addresses)?), tasks: HashMap::new() };
     println!("- ready");
     for line in io::stdin().lines() {
         let line = line?;
-        let mut task = |id: &str, request: Acquire, ttl_ms| {
-            let (sender, orders) = unbounded_channel();
-            tasks.insert(id.to_owned(), sender);
-            Task { id: id.to_owned(), request: request.ttl(Duration::from_millis(ttl_ms)), orders }
-        };
-        match line.split(' ').collect::<Vec<_>>()[..] {
-            ["lock", id, keys, ttl_ms, wait_ms, mode, parent] => {
-                let wait = wait_ms.parse().map_or(Duration::MAX, Duration::from_millis);
-                let request = locks.lock_all(keys.split(',')).wait(wait);
-                let request = match mode {
+        let [command, id, words @ ..] = &line.split(' ').collect::<Vec<_>>()[..] else { return Err(line.into()) };
+        runtime.block_on(driver.obey(command, (*id).to_owned(), words))?;
+    }
+    Ok(())
+}
+
+impl Driver {
+    async fn obey(&mut self, command: &str, id: String, words: &[&str]) -> Result<(), Failure> {
+        let locks = self.locks.clone();
+        match (command, words) {
+            ("lock", [keys, ttl, wait, mode, parent, holds @ ..]) => {
+                let request = locks.lock_all(keys.split(','));
+                let request = match *mode {
                     "exclusive" => request,
                     "shared" => request.shared(),
                     limit => request.limit(limit.parse()?),
                 };
-                let task = task(id, request, ttl_ms.parse()?);
-                match tasks.get(parent) {
-                    Some(parent) => parent.send(Order::Enclose(task))?,
+                let task = self.task(id, with_times(request, ttl, wait, holds)?);
+                match self.tasks.get(*parent) {
+                    Some(parent) => parent.send(Order::Enclose(Box::new(task)))?,
                     None => task.spawn(),
                 }
             }
-            ["campaign", id, key, ttl_ms, name] => task(id, locks.campaign(key, name), ttl_ms.parse()?).spawn(),
-            ["release", id] => tasks[id].send(Order::Release)?,
-            ["cancel", id] => tasks[id].send(Order::Cancel)?,
-            ["observe", id, key] => drop(tokio::spawn(observe(id.to_owned(), locks.observe(key)))),
-            _ => return Err(format!("unknown command: {line}").into()),
+            ("scoped", [key, ttl, wait, holds @ ..]) => {
+                tokio::spawn(self.task(id, with_times(locks.lock(*key), ttl, wait, holds)?).scoped(*wait == "skip"));
+            }
+            ("campaign", [key, ttl, name]) => self.task(id, locks.campaign(*key, *name).ttl(millis(ttl)?)).spawn(),
+            ("release", []) => self.tasks[&id].send(Order::Release)?,
+            ("fail", []) => self.tasks[&id].send(Order::Fail)?,
+            ("cancel", []) => self.tasks[&id].send(Order::Cancel)?,
+            ("observe", [key]) => drop(tokio::spawn(observe(id, locks.observe(*key)))),
+            ("holders", [key]) => match locks.holders(*key).await {
+                Ok(holders) => println!("{id} holders {}", holders.iter().map(describe).collect::<Vec<_>>().join(" ")),
+                Err(error) => report(&id, &error, None),
+            },
+            ("drain", [limit]) => {
+                let limit = millis(limit)?;
+                tokio::spawn(async move {
+                    let is_drained = locks.drain(limit).await;
+                    println!("{id} drained {is_drained}");
+                });
+            }
+            ("close", []) => {
+                locks.close().await;
+                println!("{id} closed");
+            }
+            ("connect", urls) => match connect("urls", &urls.join(" ")) {
+                Ok(next) => {
+                    locks.close().await;
+                    self.locks = configure(next);
+                    println!("{id} connected");
+                }
+                Err(error) => println!("{id} error other {error}"),
+            },
+            _ => return Err(format!("unknown command: {command}").into()),
         }
+        Ok(())
     }
-    Ok(())
+
+    fn task(&mut self, id: String, request: Acquire) -> Task {
+        let (sender, orders) = unbounded_channel();
+        self.tasks.insert(id.clone(), sender);
+        Task { id, request, orders }
+    }
+}
+
+fn millis(text: &str) -> Result<Duration, Failure> {
+    Ok(Duration::from_millis(text.parse()?))
+}
+
+fn with_times(request: Acquire, ttl: &str, wait: &str, holds: &[&str]) -> Result<Acquire, Failure> {
+    let request = request.ttl(millis(ttl)?).wait(millis(wait).unwrap_or(Duration::MAX));
+    holds.iter().try_fold(request, |request, word| match word.split_once('=') {
+        Some(("most", time)) => Ok(request.hold_at_most(millis(time)?)),
+        Some(("least", time)) => Ok(request.hold_at_least(millis(time)?)),
+        _ => Err(format!("unknown option: {word}").into()),
+    })
+}
+
+fn describe(holder: &Holder) -> String {
+    let left = holder.left.map_or(-1, |left| left.as_millis().cast_signed());
+    format!("{},{},{},{left}", holder.owner, holder.token.unwrap_or(0), holder.held.as_millis())
+}
+
+fn configure(locks: Locks) -> Locks {
+    let locks = locks.with_key_prefix(&env::var("DRIVER_PREFIX").unwrap_or_default());
+    if env::var("DRIVER_EVENTS").is_ok() { locks.with_listener(print_event) } else { locks }
+}
+
+fn print_event(event: Event<'_>) {
+    let reason = if let EventKind::Lost(reason) = event.kind { reason.to_string() } else { "-".into() };
+    println!("- event {} {} {} {reason}", event.kind, event.keys.join(","), event.duration.as_millis());
 }
 
 fn connect(how: &str, addresses: &str) -> Result<Locks, Failure> {
@@ -70,7 +143,7 @@ fn connect(how: &str, addresses: &str) -> Result<Locks, Failure> {
         ("client", _) => Locks::with_clients([redis::Client::open(addresses)?])?,
         (_, Ok(file)) => {
             let certificates = redis::TlsCertificates { client_tls: None, root_cert: Some(fs::read(file)?) };
-            Locks::with_clients([redis::Client::build_with_tls(addresses, certificates)?])?
+            Locks::connect_with_tls(addresses, &certificates)?
         }
         _ => Locks::connect(addresses)?,
     })
@@ -80,18 +153,35 @@ impl Task {
     fn spawn(self) {
         let Self { id, request, mut orders } = self;
         tokio::spawn(async move {
-            tokio::select! {
+            let lock = tokio::select! {
                 outcome = request.into_future() => match outcome {
-                    Ok(lock) => hold(&id, lock, orders).await,
-                    Err(error) => report(&id, &error),
+                    Ok(lock) => lock,
+                    Err(error) => return report(&id, &error, None),
                 },
-                Some(Order::Cancel) = orders.recv() => println!("{id} error cancelled"),
+                Some(Order::Cancel) = orders.recv() => return println!("{id} error cancelled"),
+            };
+            if work(&id, &lock, orders).await.is_ok() {
+                let reason = lock.loss_reason();
+                match lock.release().await {
+                    Ok(()) => println!("{id} released"),
+                    Err(error) => report(&id, &error, reason),
+                }
             }
         });
     }
+
+    async fn scoped(self, skips: bool) {
+        let (Self { id, request, orders }, mut reason) = (self, None);
+        let work = async |lock: &LockGuard| work(&id, lock, orders).await.inspect(|()| reason = lock.loss_reason());
+        match if skips { request.try_run(work).await } else { request.run(work).await.map(Some) } {
+            Ok(Some(())) => println!("{id} released"),
+            Ok(None) => println!("{id} skipped"),
+            Err(error) => report(&id, &error, reason),
+        }
+    }
 }
 
-async fn hold(id: &str, lock: LockGuard, mut orders: UnboundedReceiver<Order>) {
+async fn work(id: &str, lock: &LockGuard, mut orders: UnboundedReceiver<Order>) -> Result<(), Error> {
     let tokens: Vec<_> = lock.tokens().iter().map(u64::to_string).collect();
     println!("{id} held {} {}", tokens.join(","), lock.owner());
     let mut is_lost = false;
@@ -99,19 +189,16 @@ async fn hold(id: &str, lock: LockGuard, mut orders: UnboundedReceiver<Order>) {
         tokio::select! {
             () = lock.lost(), if !is_lost => {
                 is_lost = true;
-                println!("{id} lost");
+                println!("{id} lost {}", lock.loss_reason().expect("a loss has a reason"));
             }
             order = orders.recv() => match order {
                 Some(Order::Cancel) => {}
-                Some(Order::Enclose(task)) => Task { request: task.request.inside(&lock), ..task }.spawn(),
-                Some(Order::Release) => break,
-                None => return,
+                Some(Order::Enclose(task)) => Task { request: task.request.inside(lock), ..*task }.spawn(),
+                Some(Order::Release) => return Ok(()),
+                Some(Order::Fail) => return Err(Error::Invalid("the work has failed".into())),
+                None => std::future::pending().await,
             }
         }
-    }
-    match lock.release().await {
-        Ok(()) => println!("{id} released"),
-        Err(error) => report(id, &error),
     }
 }
 
@@ -120,15 +207,15 @@ async fn observe(id: String, mut observer: Observer) {
         match observer.next().await {
             Ok(Some(leader)) => println!("{id} leader {} {}", leader.token, leader.name),
             Ok(None) => println!("{id} leader 0 -"),
-            Err(error) => return report(&id, &error),
+            Err(error) => return report(&id, &error, None),
         }
     }
 }
 
-fn report(id: &str, error: &Error) {
+fn report(id: &str, error: &Error, reason: Option<LossReason>) {
     let kind = match error {
         Error::Busy => "busy",
-        Error::Lost => "lost",
+        Error::Lost => &format!("lost {}", reason.unwrap_or(LossReason::Deleted)),
         Error::Deadlock => "deadlock",
         Error::Unavailable(_) => "unavailable",
         Error::Denied(_) => "denied",

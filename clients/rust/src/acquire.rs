@@ -1,25 +1,18 @@
 //! [`Acquire`]: the options of a lock, and the future that takes it.
 
 use crate::claim::{Claim, Target, new_owner};
-use crate::client::Shared;
 use crate::error::runtime_ended;
 use crate::nesting::{Scope, owner_inside};
-use crate::waits::{Outcome, WaiterId};
-use crate::{Error, LockGuard, Locks, enter};
+use crate::waiting::{Waiting, Warning};
+use crate::{Error, EventKind, LockGuard, Locks, enter};
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 const TTL_MIN: Duration = Duration::from_millis(100);
-/// The time for the first reply, whatever the limit of the wait.
-const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
-const GRACE_STEP: Duration = Duration::from_millis(5);
-const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 
-/// A request for a lock. Set its options, and await it.
+/// A request for a lock. Set its options, and await it or call [`Acquire::run`].
 ///
 /// The future is cancel safe: if you drop it, the owner leaves the queue, and releases a lock that was granted
 /// meanwhile.
@@ -27,9 +20,7 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 #[must_use = "a request takes no lock until it is awaited"]
 pub struct Acquire {
     locks: Locks,
-    target: Target,
-    ttl: Duration,
-    wait: Duration,
+    claim: Claim,
     enclosing: Weak<Scope>,
     belongs_to_task: bool,
     candidate: Option<String>,
@@ -37,46 +28,54 @@ pub struct Acquire {
 
 impl Acquire {
     pub(crate) fn new(locks: Locks, keys: Vec<String>, candidate: Option<String>) -> Self {
-        let target = Target { keys, mode: Vec::new() };
-        Self {
-            locks,
-            target,
-            ttl: DEFAULT_TTL,
-            wait: Duration::MAX,
-            enclosing: Weak::new(),
-            belongs_to_task: true,
-            candidate,
-        }
+        let claim = Claim::new(Target { keys, mode: Vec::new() }, DEFAULT_TTL, locks.listener.clone());
+        Self { locks, claim, enclosing: Weak::new(), belongs_to_task: true, candidate }
     }
 
     /// Sets the lease: how long the lock outlives a holder that has crashed. The default is 30 seconds.
-    pub fn ttl(self, ttl: Duration) -> Self {
-        Self { ttl, ..self }
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.claim.ttl = ttl;
+        self
     }
 
-    /// Limits the wait, which then ends with [`Error::Busy`] or [`Error::Unavailable`]. Zero makes one attempt. While
-    /// no node fails, the first attempt may take up to ten seconds with any limit.
-    pub fn wait(self, wait: Duration) -> Self {
-        Self { wait, ..self }
+    /// Limits the wait, which then ends with [`Error::Busy`] or [`Error::Unavailable`]. The first reply may take a
+    /// second with any limit. Zero makes one attempt, which may take ten seconds.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.claim.wait = wait;
+        self
+    }
+
+    /// Frees the lock this long after its grant, also if the work hangs. The client signals the loss a tenth of the
+    /// lease earlier.
+    pub fn hold_at_most(mut self, limit: Duration) -> Self {
+        self.claim.longest_hold = Some(limit);
+        self
+    }
+
+    /// Keeps the lock on the server until this long after its grant. An earlier release does not wait for that. With
+    /// [`Acquire::try_run`], a job that several machines start at about the same time runs once.
+    pub fn hold_at_least(mut self, duration: Duration) -> Self {
+        self.claim.shortest_hold = duration;
+        self
     }
 
     /// Takes the lock as a reader, together with other readers.
     pub fn shared(mut self) -> Self {
-        if !self.target.is_shared() {
-            self.target.mode.push("SHARED".into());
+        if !self.claim.target.is_shared() {
+            self.claim.target.mode.push("SHARED".into());
         }
         self
     }
 
     /// Takes the lock as a semaphore with at most so many holders.
     pub fn limit(mut self, holders: usize) -> Self {
-        self.target.mode = vec!["SHARED".into(), "LIMIT".into(), holders.to_string()];
+        self.claim.target.mode = vec!["SHARED".into(), "LIMIT".into(), holders.to_string()];
         self
     }
 
     /// Says that `enclosing` stays held during this wait. A wait for one of its keys fails with [`Error::Deadlock`].
     ///
-    /// By default, the newest lock that the task has taken counts as enclosing, but only for the reports of the server.
+    /// By default, the newest lock that the task has taken counts as enclosing, but only for warnings and reports.
     pub fn inside(self, enclosing: &LockGuard) -> Self {
         Self { enclosing: enclosing.scope(), ..self }
     }
@@ -89,64 +88,44 @@ impl Acquire {
 
     fn check(&self) -> Result<(), Error> {
         let invalid = |reason: &str| Err(Error::Invalid(reason.into()));
-        if self.target.keys.is_empty() {
+        if self.claim.target.keys.is_empty() {
             invalid("a lock needs a key")
-        } else if self.ttl < TTL_MIN {
-            invalid("the lease must be at least 100 ms")
-        } else if self.candidate.is_some() && self.target.is_shared() {
+        } else if self.claim.ttl < TTL_MIN {
+            invalid("the lease and the longest hold must be at least 100 ms")
+        } else if self.claim.longest_hold.is_some_and(|most| most < self.claim.shortest_hold) {
+            invalid("the shortest hold exceeds the longest")
+        } else if self.candidate.is_some() && self.claim.target.is_shared() {
             invalid("a leader cannot share its lock")
-        } else if self.locks.0.urgent.is_closed() {
+        } else if self.locks.shared.urgent.is_closed() {
             Err(runtime_ended().into())
-        } else if !self.wait.is_zero() && Scope::excludes(&self.enclosing, &self.target) {
+        } else if self.claim.may_wait() && Scope::excludes(&self.enclosing, &self.claim.target) {
             Err(Error::Deadlock)
         } else {
             Ok(())
         }
     }
 
-    async fn run(self) -> Result<LockGuard, Error> {
-        self.check()?;
-        let Self { locks: Locks(client), target, ttl, wait, enclosing, belongs_to_task, candidate } = self;
-        let owner = match (candidate, enclosing.upgrade()) {
-            (Some(name), _) => format!("{name}/{}", new_owner()),
-            (None, Some(scope)) => owner_inside(Some(&scope.claim)),
-            (None, None) => owner_inside(enter(&client.task_holds).innermost().filter(|_| belongs_to_task)),
+    fn choose_owner(&self) -> (String, Option<Warning>) {
+        let (owner, awaited) = match (&self.candidate, self.enclosing.upgrade()) {
+            (Some(name), _) => return (format!("{name}/{}", new_owner()), None),
+            (None, Some(scope)) => (owner_inside(Some(&scope.claim)), None),
+            (None, None) if self.belongs_to_task => enter(&self.locks.shared.task_holds).nest(&self.claim.target),
+            (None, None) => (new_owner(), None),
         };
-        let (claim, (sender, outcome)) = (Arc::new(Claim { target, owner, ttl }), oneshot::channel());
-        let id = client.waits().add(&client, Arc::clone(&claim), !wait.is_zero(), sender);
-        let _leave = LeaveOnDrop(&client, id);
-        match outcome_within(&client, id, wait, outcome).await {
-            Ok(grant) => {
-                client.waits().remove(id);
-                Ok(LockGuard::new(Arc::clone(&client), Scope { claim, enclosing }, grant, belongs_to_task))
-            }
-            Err(error) => {
-                let unlocking = client.waits().leave(&client, id);
-                if let Some(unlocking) = unlocking.filter(|_| client.nodes.outage().is_none()) {
-                    unlocking.reply_within(LEAVE_LIMIT).await;
-                }
-                Err(error)
-            }
-        }
+        (owner, Some(awaited.map_or(Warning::LongWait, Warning::Deadlock)))
     }
-}
 
-async fn outcome_within(
-    client: &Shared,
-    id: WaiterId,
-    wait: Duration,
-    mut outcome: oneshot::Receiver<Outcome>,
-) -> Outcome {
-    let (began, mut limit) = (Instant::now(), if wait.is_zero() { ATTEMPT_LIMIT } else { wait });
-    loop {
-        match timeout(limit, &mut outcome).await {
-            Ok(outcome) => return outcome.expect("a waiter stays until its caller removes it"),
-            Err(_) if client.nodes.outage().is_some() => return Err(client.unavailable()),
-            Err(_) if client.waits().is_busy(id) => return Err(Error::Busy),
-            // A limit that is shorter than a round trip still gets a lock that is free.
-            Err(_) if began.elapsed() < ATTEMPT_LIMIT => limit = GRACE_STEP,
-            Err(_) => return Err(client.unavailable()),
-        }
+    async fn acquire(mut self) -> Result<LockGuard, Error> {
+        self.claim.ttl = self.claim.ttl.min(self.claim.longest_hold.unwrap_or(Duration::MAX));
+        let (checked, (owner, warning)) = (self.check(), self.choose_owner());
+        let (client, claim) = (self.locks.shared, Arc::new(Claim { owner, began: Instant::now(), ..self.claim }));
+        let outcome = match checked {
+            Ok(()) => Waiting::new(&client, &claim, warning).grant().await,
+            Err(error) => Err(error),
+        };
+        let kind = outcome.as_ref().map_or_else(|error| EventKind::Refused(Some(error)), |_| EventKind::Granted);
+        claim.tell(kind, || claim.began.elapsed());
+        Ok(LockGuard::new(client, Scope { claim, enclosing: self.enclosing }, outcome?, self.belongs_to_task))
     }
 }
 
@@ -155,14 +134,6 @@ impl IntoFuture for Acquire {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
-    }
-}
-
-struct LeaveOnDrop<'a>(&'a Arc<Shared>, WaiterId);
-
-impl Drop for LeaveOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.waits().leave(self.0, self.1);
+        Box::pin(self.acquire())
     }
 }

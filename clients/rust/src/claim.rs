@@ -1,10 +1,12 @@
 //! [`Claim`]: what one owner asks for, and its commands.
 
 use crate::clock::Moment;
+use crate::events::Listener;
+use crate::pipeline::Command;
 use redis::{Cmd, ToRedisArgs};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::LazyLock;
-use std::time::Duration;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 use std::{env, fs, process};
 
 /// Keys, and the mode in which they are wanted.
@@ -25,11 +27,17 @@ impl Target {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Claim {
     pub(crate) target: Target,
     pub(crate) owner: String,
     pub(crate) ttl: Duration,
+    pub(crate) began: Instant,
+    /// Zero makes one attempt.
+    pub(crate) wait: Duration,
+    pub(crate) shortest_hold: Duration,
+    pub(crate) longest_hold: Option<Duration>,
+    pub(crate) listener: Option<Listener>,
 }
 
 /// A reply with tokens.
@@ -37,17 +45,47 @@ pub(crate) struct Grant {
     pub(crate) tokens: Vec<u64>,
     /// The lease began after this time.
     pub(crate) sent: Moment,
+    pub(crate) granted: Moment,
 }
 
 impl Claim {
-    pub(crate) fn lock(&self, how: impl ToRedisArgs) -> Cmd {
+    /// A claim without limits, and without an owner yet.
+    pub(crate) fn new(target: Target, ttl: Duration, listener: Option<Listener>) -> Self {
+        let (owner, began) = (String::new(), Instant::now());
+        Self {
+            target,
+            owner,
+            ttl,
+            began,
+            wait: Duration::MAX,
+            shortest_hold: Duration::ZERO,
+            longest_hold: None,
+            listener,
+        }
+    }
+
+    pub(crate) fn may_wait(&self) -> bool {
+        !self.wait.is_zero()
+    }
+
+    pub(crate) fn lock(self: &Arc<Self>, how: impl ToRedisArgs + Send + Sync + 'static) -> Command {
+        let claim = Arc::clone(self);
+        Arc::new(move || {
+            let mut command = claim.command("LOCK", "MLOCK");
+            command.arg("PX").arg(claim.ttl.as_millis()).arg(&how).arg(&claim.target.mode);
+            command
+        })
+    }
+
+    pub(crate) fn renew(&self, lease: Duration, mark: Option<&str>) -> Cmd {
         let mut command = self.command("LOCK", "MLOCK");
-        command.arg("PX").arg(self.ttl.as_millis()).arg(how).arg(&self.target.mode);
+        command.arg("PX").arg(lease.as_millis().max(1)).arg("XX").arg(&self.target.mode).arg(mark);
         command
     }
 
-    pub(crate) fn unlock(&self) -> Cmd {
-        self.command("UNLOCK", "MUNLOCK")
+    pub(crate) fn unlock(self: &Arc<Self>) -> Command {
+        let claim = Arc::clone(self);
+        Arc::new(move || claim.command("UNLOCK", "MUNLOCK"))
     }
 
     /// The time until the lease of a request must be renewed. A grant that arrives later is requested again.
@@ -55,13 +93,14 @@ impl Claim {
         (self.ttl / 3).saturating_sub(sent.elapsed())
     }
 
-    /// The last tenth of a lease is for stopping the work, and for clock drift.
-    pub(crate) fn until_loss(&self, sent: Moment) -> Duration {
-        (self.ttl / 10 * 9).saturating_sub(sent.elapsed())
+    /// A lease from now on, which does not outlast the longest hold.
+    pub(crate) fn next_lease(&self, granted: Moment) -> Duration {
+        self.longest_hold.map_or(self.ttl, |most| most.saturating_sub(granted.elapsed()).min(self.ttl))
     }
 
     fn command(&self, for_one_key: &str, for_several: &str) -> Cmd {
-        let mut command = Cmd::new();
+        // Enough for most requests.
+        let mut command = Cmd::with_capacity(8, 256);
         match self.target.keys.as_slice() {
             [key] => command.arg(for_one_key).arg(key),
             keys => command.arg(for_several).arg(keys.len()).arg(keys),
@@ -77,10 +116,15 @@ pub(crate) fn new_owner() -> String {
         let from_environment = |_| env::var("HOSTNAME").or_else(|_| env::var("COMPUTERNAME"));
         fs::read_to_string("/proc/sys/kernel/hostname").or_else(from_environment).unwrap_or_else(|_| "host".into())
     });
-    format!("{}:{}:{}{}", HOST.trim(), process::id(), random_word(), random_word())
+    let pid = process::id();
+    format!("{}:{pid}:{:016x}{:016x}", HOST.trim(), random_bits(pid), random_bits(pid))
 }
 
 /// 64 random bits.
 pub(crate) fn random_word() -> String {
-    format!("{:016x}", RandomState::new().hash_one(process::id()))
+    format!("{:016x}", random_bits(process::id()))
+}
+
+fn random_bits(pid: u32) -> u64 {
+    RandomState::new().hash_one(pid)
 }

@@ -1,42 +1,59 @@
 //! [`Locks`]: the client, and what its locks share.
 
+use crate::claim::Claim;
+use crate::cleanups::{CLEANUP_LIMIT, Cleanups};
 use crate::clock::Moment;
 use crate::error::timed_out;
+use crate::events::Listener;
 use crate::nesting::TaskHolds;
-use crate::nodes::{Node, Nodes};
-use crate::pipeline::Pipeline;
+use crate::node::Node;
+use crate::nodes::Nodes;
+use crate::pipeline::{Pipeline, Reply};
 use crate::waits::Waits;
-use crate::{Acquire, Error, Observer, enter};
+use crate::{Acquire, Error, Event, Observer, enter, urls};
 use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+const DRAIN_INTERVAL: Duration = Duration::from_millis(5);
 const TICK: Duration = Duration::from_millis(100);
 const CLOCK_TOLERANCE: Duration = Duration::from_millis(10);
 
-/// Takes locks. One is enough for a process: any number of holds and waits share three connections, also among clones.
+/// Takes locks. One is enough for a process: any number of holds and waits share seven connections, also among clones.
 ///
 /// Each request takes its lock as a new owner, so tasks exclude each other as processes do. The client works in the
 /// runtime in which it was created, until its last clone and its last guard are dropped.
 #[derive(Clone)]
-pub struct Locks(pub(crate) Arc<Shared>);
+pub struct Locks {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) listener: Option<Listener>,
+    prefix: Option<Arc<str>>,
+}
 
 impl Locks {
     /// A client for the nodes in `urls`, which commas separate. A URL is
-    /// `[redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB]` or `unix://PATH`. The first request opens a connection.
+    /// `[redis[s]://][USER:PASSWORD@]HOST[:PORT][/DB]` or `unix://PATH`. One without a scheme or a login takes that of
+    /// the first. The first request opens a connection.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a bad URL, and as [`Locks::with_clients`].
     pub fn connect(urls: &str) -> Result<Self, Error> {
-        let open = |(url, number): (&str, usize)| {
-            let scheme = if url.contains("://") { "" } else { "redis://" };
-            let client = redis::Client::open(format!("{scheme}{url}"));
-            client.map_err(|error| Error::Invalid(format!("URL {number} is invalid: {error}")))
-        };
-        Self::with_clients(urls.split(',').map(str::trim).zip(1..).map(open).collect::<Result<Vec<_>, _>>()?)
+        Self::with_clients(urls::parse(urls)?.into_iter().map(redis::Client::open).collect::<Result<Vec<_>, _>>()?)
+    }
+
+    /// Like [`Locks::connect`] for `rediss://`, with your own authority or client certificate.
+    ///
+    /// # Errors
+    /// Also [`Error::Invalid`] for a bad certificate, and for a URL without TLS.
+    #[cfg(feature = "tls-no-provider")]
+    pub fn connect_with_tls(urls: &str, certificates: &redis::TlsCertificates) -> Result<Self, Error> {
+        let clients =
+            urls::parse(urls)?.into_iter().map(|url| redis::Client::build_with_tls(url, certificates.clone()));
+        Self::with_clients(clients.collect::<Result<Vec<_>, _>>().map_err(|error| Error::Invalid(error.to_string()))?)
     }
 
     /// A client that opens its connections with your clients, one for each node, and so with their login and
@@ -65,12 +82,25 @@ impl Locks {
 
     fn new(nodes: Vec<Node>) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(|error| Error::Invalid(error.to_string()))?;
-        Ok(Self(Shared::start(nodes, runtime)))
+        Ok(Self { shared: Shared::start(nodes, runtime), listener: None, prefix: None })
     }
 
-    /// Sets how long a node may take to reply before the client tries the next one. The default is two seconds.
+    /// Returns a client that puts `prefix` before each key. Earlier clones share its connections, but not this setting.
+    #[must_use]
+    pub fn with_key_prefix(self, prefix: &str) -> Self {
+        Self { prefix: Some(prefix.into()), ..self }
+    }
+
+    /// Returns a client that tells `listener` of each grant, refusal, release and loss, for example for metrics. The
+    /// listener must not block. Its panic is logged.
+    #[must_use]
+    pub fn with_listener(self, listener: impl Fn(Event<'_>) + Send + Sync + 'static) -> Self {
+        Self { listener: Some(Listener(Arc::new(listener))), ..self }
+    }
+
+    /// Sets the silence after which the client replaces a connection. The default is two seconds.
     pub fn set_timeout(&self, timeout: Duration) {
-        self.0.nodes.set_timeout(timeout);
+        self.shared.nodes.set_timeout(timeout);
     }
 
     /// Waits in the queue of `key` until it has the lock.
@@ -80,19 +110,60 @@ impl Locks {
 
     /// Takes all keys or none. While it waits, it holds none of them.
     pub fn lock_all(&self, keys: impl IntoIterator<Item: Into<String>>) -> Acquire {
-        Acquire::new(self.clone(), keys.into_iter().map(Into::into).collect(), None)
+        Acquire::new(self.clone(), keys.into_iter().map(|key| self.full_key(key)).collect(), None)
     }
 
     /// Waits until the caller leads the election on `key`. It leads for as long as it holds the lock. Observers see
     /// `name`, for example the address of the caller.
     pub fn campaign(&self, key: impl Into<String>, name: impl Into<String>) -> Acquire {
-        Acquire::new(self.clone(), vec![key.into()], Some(name.into()))
+        Acquire::new(self.clone(), vec![self.full_key(key)], Some(name.into()))
     }
 
     /// Follows the election on `key`, with a connection of its own.
     pub fn observe(&self, key: impl Into<String>) -> Observer {
-        Observer::new(self.0.new_pipeline(), key.into())
+        Observer::new(self.shared.new_pipeline(), self.full_key(key), self.shared.has_ended.subscribe())
     }
+
+    /// Ends all waits and refuses new ones, renews the held locks until their release, and then closes the client.
+    /// Returns `false` if locks were still held at `limit`.
+    pub async fn drain(&self, limit: Duration) -> bool {
+        let client = &self.shared;
+        client.waits().close(client);
+        let is_drained = wait_until(limit, || client.waits().is_unused()).await;
+        client.has_ended.send_replace(true);
+        client.wake_sleepers.notify_waiters();
+        wait_until(CLEANUP_LIMIT, || client.cleanups.are_done()).await;
+        is_drained
+    }
+
+    /// Ends all waits and observers, also of the clones. Locks that are still held are lost: their work may still run,
+    /// so they stay on the server until their release, or until their leases end.
+    pub async fn close(&self) {
+        self.drain(Duration::ZERO).await;
+    }
+
+    /// Whether [`Locks::drain`] or [`Locks::close`] has begun. Requests for locks then fail with [`Error::Invalid`].
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.shared.waits().is_closed
+    }
+
+    pub(crate) fn full_key(&self, key: impl Into<String>) -> String {
+        let mut key = key.into();
+        if let Some(prefix) = &self.prefix {
+            key.insert_str(0, prefix);
+        }
+        key
+    }
+}
+
+async fn wait_until(limit: Duration, is_done: impl Fn() -> bool) -> bool {
+    let done = async {
+        while !is_done() {
+            sleep(DRAIN_INTERVAL).await;
+        }
+    };
+    timeout(limit, done).await.is_ok()
 }
 
 impl Debug for Locks {
@@ -108,9 +179,11 @@ pub(crate) struct Shared {
     pub(crate) urgent: Pipeline,
     pub(crate) ordinary: Pipeline,
     pub(crate) task_holds: Mutex<TaskHolds>,
+    pub(crate) cleanups: Cleanups,
     waits: Mutex<Waits>,
-    /// The machine was suspended.
-    resumed: Notify,
+    has_ended: watch::Sender<bool>,
+    /// The machine was suspended, or the client has ended.
+    wake_sleepers: Notify,
 }
 
 impl Shared {
@@ -120,8 +193,10 @@ impl Shared {
             urgent: Pipeline::new(&nodes, &runtime),
             ordinary: Pipeline::new(&nodes, &runtime),
             task_holds: Mutex::default(),
+            cleanups: Cleanups::default(),
+            has_ended: watch::Sender::new(false),
             waits: Mutex::new(Waits::new()),
-            resumed: Notify::new(),
+            wake_sleepers: Notify::new(),
             runtime,
             nodes,
         });
@@ -137,6 +212,20 @@ impl Shared {
         Pipeline::new(&self.nodes, &self.runtime)
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        *self.has_ended.borrow()
+    }
+
+    /// Sends `UNLOCK` for an owner that has given up, and repeats it for up to `limit`.
+    pub(crate) fn abandon(
+        self: &Arc<Self>,
+        claim: &Arc<Claim>,
+        via: &Pipeline,
+        limit: Duration,
+    ) -> JoinHandle<Option<Reply>> {
+        Cleanups::spawn(self, claim.unlock(), limit, via.call(claim.unlock(), Duration::ZERO))
+    }
+
     pub(crate) fn unavailable(&self) -> Error {
         Error::Unavailable(self.nodes.outage().unwrap_or_else(timed_out))
     }
@@ -144,11 +233,11 @@ impl Shared {
     /// Sleeps until no time is left. Unlike a timer, it asks again after a suspension of the machine.
     pub(crate) async fn sleep(&self, time_left: impl Fn() -> Duration) {
         loop {
-            let (resumed, time_left) = (self.resumed.notified(), time_left());
+            let (woken, time_left) = (self.wake_sleepers.notified(), time_left());
             if time_left.is_zero() {
                 return;
             }
-            let _ = timeout(time_left, resumed).await;
+            let _ = timeout(time_left, woken).await;
         }
     }
 }
@@ -159,7 +248,7 @@ async fn tick(shared: Weak<Shared>) {
         sleep(TICK).await;
         let Some(shared) = shared.upgrade() else { return };
         if std::mem::replace(&mut last, Moment::now()).suspended() > CLOCK_TOLERANCE {
-            shared.resumed.notify_waiters();
+            shared.wake_sleepers.notify_waiters();
         }
         shared.waits().repeat_due(&shared);
     }

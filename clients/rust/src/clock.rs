@@ -15,6 +15,15 @@ impl Moment {
         self.0.elapsed().max(self.1.elapsed().unwrap_or_default())
     }
 
+    /// Never more than the true time.
+    pub(crate) fn steady_elapsed(self) -> Duration {
+        self.0.elapsed()
+    }
+
+    pub(crate) fn since(self, earlier: Self) -> Duration {
+        self.0.saturating_duration_since(earlier.0)
+    }
+
     /// The part of [`Moment::elapsed`] that timers have not counted.
     pub(crate) fn suspended(self) -> Duration {
         self.elapsed().saturating_sub(self.0.elapsed())

@@ -5,6 +5,8 @@ use crate::pipeline::Pipeline;
 use crate::waits::BLOCK_TIME;
 use redis::RedisError;
 use std::fmt::{self, Debug, Formatter};
+use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The winner of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,24 +23,30 @@ pub struct Observer {
     pipeline: Pipeline,
     key: String,
     known_token: u64,
+    client_has_ended: watch::Receiver<bool>,
 }
 
 impl Observer {
-    pub(crate) fn new(pipeline: Pipeline, key: String) -> Self {
+    pub(crate) fn new(pipeline: Pipeline, key: String, client_has_ended: watch::Receiver<bool>) -> Self {
         // No leader has the token 1, so the first reply comes at once.
-        Self { pipeline, key, known_token: 1 }
+        Self { pipeline, key, known_token: 1, client_has_ended }
     }
 
     /// Returns the present leader at the first call, and then waits for each change. `None` while no candidate leads.
     /// Cancel safe.
     ///
     /// # Errors
-    /// The server refuses the request, or none has ever answered. An outage is no error.
+    /// The server refuses the request, none has ever answered, or the client is closed. An outage is no error.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         let mut command = redis::cmd("LOCKWATCH");
         command.arg(&self.key).arg(self.known_token).arg("BLOCK").arg(BLOCK_TIME.as_millis());
+        let command = Arc::new(move || command.clone());
         loop {
-            let value = self.pipeline.call(command.clone(), BLOCK_TIME).await.result?;
+            let value = tokio::select! {
+                biased;
+                Ok(_) = self.client_has_ended.wait_for(|has_ended| *has_ended) => return Err(Error::closed()),
+                reply = self.pipeline.call(command.clone(), BLOCK_TIME) => reply.result?,
+            };
             let change: Option<(u64, Option<Vec<u8>>)> = redis::from_redis_value(value).map_err(RedisError::from)?;
             if let Some((token, owner)) = change {
                 self.known_token = token;

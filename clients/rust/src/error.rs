@@ -1,7 +1,9 @@
 //! [`Error`], and what the errors of redis-rs mean for a lock.
 
-use redis::{ErrorKind, RedisError};
+use futures_util::FutureExt;
+use redis::{ErrorKind, RedisError, RedisResult};
 use std::fmt::{self, Display, Formatter};
+use std::panic::AssertUnwindSafe;
 
 /// Why a lock was not taken, kept or released.
 #[derive(Debug, Clone)]
@@ -10,6 +12,7 @@ pub enum Error {
     /// Another owner held the lock until the end of the wait.
     Busy,
     /// The lock was lost before its release, so another owner may have worked at the same time.
+    /// [`LockGuard::loss_reason`](crate::LockGuard::loss_reason), the log and the listener have the reason.
     Lost,
     /// The request would wait for a lock that [encloses](crate::Acquire::inside) it.
     Deadlock,
@@ -21,10 +24,16 @@ pub enum Error {
     WrongType,
     /// The server does not know the commands of holdfast.
     NotHoldfast,
-    /// An argument is invalid. Nothing was sent.
+    /// An argument is invalid, or the client [is closed](crate::Locks::is_closed).
     Invalid(String),
     /// Any other error of the server, such as `OOM`, or of redis-rs.
     Redis(RedisError),
+}
+
+impl Error {
+    pub(crate) fn closed() -> Self {
+        Self::Invalid("the client is closed".into())
+    }
 }
 
 impl Display for Error {
@@ -49,8 +58,8 @@ impl From<RedisError> for Error {
     fn from(error: RedisError) -> Self {
         match reply_of(&error) {
             _ if is_temporary(&error) => Self::Unavailable(error),
-            _ if error.kind() == ErrorKind::AuthenticationFailed => Self::Denied(error),
-            ("NOAUTH" | "WRONGPASS" | "NOPERM" | "DENIED", _) => Self::Denied(error),
+            _ if refuses_login(&error) => Self::Denied(error),
+            ("NOPERM", _) => Self::Denied(error),
             ("WRONGTYPE", _) => Self::WrongType,
             ("ERR", text) if text.starts_with("unknown command") => Self::NotHoldfast,
             _ => Self::Redis(error),
@@ -73,10 +82,18 @@ pub(crate) fn is_temporary(error: &RedisError) -> bool {
     }
 }
 
+pub(crate) fn refuses_login(error: &RedisError) -> bool {
+    error.kind() == ErrorKind::AuthenticationFailed || matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "DENIED"))
+}
+
+pub(crate) fn is_syntax_error(error: &RedisError) -> bool {
+    matches!(reply_of(error), ("ERR", text) if text.starts_with("syntax error"))
+}
+
 /// Whether the server is too old for `QUEUE`, or the user may not use its channel.
 pub(crate) fn refuses_queue(error: &RedisError) -> bool {
     match reply_of(error) {
-        ("ERR", text) => text.starts_with("syntax error") || text.starts_with("'queue' needs feature level"),
+        ("ERR", text) => is_syntax_error(error) || text.starts_with("'queue' needs feature level"),
         (code, text) => code == "NOPERM" && text.contains("channels"),
     }
 }
@@ -86,5 +103,20 @@ pub(crate) fn timed_out() -> RedisError {
 }
 
 pub(crate) fn runtime_ended() -> RedisError {
-    (ErrorKind::InvalidClientConfig, "the runtime in which the client was created has ended").into()
+    permanent("the runtime in which the client was created has ended")
+}
+
+/// An error of the client that no repetition avoids.
+pub(crate) fn permanent(reason: impl Into<String>) -> RedisError {
+    (ErrorKind::InvalidClientConfig, "the client cannot work", reason.into()).into()
+}
+
+/// A panic, such as that of rustls without a provider, must fail the calls and not end a task of the client.
+pub(crate) fn catch_panic<T>(work: impl Future<Output = RedisResult<T>>) -> impl Future<Output = RedisResult<T>> {
+    AssertUnwindSafe(work).catch_unwind().map(|result| {
+        result.unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+            Err(permanent(text.unwrap_or("a panic").trim()))
+        })
+    })
 }

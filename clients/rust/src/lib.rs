@@ -4,23 +4,37 @@
 
 mod acquire;
 mod claim;
+mod cleanups;
 mod client;
 mod clock;
+mod cluster;
 mod election;
 mod error;
+mod events;
 mod guard;
+mod hold;
+mod holders;
 mod nesting;
+mod node;
 mod nodes;
 mod pipeline;
+mod release;
+mod scoped;
+mod search;
 mod standalone;
 mod subscriber;
+mod urls;
+mod waiter;
+mod waiting;
 mod waits;
 
 pub use acquire::Acquire;
 pub use client::Locks;
 pub use election::{Leader, Observer};
 pub use error::Error;
+pub use events::{Event, EventKind, LossReason};
 pub use guard::LockGuard;
+pub use holders::Holder;
 pub use standalone::{Lock, Lost};
 
 /// Locks a mutex of this crate. No code of the user runs under one, so poison carries no information.

@@ -9,6 +9,8 @@ use tokio::task;
 
 /// The server does not read a longer owner as nested.
 const OWNER_BYTES_MAX: usize = 1024;
+/// One task can hold thousands of locks. A request is compared only with the newest ones.
+const COMPARED_MAX: usize = 32;
 
 pub(crate) fn owner_inside(enclosing: Option<&Claim>) -> String {
     let nested = enclosing.map(|claim| format!("{}~~{}", claim.owner, random_word()));
@@ -52,9 +54,19 @@ pub(crate) struct TaskHolds {
 pub(crate) struct Entry(Task, u64);
 
 impl TaskHolds {
-    /// The newest lock of the current task.
-    pub(crate) fn innermost(&self) -> Option<&Claim> {
-        self.by_task.get(&Task::current())?.values().next_back().map(Arc::as_ref)
+    /// Names an owner inside the newest lock of the current task. If `target` must wait for a lock of the task, it
+    /// returns that lock, and an owner for which the server reports no deadlock.
+    pub(crate) fn nest(&self, target: &Target) -> (String, Option<Entry>) {
+        let task = Task::current();
+        let newest = || self.by_task.get(&task).into_iter().flatten().rev();
+        match newest().take(COMPARED_MAX).find(|(_, claim)| claim.target.excludes(target)) {
+            Some((number, _)) => (new_owner(), Some(Entry(task, *number))),
+            None => (owner_inside(newest().next().map(|(_, claim)| &**claim)), None),
+        }
+    }
+
+    pub(crate) fn contains(&self, Entry(task, number): Entry) -> bool {
+        self.by_task.get(&task).is_some_and(|holds| holds.contains_key(&number))
     }
 
     pub(crate) fn add(&mut self, claim: Arc<Claim>) -> Entry {

@@ -1,148 +1,189 @@
 //! [`Nodes`]: chooses the node that all connections of a client use.
 
-use crate::enter;
-use crate::error::timed_out;
-use futures_util::future::BoxFuture;
-use redis::aio::{MultiplexedConnection, PubSub};
-use redis::{AsyncConnectionConfig, Client, Cmd, ErrorKind, RedisError, RedisResult, Value};
-use std::sync::{Arc, Mutex};
+use crate::cluster::Cluster;
+use crate::error::{catch_panic, is_temporary, refuses_login, timed_out};
+use crate::node::Node;
+use crate::{enter, search};
+use redis::{RedisError, RedisResult};
+use std::future::pending;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 pub(crate) const FAILOVER_PAUSE: Duration = Duration::from_millis(50);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A longer timeout lasts this long after the last failure. Under overload, each move would add to the load.
+const PATIENCE_MIN: Duration = Duration::from_millis(300);
+/// After failures, the timeout grows up to this factor, so that a slow cluster still serves.
+const TIMEOUT_FACTOR_MAX: u32 = 3;
+/// A longer timeout lasts this long after the last failure. Under overload, each repetition would add to the load.
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 
-pub(crate) type SendFn = Arc<dyn Fn(Cmd) -> BoxFuture<'static, RedisResult<Value>> + Send + Sync>;
-
-/// One way to a server.
-pub(crate) enum Node {
-    Client(Box<Client>),
-    #[cfg(feature = "sentinel")]
-    Sentinel(Box<tokio::sync::Mutex<redis::sentinel::SentinelClient>>),
-    /// That of [`Lock::acquire`](crate::Lock::acquire).
-    Function(SendFn),
-}
-
-impl Node {
-    pub(crate) async fn connect(&self) -> RedisResult<Connection> {
-        if let Self::Function(send) = self {
-            return Ok(Connection::Function(Arc::clone(send)));
-        }
-        let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        // A batch can take several writes, and the last one must not wait for the others to be acknowledged.
-        let info = self.client().await?.get_connection_info().clone();
-        let tcp = info.tcp_settings().clone().set_nodelay(true);
-        let client = Client::open(info.set_tcp_settings(tcp))?;
-        client.get_multiplexed_async_connection_with_config(&config).await.map(Connection::Socket)
-    }
-
-    pub(crate) async fn subscribe(&self, channel: &str) -> RedisResult<PubSub> {
-        let mut subscription = self.client().await?.get_async_pubsub().await?;
-        subscription.subscribe(channel).await?;
-        Ok(subscription)
-    }
-
-    #[cfg_attr(not(feature = "sentinel"), expect(clippy::unused_async, reason = "only Sentinel is asked"))]
-    async fn client(&self) -> RedisResult<Client> {
-        match self {
-            Self::Client(client) => Ok(Client::clone(client)),
-            #[cfg(feature = "sentinel")]
-            Self::Sentinel(sentinel) => sentinel.lock().await.async_get_client().await,
-            Self::Function(_) => Err((ErrorKind::InvalidClientConfig, "a function opens no connections").into()),
-        }
-    }
-}
-
-pub(crate) enum Connection {
-    Socket(MultiplexedConnection),
-    Function(SendFn),
-}
-
-impl Connection {
-    /// Returns one result for each command.
-    pub(crate) async fn exchange(&mut self, mut commands: redis::Pipeline) -> RedisResult<Vec<RedisResult<Value>>> {
-        match self {
-            Self::Socket(socket) => commands.ignore_errors().query_async(socket).await,
-            Self::Function(send) => {
-                let mut results = Vec::new();
-                for command in commands.cmd_iter() {
-                    results.push(send(command.clone()).await);
-                }
-                Ok(results)
-            }
-        }
-    }
-}
-
 pub(crate) struct Nodes {
-    all: Vec<Node>,
+    pub(crate) all: Vec<Node>,
     state: Mutex<State>,
+    /// Locked during a search.
+    cluster: tokio::sync::Mutex<Cluster>,
+    moved: Notify,
 }
 
 #[derive(Default)]
 struct State {
+    /// `None` before the first search.
+    visit: Option<Visit>,
+    chosen_at: Option<Instant>,
     timeout: Duration,
-    moves: usize,
-    failures: usize,
+    /// Smoothed.
+    reply_time: Duration,
+    failures: u32,
     last_failure: Option<Instant>,
     outage: Option<RedisError>,
     /// A server has replied, so the addresses are right.
     has_contact: bool,
 }
 
-/// The stay at one node.
-#[derive(Clone, Copy)]
-pub(crate) struct Visit<'a> {
-    pub(crate) node: &'a Node,
-    pub(crate) number: usize,
-    timeout: Duration,
-}
-
-impl Visit<'_> {
-    /// Limits the time of `work`, which a healthy server may delay for `blocks`.
-    pub(crate) async fn limit<T>(self, blocks: Duration, work: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {
-        tokio::time::timeout(self.timeout.saturating_add(blocks), work).await.unwrap_or_else(|_| Err(timed_out()))
-    }
+/// The stay at one node. A connection serves only one visit.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Visit {
+    pub(crate) index: usize,
+    number: usize,
 }
 
 impl Nodes {
     pub(crate) fn new(all: Vec<Node>) -> Self {
-        Self { all, state: Mutex::new(State { timeout: DEFAULT_TIMEOUT, ..State::default() }) }
+        let state =
+            State { visit: (all.len() == 1).then(Visit::default), timeout: DEFAULT_TIMEOUT, ..State::default() };
+        Self { all, state: state.into(), cluster: Cluster::default().into(), moved: Notify::new() }
     }
 
     pub(crate) fn set_timeout(&self, timeout: Duration) {
         enter(&self.state).timeout = timeout;
     }
 
-    pub(crate) fn current(&self) -> Visit<'_> {
+    pub(crate) fn current(&self) -> Option<Visit> {
+        enter(&self.state).visit
+    }
+
+    fn has_choice(&self) -> bool {
+        self.all.len() > 1
+    }
+
+    /// The silence after which a connection counts as dead.
+    pub(crate) fn timeout(&self) -> Duration {
         let mut state = enter(&self.state);
         if state.last_failure.take_if(|at| at.elapsed() > FAILURE_MEMORY).is_some() {
             state.failures = 0;
         }
-        let State { timeout, moves, failures, .. } = *state;
-        // After whole rounds of failures the timeout grows, so that a slow cluster still serves.
-        let factor = match failures / self.all.len() {
-            0 => 1,
-            1 => 2,
-            _ => 3,
-        };
-        Visit { node: &self.all[moves % self.all.len()], number: moves, timeout: timeout.saturating_mul(factor) }
+        state.timeout.saturating_mul(1 + state.failures)
     }
 
-    pub(crate) fn succeeded(&self) {
+    /// The silence after which the client asks the other nodes.
+    pub(crate) fn patience(&self) -> Duration {
+        let state = enter(&self.state);
+        (4 * state.reply_time).max(PATIENCE_MIN).min(state.timeout)
+    }
+
+    /// Waits for `work` at a node, which a healthy server may delay for `blocks`. If the node is silent, it looks for a
+    /// better one. It fails at the timeout, and when the client moves.
+    pub(crate) async fn supervise<T>(
+        &self,
+        visit: Visit,
+        blocks: Duration,
+        work: impl Future<Output = RedisResult<T>> + Unpin,
+    ) -> RedisResult<T> {
+        let silence = async {
+            let limit = self.timeout();
+            let patience = if self.has_choice() { self.patience() } else { limit };
+            sleep(patience.saturating_add(blocks)).await;
+            if limit > patience {
+                let _ = Box::pin(timeout(limit.saturating_sub(patience), self.keep_choosing(visit, patience))).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = catch_panic(work) => result,
+            () = self.left(visit), if self.has_choice() => Err(timed_out()),
+            () = silence => Err(timed_out()),
+        }
+    }
+
+    /// Completes when the client moves to another node.
+    pub(crate) async fn left(&self, visit: Visit) {
+        let moved = self.moved.notified();
+        if self.current() == Some(visit) {
+            moved.await;
+        }
+    }
+
+    async fn keep_choosing(&self, from: Visit, interval: Duration) {
+        while self.choose(Some(from), interval).await.is_ok() {
+            sleep(FAILOVER_PAUSE).await;
+        }
+        pending().await
+    }
+
+    /// Searches for the best node, unless the client has left `from`, or has chosen it again within `interval`.
+    async fn choose(&self, from: Option<Visit>, interval: Duration) -> RedisResult<()> {
+        let asked = Instant::now();
+        let mut cluster = self.cluster.lock().await;
+        if self.current() != from || enter(&self.state).chosen_at.is_some_and(|at| at + interval > asked) {
+            return Ok(());
+        }
+        let Some(index) = search::find_best(self, &mut cluster, from).await? else { return Ok(()) };
+        enter(&self.state).chosen_at = Some(Instant::now());
+        if from.is_none_or(|from| from.index != index) {
+            enter(&self.state).visit = Some(Visit { index, number: from.map_or(0, |from| from.number + 1) });
+            if let Some(from) = from {
+                self.moved.notify_waiters();
+                tracing::warn!(from = %self.all[from.index], to = %self.all[index], "moved to another node");
+            }
+        }
+        Ok(())
+    }
+
+    /// `reply_time` is `None` if the server was free to delay the reply.
+    pub(crate) fn succeeded(&self, reply_time: Option<Duration>) {
         let mut state = enter(&self.state);
         (state.outage, state.has_contact) = (None, true);
+        if let Some(reply_time) = reply_time {
+            state.reply_time = (7 * state.reply_time + reply_time) / 8;
+        }
     }
 
-    /// Moves to the next node, unless another connection has already ended this visit.
-    pub(crate) fn failed(&self, visit: Visit<'_>, error: &RedisError) {
+    /// Whether another attempt, perhaps at another node, can avoid `error`.
+    pub(crate) fn is_failure(&self, error: &RedisError) -> bool {
+        is_temporary(error) || self.has_choice() && refuses_login(error)
+    }
+
+    /// Prepares the next attempt after a failure. Returns an error if further attempts are useless.
+    pub(crate) async fn fail_over(&self, visit: Option<Visit>, cause: RedisError, failures: usize) -> RedisResult<()> {
+        if visit.is_some() {
+            self.record_failure(visit, &cause);
+        }
+        if self.has_choice() {
+            self.choose(visit, Duration::ZERO).await?;
+            if self.current() != visit {
+                return Ok(());
+            } else if refuses_login(&cause) {
+                return Err(cause);
+            }
+        } else if !self.has_contact() && failures >= 2 {
+            return Err(cause);
+        }
+        sleep(FAILOVER_PAUSE).await;
+        Ok(())
+    }
+
+    pub(crate) fn record_failure(&self, visit: Option<Visit>, error: &RedisError) {
         let mut state = enter(&self.state);
         state.has_contact |= error.code().is_some();
-        if visit.number == state.moves {
-            state.moves += 1;
-            state.failures += 1;
+        if visit == state.visit {
+            state.failures = (state.failures + 1).min(TIMEOUT_FACTOR_MAX - 1);
             (state.last_failure, state.outage) = (Some(Instant::now()), Some(error.clone()));
+            // A name or a Sentinel may now lead to another server.
+            if let Some(visit) = state.visit.as_mut().filter(|_| !self.has_choice()) {
+                visit.number += 1;
+            }
         }
     }
 
@@ -151,8 +192,11 @@ impl Nodes {
         enter(&self.state).outage.clone()
     }
 
-    /// Whether no server has ever replied, although a request has tried each address twice.
-    pub(crate) fn seem_wrong(&self, attempts: usize) -> bool {
-        !enter(&self.state).has_contact && attempts >= 2 * self.all.len()
+    pub(crate) fn record_contact(&self) {
+        enter(&self.state).has_contact = true;
+    }
+
+    pub(crate) fn has_contact(&self) -> bool {
+        enter(&self.state).has_contact
     }
 }

@@ -1,17 +1,27 @@
 //! [`Pipeline`]: one connection, which sends requests in their order and repeats them until a node replies.
 
 use crate::clock::Moment;
-use crate::error::{is_temporary, runtime_ended};
-use crate::nodes::{Connection, FAILOVER_PAUSE, Nodes, Visit};
-use redis::{Cmd, RedisResult, Value};
+use crate::error::{runtime_ended, timed_out};
+use crate::node::{Connection, Results};
+use crate::nodes::{Nodes, Visit};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use redis::{Cmd, RedisError, RedisResult, Value};
 use std::collections::VecDeque;
+use std::future::{pending, ready};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 pub(crate) const BATCH_MAX: usize = 256;
+/// For each batch in flight, new requests gather this long. So a fast server gets large batches, and a slow one hardly
+/// delays a renewal.
+const GATHER_TIME: Duration = Duration::from_millis(5);
+
+/// Makes a command that is safe to repeat. Each attempt calls it, because a lease can depend on the time.
+pub(crate) type Command = Arc<dyn Fn() -> Cmd + Send + Sync>;
 
 pub(crate) struct Reply {
     pub(crate) result: RedisResult<Value>,
@@ -31,9 +41,8 @@ impl Reply {
     }
 }
 
-/// A command that is safe to repeat.
 struct Request {
-    command: Cmd,
+    command: Command,
     /// How long a healthy server may delay the reply.
     blocks: Duration,
     attempts: usize,
@@ -48,14 +57,14 @@ pub(crate) struct Interest(Arc<()>);
 #[derive(Clone)]
 pub(crate) struct Pipeline {
     requests: mpsc::UnboundedSender<Request>,
-    runtime: Handle,
 }
 
 impl Pipeline {
     pub(crate) fn new(nodes: &Arc<Nodes>, runtime: &Handle) -> Self {
         let (requests, receiver) = mpsc::unbounded_channel();
-        runtime.spawn(run(Arc::clone(nodes), receiver));
-        Self { requests, runtime: runtime.clone() }
+        let sender = Sender { receiver, queue: VecDeque::new(), in_flight: VecDeque::new(), connection: None };
+        runtime.spawn(sender.run(Arc::clone(nodes)));
+        Self { requests }
     }
 
     /// Whether its runtime has ended.
@@ -66,7 +75,7 @@ impl Pipeline {
     /// `on_reply` runs in the task of the pipeline, so replies are handled in their order.
     pub(crate) fn send(
         &self,
-        command: Cmd,
+        command: Command,
         blocks: Duration,
         on_reply: impl FnOnce(Reply) + Send + 'static,
     ) -> Interest {
@@ -77,7 +86,7 @@ impl Pipeline {
     }
 
     /// Sends a request now. Dropping the future withdraws it.
-    pub(crate) fn call(&self, command: Cmd, blocks: Duration) -> impl Future<Output = Reply> + use<> {
+    pub(crate) fn call(&self, command: Command, blocks: Duration) -> impl Future<Output = Reply> + use<> {
         let (sender, reply) = oneshot::channel();
         let interest = self.send(command, blocks, |reply| drop(sender.send(reply)));
         async move {
@@ -86,80 +95,136 @@ impl Pipeline {
             reply.unwrap_or_else(|_| Reply { result: Err(runtime_ended()), sent: Moment::now(), is_repeated: false })
         }
     }
+}
 
-    /// Sends a request now, and repeats it for up to `limit` even if no caller waits for the reply.
-    pub(crate) fn insist(&self, command: Cmd, limit: Duration) -> Insisting {
-        let reply = self.call(command, Duration::ZERO);
-        Insisting(self.runtime.spawn(async move { timeout(limit, reply).await.ok() }))
+/// The task of a pipeline.
+struct Sender {
+    receiver: mpsc::UnboundedReceiver<Request>,
+    queue: VecDeque<Request>,
+    /// Oldest first.
+    in_flight: VecDeque<Batch>,
+    connection: Option<(Visit, Connection)>,
+}
+
+struct Batch {
+    requests: Vec<Request>,
+    sent: Moment,
+    results: BoxFuture<'static, Results>,
+}
+
+impl Sender {
+    async fn run(mut self, nodes: Arc<Nodes>) {
+        let mut failures = 0;
+        while self.has_work().await {
+            let visit = nodes.current();
+            let Err(error) = self.serve(&nodes, visit).await else { continue };
+            self.connection = None;
+            failures += 1;
+            let next = if nodes.is_failure(&error) {
+                Box::pin(nodes.fail_over(visit, error, failures)).await
+            } else {
+                Err(error)
+            };
+            if let Err(error) = next {
+                failures = 0;
+                for request in self.queue.drain(..) {
+                    (request.on_reply)(Reply { result: Err(error.clone()), sent: Moment::now(), is_repeated: false });
+                }
+            }
+        }
+    }
+
+    /// Waits until the queue has a request. Returns `false` after the last one. Cancel safe.
+    async fn has_work(&mut self) -> bool {
+        while !self.refresh_queue() {
+            let Some(request) = self.receiver.recv().await else { return false };
+            self.queue.push_back(request);
+        }
+        true
+    }
+
+    /// Returns whether the queue has a request.
+    fn refresh_queue(&mut self) -> bool {
+        self.queue.extend(std::iter::from_fn(|| self.receiver.try_recv().ok()));
+        self.queue.retain(|request| request.interest.strong_count() > 0);
+        !self.queue.is_empty()
+    }
+
+    /// Returns when no batch is in flight. After an error, the queue has all requests without a reply.
+    async fn serve(&mut self, nodes: &Nodes, visit: Option<Visit>) -> RedisResult<()> {
+        let visit = visit.ok_or_else(timed_out)?;
+        let Some((_, connection)) = self.connection.take().filter(|(kept, _)| *kept == visit) else {
+            let connecting = Box::pin(nodes.all[visit.index].connect());
+            self.connection = Some((visit, nodes.supervise(visit, Duration::ZERO, connecting).await?));
+            return Ok(());
+        };
+        let mut next = Some(self.take_batch(&connection));
+        while let Some(Batch { requests, sent, results }) = next {
+            let blocks: Duration = requests.iter().map(|request| request.blocks).sum();
+            let results = tokio::select! {
+                biased;
+                results = nodes.supervise(visit, blocks, results) => results,
+                never = self.send_more(&connection, sent) => match never {},
+            };
+            let results = results.unwrap_or_else(|error| vec![Err(error); requests.len()]);
+            if !results.iter().any(|result| result.as_ref().is_err_and(|error| nodes.is_failure(error))) {
+                nodes.succeeded(blocks.is_zero().then(|| sent.steady_elapsed()));
+            }
+            if let (failed, Some(error)) = deliver(nodes, requests, results, sent) {
+                let later = self.in_flight.drain(..).flat_map(|batch| batch.requests);
+                self.queue = failed.into_iter().chain(later).chain(self.queue.drain(..)).collect();
+                return Err(error);
+            }
+            next = self.in_flight.pop_front();
+        }
+        self.connection = Some((visit, connection));
+        Ok(())
+    }
+
+    /// Sends further batches while an earlier one waits for its replies. Cancel safe.
+    async fn send_more(&mut self, connection: &Connection, first_sent: Moment) -> std::convert::Infallible {
+        while self.in_flight.len() + 1 < connection.depth() && self.has_work().await {
+            let gather_time: Duration = std::iter::repeat_n(GATHER_TIME, self.in_flight.len() + 1).sum();
+            let last_sent = self.in_flight.back().map_or(first_sent, |batch| batch.sent);
+            sleep(gather_time.saturating_sub(last_sent.steady_elapsed())).await;
+            if self.refresh_queue() {
+                let mut batch = self.take_batch(connection);
+                if let Some(results) = (&mut batch.results).now_or_never() {
+                    batch.results = Box::pin(ready(results));
+                }
+                self.in_flight.push_back(batch);
+            }
+        }
+        pending().await
+    }
+
+    fn take_batch(&mut self, connection: &Connection) -> Batch {
+        let mut requests: Vec<_> = self.queue.drain(..self.queue.len().min(BATCH_MAX)).collect();
+        let (sent, mut commands) = (Moment::now(), redis::Pipeline::with_capacity(requests.len()));
+        for request in &mut requests {
+            request.attempts += 1;
+            commands.add_command((request.command)());
+        }
+        Batch { requests, sent, results: Box::pin(connection.clone().exchange(commands)) }
     }
 }
 
-/// A request that continues in the background.
-pub(crate) struct Insisting(tokio::task::JoinHandle<Option<Reply>>);
-
-impl Insisting {
-    pub(crate) async fn reply_within(self, limit: Duration) -> Option<Reply> {
-        timeout(limit, self.0).await.ok()?.ok()?
-    }
-}
-
-async fn run(nodes: Arc<Nodes>, mut requests: mpsc::UnboundedReceiver<Request>) {
-    let (mut queue, mut connection) = (VecDeque::new(), None);
-    loop {
-        if queue.is_empty() {
-            let Some(request) = requests.recv().await else { return };
-            queue.push_back(request);
-        }
-        queue.extend(std::iter::from_fn(|| requests.try_recv().ok()));
-        queue.retain(|request| request.interest.strong_count() > 0);
-        let batch: Vec<_> = queue.drain(..queue.len().min(BATCH_MAX)).collect();
-        if batch.is_empty() {
-            continue;
-        }
-        let failed = attempt(&nodes, &mut connection, batch).await;
-        if !failed.is_empty() {
-            queue = failed.into_iter().chain(queue).collect();
-            sleep(FAILOVER_PAUSE).await;
+/// Returns the requests that need another attempt, and why.
+fn deliver(
+    nodes: &Nodes,
+    requests: Vec<Request>,
+    results: Vec<RedisResult<Value>>,
+    sent: Moment,
+) -> (Vec<Request>, Option<RedisError>) {
+    let (mut failed, mut cause) = (Vec::new(), None);
+    for (request, result) in requests.into_iter().zip(results) {
+        match result {
+            Err(error) if nodes.is_failure(&error) => {
+                failed.push(request);
+                cause = Some(error);
+            }
+            result => (request.on_reply)(Reply { result, sent, is_repeated: request.attempts > 1 }),
         }
     }
-}
-
-/// Delivers the replies of the current node, and returns the requests that need another attempt.
-async fn attempt(nodes: &Nodes, connection: &mut Option<(usize, Connection)>, batch: Vec<Request>) -> Vec<Request> {
-    let (visit, sent, mut commands) = (nodes.current(), Moment::now(), redis::pipe());
-    for request in &batch {
-        commands.add_command(request.command.clone());
-    }
-    let blocks = batch.iter().map(|request| request.blocks).sum();
-    let results = visit.limit(blocks, exchange(visit, connection, commands)).await;
-    let results = results.unwrap_or_else(|error| vec![Err(error); batch.len()]);
-    match results.iter().find_map(|result| result.as_ref().err().filter(|error| is_temporary(error))) {
-        Some(error) => nodes.failed(visit, error),
-        None => nodes.succeeded(),
-    }
-    let mut failed = Vec::new();
-    for (mut request, result) in batch.into_iter().zip(results) {
-        request.attempts += 1;
-        if result.as_ref().is_err_and(is_temporary) && !nodes.seem_wrong(request.attempts) {
-            failed.push(request);
-        } else {
-            (request.on_reply)(Reply { result, sent, is_repeated: request.attempts > 1 });
-        }
-    }
-    failed
-}
-
-/// Keeps the connection, with the number of its visit, only if all replies arrive.
-async fn exchange(
-    visit: Visit<'_>,
-    kept: &mut Option<(usize, Connection)>,
-    commands: redis::Pipeline,
-) -> RedisResult<Vec<RedisResult<Value>>> {
-    let mut connection = match kept.take().filter(|(number, _)| *number == visit.number) {
-        Some((_, connection)) => connection,
-        None => Box::pin(visit.node.connect()).await?,
-    };
-    let results = connection.exchange(commands).await?;
-    *kept = Some((visit.number, connection));
-    Ok(results)
+    (failed, cause)
 }

@@ -2,9 +2,11 @@
 
 use crate::claim::{Claim, Grant, Target, new_owner};
 use crate::client::Shared;
+use crate::clock::Moment;
 use crate::error::is_temporary;
 use crate::nesting::Scope;
-use crate::nodes::{FAILOVER_PAUSE, Node, SendFn};
+use crate::node::{Node, SendFn};
+use crate::nodes::FAILOVER_PAUSE;
 use crate::{Error, LockGuard};
 use futures_util::TryFutureExt;
 use redis::{Cmd, RedisResult, Value};
@@ -53,7 +55,7 @@ impl Lock {
         // The connection has its own.
         client.nodes.set_timeout(Duration::MAX);
         let target = Target { keys: vec![key.into()], mode: options.iter().map(ToString::to_string).collect() };
-        let claim = Arc::new(Claim { target, owner: new_owner(), ttl });
+        let claim = Arc::new(Claim { owner: new_owner(), ..Claim::new(target, ttl, None) });
         let leave = LeaveOnDrop(&client, &claim);
         loop {
             let reply = client.urgent.call(claim.lock(("BLOCK", BLOCK_TIME.as_millis())), BLOCK_TIME).await;
@@ -62,7 +64,12 @@ impl Lock {
                 Ok(Some(tokens)) if !claim.until_renewal(asked).is_zero() => {
                     std::mem::forget(leave);
                     let scope = Scope { claim, enclosing: Weak::new() };
-                    return Ok(Self(LockGuard::new(client, scope, Grant { tokens, sent: asked }, false)));
+                    return Ok(Self(LockGuard::new(
+                        client,
+                        scope,
+                        Grant { tokens, sent: asked, granted: Moment::now() },
+                        false,
+                    )));
                 }
                 Ok(_) => {}
                 Err(error) if is_temporary(&error) => sleep(FAILOVER_PAUSE).await,
@@ -100,10 +107,10 @@ impl Lock {
     }
 }
 
-struct LeaveOnDrop<'a>(&'a Shared, &'a Claim);
+struct LeaveOnDrop<'a>(&'a Arc<Shared>, &'a Arc<Claim>);
 
 impl Drop for LeaveOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.urgent.insist(self.1.unlock(), RELEASE_LIMIT);
+        self.0.abandon(self.1, &self.0.urgent, RELEASE_LIMIT);
     }
 }

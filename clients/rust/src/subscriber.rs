@@ -1,26 +1,26 @@
 //! Keeps a subscription to the channel of the turns for as long as owners wait.
 
 use crate::client::Shared;
-use crate::error::is_temporary;
-use crate::nodes::{FAILOVER_PAUSE, Visit};
+use crate::error::{is_temporary, timed_out};
+use crate::nodes::Visit;
 use futures_util::StreamExt;
 use redis::{RedisResult, Value};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn listen(client: Arc<Shared>) {
     while client.waits().keeps_listening() {
-        let visit = client.nodes.current();
-        let Err(error) = pass_on_messages(&client, visit).await else { return };
+        let visit = client.nodes.current().expect("a node has refused a request");
+        let error = tokio::select! {
+            result = pass_on_messages(&client, visit) => if let Err(error) = result { error } else { return },
+            () = client.nodes.left(visit) => timed_out(),
+        };
         client.waits().is_subscribed = false;
-        if is_temporary(&error) {
-            client.nodes.failed(visit, &error);
-            sleep(FAILOVER_PAUSE).await;
-        } else {
+        if !client.nodes.is_failure(&error) || client.nodes.fail_over(Some(visit), error, 0).await.is_err() {
             let mut waits = client.waits();
             waits.fall_back();
             waits.repeat_all(&client);
@@ -29,10 +29,10 @@ pub(crate) async fn listen(client: Arc<Shared>) {
 }
 
 /// Returns after a silence in which no owner waits.
-async fn pass_on_messages(client: &Arc<Shared>, visit: Visit<'_>) -> RedisResult<()> {
-    let channel = client.waits().channel.clone();
+async fn pass_on_messages(client: &Arc<Shared>, visit: Visit) -> RedisResult<()> {
+    let (nodes, channel) = (&client.nodes, client.waits().channel.clone());
     let (mut requests, mut messages) =
-        visit.limit(Duration::ZERO, Box::pin(visit.node.subscribe(&channel))).await?.split();
+        nodes.supervise(visit, Duration::ZERO, Box::pin(nodes.all[visit.index].subscribe(&channel))).await?.split();
     client.waits().is_subscribed = true;
     client.waits().repeat_all(client);
     loop {
@@ -45,7 +45,7 @@ async fn pass_on_messages(client: &Arc<Shared>, visit: Visit<'_>) -> RedisResult
             }
         } else if !client.waits().keeps_listening() {
             return Ok(());
-        } else if let Err(error) = visit.limit(Duration::ZERO, requests.ping::<Value>()).await
+        } else if let Err(error) = nodes.supervise(visit, Duration::ZERO, Box::pin(requests.ping::<Value>())).await
             // A refused PING is a sign of life, too.
             && is_temporary(&error)
         {

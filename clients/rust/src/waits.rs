@@ -3,13 +3,16 @@
 //! `LOCK .. QUEUE` gives an owner a place and replies at once. The server publishes the owner when its turn comes, and
 //! the same request then takes the lock. A message is only a hint: nothing but a reply grants a lock.
 //!
-//! If the server refuses `QUEUE`, only the first waiter for each target asks, with `BLOCK`.
+//! That hand-over costs two commits, and one with `BLOCK` only one. So the first waiter for a target asks once with
+//! `BLOCK`. If the server refuses `QUEUE`, it always does, and the others do not ask.
 
 use crate::claim::{Claim, Grant, Target, random_word};
 use crate::client::Shared;
+use crate::clock::Moment;
 use crate::error::{Error, refuses_queue};
-use crate::pipeline::{BATCH_MAX, Insisting, Interest, Pipeline, Reply};
+use crate::pipeline::{BATCH_MAX, Pipeline, Reply};
 use crate::subscriber;
+use crate::waiter::{Method, Outcome, Phase, Priority, Waiter, WaiterId};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,59 +25,26 @@ const UNSUBSCRIBED_REPEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// For a server that refuses `QUEUE`.
 const FALLBACK_TIME: Duration = Duration::from_secs(60);
-pub(crate) const BLOCK_TIME: Duration = Duration::from_secs(1);
 const POLL_TIME: Duration = Duration::from_millis(1);
+
+pub(crate) const BLOCK_TIME: Duration = Duration::from_secs(1);
+const BLOCK_TIME_MIN: Duration = Duration::from_millis(10);
 const BLOCKED_MAX: usize = 4;
 
-/// Rises in the order of arrival.
-pub(crate) type WaiterId = u64;
-pub(crate) type Outcome = Result<Grant, Error>;
-
-/// How a request waits.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Method {
-    Try,
-    Queue,
-    /// On a connection of its own.
-    Block,
-    /// With the shortest `BLOCK`, which keeps the place.
-    Poll,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Priority {
-    Ordinary,
-    Urgent,
-}
-
-/// A waiter has at most one request under way.
-enum Phase {
-    /// Until a hint, or this time.
-    Idle(Instant),
-    /// In the backlog.
-    Due,
-    /// `again`: a hint has overtaken the reply.
-    Asking { method: Method, via: Pipeline, again: Option<Priority>, _interest: Interest },
-}
-
-struct Waiter {
-    claim: Arc<Claim>,
-    may_wait: bool,
-    phase: Phase,
-    /// Whether the server may have a place or a hold of the owner.
-    has_asked: bool,
-    was_refused: bool,
-    /// `None` once it is sent.
-    outcome: Option<oneshot::Sender<Outcome>>,
+/// The owners of one target.
+#[derive(Default)]
+struct Line {
+    /// Those that may wait, and have no outcome yet.
+    waiting: BTreeSet<WaiterId>,
+    holds: usize,
 }
 
 #[derive(Default)]
 pub(crate) struct Waits {
-    pub(crate) channel: String,
+    pub(crate) channel: Arc<String>,
     waiters: BTreeMap<WaiterId, Waiter>,
     by_owner: HashMap<String, WaiterId>,
-    /// Those that may wait, and have no outcome yet.
-    lines: HashMap<Target, BTreeSet<WaiterId>>,
+    lines: HashMap<Target, Line>,
     /// Ordinary requests wait here and not in their pipeline, so that one whose turn comes can still go first.
     backlog: VecDeque<WaiterId>,
     asking: usize,
@@ -83,63 +53,93 @@ pub(crate) struct Waits {
     fallback_end: Option<Instant>,
     is_listening: bool,
     pub(crate) is_subscribed: bool,
+    pub(crate) is_closed: bool,
     last_id: WaiterId,
 }
 
 impl Waits {
     pub(crate) fn new() -> Self {
-        Self { channel: format!("holdfast_queue:{}{}", random_word(), random_word()), ..Self::default() }
+        Self { channel: format!("holdfast_queue:{}{}", random_word(), random_word()).into(), ..Self::default() }
     }
 
-    /// The caller must end the wait with [`Waits::remove`] or [`Waits::leave`], also after its outcome.
+    /// The caller must end the wait with [`Waits::admit`] or [`Waits::leave`], also after its outcome. The new waiter
+    /// replaces `aged`, whose grant is too old.
     pub(crate) fn add(
         &mut self,
         client: &Arc<Shared>,
         claim: Arc<Claim>,
-        may_wait: bool,
         outcome: oneshot::Sender<Outcome>,
-    ) -> WaiterId {
-        self.last_id += 1;
-        let (id, outcome) = (self.last_id, Some(outcome));
-        self.by_owner.insert(claim.owner.clone(), id);
-        if may_wait {
-            self.lines.entry(claim.target.clone()).or_default().insert(id);
+        aged: Option<WaiterId>,
+    ) -> Result<WaiterId, Error> {
+        if self.is_closed {
+            return Err(Error::closed());
         }
-        self.waiters
-            .insert(id, Waiter { claim, may_wait, phase: Phase::Due, has_asked: false, was_refused: false, outcome });
+        let has_asked = aged.is_some();
+        if has_asked {
+            self.change_line(&claim.target, |line| line.holds -= 1);
+        }
+        self.last_id += 1;
+        let (id, phase, outcome) = (aged.unwrap_or(self.last_id), Phase::Due, Some(outcome));
+        self.by_owner.insert(claim.owner.clone(), id);
+        if claim.may_wait() {
+            self.lines.entry(claim.target.clone()).or_default().waiting.insert(id);
+        }
+        let waiter =
+            Waiter { claim, phase, has_asked, was_refused: false, has_blocked: false, is_granted: false, outcome };
+        self.waiters.insert(id, waiter);
         self.backlog.push_back(id);
         self.send_backlog(client);
-        id
+        Ok(id)
     }
 
-    /// Forgets a waiter whose caller has taken the grant.
-    pub(crate) fn remove(&mut self, id: WaiterId) {
-        self.waiters.remove(&id);
+    /// Forgets a waiter whose caller takes the grant. Its line counts the hold until [`Waits::vacate`].
+    pub(crate) fn admit(&mut self, id: WaiterId) -> Result<(), Error> {
+        self.waiters.remove(&id).map(drop).ok_or_else(Error::closed)
     }
 
     /// Gives up the place of a waiter, or the lock that it was granted meanwhile.
-    pub(crate) fn leave(&mut self, client: &Arc<Shared>, id: WaiterId) -> Option<Insisting> {
-        let Waiter { claim, phase, has_asked, .. } = self.waiters.remove(&id)?;
-        let unlock = |via: &Pipeline| via.insist(claim.unlock(), claim.ttl.max(PLACE_TTL));
-        let unlocking = if let Phase::Asking { method, via, .. } = phase {
+    pub(crate) fn leave(&mut self, client: &Arc<Shared>, id: WaiterId) {
+        let Some(Waiter { claim, phase, has_asked, is_granted, .. }) = self.waiters.remove(&id) else { return };
+        let unlock = |via: &Pipeline| client.abandon(&claim, via, claim.ttl.max(PLACE_TTL));
+        if let Phase::Asking { method, via, .. } = phase {
+            // In the same pipeline, it cannot overtake the last LOCK.
+            let unlocking = unlock(&via);
             if method == Method::Block {
                 // Ends the blocked request.
-                unlock(&client.urgent);
+                unlock(&client.ordinary);
+                let shared = Arc::clone(client);
+                client.runtime.spawn(async move {
+                    let _ = unlocking.await;
+                    shared.waits().request_ended(method, via);
+                });
+            } else {
+                self.request_ended(method, via);
             }
-            self.request_ended(method, &via);
-            // In the same pipeline, it cannot overtake the last LOCK.
-            Some(unlock(&via))
-        } else {
-            has_asked.then(|| unlock(&client.urgent))
-        };
-        self.leave_line(client, id, &claim);
+        } else if has_asked {
+            unlock(&client.ordinary);
+        }
+        self.leave_line(client, id, &claim, |line| line.holds -= usize::from(is_granted));
         self.send_backlog(client);
-        unlocking
+    }
+
+    /// Ends all waits, and refuses new ones.
+    pub(crate) fn close(&mut self, client: &Arc<Shared>) {
+        self.is_closed = true;
+        while let Some((&id, _)) = self.waiters.last_key_value() {
+            self.leave(client, id);
+        }
+    }
+
+    /// Whether no owner waits or holds.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.lines.is_empty()
     }
 
     /// Whether a waiter waits for another owner, and not for its first reply.
     pub(crate) fn is_busy(&self, id: WaiterId) -> bool {
-        self.waiters.get(&id).is_some_and(|waiter| waiter.was_refused || waiter.may_wait && self.falls_back())
+        let waits_here =
+            |claim: &Claim| claim.may_wait() && self.falls_back() && self.first_for(&claim.target) != Some(id);
+        self.waiters.get(&id).is_some_and(|waiter| waiter.was_refused || waits_here(&waiter.claim))
     }
 
     pub(crate) fn take_turn(&mut self, client: &Arc<Shared>, owner: &str) {
@@ -148,10 +148,12 @@ impl Waits {
         }
     }
 
-    /// Asks for the likely successor of a hold that is being released. If that request travels with the release, the
-    /// hand-over costs one commit instead of two. Without a subscription, it could overtake places that have ended.
-    pub(crate) fn anticipate_turn(&mut self, client: &Arc<Shared>, target: &Target) {
-        if let Some(id) = self.first_for(target).filter(|_| self.is_subscribed || self.falls_back()) {
+    /// Ends a hold, and asks for its likely successor. If that request travels with the release, the hand-over costs
+    /// one commit instead of two. Without a subscription, it could overtake places that have ended.
+    pub(crate) fn vacate(&mut self, client: &Arc<Shared>, target: &Target) {
+        // No line counts a standalone `Lock`.
+        let next = self.change_line(target, |line| line.holds = line.holds.saturating_sub(1));
+        if let Some(id) = next.filter(|_| self.is_subscribed || self.falls_back()) {
             self.ask(client, id, Priority::Urgent);
         }
     }
@@ -172,7 +174,7 @@ impl Waits {
 
     /// After `false`, the subscriber must end.
     pub(crate) fn keeps_listening(&mut self) -> bool {
-        self.is_listening = !self.lines.is_empty() && !self.falls_back();
+        self.is_listening = !self.by_owner.is_empty() && !self.falls_back();
         self.is_subscribed &= self.is_listening;
         self.is_listening
     }
@@ -182,7 +184,7 @@ impl Waits {
     }
 
     fn first_for(&self, target: &Target) -> Option<WaiterId> {
-        self.lines.get(target)?.first().copied()
+        self.lines.get(target)?.waiting.first().copied()
     }
 
     fn repeat(&mut self, client: &Arc<Shared>, is_chosen: impl Fn(&Phase) -> bool) {
@@ -198,7 +200,7 @@ impl Waits {
         let Some(waiter) = self.waiters.get_mut(&id).filter(|waiter| waiter.outcome.is_some()) else { return };
         match &mut waiter.phase {
             Phase::Asking { again, .. } => *again = Some(priority).max(*again),
-            _ if priority == Priority::Urgent => self.send(client, id, &client.urgent),
+            _ if priority == Priority::Urgent => self.send(client, id, &client.urgent, false),
             Phase::Idle(_) => {
                 waiter.phase = Phase::Due;
                 self.backlog.push_back(id);
@@ -212,25 +214,37 @@ impl Waits {
             && let Some(id) = self.backlog.pop_front()
         {
             if self.waiters.get(&id).is_some_and(|waiter| matches!(waiter.phase, Phase::Due)) {
-                self.send(client, id, &client.ordinary);
+                self.send(client, id, &client.ordinary, false);
             }
         }
     }
 
-    fn send(&mut self, client: &Arc<Shared>, id: WaiterId, preferred: &Pipeline) {
-        let Waiter { claim, may_wait, .. } = &self.waiters[&id];
+    fn gains_by_blocking(&self, id: WaiterId) -> bool {
+        let Waiter { claim, has_blocked: false, .. } = &self.waiters[&id] else { return false };
+        let is_next = |line: &Line| line.holds == 0 && line.waiting.first() == Some(&id);
+        self.blocked < BLOCKED_MAX
+            && self.lines.get(&claim.target).is_some_and(is_next)
+            && block_time(claim) >= BLOCK_TIME_MIN
+    }
+
+    fn send(&mut self, client: &Arc<Shared>, id: WaiterId, preferred: &Pipeline, wants_block: bool) {
+        let claim = &self.waiters[&id].claim;
         let block = |time: Duration| (claim.lock(("BLOCK", time.as_millis())), time);
-        let (method, (command, blocks), via) = if !may_wait {
+        let (method, (command, blocks), via) = if !claim.may_wait() {
             (Method::Try, (claim.lock(None::<&str>), Duration::ZERO), preferred.clone())
-        } else if !self.falls_back() {
-            let command = claim.lock(("QUEUE", PLACE_TTL.as_millis(), &self.channel));
+        } else if !wants_block && !self.falls_back() {
+            let command = claim.lock(("QUEUE", PLACE_TTL.as_millis(), Arc::clone(&self.channel)));
             (Method::Queue, (command, Duration::ZERO), preferred.clone())
         } else if self.first_for(&claim.target) != Some(id) {
             self.waiter(id).phase = Phase::Idle(Instant::now() + REPEAT_INTERVAL);
             return;
         } else if self.blocked < BLOCKED_MAX {
             self.blocked += 1;
-            (Method::Block, block(BLOCK_TIME), self.spare_pipelines.pop().unwrap_or_else(|| client.new_pipeline()))
+            (
+                Method::Block,
+                block(block_time(claim)),
+                self.spare_pipelines.pop().unwrap_or_else(|| client.new_pipeline()),
+            )
         } else {
             (Method::Poll, block(POLL_TIME), client.ordinary.clone())
         };
@@ -242,6 +256,7 @@ impl Waits {
         });
         self.asking += 1;
         let waiter = self.waiter(id);
+        waiter.has_blocked |= method == Method::Block;
         (waiter.phase, waiter.has_asked) = (Phase::Asking { method, via, again: None, _interest: interest }, true);
     }
 
@@ -255,14 +270,15 @@ impl Waits {
         let (sent, is_late) = (reply.sent, waiter.claim.until_renewal(reply.sent).is_zero());
         let tokens = reply.tokens();
         waiter.was_refused = matches!(tokens, Ok(None));
-        self.request_ended(method, &via);
+        self.request_ended(method, via);
         match (tokens, method) {
             (Ok(Some(_)), _) if is_late => again = Some(Priority::Urgent),
-            (Ok(Some(tokens)), _) => self.finish(client, id, Ok(Grant { tokens, sent })),
+            (Ok(Some(tokens)), _) => self.finish(client, id, Ok(Grant { tokens, sent, granted: Moment::now() })),
             (Ok(None), Method::Try) => {
                 self.waiter(id).has_asked = false;
                 self.finish(client, id, Err(Error::Busy));
             }
+            (Ok(None), Method::Queue) if self.gains_by_blocking(id) => self.send(client, id, &client.urgent, true),
             (Ok(None), Method::Queue) => {
                 if !std::mem::replace(&mut self.is_listening, true) {
                     client.runtime.spawn(subscriber::listen(Arc::clone(client)));
@@ -281,41 +297,61 @@ impl Waits {
         }
     }
 
-    fn request_ended(&mut self, method: Method, via: &Pipeline) {
+    fn request_ended(&mut self, method: Method, via: Pipeline) {
         self.asking -= 1;
         if method == Method::Block {
             self.blocked -= 1;
-            self.spare_pipelines.push(via.clone());
+            self.spare_pipelines.push(via);
         }
     }
 
     fn finish(&mut self, client: &Arc<Shared>, id: WaiterId, outcome: Outcome) {
         let waiter = self.waiter(id);
+        let is_granted = outcome.is_ok();
+        waiter.is_granted = is_granted;
         if let Some(sender) = waiter.outcome.take() {
             // A caller that has given up is about to leave.
             let _ = sender.send(outcome);
         }
         let claim = Arc::clone(&waiter.claim);
-        self.leave_line(client, id, &claim);
+        self.leave_line(client, id, &claim, |line| line.holds += usize::from(is_granted));
     }
 
-    fn leave_line(&mut self, client: &Arc<Shared>, id: WaiterId, claim: &Claim) {
+    fn leave_line(&mut self, client: &Arc<Shared>, id: WaiterId, claim: &Claim, count_hold: impl FnOnce(&mut Line)) {
         self.by_owner.remove(&claim.owner);
-        let Some(line) = self.lines.get_mut(&claim.target) else { return };
-        line.remove(&id);
-        match line.first().copied() {
-            None => drop(self.lines.remove(&claim.target)),
-            // Without QUEUE, no message will call the next one.
-            Some(next) if self.falls_back() || !self.waiters[&next].was_refused => {
-                if matches!(self.waiters[&next].phase, Phase::Idle(_)) {
-                    self.ask(client, next, Priority::Ordinary);
-                }
-            }
-            Some(_) => {}
+        let next = self.change_line(&claim.target, |line| {
+            line.waiting.remove(&id);
+            count_hold(line);
+        });
+        // Without QUEUE, no message will call the next one.
+        if let Some(next) = next
+            && let Waiter { phase: Phase::Idle(_), was_refused, .. } = self.waiters[&next]
+            && (self.falls_back() || !was_refused)
+        {
+            self.ask(client, next, Priority::Ordinary);
         }
+    }
+
+    /// Returns the first waiter after the change. Only a line with an owner is kept.
+    fn change_line(&mut self, target: &Target, change: impl FnOnce(&mut Line)) -> Option<WaiterId> {
+        let line = match self.lines.get_mut(target) {
+            Some(line) => line,
+            None => self.lines.entry(target.clone()).or_default(),
+        };
+        change(line);
+        let first = line.waiting.first().copied();
+        if first.is_none() && line.holds == 0 {
+            self.lines.remove(target);
+        }
+        first
     }
 
     fn waiter(&mut self, id: WaiterId) -> &mut Waiter {
         self.waiters.get_mut(&id).expect("the caller has found the waiter")
     }
+}
+
+/// So short that a grant is still fresh, and that a refusal arrives before the limit.
+fn block_time(claim: &Claim) -> Duration {
+    (claim.wait.saturating_sub(claim.began.elapsed()) / 2).min(claim.ttl / 4).clamp(POLL_TIME, BLOCK_TIME)
 }

@@ -62,13 +62,6 @@ fn the_end_of_its_runtime_loses_a_lock() -> Result<(), Box<dyn std::error::Error
 }
 
 #[tokio::test]
-async fn a_bad_url_is_refused_without_its_password() {
-    for urls in ["", "a,", "http://:secret@a", "redis://:secret@a:port", "a/1,b/2"] {
-        assert!(matches!(Locks::connect(urls), Err(Error::Invalid(text)) if !text.contains("secret")), "{urls}");
-    }
-}
-
-#[tokio::test]
 async fn a_dropped_standalone_lock_passes_to_the_next_owner() -> Result<(), Box<dyn std::error::Error>> {
     let connection = redis::Client::open(url())?.get_multiplexed_async_connection().await?;
     let send = move |request: redis::Cmd| {
@@ -79,4 +72,84 @@ async fn a_dropped_standalone_lock_passes_to_the_next_owner() -> Result<(), Box<
     let second = timeout(SOON, Lock::acquire(send, "rust:standalone", TTL, &[])).await??;
     assert!(second.token() > token);
     Ok(second.release().await?)
+}
+
+#[tokio::test]
+async fn a_grant_that_has_aged_unread_waits_for_the_new_holder() -> Result<(), Error> {
+    let locks = Locks::connect(&url())?;
+    let mut unread = locks.lock("rust:aged").ttl(Duration::from_secs(3)).into_future();
+    assert!(futures_util::FutureExt::now_or_never(&mut unread).is_none());
+    let rival = locks.lock("rust:aged").wait(SOON).await?;
+    assert!(timeout(Duration::from_millis(200), &mut unread).await.is_err(), "two holders");
+    let token = rival.token();
+    rival.release().await?;
+    assert!(unread.await?.token() > token);
+    assert!(locks.drain(SOON).await);
+    Ok(())
+}
+
+#[test]
+fn only_a_guard_that_is_dropped_before_the_end_of_its_runtime_releases() -> Result<(), Box<dyn std::error::Error>> {
+    for runtime in [Runtime::new()?, tokio::runtime::Builder::new_current_thread().enable_all().build()?] {
+        runtime.block_on(async {
+            let locks = Locks::connect(&url())?;
+            let working = locks.lock("rust:working").ttl(TTL).await?;
+            tokio::spawn(async move { std::future::pending::<Result<(), Error>>().await.and(working.check()) });
+            locks.lock("rust:exit").ttl(TTL).await.map(drop)
+        })?;
+        drop(runtime);
+        let mut admin = redis::Client::open(url())?;
+        assert_eq!(redis::pipe().del("rust:exit").del("rust:working").query::<(u8, u8)>(&mut admin)?, (0, 1));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_scoped_call_releases_after_panics_of_its_work_and_its_listener() -> Result<(), Error> {
+    let locks = Locks::connect(&url())?.with_listener(|_| panic!("listener"));
+    let task = tokio::spawn(locks.lock("rust:panic").ttl(TTL).run::<(), Error>(async |_| panic!("work")));
+    assert_eq!(task.await.expect_err("a panic").into_panic().downcast_ref(), Some(&"work"));
+    assert_eq!(locks.holders("rust:panic").await?, []);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_panic_of_the_connection_fails_the_call_with_its_cause() {
+    let error = Lock::acquire(|_| async { panic!("no provider") }, "rust:broken", TTL, &[]).await.expect_err("no lock");
+    assert!(error.to_string().contains("no provider"), "{error}");
+}
+
+#[tokio::test]
+async fn a_blocked_runtime_does_not_look_like_a_missing_server() -> Result<(), Error> {
+    let mut request = Locks::connect(&url())?.lock("rust:blocked").wait(Duration::from_secs(1)).into_future();
+    assert!(futures_util::FutureExt::now_or_never(&mut request).is_none());
+    std::thread::sleep(Duration::from_millis(1500));
+    request.await?.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancelled_calls_of_several_clients_leave_no_lock() -> Result<(), Error> {
+    static INSIDE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let clients: Vec<_> = (0..10).map(|_| Locks::connect(&[url(), url()].join(","))).collect::<Result<_, _>>()?;
+    let mut tasks = tokio::task::JoinSet::new();
+    for (locks, number) in clients.iter().cycle().zip(0..40) {
+        let request = locks.lock("rust:cancelled").ttl(TTL);
+        tasks.spawn(async move {
+            for round in 0..15 {
+                let call = request.clone().run(async |_| {
+                    let _inside = INSIDE.try_lock().expect("one holder");
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    Ok::<_, Error>(())
+                });
+                let result = timeout(Duration::from_millis(number * round % 97), call).await;
+                result.unwrap_or(Ok(())).expect("no error");
+            }
+        });
+    }
+    tasks.join_all().await;
+    for locks in clients {
+        locks.lock("rust:cancelled").wait(SOON).await?.release().await?;
+        assert!(locks.drain(SOON).await);
+    }
+    Ok(())
 }

@@ -1,0 +1,89 @@
+//! Ends a hold on the server.
+
+use crate::cleanups::Cleanups;
+use crate::error::is_syntax_error;
+use crate::hold::Hold;
+use crate::pipeline::{Command, Reply};
+use crate::{Error, EventKind, LossReason};
+use redis::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+pub(crate) const RELEASE_LIMIT: Duration = Duration::from_secs(5);
+
+/// Sends the request now. The task continues for a lease, also if no caller waits for it.
+pub(crate) fn begin(hold: &Arc<Hold>) -> JoinHandle<Option<Result<(), Error>>> {
+    let Hold { client, claim, granted, .. } = &**hold;
+    let held = hold.begin_release().then(|| granted.steady_elapsed());
+    let is_early = held.is_some_and(|held| claim.shortest_hold.saturating_sub(held).as_millis() > 0);
+    let command = if is_early { last_renewal(hold, Some("FINAL")) } else { claim.unlock() };
+    let reply = client.urgent.call(Arc::clone(&command), Duration::ZERO);
+    let release = Release { hold: Arc::clone(hold), held };
+    let task = Cleanups::spawn(client, command, claim.ttl.max(RELEASE_LIMIT), async move {
+        let (hold, reply) = (&release.hold, reply.await);
+        let result = if is_early { Box::pin(check_last_renewal(hold, reply)).await } else { check_unlock(hold, reply) };
+        release.finish(result)
+    });
+    if held.is_some() {
+        client.waits().vacate(client, &claim.target);
+    }
+    task
+}
+
+/// Makes the lease end with the shortest hold.
+fn last_renewal(hold: &Hold, mark: Option<&'static str>) -> Command {
+    let (claim, granted) = (Arc::clone(&hold.claim), hold.granted);
+    Arc::new(move || claim.renew(claim.shortest_hold.saturating_sub(granted.steady_elapsed()), mark))
+}
+
+fn check_unlock(hold: &Hold, reply: Reply) -> Result<(), Error> {
+    match reply.result.map_err(Error::from) {
+        Ok(Value::Int(count)) if usize::try_from(count) == Ok(hold.tokens.len()) => Ok(()),
+        // The first attempt may have released the keys.
+        Ok(_) if reply.is_repeated => Ok(()),
+        Ok(_) | Err(Error::WrongType) => Err(Error::Lost),
+        Err(error) => Err(error),
+    }
+}
+
+async fn check_last_renewal(hold: &Hold, mut reply: Reply) -> Result<(), Error> {
+    // A server of version 0.1.
+    if reply.result.as_ref().is_err_and(is_syntax_error) {
+        reply = hold.client.urgent.call(last_renewal(hold, None), Duration::ZERO).await;
+    }
+    let may_have_expired = reply.is_repeated && hold.granted.elapsed() >= hold.claim.shortest_hold;
+    match reply.tokens().map_err(Error::from) {
+        Ok(tokens) if tokens.as_ref() == Some(&hold.tokens) || may_have_expired => Ok(()),
+        Ok(_) | Err(Error::WrongType) => {
+            // Other keys may still be held.
+            hold.client.urgent.call(hold.claim.unlock(), Duration::ZERO).await;
+            Err(Error::Lost)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Tells the listener of the end of a hold, also if no reply comes.
+struct Release {
+    hold: Arc<Hold>,
+    /// `None` if the lock was lost.
+    held: Option<Duration>,
+}
+
+impl Release {
+    fn finish(mut self, result: Result<(), Error>) -> Result<(), Error> {
+        if self.held.take_if(|_| matches!(result, Err(Error::Lost))).is_some() {
+            self.hold.report_loss(LossReason::Deleted, None);
+        }
+        result
+    }
+}
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        if let Some(held) = self.held {
+            self.hold.claim.tell(EventKind::Released, || held);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Asks all addresses at once, and finds the best one.
+
+use crate::cluster::{Answer, Cluster, probe};
+use crate::error::{catch_panic, is_temporary, timed_out};
+use crate::nodes::{FAILOVER_PAUSE, Nodes, Visit};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use redis::{RedisError, RedisResult};
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// After one node has refused the login, the others have this long to accept it.
+const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Returns the index of a node, or `None` if a later search may succeed. `from` is `None` in the first search.
+pub(crate) async fn find_best(nodes: &Nodes, cluster: &mut Cluster, from: Option<Visit>) -> RedisResult<Option<usize>> {
+    let asks_info = !cluster.is_info_denied;
+    let probe_after = |pause, index: usize| async move {
+        sleep(pause).await;
+        (index, catch_panic(probe(&nodes.all[index], index, asks_info)).await)
+    };
+    let mut probes: FuturesUnordered<_> =
+        (0..nodes.all.len()).map(|index| probe_after(Duration::ZERO, index)).collect();
+    let mut search = Search {
+        nodes,
+        cluster,
+        from,
+        probes: vec![0; nodes.all.len()],
+        usable: Vec::new(),
+        refusal: None,
+        failure: None,
+    };
+    let mut limit = pin!(sleep(nodes.timeout()));
+    while !search.is_decided() {
+        let (index, result) = tokio::select! {
+            biased;
+            Some(ended) = probes.next() => ended,
+            () = &mut limit => break,
+        };
+        if result.as_ref().is_err_and(is_temporary) {
+            probes.push(probe_after(FAILOVER_PAUSE, index));
+        }
+        if let Some(patience) = search.record(index, result) {
+            limit.set(sleep(patience));
+        }
+    }
+    search.finish()
+}
+
+struct Search<'a> {
+    nodes: &'a Nodes,
+    cluster: &'a mut Cluster,
+    from: Option<Visit>,
+    /// How many have ended, for each node.
+    probes: Vec<usize>,
+    usable: Vec<Answer>,
+    /// An error that no repetition avoids.
+    refusal: Option<RedisError>,
+    failure: Option<RedisError>,
+}
+
+impl Search<'_> {
+    /// Returns how long the search still waits for the other nodes, if that changes.
+    fn record(&mut self, index: usize, result: RedisResult<Answer>) -> Option<Duration> {
+        self.probes[index] += 1;
+        if result.as_ref().err().is_none_or(|error| error.code().is_some()) {
+            self.nodes.record_contact();
+        }
+        match result {
+            Ok(answer) => {
+                self.cluster.is_info_denied |= answer.is_info_denied;
+                if self.from.is_some_and(|from| !self.cluster.admit(&self.nodes.all, from.index, &answer)) {
+                    return None;
+                }
+                self.usable.push(answer);
+                (self.usable.len() == 1).then(|| self.nodes.patience())
+            }
+            Err(error) if is_temporary(&error) => {
+                self.failure = Some(error);
+                None
+            }
+            Err(error) => (self.refusal.replace(error).is_none() && self.usable.is_empty()).then_some(REFUSAL_PATIENCE),
+        }
+    }
+
+    fn is_decided(&self) -> bool {
+        if self.usable.is_empty() && self.refusal.is_none() {
+            !self.nodes.has_contact() && self.has_probed_all(2)
+        } else {
+            self.has_probed_all(1) || self.from.is_some() && self.usable.iter().any(|answer| answer.is_leader)
+        }
+    }
+
+    fn has_probed_all(&self, times: usize) -> bool {
+        self.probes.iter().all(|count| *count >= times)
+    }
+
+    fn finish(self) -> RedisResult<Option<usize>> {
+        let current = self.from.map(|from| from.index);
+        if let Some(best) = self.usable.iter().min_by_key(|answer| (!answer.is_leader, Some(answer.index) != current)) {
+            if current.is_none() {
+                self.cluster.learn(&self.nodes.all, &self.usable)?;
+            }
+            self.cluster.trusted.insert(best.index);
+            return Ok(Some(best.index));
+        }
+        let seem_wrong = !self.nodes.has_contact() && (self.nodes.outage().is_some() || self.has_probed_all(2));
+        let failure = self.failure.unwrap_or_else(timed_out);
+        self.nodes.record_failure(self.from, &failure);
+        self.refusal.or(seem_wrong.then_some(failure)).map_or(Ok(None), Err)
+    }
+}
