@@ -80,6 +80,10 @@ class Suite:
     def strike(self, fault, nodes, title, how="urls", scenario=faults.holds_waits_and_observes, **options):
         """Strikes the first nodes when all libraries are ready."""
         libraries = [each for each in self.libraries if how in each.hows and each.plays(scenario)]
+        for library in libraries.copy():
+            if why := library.no_failover.get((library.name, how)):
+                self.client.record(library.name, "skipped", f"{library.name}, {how}, {fault.name}: {why}")
+                libraries.remove(library)
         ready = threading.Barrier(max(len(libraries), 1), lambda: fault.strike(nodes), timeout=120)
 
         def play(library):

@@ -18,6 +18,7 @@ class Library:
         self.url_forms = getattr(language, "URL_FORMS", {"unix"})
         self.guesses = getattr(language, "GUESSES", "scoped")
         self.scenarios = getattr(language, "SCENARIOS", None)
+        self.no_failover = getattr(language, "NO_FAILOVER", {})
 
     def plays(self, scenario):
         if self.scenarios:
