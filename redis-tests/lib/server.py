@@ -68,8 +68,13 @@ class ServerProcess:
         self.process.wait(timeout)
 
     def stop(self):
-        """Freezes the process until `resume`."""
+        """Freezes the process until `resume`. On a busy machine, its threads run on for a moment after the signal."""
+        def is_frozen():
+            threads = Path(f"/proc/{self.process.pid}/task").glob("*/stat")
+            return all(stat.read_text().rpartition(") ")[2][0] not in "RS" for stat in threads)
+
         self.process.send_signal(signal.SIGSTOP)
+        wait_until("the server is frozen", is_frozen, pause_s=0.001)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
