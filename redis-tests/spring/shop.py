@@ -103,6 +103,8 @@ class Trade:
         before = self.database.count(sales)
         with self.holder_at(start, table, statement) as paused:
             paused.process.send_signal(signal.SIGSTOP)
+            # On a busy machine, some threads run on for a moment.
+            os.waitid(os.P_PID, paused.process.pid, os.WSTOPPED)
 
         def is_overtaken():
             return self.database.count(sales) > before or (

@@ -3,7 +3,6 @@ package holdfast.spring;
 import holdfast.lock.Hold;
 import holdfast.lock.LockClient;
 import holdfast.lock.LockException;
-import jakarta.persistence.Id;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
