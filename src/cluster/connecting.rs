@@ -66,8 +66,7 @@ impl PeerStream {
             let (message, proof) = greetings.prove(&own.secrets[0], purpose).map_err(refused)?;
             send(&mut stream, &message).await?;
             proof.check(&receive(&mut stream).await?).map_err(refused)?;
-            stream.peer_support = greetings.server.support();
-            Ok(stream)
+            Ok(stream.authenticated(greetings.server.support()))
         });
         opened.await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "it does not answer")))
     }
@@ -96,8 +95,7 @@ impl PeerStream {
         match outcomes.find(|outcome| *outcome != Err(Refusal::Secret)).unwrap_or(Err(Refusal::Secret)) {
             Ok((purpose, proof)) => {
                 send(&mut stream, &proof).await?;
-                stream.peer_support = greetings.client.support();
-                Ok((stream, greetings.client.node, purpose))
+                Ok((stream.authenticated(greetings.client.support()), greetings.client.node, purpose))
             }
             Err(why) => {
                 // An empty proof tells the client that its own one was wrong.

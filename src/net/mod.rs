@@ -5,11 +5,13 @@
 //! requests. When a script is slow, tokio's `block_in_place` moves the other connections of its thread to a new thread.
 //!
 //! - Sockets: `stream.rs` has those of clients, `peer_stream.rs` those between nodes. `tcp_io.rs`, `tls/`,
-//!   `multiplexer/` and `frames.rs` carry their bytes. `endpoint.rs` connects to a server as a client.
+//!   `checked_stream.rs`, `multiplexer/` and `frames.rs` carry their bytes. `endpoint.rs` connects to a server as a
+//!   client.
 //! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`threads.rs`,
 //!   `event_loop.rs`). `connection.rs` reads it, `link.rs` writes to it, and `leaving.rs` gives it up to a new leader.
 //! - The engine: `engine_lock.rs` locks it, `commit_watch.rs` follows its journal, and `timer.rs` wakes it.
 
+mod checked_stream;
 mod commit_watch;
 mod connection;
 pub(crate) mod dispatcher;

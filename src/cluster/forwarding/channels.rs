@@ -56,12 +56,14 @@ impl Multiplexers {
 impl Cluster {
     /// Like [`Cluster::connect`], but returns a channel if it is for a client, and `node` knows channels.
     pub(super) async fn connect_or_open_channel(&self, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
-        let has_channels =
-            self.queues.support(node).is_some_and(|levels| levels.supported >= Purpose::Channels.level());
-        if !has_channels || !matches!(purpose, Purpose::Client(_) | Purpose::Resume(_)) {
+        let is_too_old = self.queues.support(node).is_some_and(|levels| levels.supported < Purpose::Channels.level());
+        if is_too_old || !matches!(purpose, Purpose::Client(_) | Purpose::Resume(_)) {
             return self.connect(node, purpose).await;
         }
-        let mut stream = self.open_channel(node).await?;
+        let mut stream = match self.open_channel(node).await {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => return self.connect(node, purpose).await,
+            opened => opened?,
+        };
         write_frame(&mut stream, &encode_purpose(&purpose)).await.map(|()| stream)
     }
 

@@ -18,7 +18,7 @@ pub(crate) use expiry::expiry_s;
 pub(crate) use https::PortTls;
 use pacing::YieldingReader;
 pub(crate) use pacing::pace;
-pub(crate) use peers::{PeerTls, session_key};
+pub(crate) use peers::{PeerTls, is_damaged, session_key};
 pub(crate) use rustls::ServerConfig;
 pub(crate) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
 pub(crate) use source::connect_to_source;

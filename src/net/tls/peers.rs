@@ -74,3 +74,10 @@ pub(crate) fn session_key(stream: &TlsStream<TcpStream>) -> io::Result<[u8; 32]>
     };
     exported.map_err(io::Error::other)
 }
+
+/// Whether a read has failed because a record was damaged on its way.
+pub(crate) fn is_damaged(error: &io::Error) -> bool {
+    use rustls::Error::{DecryptError, InvalidMessage, PeerSentOversizedRecord};
+    let why = error.get_ref().and_then(|why| why.downcast_ref());
+    matches!(why, Some(DecryptError | InvalidMessage(_) | PeerSentOversizedRecord))
+}

@@ -28,6 +28,7 @@ pub(super) struct Figures {
     pub(super) own: OwnStatus,
     pub(super) leader_changes: u64,
     pub(super) dropped_handovers: u64,
+    pub(super) damaged_connections: u64,
     pub(super) used_bytes: u64,
     pub(super) resident_bytes: u64,
     pub(super) maxmemory_bytes: u64,
@@ -99,7 +100,8 @@ impl Writer<'_> {
         self.write(name, help, &ConstGauge::new(value as i64))
     }
 
-    fn cluster(&mut self, Figures { server, cluster, leader_changes, dropped_handovers, .. }: &Figures) -> fmt::Result {
+    fn cluster(&mut self, figures: &Figures) -> fmt::Result {
+        let Figures { server, cluster, leader_changes, dropped_handovers, .. } = figures;
         self.gauge("leader", "1 if this server is the leader, otherwise 0", server.leader.into())?;
         self.gauge(
             "has_leader",
@@ -110,6 +112,8 @@ impl Writer<'_> {
         self.write("leader_changes", help, &ConstCounter::new(*leader_changes))?;
         let help = "Planned changes in which this node, as the successor, has not taken over the connections";
         self.write("dropped_handovers", help, &ConstCounter::new(*dropped_handovers))?;
+        let help = "Connections between nodes that this node has closed because it has received damaged bytes";
+        self.write("damaged_connections", help, &ConstCounter::new(figures.damaged_connections))?;
         self.gauge("term", "The newest Raft term that this node has seen; 0 on a single server", cluster.term)?;
         self.gauge("voters", "Members that vote; 0 until the node belongs to a cluster", cluster.voters() as u64)?;
         let help = "Voters that this node reaches, itself included";

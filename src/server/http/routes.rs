@@ -9,6 +9,7 @@ use crate::limits::{HTTP_COMMAND_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYT
 use crate::lock::libraries::symfony;
 use crate::lock::view::shown::ShownKind;
 use crate::net::Shared;
+use crate::net::peer_stream::damaged_connections;
 use crate::platform::process::resident_bytes;
 use crate::server::acceptor::Acceptor;
 use crate::server::certificate_expiry;
@@ -222,6 +223,7 @@ async fn metrics(
     let figures = Figures {
         cluster: status(acceptor),
         leader_changes: acceptor.cluster.as_deref().map_or(0, Cluster::leader_changes),
+        damaged_connections: damaged_connections(),
         resident_bytes: resident_bytes(),
         clients: acceptor.shared.limiter.client_count(),
         maxclients: acceptor.shared.atomics.maxclients.load(Ordering::Relaxed),
