@@ -374,8 +374,12 @@ limits! {
     }
 
     "Cluster" {
-        /// A request waits this long for a leader. Then it gets `READONLY`, and the connection closes. An election is
-        /// shorter, and most clients wait longer for a reply: ioredis one second, Jedis two, Redisson three.
+        /// The setting `cluster-election-timeout`. With less, a busy machine would cause elections.
+        const ELECTION_TIMEOUT_MS_MIN: i64 = 200;
+        /// The same setting. With more, a planned change that fails would hold requests for too long.
+        const ELECTION_TIMEOUT_MS_MAX: i64 = 5000;
+        /// A request waits at least this long for a leader. Then it gets `READONLY`, and the connection closes. If the
+        /// leader has just failed, the request waits for the election: 1.5 times `cluster-election-timeout` and 300 ms.
         const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
         /// Before that error, the node waits this long for the first request over TLS, because it answers `INFO nodes`.
         const STATUS_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -394,8 +398,8 @@ limits! {
         const CLUSTER_OPERATION_TIMEOUT: Duration = FAILOVER_TIMEOUT_MAX.saturating_mul(2);
         /// A connection between nodes closes if its handshake takes longer, so that strangers cannot keep it open.
         const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-        /// A connection between nodes closes if the other side has not answered for this time, because its machine may
-        /// have vanished.
+        /// A node counts as unreachable, and a disk as hung, if it has not answered for this time, or for twice
+        /// `cluster-election-timeout` if that is longer. A second later the connections to a silent machine close.
         const PEER_SILENCE_MAX: Duration = Duration::from_secs(2);
         /// The handshakes on the cluster port at the same time, for known addresses and again for others. One more ends
         /// a random one, so that strangers cannot keep a node out.

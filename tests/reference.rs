@@ -38,7 +38,9 @@ fn response_with_all_labels() -> String {
     let mut response = String::new();
     wait_for("a slow hold", || {
         response = request(port, "GET /metrics", "Host: localhost\r\n");
-        response.contains("holdfast_slow_lock_seconds{") && response.contains("holdfast_peer_lag_entries{")
+        ["slow_lock_seconds{", "peer_lag_entries{", "peer_round_trip_seconds{"]
+            .iter()
+            .all(|name| response.contains(name))
     });
     response
 }

@@ -80,6 +80,13 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: *labels
+        # One pod in each zone. If all your machines have this label, `DoNotSchedule` makes that certain.
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: *labels
       containers:
         - name: holdfast
           # Replace it with the name under which your machines find the image.

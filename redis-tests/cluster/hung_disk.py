@@ -8,32 +8,37 @@ from pathlib import Path
 from unittest.mock import patch
 
 from clocks import build
-from disturbances import time_to_lock
 from lib.nodes import Cluster
 from lib.resp import Connection, encode
 from lib.server import Server
+from lib.waiting import wait_until
 from sentinel import leader_of
 
 
 def hung_disk():
+    """The leader commits on the other disks, and then hands over with its connections, also after a FAILOVER."""
     cluster = Cluster()
     library = build(cluster.folder, "hung_disk")
     for node in cluster.nodes:
         node.environment = {"LD_PRELOAD": str(library), "HUNG_DISK": f"{node.directory}-hangs"}
     with cluster:
-        old = cluster.leader()
         cluster.wait_for_followers()
+        old = cluster.followers()[0]
+        cluster.lead(old)
         subscriber, client = old.connect(20), old.connect(20)
         subscriber.ask("SUBSCRIBE", "news")
         assert client.ask("SET", "kept", "owner", "NX", "PX", 600_000) == b"OK"
         mark = Path(old.environment["HUNG_DISK"])
         mark.touch()
         start = time.monotonic()
-        client.socket.sendall(b"SET lost owner NX\r\n")
-        print(f"  next lock after {1000 * time_to_lock([node for node in cluster.nodes if node is not old]):.0f} ms")
-        assert subscriber.socket.recv(1) == client.socket.recv(1) == b"", "clients of the old leader must leave"
-        print(f"  clients of the old leader could leave after {time.monotonic() - start:.1f} s")
-        assert leader_of(old) != old.port, "the old leader names itself"
+        assert client.ask("SET", "next", "owner", "NX") == b"OK"
+        print(f"  next lock after {1000 * (time.monotonic() - start):.0f} ms")
+        others = [node.port for node in cluster.nodes if node is not old]
+        wait_until("the old leader names another one", lambda: leader_of(old) in others)
+        print(f"  another node leads after {time.monotonic() - start:.1f} s")
+        assert "The disk does not answer, but" in old.log(), old.log()
+        assert client.ask("SET", "next", "other", "NX") is None
+        assert client.ask("PUBLISH", "news", "moved") == 1 and subscriber.reply()[-1] == b"moved"
         mark.unlink()
         cluster.wait_for_followers()
         assert old.connect().ask("GET", "kept") == b"owner", "the old leader follows the new one"

@@ -55,10 +55,10 @@ class Prometheus:
         return [float(series["value"][1]) for series in self.ask("query", query=query)["result"]]
 
     def firing(self):
-        """Each alert that fires, with the node that it is about. A busy machine can cause more elections."""
+        """Each alert that fires, with the node that it is about. A busy machine can cause elections and slow syncs."""
         labels = [alert["labels"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"]
         return {(one["alertname"], one.get("peer", one.get("instance"))) for one in labels
-                if one["alertname"] != "HoldfastLeaderChangesOften"}
+                if one["alertname"] not in ("HoldfastLeaderChangesOften", "HoldfastSlowDisk")}
 
     def texts(self):
         return " ".join(text for alert in self.ask("alerts")["alerts"] for text in alert["annotations"].values())
@@ -100,6 +100,9 @@ def check_metrics(client, cluster, prometheus):
             kind, text = fetch(node.http, "/metrics", Accept="text/plain", Authorization=login)
             assert kind.startswith("text/plain; version=0.0.4"), kind
             promtool(client, "check", "metrics", text=text)
+    with client.check("each node has measured its syncs and its round trips"):
+        for query, count in ("holdfast_node_sync_seconds", 3), ("holdfast_peer_round_trip_seconds", 6):
+            wait_for([count], prometheus.values, f"count({query} > 0 < 2)")
     # The suite `clients` has the queries that need busy locks, and the schema of Grafana.
     for panel in json.loads((FILES / "grafana-dashboard.json").read_text())["panels"]:
         for query in (target["expr"] for target in panel["targets"]):
@@ -206,7 +209,7 @@ def body(client):
         cluster.leader().connect().ask("ACL", "SETUSER", "prometheus", "on", ">password", "+locks|slow")
         with client.check("a healthy cluster raises no alert"):
             wait_for([3, 3, 3], lambda: prometheus.values("holdfast_voters_reachable"))
-            wait_for([], lambda: prometheus.ask("alerts")["alerts"])
+            wait_for([], prometheus.values, 'ALERTS{alertname!="HoldfastSlowDisk"}')
         check_metrics(client, cluster, prometheus)
         check_lost_nodes(client, cluster, prometheus)
         check_resources(client, cluster, prometheus)

@@ -26,6 +26,16 @@ tests:
         eval_time: 2m
         exp_samples: [{ labels: '{peer="b"}', value: 1 }]
 
+  - name: a disk that stays slow raises an alert, and a stall does not
+    interval: 15s
+    input_series:
+      - { series: 'holdfast_node_sync_seconds{instance="slow"}', values: 0.2x8 }
+      - { series: 'holdfast_node_sync_seconds{instance="stalls"}', values: 0.002x6 0.7 0.7 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="HoldfastSlowDisk", instance="slow"}', value: 1 }]
+
   - name: half of four voters is no majority
     interval: 15s
     input_series:

@@ -31,8 +31,17 @@ pub(super) const COLUMNS: &[Column<Cell>] = &[
     ("LAG", Align::Right, |node| Some(node.lag?.to_string())),
 ];
 
-/// Only if a node uses TLS.
-const CERTIFICATE: Column<Cell> = ("CERTIFICATE-EXPIRES", Align::Left, |node| Some(node.certificate?.to_string()));
+/// Each of these is shown only if a node has a value for it.
+const OPTIONAL_COLUMNS: &[Column<Cell>] = &[
+    ("CERTIFICATE-EXPIRES", Align::Left, |node| Some(node.certificate?.to_string())),
+    ("PRIORITY", Align::Right, |node| Some(node.priority?.to_string())),
+    ("SYNC", Align::Right, |node| node.sync_us.map(milliseconds)),
+    ("ROUND-TRIP", Align::Right, |node| node.round_trip_us.map(milliseconds)),
+];
+
+fn milliseconds(us: u64) -> String {
+    format!("{:.1}ms", us as f64 / 1000.0)
+}
 
 pub(super) async fn run(arguments: StatusArguments) -> Result<Outcome, Outcome> {
     let status = Survey::of(&arguments.servers).await?.status;
@@ -46,8 +55,8 @@ fn show(status: &ClusterStatus, as_json: bool) -> Outcome {
     let output = if as_json {
         format!("{:#}\n", status.to_json(&clock))
     } else {
-        let has_certificates = status.nodes.iter().any(|node| node.certificate.is_some());
-        let columns = [COLUMNS, has_certificates.then_some(CERTIFICATE).as_slice()].concat();
+        let known = OPTIONAL_COLUMNS.iter().filter(|(_, _, cell)| status.nodes.iter().any(|node| cell(node).is_some()));
+        let columns: Vec<_> = COLUMNS.iter().chain(known).copied().collect();
         let lines = [vec![status.summary()], status.warnings(&clock)].concat().join("\n");
         format!("{lines}\n{}", table(&columns, &status.nodes.iter().collect::<Vec<_>>()))
     };

@@ -13,6 +13,7 @@
 //!
 //! The nonce begins with a marker and the feature levels of its sender. Nodes of level 0 accept no other
 //! version or length of a greeting. They send only random bytes there, and their proofs cover these bytes, too.
+//! From level 4 a [`ProcessId`] follows. The last 16 bytes are always random.
 //!
 //! This module has no sockets.
 
@@ -35,6 +36,8 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 512;
 /// Identifies a cluster: a hash of its membership. Zero if a node belongs to none.
 pub(super) type ClusterId = [u8; 16];
 pub(super) type Nonce = [u8; 32];
+/// A number that a node draws at each start.
+pub(super) type ProcessId = u32;
 
 /// Why a handshake failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -67,8 +70,15 @@ pub(super) struct Greeting {
 
 impl Greeting {
     /// The greeting of this program. The end of `nonce` must be random.
-    pub(super) fn new(node: NodeId, cluster: ClusterId, support: LevelSupport, mut nonce: Nonce) -> Self {
-        let start = [&LEVEL_MARKER[..], &support.supported.0.to_le_bytes(), &support.allowed.0.to_le_bytes()].concat();
+    pub(super) fn new(
+        node: NodeId,
+        cluster: ClusterId,
+        support: LevelSupport,
+        process: ProcessId,
+        mut nonce: Nonce,
+    ) -> Self {
+        let levels = [support.supported.0, support.allowed.0].map(u16::to_le_bytes);
+        let start = [LEVEL_MARKER, levels.as_flattened(), &process.to_le_bytes()].concat();
         nonce[..start.len()].copy_from_slice(&start);
         Self { node, cluster, nonce }
     }
@@ -78,6 +88,12 @@ impl Greeting {
         let Some(levels) = self.nonce.strip_prefix(LEVEL_MARKER) else { return LevelSupport::default() };
         let level = |at: usize| FeatureLevel(u16::from_le_bytes([levels[at], levels[at + 1]]));
         LevelSupport { supported: level(0), allowed: level(2) }
+    }
+
+    /// The process of the sender; `None` below level 4.
+    pub(super) fn process(&self) -> Option<ProcessId> {
+        let bytes = self.nonce[LEVEL_MARKER.len() + 2 * size_of::<FeatureLevel>()..].first_chunk()?;
+        (self.support().supported >= FeatureLevel::FOUR).then(|| ProcessId::from_le_bytes(*bytes))
     }
 
     /// Refuses a sender that is too old for a cluster with this level.
@@ -265,7 +281,7 @@ mod tests {
     #[test]
     fn both_sides_learn_the_level_of_the_other() {
         let held = LevelSupport::up_to(Some(0));
-        let (on_client, on_server) = greet(&Greeting::new(1, CLUSTER, held, [1; 32]), &greeting(2, 2));
+        let (on_client, on_server) = greet(&Greeting::new(1, CLUSTER, held, 5, [1; 32]), &greeting(2, 2));
         assert_eq!((on_server.client.support(), on_client.server.support()), (held, LevelSupport::default()));
     }
 

@@ -194,7 +194,7 @@ impl Cluster {
             Purpose::Channels => self.accept_channels(stream, node, Arc::clone(dispatcher)).await,
             Purpose::Announcement => self.accept_announcement(stream, node, &dispatcher.shared).await,
             Purpose::Readiness => {
-                let written = stream.write_u8(self.readiness() as u8).await;
+                let written = stream.write_u8(self.fitness().readiness as u8).await;
                 written.and(stream.shutdown().await)
             }
             Purpose::Reports => self.send_reports(stream).await,

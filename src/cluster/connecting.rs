@@ -1,31 +1,28 @@
 //! Opens and accepts connections between nodes, and runs the handshake of `authentication.rs` on them.
 
 use super::authentication::{Greeting, Greetings, MESSAGE_BYTES_MAX, Nonce, Refusal};
-use super::levels::Levels;
 use super::resolver::socket_addresses;
-use super::{ClusterId, Purpose};
+use super::{Cluster, ClusterId, Purpose};
 use crate::config::NodeAddress;
 use crate::journal::NodeId;
-use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_SILENCE_MAX};
+use crate::limits::PEER_HANDSHAKE_TIMEOUT;
 use crate::net::peer_stream::{PeerStream, Transport};
 use crate::net::tls::PeerTls;
+use crate::planned_change::timeline::duration;
+use crate::planned_change::timeouts::{PROBE_PAUSE_MS, Timeouts};
 use crate::platform::sockets::close_after_silence;
 use crate::replication::LevelSupport;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::io;
-use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// What a node says of itself in a handshake.
 pub(super) struct Identity<'a> {
-    pub(super) node: NodeId,
+    pub(super) node: &'a Cluster,
     pub(super) cluster: ClusterId,
-    /// The node connects with the first secret, and accepts all.
-    pub(super) secrets: &'a [Vec<u8>],
-    pub(super) levels: &'a Levels,
     /// `None` if no connection uses TLS.
     pub(super) tls: Option<PeerTls>,
 }
@@ -34,7 +31,7 @@ impl Identity<'_> {
     fn greeting(&self) -> io::Result<Greeting> {
         let mut nonce = Nonce::default();
         OsRng.try_fill_bytes(&mut nonce).map_err(|_| io::ErrorKind::Other)?;
-        Ok(Greeting::new(self.node, self.cluster, self.levels.own, nonce))
+        Ok(Greeting::new(self.node.node, self.cluster, self.node.levels.own, self.node.processes.own, nonce))
     }
 }
 
@@ -48,7 +45,7 @@ impl PeerStream {
     ) -> io::Result<Self> {
         let opened = timeout(PEER_HANDSHAKE_TIMEOUT, async {
             let socket = TcpStream::connect(&*socket_addresses(&address.host, address.cluster_port).await?).await?;
-            set_options(&socket)?;
+            set_options(&socket, own.node.timeouts)?;
             let transport = match &own.tls {
                 Some(tls) if tls.connects => Transport::Tls(Box::new(tls.connect(socket).await?)),
                 _ => Transport::Tcp(socket),
@@ -58,14 +55,15 @@ impl PeerStream {
             send(&mut stream, &greeting.encode()).await?;
             let received = receive(&mut stream).await?;
             let mut greetings = Greetings::of_client(greeting, &received, expected).map_err(refused)?;
-            greetings.server.check_level(own.levels.current()).map_err(refused)?;
+            greetings.server.check_level(own.node.levels.current()).map_err(refused)?;
             if greetings.server.support().supported < purpose.level() {
                 return Err(io::Error::new(io::ErrorKind::Unsupported, "its version is too old"));
             }
             greetings.session_key = stream.session_key()?;
-            let (message, proof) = greetings.prove(&own.secrets[0], purpose).map_err(refused)?;
+            let (message, proof) = greetings.prove(&own.node.secrets[0], purpose).map_err(refused)?;
             send(&mut stream, &message).await?;
             proof.check(&receive(&mut stream).await?).map_err(refused)?;
+            own.node.note_greeting(&greetings.server);
             Ok(stream.authenticated(greetings.server.support()))
         });
         opened.await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "it does not answer")))
@@ -73,7 +71,7 @@ impl PeerStream {
 
     /// Does the server's part of the handshake. Returns the other node, too.
     pub(super) async fn accept(own: Identity<'_>, socket: TcpStream) -> io::Result<(Self, NodeId, Purpose)> {
-        set_options(&socket)?;
+        set_options(&socket, own.node.timeouts)?;
         let transport = match &own.tls {
             Some(tls) if tls.applies_to(&socket).await? => Transport::Tls(Box::new(tls.accept(socket).await?)),
             _ => Transport::Tcp(socket),
@@ -82,7 +80,7 @@ impl PeerStream {
         let greeting = own.greeting()?;
         let received = receive(&mut stream).await?;
         let greetings = Greetings::of_server(greeting.clone(), &received);
-        let greetings = greetings.and_then(|both| both.client.check_level(own.levels.current()).map(|()| both));
+        let greetings = greetings.and_then(|both| both.client.check_level(own.node.levels.current()).map(|()| both));
         let answer = match greetings {
             Err(Refusal::TooOld { level, .. }) => Greeting::of_later_version(level),
             _ => greeting.encode(),
@@ -91,10 +89,11 @@ impl PeerStream {
         let mut greetings = greetings.map_err(refused)?;
         greetings.session_key = stream.session_key()?;
         let message = receive(&mut stream).await?;
-        let mut outcomes = own.secrets.iter().map(|secret| greetings.accept(secret, &message));
+        let mut outcomes = own.node.secrets.iter().map(|secret| greetings.accept(secret, &message));
         match outcomes.find(|outcome| *outcome != Err(Refusal::Secret)).unwrap_or(Err(Refusal::Secret)) {
             Ok((purpose, proof)) => {
                 send(&mut stream, &proof).await?;
+                own.node.note_greeting(&greetings.client);
                 Ok((stream.authenticated(greetings.client.support()), greetings.client.node, purpose))
             }
             Err(why) => {
@@ -115,9 +114,9 @@ pub(super) fn is_own(error: &io::Error) -> bool {
     error.get_ref().and_then(|why| why.downcast_ref()) == Some(&Refusal::Own)
 }
 
-fn set_options(stream: &TcpStream) -> io::Result<()> {
+fn set_options(stream: &TcpStream, timeouts: Timeouts) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    close_after_silence(stream, Duration::from_secs(1), PEER_SILENCE_MAX)
+    close_after_silence(stream, duration(PROBE_PAUSE_MS), duration(timeouts.socket_silence_ms()))
 }
 
 /// Sends a message of the handshake.

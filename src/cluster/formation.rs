@@ -65,6 +65,7 @@ impl Cluster {
         self.runtime.spawn(Arc::clone(self).log_missing_leader());
         self.forwarding_runtime.spawn(Arc::clone(self).serve_while_loading(Arc::clone(shared)));
         self.forwarding_runtime.spawn(Arc::clone(self).watch_silence(Arc::clone(shared)));
+        self.operations_runtime.spawn(Arc::clone(self).place_leader(Arc::clone(shared)));
         if self.restores_users {
             let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
             self.sentinel_runtime.spawn(async move { cluster.restore_users(&shared).await });

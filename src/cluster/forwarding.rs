@@ -25,7 +25,7 @@ use super::peers::{send, write_frame};
 use super::planned_change::{accept_resumption, find_session};
 use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
 use crate::journal::NodeId;
-use crate::limits::{LEADER_TIMEOUT, TLS_HANDSHAKE_TIMEOUT};
+use crate::limits::TLS_HANDSHAKE_TIMEOUT;
 use crate::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
 use crate::net::leaving::Departure;
 use crate::net::stream::{NewSocket, close_after_silence};
@@ -49,8 +49,7 @@ use tokio::select;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-/// How often a follower tries to connect to the leader, and the pause between two attempts.
-const ATTEMPTS: u32 = 40;
+/// The pause between two attempts to connect to the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The first byte that the leader sends.
 const SERVING: u8 = b'+';
@@ -165,7 +164,7 @@ async fn pass_to_leader(
         closes: cluster.planned.closes_clients.subscribe(),
     };
     let give_up = || async {
-        has_ended(cluster.leadership(), node).await;
+        has_ended(cluster.leadership(), node, cluster.leader_timeout()).await;
         sleep(cluster.planned.announcements.release_time(node)).await;
     };
     let relayed = relay.run((&mut reader, &mut writer), leader, moving, give_up).await;
@@ -200,19 +199,30 @@ async fn find_route(
 impl Cluster {
     /// [`find_leader`] for a client without a session.
     pub(super) async fn find_leader_for(self: &Arc<Self>, origin: &ClientOrigin) -> Option<Leader<PeerStream>> {
-        find_leader(&mut self.leadership(), |node| connect(self, node, Purpose::Client(origin.clone()))).await
+        self.find_leader(&mut self.leadership(), Purpose::Client(origin.clone())).await
+    }
+
+    /// [`find_leader`] with the limits of this node.
+    pub(super) async fn find_leader(
+        self: &Arc<Self>,
+        leadership: &mut watch::Receiver<Leadership>,
+        purpose: Purpose,
+    ) -> Option<Leader<PeerStream>> {
+        let limit = |known| if known == Leadership::Unknown { self.election_wait() } else { self.leader_timeout() };
+        find_leader(leadership, limit, |node| connect(self, node, purpose.clone())).await
     }
 }
 
 /// Connects to `node`. Returns when it serves clients.
-pub(super) async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
+async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
+    let limit = cluster.leader_timeout();
     let (permit, multiplexers, cluster) = (CONNECTING.acquire().await, &cluster.multiplexers, Arc::clone(cluster));
     // The task keeps the permit if the client leaves, because the leader still works on the handshake. Otherwise a
     // client without a password could start any number of handshakes.
     let handshake = tokio::spawn(async move {
         let (_permit, mut leadership) = (permit, cluster.leadership());
         select! {
-            stream = timeout(LEADER_TIMEOUT, cluster.connect_or_open_channel(node, purpose)) => stream?,
+            stream = timeout(limit, cluster.connect_or_open_channel(node, purpose)) => stream?,
             // The clients of the next leader need the permit.
             _ = leadership.wait_for(|leader| *leader != Leadership::Peer(node)) => {
                 Err(io::Error::other("it no longer leads"))
@@ -220,7 +230,7 @@ pub(super) async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpo
         }
     });
     let mut stream = handshake.await??;
-    match timeout(LEADER_TIMEOUT, stream.read_u8()).await.inspect_err(|_| multiplexers.forget_leader())?? {
+    match timeout(limit, stream.read_u8()).await.inspect_err(|_| multiplexers.forget_leader())?? {
         SERVING => Ok(stream),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
@@ -278,7 +288,7 @@ pub(crate) async fn accept(
 pub(super) async fn confirm_serving(stream: &mut PeerStream, cluster: &Cluster) -> io::Result<bool> {
     let mut leadership = cluster.leadership();
     // The node may have been elected, and not have applied all entries yet.
-    let known = timeout(LEADER_TIMEOUT, leadership.wait_for(|leader| *leader != Leadership::Unknown)).await;
+    let known = timeout(cluster.election_wait(), leadership.wait_for(|leader| *leader != Leadership::Unknown)).await;
     let leads = known.is_ok_and(|leader| leader.is_ok_and(|leader| *leader == Leadership::Own));
     if leads {
         stream.write_u8(SERVING).await?;
@@ -333,9 +343,11 @@ pub(super) enum Leader<S> {
     Peer(NodeId, S),
 }
 
-/// Waits for a leader, and connects to it if it is another node. `None` if no node serves the client in time.
-pub(super) async fn find_leader<S, F: Future<Output = io::Result<S>>>(
+/// Waits for a leader, and connects to it if it is another node. `None` if no node serves the client in time:
+/// `limit` is the time for one state of the leadership.
+async fn find_leader<S, F: Future<Output = io::Result<S>>>(
     leadership: &mut watch::Receiver<Leadership>,
+    limit: impl Fn(Leadership) -> Duration,
     connect: impl Fn(NodeId) -> F,
 ) -> Option<Leader<S>> {
     loop {
@@ -343,9 +355,9 @@ pub(super) async fn find_leader<S, F: Future<Output = io::Result<S>>>(
         let found = async {
             match known {
                 Leadership::Own => return Some(Leader::Own),
-                Leadership::Unknown => sleep(LEADER_TIMEOUT).await,
+                Leadership::Unknown => sleep(limit(known)).await,
                 Leadership::Peer(node) => {
-                    for _ in 0..ATTEMPTS {
+                    for _ in 0..limit(known).as_millis() / RETRY_PAUSE.as_millis() {
                         match connect(node).await {
                             Ok(stream) => return Some(Leader::Peer(node, stream)),
                             Err(error) if error.kind() == io::ErrorKind::TimedOut => break,
@@ -364,14 +376,14 @@ pub(super) async fn find_leader<S, F: Future<Output = io::Result<S>>>(
     }
 }
 
-/// Returns when clients of `node` must connect again: another node leads, or none has led for [`LEADER_TIMEOUT`]. The
+/// Returns when clients of `node` must connect again: another node leads, or none has led for `limit`. The
 /// machine of the old leader may have vanished without closing its connections. Otherwise it closes them itself, after
 /// the last reply.
-async fn has_ended(mut leadership: watch::Receiver<Leadership>, node: NodeId) {
+async fn has_ended(mut leadership: watch::Receiver<Leadership>, node: NodeId, limit: Duration) {
     let same = Leadership::Peer(node);
     // Each fails only when the server ends.
     while leadership.wait_for(|leader| *leader != same).await.is_ok() {
-        let news = timeout(LEADER_TIMEOUT, leadership.wait_for(|leader| *leader != Leadership::Unknown)).await;
+        let news = timeout(limit, leadership.wait_for(|leader| *leader != Leadership::Unknown)).await;
         if !news.is_ok_and(|leader| leader.is_ok_and(|leader| *leader == same)) {
             return sleep(LAST_REPLIES_TIMEOUT).await;
         }
@@ -416,6 +428,7 @@ async fn discard_input(client: &mut (impl AsyncRead + Unpin), limit: Duration) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::LEADER_TIMEOUT;
     use std::future::pending;
     use tokio::net::TcpListener;
 
@@ -453,16 +466,16 @@ mod tests {
                 news.send_replace(leader);
             }
         };
-        let (found, ()) = tokio::join!(find_leader(&mut leadership, connect), change);
+        let (found, ()) = tokio::join!(find_leader(&mut leadership, |_| LEADER_TIMEOUT, connect), change);
         assert!(matches!(found, Some(Leader::Peer(3, 3))));
         let refused = |_| async { Err::<(), _>(io::ErrorKind::ConnectionRefused.into()) };
-        assert!(find_leader(&mut leadership, refused).await.is_none());
+        assert!(find_leader(&mut leadership, |_| LEADER_TIMEOUT, refused).await.is_none());
     }
 
     #[tokio::test]
     async fn connections_survive_a_moment_without_a_leader() {
         let (news, leadership) = watch::channel(Leadership::Peer(1));
-        let mut ended = tokio::spawn(has_ended(leadership, 1));
+        let mut ended = tokio::spawn(has_ended(leadership, 1, LEADER_TIMEOUT));
         for leader in [Leadership::Unknown, Leadership::Peer(1)] {
             news.send_replace(leader);
             assert!(timeout(Duration::from_millis(50), &mut ended).await.is_err(), "node 1 leads again");
@@ -470,6 +483,6 @@ mod tests {
         news.send_replace(Leadership::Peer(2));
         ended.await.expect("no panic");
         let (_news, leadership) = watch::channel(Leadership::Unknown);
-        timeout(2 * LEADER_TIMEOUT, has_ended(leadership, 1)).await.expect("no node leads");
+        timeout(2 * LEADER_TIMEOUT, has_ended(leadership, 1, LEADER_TIMEOUT)).await.expect("no node leads");
     }
 }

@@ -6,7 +6,6 @@
 
 use super::forwarding::Leader;
 use super::{ClientOrigin, Cluster};
-use crate::limits::LEADER_TIMEOUT;
 use crate::net::Shared;
 use crate::net::frames::FrameReader;
 use crate::replication::NodeHandle;
@@ -76,7 +75,7 @@ impl Cluster {
             FrameReader::new(leader, has_frames).read_exact(&mut start).await?;
             io::Result::Ok(start)
         };
-        match &timeout(LEADER_TIMEOUT, ping).await.ok()?.ok()? {
+        match &timeout(self.leader_timeout(), ping).await.ok()?.ok()? {
             b"-NOAUTH" => Some(true),
             b"+PONG\r\n" => Some(false),
             _ => None,

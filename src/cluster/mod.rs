@@ -12,6 +12,7 @@
 //!   them for an administrator.
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
 //!   `loading.rs` keeps forwarding while the engine loads. `silence.rs` ends the connections of a follower that hangs.
+//! - `leadership.rs` knows which node serves clients. `processes.rs` notices that the process of a node has ended.
 //! - `planned_change/` transfers the leadership to another node, and stops this one.
 //! - `reports.rs` finds out the state of each member. `leaderless.rs` tells it to clients while no node leads.
 //! - `catching_up.rs` finds out when this node counts for the majority again after its start.
@@ -34,6 +35,7 @@ mod formation;
 pub(crate) mod forwarding;
 mod founding;
 mod leaderless;
+mod leadership;
 mod levels;
 mod loading;
 mod member_operations;
@@ -43,6 +45,7 @@ mod node_file;
 mod operations;
 mod peers;
 mod planned_change;
+mod processes;
 mod reports;
 mod resolver;
 mod restored_users;
@@ -51,8 +54,9 @@ mod shard;
 mod silence;
 
 pub(crate) use catching_up::StartPhase;
+pub(crate) use leadership::Leadership;
 pub(crate) use node_file::check_directory;
-pub(crate) use planned_change::{leave_full_disks, route_leaving};
+pub(crate) use planned_change::route_leaving;
 
 use crate::config::{Config, NodeAddress};
 use crate::engine::{DirectoryGuard, EarlierData, Engine, open_member_log};
@@ -65,9 +69,11 @@ use crate::net::peer_stream::PeerStream;
 use crate::net::stream::NewSocket;
 use crate::net::threads::run_thread;
 use crate::net::tls::PeerTls;
-use crate::replication::{FeatureLevel, Leader, LevelSupport, Members, Membership, NodeHandle, RaftOptions};
+use crate::planned_change::timeline::duration;
+use crate::planned_change::timeouts::Timeouts;
+use crate::replication::{FeatureLevel, LevelSupport, Members, Membership, NodeHandle, RaftOptions};
 use crate::session::Session;
-use crate::time::LoggedTime;
+use crate::time::{Clock, LoggedTime, Millis};
 use authentication::ClusterId;
 use bytes::Bytes;
 use cluster_port::{Handshakes, KnownAddresses};
@@ -83,7 +89,7 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 use sentinel::{NamedLeader, Sentinel};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -92,20 +98,6 @@ use tokio::sync::{Notify, watch};
 const FILES_PER_NODE: usize = 8;
 // The files are enough for nine nodes.
 const _: () = assert!(2 * PEER_HANDSHAKES_MAX + 9 * FILES_PER_NODE <= crate::config::Settings::CLUSTER_FILES);
-
-/// After so many checks, one a second, without a message of the log, this node does not lead any more.
-const SILENT_SECONDS_MAX: u32 = 2;
-
-/// Who serves clients, as far as this node knows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Leadership {
-    /// No node, or one that this node does not know.
-    #[default]
-    Unknown,
-    /// This node.
-    Own,
-    Peer(NodeId),
-}
 
 /// What a connection between two nodes carries.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,7 +110,8 @@ pub(crate) enum Purpose {
     Client(ClientOrigin),
     /// One request of an administrator for the leader, and its reply.
     Operation,
-    /// The [`Readiness`](crate::planned_change::transfer::Readiness) of the other node.
+    /// The [`Readiness`](crate::planned_change::candidate::Readiness) of the other node. From feature level 4 it is
+    /// also in the reports.
     Readiness,
     /// The leader is about to change (`planned_change/announcement.rs`).
     Announcement,
@@ -163,6 +156,10 @@ pub(crate) struct Cluster {
     /// See [`Config::cluster_secrets`].
     secrets: Vec<Vec<u8>>,
     levels: Levels,
+    timeouts: Timeouts,
+    /// Unlike server time, it does not jump when this node begins to lead.
+    clock: Clock,
+    processes: processes::Processes,
     /// For new connections; `None` if none uses TLS.
     tls: Mutex<Option<PeerTls>>,
     /// The addresses in `cluster-nodes`.
@@ -175,14 +172,14 @@ pub(crate) struct Cluster {
     lagging_names: Mutex<names::LaggingNames>,
     /// Set once this node belongs to a cluster and its log is open.
     log: OnceLock<NodeHandle>,
-    /// See [`Cluster::check_disk`].
-    silent_seconds: AtomicU32,
     queues: Queues,
     /// The members that this node has found in its log.
     members: Mutex<Arc<Members>>,
     /// Notified when the cluster has removed this node.
     removal: Notify,
     leadership: watch::Sender<Leadership>,
+    /// See [`Cluster::election_wait`].
+    leader_lost_at: Mutex<Millis>,
     /// For clients of the Sentinel port.
     named_leader: watch::Sender<NamedLeader>,
     reports: reports::Reports,
@@ -235,10 +232,15 @@ impl Cluster {
         }
         cluster_port::warn_of_weak_checks(config);
         let start = |name| run_thread(name).map_err(|error| format!("Cannot start a thread: {error}"));
+        let timeouts = Timeouts { election_ms: config.election_timeout_ms() };
+        let process = OsRng.try_next_u32().map_err(|error| format!("No randomness: {error}"))?;
         Ok(Arc::new(Self {
             node: file.node,
             secrets: config.cluster_secrets(),
             levels: Levels::new(LevelSupport::up_to(config.feature_level_max())),
+            timeouts,
+            clock: Clock::system(),
+            processes: processes::Processes::new(process),
             tls: Mutex::new(PeerTls::new(config)?),
             listed: config.cluster_nodes(),
             restores_users: config.restore_users,
@@ -246,17 +248,17 @@ impl Cluster {
             lagging_names: Mutex::new(file.lagging_names.clone()),
             file: Mutex::new(file),
             log: OnceLock::new(),
-            silent_seconds: AtomicU32::default(),
             queues: Queues::default(),
             members: Mutex::default(),
             removal: Notify::new(),
             leadership: watch::Sender::default(),
+            leader_lost_at: Mutex::default(),
             named_leader: watch::Sender::default(),
             reports: reports::Reports::default(),
             sentinel: Sentinel::new(config),
             handshakes: Handshakes::default(),
             known_addresses: KnownAddresses::default(),
-            planned: PlannedChanges::default(),
+            planned: PlannedChanges::new(config.placement(), timeouts),
             multiplexers: Multiplexers::default(),
             signs_of_life: silence::SignsOfLife::default(),
             has_users: watch::Sender::default(),
@@ -310,13 +312,7 @@ impl Cluster {
 
     fn identity(&self) -> Identity<'_> {
         let cluster = self.statement.lock().membership.as_ref().map_or(ClusterId::default(), founding::Membership::id);
-        Identity {
-            node: self.node,
-            cluster,
-            secrets: &self.secrets,
-            levels: &self.levels,
-            tls: self.tls.lock().clone(),
-        }
+        Identity { node: self, cluster, tls: self.tls.lock().clone() }
     }
 
     /// Uses other certificates for new connections between nodes.
@@ -372,14 +368,14 @@ impl Cluster {
         let cluster = Arc::downgrade(self);
         let send = move |node, message| {
             if let Some(cluster) = cluster.upgrade() {
-                cluster.silent_seconds.store(0, Ordering::Relaxed);
                 cluster.queues.send(node, message);
             }
         };
         let seed = OsRng.try_next_u64().map_err(|error| format!("No randomness: {error}"))?;
         let is_founder = file.membership.as_ref().is_some_and(|membership| membership.seed == self.node);
-        let options =
-            RaftOptions { is_founder, former: file.former, ..RaftOptions::new(self.node, self.founders(), seed) };
+        let options = RaftOptions::new(self.node, self.founders(), seed)
+            .with_election_timeout(duration(self.timeouts.election_ms));
+        let options = RaftOptions { is_founder, former: file.former, ..options };
         let log = open_member_log(config, guard, Membership { options, send: Arc::new(send) })?;
         if !file.has_log {
             file.has_log = true;
@@ -389,6 +385,7 @@ impl Cluster {
         node.expect_loading();
         assert!(self.log.set(node).is_ok(), "the log is opened once");
         drop(file);
+        self.expect_election();
         self.follow_members();
         self.runtime.spawn(Arc::clone(self).return_to_names());
         Ok(log)
@@ -402,65 +399,11 @@ impl Cluster {
         }
     }
 
-    /// Names the leader that the log knows to clients of the Sentinel port, and returns it.
-    fn follow_leader(&self) -> Leader {
-        let mut known = self.log.get().map_or_else(Leader::default, NodeHandle::leader);
-        if known.node == self.node && self.is_silent() {
-            known = Leader::default();
-        }
-        self.named_leader.send_if_modified(|named| {
-            let (term, has_changed) = (named.term, named.follow(known));
-            if term != 0 && term != named.term {
-                self.reports.leader_changes.fetch_add(1, Ordering::Relaxed);
-            }
-            has_changed
-        });
-        known
-    }
-
-    /// Must be called once a second. Returns whether all clients must leave, because the disk of the leader hangs. Its
-    /// log then does not learn that the other nodes have elected another leader.
-    pub(crate) fn check_disk(&self, engine: &Engine) -> bool {
-        let has_others = self.members.lock().iter().count() > 1;
-        if !has_others || !engine.leads() {
-            self.silent_seconds.store(0, Ordering::Relaxed);
-            return false;
-        }
-        let is_new = self.silent_seconds.fetch_add(1, Ordering::Relaxed) + 1 == SILENT_SECONDS_MAX;
-        if is_new {
-            tracing::error!("The disk has not answered for a second. Another node may lead, so all clients must leave");
-            self.log.get().inspect(|log| log.step_down());
-            self.follow(engine);
-        }
-        is_new
-    }
-
-    /// Whether the log has sent nothing for more than a second. A leader sends several messages each second.
-    fn is_silent(&self) -> bool {
-        self.silent_seconds.load(Ordering::Relaxed) >= SILENT_SECONDS_MAX
-    }
-
     /// Must be called after each change of the journal.
     pub(crate) fn follow_journal(self: &Arc<Self>, engine: &mut Engine) {
         self.follow_members();
         self.follow_level(engine);
         self.follow(engine);
-    }
-
-    fn follow(&self, engine: &Engine) {
-        self.set_leadership(engine.leads());
-    }
-
-    fn set_leadership(&self, engine_leads: bool) {
-        let leadership = match self.follow_leader().node {
-            _ if engine_leads && !self.is_silent() => Leadership::Own,
-            leader if leader == 0 || leader == self.node => Leadership::Unknown,
-            leader => Leadership::Peer(leader),
-        };
-        if self.leadership.send_if_modified(|known| std::mem::replace(known, leadership) != leadership) {
-            // Some may have moved while another node led.
-            self.publish_addresses();
-        }
     }
 }
 

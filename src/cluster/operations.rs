@@ -6,7 +6,7 @@
 //! To add an operation, add a line to [`OPERATIONS`], and declare a command of the same name in `server_commands/`: the
 //! user needs the right to that command.
 
-use super::forwarding::{Leader, connect, find_leader};
+use super::forwarding::Leader;
 use super::member_operations::{forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
 use super::planned_change::{drain, failover, note_stop, sentinel_failover};
@@ -145,8 +145,7 @@ impl Operation {
         if self.place == Place::Here {
             return self.run_here(argv, cluster, shared).await;
         }
-        let connect = |node| connect(cluster, node, Purpose::Operation);
-        match find_leader(&mut cluster.leadership(), connect).await {
+        match cluster.find_leader(&mut cluster.leadership(), Purpose::Operation).await {
             Some(Leader::Own) => self.run_here(argv, cluster, shared).await,
             Some(Leader::Peer(node, leader)) => {
                 let passed = timeout(CLUSTER_OPERATION_TIMEOUT, pass(leader, argv))

@@ -3,20 +3,27 @@
 //! Raft tells a follower nothing about the other followers. So each node keeps one more connection to each other node,
 //! on which that one sends a [`Report`] twice a second. A node of an older version gets the question of `founding.rs`
 //! instead, whose answer shows only that it runs. No decision of Raft depends on a report.
+//!
+//! From feature level 4, each report answers a [`Question`]. That measures the round trip, and the leader can ask for a
+//! report at any time.
 
 use super::peers::{read_frame, send};
 use super::{Cluster, PeerStream, Purpose};
 use crate::journal::NodeId;
-use crate::limits::PEER_SILENCE_MAX;
+use crate::planned_change::candidate::Fitness;
+use crate::planned_change::timeline::duration;
 use crate::replication::{FeatureLevel, NodeHandle};
 use crate::status::{ClusterStatus, Health, NodeStatus, OwnStatus, Role, VERSION};
 use borsh::{BorshDeserialize, BorshSerialize};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::select;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -24,9 +31,18 @@ use tokio::time::{sleep, timeout};
 const REPORT_PAUSE: Duration = Duration::from_millis(500);
 /// The pause between two searches for nodes that have connected.
 const SEARCH_PAUSE: Duration = Duration::from_millis(100);
-/// The pause between two checks whether a leader is missing. An election is shorter.
+/// The pause between two checks whether a leader is missing.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 const REPORT_BYTES_MAX: u32 = 64 << 10;
+/// The round trip is the shortest of so many, because a busy thread or a lost packet delays single answers.
+const ROUND_TRIPS_KEPT: usize = 10;
+
+/// Asks for a report. A later version may append fields.
+#[derive(BorshSerialize, BorshDeserialize)]
+struct Question {
+    /// See [`Placement::cooldown_ms`](crate::planned_change::placement::Placement::cooldown_ms).
+    cooldown_ms: u32,
+}
 
 /// What a node says about itself. A later version may append fields.
 #[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
@@ -40,6 +56,22 @@ struct Report {
     /// Follows the other fields if both nodes support feature level 3.
     #[borsh(skip)]
     own: Option<OwnStatus>,
+    /// Follows that if both nodes support feature level 4.
+    #[borsh(skip)]
+    fitness: Option<Fitness>,
+}
+
+impl Report {
+    fn decode(mut bytes: &[u8]) -> io::Result<Self> {
+        let mut report = Self::deserialize(&mut bytes)?;
+        if !bytes.is_empty() {
+            report.own = Option::deserialize(&mut bytes)?;
+        }
+        if !bytes.is_empty() {
+            report.fitness = Option::deserialize(&mut bytes)?;
+        }
+        Ok(report)
+    }
 }
 
 /// What the leader knows about another node.
@@ -57,6 +89,10 @@ struct Contact {
     level: Option<FeatureLevel>,
     /// `None` if its version sends none.
     report: Option<Report>,
+    /// This field and the next are `None` below feature level 4.
+    round_trip_us: Option<u64>,
+    /// See [`Reports::ask_now`].
+    askers: Option<mpsc::UnboundedSender<oneshot::Sender<()>>>,
 }
 
 #[derive(Default)]
@@ -65,6 +101,34 @@ pub(super) struct Reports {
     own: Mutex<OwnStatus>,
     /// See [`Cluster::leader_changes`].
     pub(super) leader_changes: AtomicU64,
+}
+
+impl Reports {
+    /// Asks `node` for a report without a pause. The result completes when that is stored, and fails if there is no
+    /// connection for questions.
+    pub(super) fn ask_now(&self, node: NodeId) -> oneshot::Receiver<()> {
+        let (asker, answered) = oneshot::channel();
+        if let Some(askers) = self.contacts.lock().get(&node).and_then(|contact| contact.askers.as_ref()) {
+            drop(askers.send(asker));
+        }
+        answered
+    }
+
+    /// From the last report of `node`, if it answers.
+    pub(super) fn fitness(&self, node: NodeId) -> Option<Fitness> {
+        self.contacts.lock().get(&node).filter(|contact| contact.answers)?.report.as_ref()?.fitness.clone()
+    }
+
+    /// To each node that answers.
+    pub(super) fn round_trips_us(&self) -> BTreeMap<NodeId, u64> {
+        let contacts = self.contacts.lock();
+        contacts.iter().filter(|(_, it)| it.answers).filter_map(|(node, it)| Some((*node, it.round_trip_us?))).collect()
+    }
+
+    /// Zero if it is unknown.
+    pub(super) fn round_trip(&self, node: NodeId) -> Duration {
+        Duration::from_micros(self.round_trips_us().remove(&node).unwrap_or(0))
+    }
 }
 
 impl Cluster {
@@ -86,8 +150,8 @@ impl Cluster {
         let mut contacts = self.reports.contacts.lock().clone();
         // The connection of a process that has ended closes at once.
         contacts.iter_mut().for_each(|(node, contact)| contact.answers &= self.queues.is_connected(*node));
-        let own = Contact { answers: true, level: Some(self.levels.own.supported), report: Some(self.report()) };
-        contacts.insert(self.node, own);
+        let (level, report) = (Some(self.levels.own.supported), Some(self.report()));
+        contacts.insert(self.node, Contact { answers: true, level, report, ..Contact::default() });
         let report_of = |node| contacts.get(&node).filter(|contact| contact.answers)?.report.as_ref();
         self.follow_leader();
         let named = *self.named_leader.borrow();
@@ -98,6 +162,7 @@ impl Cluster {
             let contact = contacts.get(&node).cloned().unwrap_or_default();
             let follower = leader.and_then(report_of).and_then(|report| report.followers.get(&node));
             let role = if members.voters.contains_key(&node) { Role::Follower } else { Role::Learner };
+            let fitness = report_of(node).and_then(|report| report.fitness.as_ref());
             NodeStatus {
                 id: Some(format!("{node:016x}")),
                 address: address.to_string().rsplit_once('@').map(|(address, _)| address.to_owned()),
@@ -107,6 +172,9 @@ impl Cluster {
                 certificate: contact.report.as_ref().and_then(|report| report.own.as_ref()?.certificate),
                 version: contact.report.map(|report| report.version),
                 feature_level: contact.level.map(|level| level.0),
+                priority: fitness.map(|fitness| fitness.priority),
+                sync_us: fitness.map(|fitness| fitness.sync_us),
+                round_trip_us: contact.round_trip_us.filter(|_| contact.answers),
                 lag: match leader {
                     Some(leader) if leader == node => Some(0),
                     Some(_) => follower.and_then(|follower| follower.lag),
@@ -139,12 +207,20 @@ impl Cluster {
             committed: log.map_or(0, NodeHandle::committed),
             is_loading: log.is_none_or(NodeHandle::is_loading),
             followers: followers.collect(),
+            fitness: Some(self.fitness()),
             own: Some(self.reports.own.lock().clone()),
         }
     }
 
     /// Sends reports until the other node closes the connection.
     pub(super) async fn send_reports(&self, mut stream: PeerStream) -> io::Result<()> {
+        while stream.peer_level() >= FeatureLevel::FOUR {
+            let Question { cooldown_ms } =
+                Question::deserialize(&mut &read_frame(&mut stream, REPORT_BYTES_MAX).await?[..])?;
+            self.planned.placement.lock().adopt_cooldown(cooldown_ms.into(), self.clock.now());
+            let report = self.report();
+            send(&mut stream, &(&report, &report.own, &report.fitness)).await?;
+        }
         loop {
             let report = self.report();
             if stream.peer_level().min(self.levels.own.supported) >= FeatureLevel::THREE {
@@ -179,7 +255,7 @@ impl Cluster {
         if level < Purpose::Reports.level() {
             let Some(address) = self.address(node) else { return };
             let answers = self.is_at(node, &address).await;
-            self.reports.contacts.lock().insert(node, Contact { answers, level: Some(level), report: None });
+            self.reports.contacts.lock().insert(node, Contact { answers, level: Some(level), ..Contact::default() });
         } else if let Err(error) = self.read_reports(node).await {
             tracing::debug!("No reports from node {}: {error}", self.name(node));
             self.reports.contacts.lock().entry(node).or_default().answers = false;
@@ -189,21 +265,43 @@ impl Cluster {
 
     async fn read_reports(&self, node: NodeId) -> io::Result<()> {
         let mut stream = self.connect(node, Purpose::Reports).await?;
+        let (level, silence) = (stream.peer_level(), duration(self.timeouts.silence_ms()));
+        let (asks, (askers, mut new_askers)) = (level >= FeatureLevel::FOUR, mpsc::unbounded_channel());
+        let (mut round_trips_us, mut waiting) = (VecDeque::new(), Vec::<oneshot::Sender<()>>::new());
         loop {
-            let frame = timeout(PEER_SILENCE_MAX, read_frame(&mut stream, REPORT_BYTES_MAX)).await??;
-            self.signs_of_life.note(node);
-            let mut rest = &frame[..];
-            let mut report = Report::deserialize(&mut rest)?;
-            if !rest.is_empty() {
-                report.own = Option::deserialize(&mut rest)?;
+            let asked_us = self.clock.now_us();
+            if asks {
+                let cooldown_ms = self.planned.placement.lock().cooldown_ms(self.clock.now()) as u32;
+                send(&mut stream, &Question { cooldown_ms }).await?;
             }
-            let contact = Contact { answers: true, level: Some(stream.peer_level()), report: Some(report) };
+            let frame = timeout(silence, read_frame(&mut stream, REPORT_BYTES_MAX)).await??;
+            self.signs_of_life.note(node);
+            round_trips_us.push_front((self.clock.now_us() - asked_us) as u64);
+            round_trips_us.truncate(ROUND_TRIPS_KEPT);
+            let contact = Contact {
+                answers: true,
+                level: Some(level),
+                report: Some(Report::decode(&frame)?),
+                round_trip_us: round_trips_us.iter().copied().min().filter(|_| asks),
+                askers: asks.then(|| askers.clone()),
+            };
             self.reports.contacts.lock().insert(node, contact);
+            for asker in waiting.drain(..) {
+                // It may have given up.
+                let _ = asker.send(());
+            }
+            if asks {
+                select! {
+                    _ = timeout(REPORT_PAUSE, new_askers.recv_many(&mut waiting, usize::MAX)) => {}
+                    // The report of a process that has ended must not count for the next one.
+                    ended = stream.read_u8() => return ended.and(Err(io::ErrorKind::InvalidData.into())),
+                }
+            }
         }
     }
 
-    /// Logs when this node has had no leader for a second, when it reaches more or fewer nodes then, and when it has a
-    /// leader again.
+    /// Logs when this node has had no leader for longer than an election takes, when it reaches more or fewer nodes
+    /// then, and when it has a leader again.
     pub(super) async fn log_missing_leader(self: Arc<Self>) {
         let (mut last, mut logged) = (None, None);
         loop {
@@ -211,7 +309,7 @@ impl Cluster {
             let status = self.status();
             // Until the node belongs to a cluster, `formation.rs` logs what is missing.
             let reach = (status.health() == Health::NoLeader && status.voters() > 0).then(|| status.reach());
-            if reach != logged && (reach.is_none() || reach == last) {
+            if reach != logged && (reach.is_none() || reach == last && self.election_time_left().is_zero()) {
                 match &reach {
                     Some(reach) => tracing::warn!("This node serves no clients (no leader: {reach})"),
                     None => tracing::info!("This node has a leader again: {}", status.reach()),

@@ -5,7 +5,6 @@
 
 use super::Cluster;
 use crate::journal::NodeId;
-use crate::limits::PEER_SILENCE_MAX;
 use crate::net::Shared;
 use crate::net::link::Link;
 use crate::time::{Clock, Millis};
@@ -18,8 +17,7 @@ use tokio::time::sleep;
 
 const CHECK_PAUSE: Duration = Duration::from_millis(250);
 
-/// When each node has last sent a Raft message, a report or a new client. A node whose disk hangs sends only the last
-/// two, and still serves its clients.
+/// When each node has last sent a Raft message, a report or a new client.
 pub(super) struct SignsOfLife {
     /// Unlike server time, it does not jump when this node begins to lead.
     clock: Clock,
@@ -77,7 +75,7 @@ impl Cluster {
     /// Makes the connections of silent nodes close in a planned change. The next leader would wait long for them,
     /// because it does not know their node.
     pub(super) fn keep_out_of_handover(&self, shared: &Shared) {
-        let nodes = self.signs_of_life.silent_for(PEER_SILENCE_MAX.as_millis() as i64);
+        let nodes = self.signs_of_life.silent_for(self.timeouts.silence_ms());
         for link in nodes.into_iter().flat_map(|node| forwarded_by(node, shared)) {
             link.session.try_fix();
         }

@@ -8,6 +8,7 @@ use super::settings::{ClientCerts, ClientShare, Fsync, LogLevel, Permission, Sav
 use super::table::{I32, I64, Row, U32, checked, int, memory, one_of, row, text, yes_no};
 use super::title;
 use super::value::{Kind, Value};
+use crate::limits::{ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN};
 use std::path::PathBuf;
 
 /// The settings by topic.
@@ -403,6 +404,26 @@ const CLUSTER: &[Row] = &[
     yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()).about(
         "The nodes encrypt their connections with the certificates of `tls-cert-file`, which must be valid for clients \
          and for servers. Without it, a node that does not lead refuses clients with TLS.",
+    ),
+    // `leadership.rs` reads the values of these three.
+    int("cluster-election-timeout", "1000", ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX)
+        .immutable()
+        .effect(|_, _| ())
+        .about(
+            "Milliseconds without a message of the leader before the other nodes replace it. If its process has ended, \
+             they do so at once. Give all nodes the same value. Only in holdfast.",
+        ),
+    one_of("cluster-move-leader", "yes", &["yes", "disk-only", "no"])
+        .replicated()
+        .needs_level(4)
+        .effect(|_, _| ())
+        .about(
+            "Whether the leader hands over to a [better node](../operating/placement.md#which-node-leads) by itself; \
+         `disk-only`: only if its disk is full or hangs. Only in holdfast.",
+        ),
+    int("replica-priority", "100", 0, I32).alias("slave-priority").effect(|_, _| ()).about(
+        "A cluster prefers the node with the lowest value as its leader. A node with 0 stays the leader only while no \
+         other node can lead.",
     ),
     // `transition.rs` reads the values of these three.
     text("masterauth-alternate", "").sensitive().immutable().effect(|_, _| ()).about(

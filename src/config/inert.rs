@@ -55,7 +55,6 @@ pub(super) static INERT: &[Row] = &[
     yes_no("replica-ignore-disk-write-errors", "no"),
     yes_no("replica-ignore-maxmemory", "yes").alias("slave-ignore-maxmemory"),
     yes_no("replica-lazy-flush", "no").alias("slave-lazy-flush"),
-    int("replica-priority", "100", 0, I32).alias("slave-priority"),
     yes_no("replica-read-only", "yes").alias("slave-read-only"),
     yes_no("replica-serve-stale-data", "yes").alias("slave-serve-stale-data"),
     // Cluster

@@ -20,6 +20,7 @@ mod eviction;
 mod following;
 mod implicit_save;
 mod inert;
+mod leadership;
 mod other_versions;
 #[cfg(test)]
 mod reference;
@@ -49,6 +50,7 @@ pub use command_line::Invocation;
 pub use error::{ConfigError, SourceLine};
 pub(crate) use following::SourceLogin;
 use implicit_save::SaveOrigin;
+pub(crate) use leadership::{MoveLeader, PlacementSettings};
 pub use rewrite::replace_file;
 pub(crate) use sentinel_port::SentinelPort;
 pub use settings::{

@@ -8,10 +8,13 @@
 //! | File | Decides |
 //! |---|---|
 //! | `transfer.rs` | choose a successor, announce, hold requests, hand over the clients, resign, end |
+//! | `candidate.rs` | which node is the best successor |
+//! | `placement.rs` | when the leader begins a transfer by itself |
 //! | `stop.rs` | transfer, let the connections move, drain them, close the rest |
 //! | `drain.rs` | when the leader closes each connection of a node that stops |
 //! | `libraries.rs` | which clients need a special treatment |
 //! | `timeline.rs` | how long each step may take |
+//! | `timeouts.rs` | which limits follow from the election timeout |
 //!
 //! # Promises
 //!
@@ -22,8 +25,11 @@
 //! - A stop closes only the connections of its node. Each request that has run gets its reply first.
 //! - A stop releases no session lock, and ends within [`timeline::STOP_MS_MAX`].
 
+pub(crate) mod candidate;
 pub(crate) mod drain;
 pub(crate) mod libraries;
+pub(crate) mod placement;
 pub(crate) mod stop;
 pub(crate) mod timeline;
+pub(crate) mod timeouts;
 pub(crate) mod transfer;

@@ -3,25 +3,30 @@
 //! Those that a client can notice are declared as in `limits.rs`, and appear on the same page of the manual. Many were
 //! tuned with the libraries in `libraries.rs`: after a change, run the tests that its table names.
 
-use crate::limits::{FAILOVER_TIMEOUT, LEADER_TIMEOUT, limits};
+use crate::limits::{FAILOVER_TIMEOUT, limits};
 use crate::time::Millis;
 use std::time::Duration;
 
 limits! {
     "A planned change of the leader" {
-        /// A node must say within this time whether it can lead. Otherwise the leader prefers another successor.
+        /// A node must say within this time and two round trips whether it can lead. Otherwise the leader prefers
+        /// another successor.
         const READINESS_MS_MAX: i64 = 300;
-        /// A node must confirm the announcement within this time. Otherwise its clients may lose their connections.
+        /// The leader waits this long for the best successor to get ready. Then it takes the next best.
+        const BEST_SUCCESSOR_MS_MAX: i64 = 300;
+        /// A node must confirm the announcement within this time and four round trips. Otherwise its clients may lose
+        /// their connections.
         const ANNOUNCEMENT_MS_MAX: i64 = 1000;
         /// New requests wait this long until the earlier ones are committed, and as long until their replies are sent.
         /// Then the change fails, and the old leader runs the requests.
         const LAST_REPLIES_MS_MAX: i64 = 500;
         /// The same while the successor receives the state of all connections.
         const EXPORT_MS_MAX: i64 = 2000;
-        /// Requests wait this long for the election. A successor that is not elected gives up earlier, so this matters
-        /// only if no node leads.
+        /// Requests wait this long for the election, or twice `cluster-election-timeout` if that is longer. A successor
+        /// that is not elected gives up earlier, so this matters only if no node leads.
         const ELECTION_MS_MAX: i64 = 2000;
-        /// For this time after the announcement, the nodes keep connections open that have no leader.
+        /// For this time after the announcement, the nodes keep connections open that have no leader. It grows
+        /// with the limit before.
         const RELEASE_MS_MAX: i64 = 5000;
         /// A forwarded connection closes if the old leader takes longer to return its unexecuted requests.
         const DEPARTURE_MS_MAX: i64 = 5000;
@@ -46,6 +51,19 @@ limits! {
         /// A client also polls if it has asked for the leader and the other nodes within this time, and then left.
         /// Redisson does that at its start.
         const SENTINEL_FIRST_POLL_MS_MAX: i64 = 3000;
+    }
+
+    "The best node leads" {
+        /// Another node must be better for this time before the leader hands over, unless its disk is full or hangs.
+        const BETTER_NODE_MS_MIN: i64 = 10_000;
+        /// A node of the same priority is better if its commits are shorter by this time, and by a third. Smaller
+        /// differences are not worth a change.
+        const COMMIT_GAIN_MS_MIN: i64 = 10;
+        /// After a leader has tried to hand over to a better node, none does so for this time, unless its disk is full
+        /// or hangs.
+        const MOVE_COOLDOWN_MS: i64 = 60_000;
+        /// The same after `FAILOVER`, so that the operator can work on the old leader.
+        const FAILOVER_COOLDOWN_MS: i64 = 600_000;
     }
 
     "A node that stops" {
@@ -84,8 +102,8 @@ pub(crate) const REPLY_PAUSE_MS: i64 = 1;
 pub(crate) const DRAIN_PAUSE_MS: i64 = 10;
 /// The pause before a node asks for the drain again, because the leader changes.
 pub(crate) const DRAIN_RETRY_PAUSE_MS: i64 = 200;
-/// How often the leader checks whether its disk is full.
-pub(crate) const DISK_CHECK_PAUSE_MS: i64 = 1000;
+/// How often the leader checks whether another node is better.
+pub(crate) const PLACEMENT_PAUSE_MS: i64 = 1000;
 
 /// The defaults of Redisson: its wait for a reply, and its shortest pause after an error.
 const CLIENT_TIMEOUT_MS: i64 = 3000;
@@ -96,16 +114,17 @@ const PROMISED_STOP_MS: i64 = 5000;
 const _: () = {
     let held_ms = 2 * LAST_REPLIES_MS_MAX + EXPORT_MS_MAX + ELECTION_MS_MAX;
     assert!(held_ms <= RELEASE_MS_MAX, "followers keep their connections while the old leader holds requests");
-    assert!(millis(LEADER_TIMEOUT) < RELEASE_MS_MAX, "a connection that moves waits longer than a new one");
-    assert!(RELEASE_MS_MAX + DEPARTURE_MS_MAX + RESUMPTION_MS_MAX <= HANDOVER_MS_MAX, "a session outlasts its move");
     assert!(HANDOVER_BLOCKED_MS_MAX <= HANDOVER_MS_MAX);
 
     assert!(SENTINEL_SWITCH_MS_MAX < CLIENT_TIMEOUT_MS, "no client repeats a request that is still delayed");
     assert!(SENTINEL_MESSAGE_MS_MAX < SENTINEL_SWITCH_MS_MAX && SENTINEL_QUIT_MS < SENTINEL_SWITCH_MS_MAX);
     assert!(SENTINEL_FIRST_POLL_MS_MAX <= SENTINEL_POLL_MS_MAX);
-    let chosen_ms = SENTINEL_SWITCH_MS_MAX + 2 * READINESS_MS_MAX;
-    assert!(chosen_ms < STOP_TRANSFER_MS_MAX, "a node that has just begun to lead can still ask both others");
-    assert!(chosen_ms + 2 * ANNOUNCEMENT_MS_MAX + held_ms <= millis(FAILOVER_TIMEOUT), "one attempt fits");
+    let chosen_ms = SENTINEL_SWITCH_MS_MAX + READINESS_MS_MAX + BEST_SUCCESSOR_MS_MAX;
+    assert!(chosen_ms < STOP_TRANSFER_MS_MAX, "a node that has just begun to lead can still choose a successor");
+    assert!(chosen_ms + ANNOUNCEMENT_MS_MAX + held_ms <= millis(FAILOVER_TIMEOUT), "one attempt fits");
+
+    assert!(STOP_MS_MAX < BETTER_NODE_MS_MIN, "a node that stops has ended before it would lead again");
+    assert!(BETTER_NODE_MS_MIN < MOVE_COOLDOWN_MS && MOVE_COOLDOWN_MS < FAILOVER_COOLDOWN_MS);
 
     assert!(STOP_TRANSFER_MS_MAX < STOP_MOVE_MS_MAX, "connections move after the transfer");
     assert!(SENTINEL_SWITCH_MS_MAX < STOP_MOVE_MS_MAX, "clients of Sentinel switch before the drain");

@@ -6,13 +6,15 @@
 //! Committing  it holds all requests, and waits until its entries are committed
 //! HandingOver it sends its clients to the successor
 //! Replying    it sends its last replies, and then resigns
-//! Electing    the successor is elected within a few milliseconds
+//! Electing    the successor is elected within a few round trips
 //! ```
 //!
 //! If a step fails, this node continues to lead, runs the requests that have waited, and chooses another successor.
 
-use super::timeline::{LAST_REPLIES_MS_MAX, REPLY_PAUSE_MS, RETRY_PAUSE_MS, after};
+use super::candidate::{Candidate, Readiness, best};
+use super::timeline::{BEST_SUCCESSOR_MS_MAX, LAST_REPLIES_MS_MAX, REPLY_PAUSE_MS, RETRY_PAUSE_MS, after};
 use crate::journal::{NodeId, PeerStatus};
+use crate::limits::NODE_LAG_ENTRIES_MAX;
 use crate::replication::NodeHandle;
 use crate::time::Millis;
 
@@ -42,7 +44,7 @@ pub(crate) trait Host {
 pub(crate) enum Step {
     /// Waits for so many milliseconds.
     Sleep(i64),
-    /// Asks these nodes for their [`Readiness`].
+    /// Asks all these nodes at once for their [`Readiness`].
     AskReadiness(Vec<NodeId>),
     /// Announces the change to all nodes. It fails if this successor does not answer.
     Announce(NodeId),
@@ -60,17 +62,7 @@ pub(crate) enum Outcome {
     Done,
     Failed,
     /// Of the nodes that have answered, in the order of the question.
-    Readiness(Vec<(NodeId, Readiness)>),
-}
-
-/// Whether a node that has all entries can lead. Nodes send the number to each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Readiness {
-    /// Its engine still applies entries, and clients would have to wait for that.
-    Applying = 0,
-    /// No client could take a new lock.
-    DiskFull = 1,
-    Ready = 2,
+    Readiness(Vec<Candidate>),
 }
 
 /// Why another node does not lead.
@@ -120,12 +112,21 @@ pub(crate) struct Transfer {
     failed: Vec<NodeId>,
     /// The end of the wait for a successor or a slow script.
     deadline: Millis,
+    /// The end of the wait for the best successor, once another one is ready.
+    compromise_at: Option<Millis>,
     holds_requests: bool,
 }
 
 impl Transfer {
     pub(crate) fn new(target: Option<NodeId>, deadline: Millis) -> Self {
-        Self { state: State::Choosing, target, failed: Vec::new(), deadline, holds_requests: false }
+        Self {
+            state: State::Choosing,
+            target,
+            failed: Vec::new(),
+            deadline,
+            compromise_at: None,
+            holds_requests: false,
+        }
     }
 
     /// Takes the outcome of the last step, at first [`Outcome::Done`], and returns the next step. The caller must
@@ -167,9 +168,17 @@ impl Transfer {
         self.enter(State::Choosing, Step::AskReadiness(nodes))
     }
 
-    fn choose(&mut self, host: &impl Host, answers: &[(NodeId, Readiness)], now: Millis) -> Step {
-        if let Some(successor) = most_ready(answers, Readiness::DiskFull) {
-            return self.enter(State::Announcing(successor), Step::Announce(successor));
+    fn choose(&mut self, host: &impl Host, answers: &[Candidate], now: Millis) -> Step {
+        let can_lead = |node| voters(host.log()).any(|peer| peer.node == node && peer.can_lead());
+        if let Some(chosen) = best(answers.iter().copied().filter(|answer| can_lead(answer.node))) {
+            let is_better = |other: &Candidate| {
+                other.readiness > chosen.readiness || other.readiness != Readiness::DiskFull && other.outranks(&chosen)
+            };
+            let compromise_at = *self.compromise_at.get_or_insert(after(now, BEST_SUCCESSOR_MS_MAX).min(self.deadline));
+            if now < compromise_at && answers.iter().any(is_better) {
+                return Step::Sleep(RETRY_PAUSE_MS);
+            }
+            return self.enter(State::Announcing(chosen.node), Step::Announce(chosen.node));
         }
         let error = if self.failed.is_empty() { TransferError::NoFollower } else { TransferError::NotElected };
         let may_get_ready = voters(host.log()).any(|peer| peer.is_online() && self.may_succeed(peer.node));
@@ -235,25 +244,6 @@ impl Transfer {
     }
 }
 
-impl Readiness {
-    /// That of the node with this log.
-    pub(crate) fn of(log: &NodeHandle) -> Self {
-        match (log.has_applied_entries(), log.has_disk_space()) {
-            (false, _) => Self::Applying,
-            (true, false) => Self::DiskFull,
-            (true, true) => Self::Ready,
-        }
-    }
-
-    pub(crate) fn from_number(number: u8) -> Self {
-        match number {
-            0 => Self::Applying,
-            1 => Self::DiskFull,
-            _ => Self::Ready,
-        }
-    }
-}
-
 /// The other nodes that can be elected.
 fn voters(log: &NodeHandle) -> impl Iterator<Item = PeerStatus> {
     let members = log.members();
@@ -262,13 +252,8 @@ fn voters(log: &NodeHandle) -> impl Iterator<Item = PeerStatus> {
 
 /// The nodes that answer the leader and have almost all entries, those with most entries first.
 pub(crate) fn candidates(log: &NodeHandle) -> Vec<NodeId> {
-    let mut peers: Vec<_> = voters(log).filter(PeerStatus::can_lead).collect();
+    let is_close = |peer: &PeerStatus| peer.has_answered && peer.is_online() && peer.lag <= NODE_LAG_ENTRIES_MAX;
+    let mut peers: Vec<_> = voters(log).filter(is_close).collect();
     peers.sort_by_key(|peer| peer.lag);
     peers.into_iter().map(|peer| peer.node).collect()
-}
-
-/// The first of the nodes that are most ready, if it is at least as ready as `least`.
-pub(crate) fn most_ready(answers: &[(NodeId, Readiness)], least: Readiness) -> Option<NodeId> {
-    let (node, readiness) = answers.iter().rev().max_by_key(|(_, readiness)| readiness)?;
-    (*readiness >= least).then_some(*node)
 }

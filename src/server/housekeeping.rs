@@ -108,23 +108,20 @@ async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
         let now = shared.clock.now();
         let stood_still = now.since(last_check) > CHECK_INTERVAL.as_millis() as i64 + STANDSTILL_MS;
         last_check = now;
-        let (mut limits, mut must_leave) = (None, false);
+        let mut limits = None;
         shared.with_engine(|engine| {
             engine.tick();
             limits = Some(engine.config().client_output_buffer_limit);
             if let Some(cluster) = &cluster {
                 cluster.follow_level(engine);
+                cluster.follow_settings(engine.config());
                 cluster.set_own_status(own_status(engine));
-                must_leave = cluster.check_disk(engine);
             }
         });
         let Some(limits) = limits else { continue };
         for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
             for link in ids.iter().filter_map(|id| shared.link(*id)) {
-                if must_leave {
-                    link.session.interrupt_for_node();
-                    link.wake();
-                } else if breaks_limit(&shared, &link, &limits, now, stood_still) {
+                if breaks_limit(&shared, &link, &limits, now, stood_still) {
                     link.session.interrupt();
                     link.wake();
                 } else if now.since(link.session.last_active()) > IDLE_BUFFER_MS {

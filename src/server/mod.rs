@@ -169,7 +169,6 @@ fn close_journal(shared: &Shared, mut status: i32, manager: Option<&std::path::P
 /// Starts what a node of a cluster does in the background.
 fn start_cluster_tasks(cluster: &Arc<Cluster>, shared: &Arc<Shared>, process: &ServerProcess) -> io::Result<()> {
     cluster.form(shared);
-    cluster.operations_runtime().spawn(cluster::leave_full_disks(Arc::clone(cluster), Arc::clone(shared)));
     let (shared, listeners) = (Arc::clone(shared), Arc::clone(&process.listeners));
     let thread = std::thread::Builder::new().name("certificates".to_owned()).stack_size(STACK_BYTES);
     thread.spawn(move || certificate_renewal::follow_certificates(&shared, &listeners))?;

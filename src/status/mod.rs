@@ -56,6 +56,12 @@ pub(crate) struct NodeStatus {
     pub(crate) lag: Option<u64>,
     /// Also `None` if it uses no TLS.
     pub(crate) certificate: Option<CertificateExpiry>,
+    /// Its setting `replica-priority`.
+    pub(crate) priority: Option<u32>,
+    /// The time of its recent syncs, or the age of a sync that takes longer.
+    pub(crate) sync_us: Option<u64>,
+    /// From the node that describes the cluster.
+    pub(crate) round_trip_us: Option<u64>,
 }
 
 /// What a node knows about itself apart from Raft. Nodes of different versions exchange it.
@@ -111,7 +117,7 @@ impl NodeStatus {
         }
     }
 
-    fn fields(&self) -> [(&'static str, Value); 8] {
+    fn fields(&self) -> [(&'static str, Value); 11] {
         [
             ("id", json!(self.id)),
             ("address", json!(self.address)),
@@ -121,6 +127,9 @@ impl NodeStatus {
             ("feature-level", json!(self.feature_level)),
             ("lag", json!(self.lag)),
             ("certificate-expires-at", json!(self.certificate.map(|expiry| expiry.unix_s))),
+            ("priority", json!(self.priority)),
+            ("sync-us", json!(self.sync_us)),
+            ("round-trip-us", json!(self.round_trip_us)),
         ]
     }
 
@@ -140,6 +149,9 @@ impl NodeStatus {
             lag: fields.get("lag").and_then(|lag| lag.parse().ok()),
             certificate: text("certificate_expires_at")
                 .and_then(|at| Some(CertificateExpiry { unix_s: at.parse().ok()? })),
+            priority: fields.get("priority").and_then(|priority| priority.parse().ok()),
+            sync_us: fields.get("sync_us").and_then(|us| us.parse().ok()),
+            round_trip_us: fields.get("round_trip_us").and_then(|us| us.parse().ok()),
         })
     }
 }
@@ -305,6 +317,12 @@ mod tests {
         let mut status = cluster(&["leader online 0", "follower unreachable", "learner loading 5"]);
         (status.nodes[0].address, status.nodes[0].feature_level) = (Some("[::1]:7000".to_owned()), Some(2));
         status.nodes[1].certificate = Some(CertificateExpiry { unix_s: 1_700_000_000 });
+        status.nodes[2] = NodeStatus {
+            priority: Some(0),
+            sync_us: Some(900),
+            round_trip_us: Some(70_000),
+            ..status.nodes[2].clone()
+        };
         status.source = Some(SourceStatus { address: "[::1]:1".into(), state: "following".into(), lag_ms: Some(7) });
         for status in [status, ClusterStatus::of_single_server(), cluster(&[])] {
             assert_eq!(ClusterStatus::from_info(&status.to_info()), Some(status));

@@ -11,12 +11,15 @@ use crate::net::peer_stream::PeerProperties;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
+use tokio::task::JoinHandle;
 
 /// The multiplexed connections of a node.
 #[derive(Default)]
 pub(in crate::cluster) struct Multiplexers {
     /// The connection on which this node opens channels. Locked while it is being opened.
     to_leader: tokio::sync::Mutex<Option<LeaderConnection>>,
+    /// The connection to the successor in the last planned change, until a client needs it.
+    to_successor: Mutex<Option<(NodeId, JoinHandle<io::Result<LeaderConnection>>)>>,
     all: Mutex<Vec<OutputWatch>>,
 }
 
@@ -67,20 +70,35 @@ impl Cluster {
         write_frame(&mut stream, &encode_purpose(&purpose)).await.map(|()| stream)
     }
 
+    /// Connects to the node that is about to lead, so that no client waits for the round trips of the handshake.
+    pub(in crate::cluster) fn connect_to_successor(self: &Arc<Self>, node: NodeId) {
+        let cluster = Arc::clone(self);
+        let opening = self.forwarding_runtime.spawn(async move { cluster.open_multiplexer(node).await });
+        *self.multiplexers.to_successor.lock() = Some((node, opening));
+    }
+
     async fn open_channel(&self, node: NodeId) -> io::Result<PeerStream> {
         let mut connection = self.multiplexers.to_leader.lock().await;
+        let prepared = self.multiplexers.to_successor.lock().take_if(|(successor, _)| *successor == node);
+        if let Some((_, opening)) = prepared {
+            *connection = opening.await?.ok();
+        }
         if let Some(stream) = connection.as_ref().filter(|it| it.node == node).and_then(LeaderConnection::open_channel)
         {
             return Ok(stream);
         }
+        let opened = connection.insert(self.open_multiplexer(node).await?).open_channel();
+        opened.ok_or_else(|| io::ErrorKind::ConnectionReset.into())
+    }
+
+    async fn open_multiplexer(&self, node: NodeId) -> io::Result<LeaderConnection> {
         let stream = self.connect(node, Purpose::Channels).await?;
         let properties = stream.properties();
         let (multiplexer, task) = Multiplexer::new(stream, drop)?;
         self.multiplexers.add(&multiplexer);
         // If it fails, each channel reports that.
         self.forwarding_runtime.spawn(task);
-        let opened = connection.insert(LeaderConnection { node, multiplexer, properties }).open_channel();
-        opened.ok_or_else(|| io::ErrorKind::ConnectionReset.into())
+        Ok(LeaderConnection { node, multiplexer, properties })
     }
 
     /// Serves the channels that `node` opens on `stream`, until that ends.

@@ -1,8 +1,9 @@
 //! What the leader tells the other nodes before a planned change.
 //!
 //! ```text
-//! leader       connects to each node
+//! leader       connects to all nodes at once
 //! each node    the clients of its Sentinel port that will switch by themselves
+//! leader       its successor, from feature level 4
 //! leader       only to its successor, while no request runs: its clients
 //! successor    an empty message, when it has them
 //! ```
@@ -13,8 +14,8 @@ use crate::cluster::{Cluster, PeerStream, Purpose};
 use crate::engine::Handover;
 use crate::journal::NodeId;
 use crate::net::Shared;
-use crate::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, EXPORT_MS_MAX, RELEASE_MS_MAX, after, duration};
-use crate::replication::NodeHandle;
+use crate::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, EXPORT_MS_MAX, after, duration};
+use crate::replication::{FeatureLevel, NodeHandle};
 use crate::request::ClientId;
 use crate::time::{Clock, Millis};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -22,34 +23,35 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// What this node has learned from announcements.
 pub(in crate::cluster) struct Announcements {
     /// Unlike server time, it does not jump when this node begins to lead.
     clock: Clock,
+    /// How long an announcement is valid.
+    release_ms: i64,
     /// The node that has made the last one, and when.
     last: Mutex<(NodeId, Millis)>,
     /// When the clients of the Sentinel ports will have switched to this node.
     switched_at: Mutex<Millis>,
 }
 
-impl Default for Announcements {
-    fn default() -> Self {
-        Self { clock: Clock::system(), last: Mutex::default(), switched_at: Mutex::default() }
-    }
-}
-
 impl Announcements {
+    pub(super) fn new(release_ms: i64) -> Self {
+        Self { clock: Clock::system(), release_ms, last: Mutex::default(), switched_at: Mutex::default() }
+    }
+
     /// How long `node` may still take to release a connection after a planned change.
     pub(in crate::cluster) fn release_time(&self, node: NodeId) -> Duration {
         let (leader, at) = *self.last.lock();
-        if leader == node { self.time_until(after(at, RELEASE_MS_MAX)) } else { Duration::ZERO }
+        if leader == node { self.time_until(after(at, self.release_ms)) } else { Duration::ZERO }
     }
 
     /// Whether a planned change may still be under way.
     pub(super) fn is_recent(&self) -> bool {
-        self.clock.now().since(self.last.lock().1) < RELEASE_MS_MAX
+        self.clock.now().since(self.last.lock().1) < self.release_ms
     }
 
     fn note(&self, leader: NodeId) {
@@ -89,17 +91,20 @@ impl Cluster {
     ///
     /// # Errors
     /// The successor does not answer.
-    pub(super) async fn announce_transfer(&self, successor: NodeId) -> io::Result<Announcement> {
+    pub(super) async fn announce_transfer(self: &Arc<Self>, successor: NodeId) -> io::Result<Announcement> {
         self.planned.announcements.note(self.node);
         let mut announcement =
             Announcement { successor: None, switch_times: self.planned.switching_clients.switch_times() };
         let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
+        self.connect_to_successor(successor);
+        let mut answers = JoinSet::new();
         for node in peers.iter().filter(|peer| peer.is_online() || peer.node == successor).map(|peer| peer.node) {
-            let answer = timeout(duration(ANNOUNCEMENT_MS_MAX), async {
-                let mut stream = self.connect(node, Purpose::Announcement).await?;
-                io::Result::Ok((receive::<SwitchTimes>(&mut stream).await?, stream))
-            });
-            match answer.await.unwrap_or_else(|ended| Err(ended.into())) {
+            let (cluster, limit) =
+                (Arc::clone(self), duration(ANNOUNCEMENT_MS_MAX) + 4 * self.reports.round_trip(node));
+            answers.spawn(async move { (node, timeout(limit, cluster.announce_to(node, successor)).await) });
+        }
+        for (node, answer) in answers.join_all().await {
+            match answer.unwrap_or_else(|ended| Err(ended.into())) {
                 Ok((times, stream)) => {
                     announcement.switch_times.extend(times);
                     if node == successor {
@@ -111,6 +116,15 @@ impl Cluster {
             }
         }
         Ok(announcement)
+    }
+
+    async fn announce_to(&self, node: NodeId, successor: NodeId) -> io::Result<(SwitchTimes, PeerStream)> {
+        let mut stream = self.connect(node, Purpose::Announcement).await?;
+        let times = receive(&mut stream).await?;
+        if stream.peer_level() >= FeatureLevel::FOUR {
+            send(&mut stream, &successor).await?;
+        }
+        Ok((times, stream))
     }
 
     /// Serves the announcement of `leader`, on another thread: this one must not wait for the engine.
@@ -125,6 +139,13 @@ impl Cluster {
             let known = &cluster.planned.announcements;
             known.note(leader);
             send(&mut stream, &cluster.planned.switching_clients.switch_times()).await?;
+            if stream.peer_level() >= FeatureLevel::FOUR {
+                let successor = receive(&mut stream).await?;
+                if successor != cluster.node {
+                    cluster.connect_to_successor(successor);
+                    return Ok(());
+                }
+            }
             let Clients { unused_id, switch_ms, handover } = receive(&mut stream).await?;
             *known.switched_at.lock() = Millis(known.clock.now().0 + switch_ms);
             shared.skip_ids_below(unused_id);

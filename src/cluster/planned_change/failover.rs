@@ -6,6 +6,7 @@ use crate::cluster::sentinel::NO_SUCH_MASTER;
 use crate::command::{CommandError, args};
 use crate::journal::NodeId;
 use crate::limits::{FAILOVER_TIMEOUT, FAILOVER_TIMEOUT_MAX};
+use crate::planned_change::timeline::FAILOVER_COOLDOWN_MS;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -92,7 +93,10 @@ pub(in crate::cluster) fn failover(request: Request<'_>) -> Running<'_> {
             }
         };
         match cluster.transfer_leadership(request.shared, to, options.limit).await {
-            Ok(_) => Ok(OK.to_vec()),
+            Ok(_) => {
+                cluster.begin_cooldown(FAILOVER_COOLDOWN_MS);
+                Ok(OK.to_vec())
+            }
             Err(why) => Err(CommandError::Owned(format!("ERR {why}"))),
         }
     })

@@ -1,7 +1,7 @@
 //! Carries out the steps of a [planned change](crate::planned_change) with sockets and timers.
 //!
 //! - `failover.rs` has the commands that begin a transfer, and `transfer.rs` runs one. `announcement.rs` has its
-//!   messages to the other nodes.
+//!   messages to the other nodes. `placement.rs` begins one if another node is better.
 //! - A connection leaves the old leader in `departure.rs`, and finds its session again in `resumption.rs`.
 //!   `switching.rs` delays it if its client finds the new leader by itself.
 //! - `stop.rs` runs the stop of this node, and on the leader the drain of any node.
@@ -9,6 +9,7 @@
 mod announcement;
 mod departure;
 mod failover;
+mod placement;
 mod resumption;
 mod stop;
 mod switching;
@@ -19,9 +20,11 @@ pub(super) use failover::{failover, sentinel_failover};
 pub(super) use resumption::{accept_resumption, find_session};
 pub(super) use stop::{drain, note_stop};
 pub(super) use switching::{Watcher, wait_for_switch};
-pub(crate) use transfer::leave_full_disks;
 
+use crate::config::PlacementSettings;
+use crate::planned_change::placement::Placement;
 use crate::planned_change::stop::AnnouncedStops;
+use crate::planned_change::timeouts::Timeouts;
 use crate::time::Clock;
 use announcement::Announcements;
 use departure::MovingClients;
@@ -32,12 +35,14 @@ use tokio::sync::watch;
 
 /// What a node knows about planned changes, its own and those of others.
 pub(super) struct PlannedChanges {
-    /// Unlike server time, it does not jump when this node begins to lead.
-    clock: Clock,
     /// Locked while a transfer is under way.
     transfer: tokio::sync::Mutex<()>,
     /// FAILOVER ABORT was requested.
     is_aborted: AtomicBool,
+    is_stopping: AtomicBool,
+    /// A copy, because a slow script may hold the engine.
+    settings: Mutex<PlacementSettings>,
+    pub(super) placement: Mutex<Placement>,
     pub(super) announcements: Announcements,
     pub(super) switching_clients: SwitchingClients,
     pub(super) moving_clients: MovingClients,
@@ -46,13 +51,15 @@ pub(super) struct PlannedChanges {
     pub(super) announced_stops: Mutex<AnnouncedStops>,
 }
 
-impl Default for PlannedChanges {
-    fn default() -> Self {
+impl PlannedChanges {
+    pub(super) fn new(settings: PlacementSettings, timeouts: Timeouts) -> Self {
         Self {
-            clock: Clock::system(),
             transfer: tokio::sync::Mutex::default(),
             is_aborted: AtomicBool::default(),
-            announcements: Announcements::default(),
+            is_stopping: AtomicBool::default(),
+            settings: Mutex::new(settings),
+            placement: Mutex::default(),
+            announcements: Announcements::new(timeouts.release_ms()),
             switching_clients: SwitchingClients::new(Clock::system()),
             moving_clients: MovingClients::default(),
             closes_clients: watch::Sender::default(),

@@ -5,7 +5,7 @@
 //! new leader           whether it has the session
 //! ```
 
-use crate::cluster::forwarding::{Leader, connect, find_leader};
+use crate::cluster::forwarding::Leader;
 use crate::cluster::peers::{receive, send};
 use crate::cluster::{ClientOrigin, Cluster, PeerStream, Purpose};
 use crate::net::leaving::Departure;
@@ -20,7 +20,14 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// The connections that look for the leader although their client waits for no reply. They must not delay the others.
-static CONNECTING_IDLE: Semaphore = Semaphore::const_new(4);
+static CONNECTING_IDLE: Semaphore = Semaphore::const_new(4 * IDLE_PERMITS_MAX as usize);
+const IDLE_PERMITS_MAX: u64 = 256;
+
+/// The permits that one of them takes. It takes fewer on a slow network, so that as many connections move in a second.
+fn idle_permits(cluster: &Cluster) -> u32 {
+    let round_trip_ms = cluster.reports.round_trips_us().into_values().max().unwrap_or(0) / 1000;
+    (IDLE_PERMITS_MAX / round_trip_ms.clamp(1, IDLE_PERMITS_MAX)) as u32
+}
 
 /// Finds the leader that serves a connection. Also returns its session, if it has one and this node leads.
 pub(in crate::cluster) async fn find_session(
@@ -34,16 +41,15 @@ pub(in crate::cluster) async fn find_session(
     let _permit = select! {
         biased;
         () = departure.wait_for_request(reader) => None,
-        permit = CONNECTING_IDLE.acquire() => Some(permit),
+        permit = CONNECTING_IDLE.acquire_many(idle_permits(cluster)) => Some(permit),
     };
     let Some(resumption) = &mut departure.resumption else {
         return Ok((cluster.find_leader_for(origin).await, None));
     };
     // A client that switches by itself has not left.
     resumption.is_interrupted |= resumption.has_ended && planned.switching_clients.delay_of(&origin.addr).is_some();
-    let connect = |node| connect(cluster, node, Purpose::Resume(origin.clone()));
     loop {
-        let outcome = match find_leader(&mut leadership, connect).await {
+        let outcome = match cluster.find_leader(&mut leadership, Purpose::Resume(origin.clone())).await {
             Some(Leader::Own) => resume(resumption, shared, cluster).map(|client| (Leader::Own, Some(client))),
             Some(Leader::Peer(node, mut leader)) => {
                 // If this node gives up, the leader must keep the session locks.

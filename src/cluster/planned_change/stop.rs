@@ -10,6 +10,7 @@ use crate::planned_change::drain::Progress;
 use crate::planned_change::stop::{Host, Step, Stop};
 use crate::planned_change::timeline::{DRAIN_PAUSE_MS, duration};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::time::{sleep, timeout};
 
 const CHANGING: CommandError = CommandError::Text("TRYAGAIN The leader changes");
@@ -23,7 +24,8 @@ impl Cluster {
         schedule: impl FnOnce() -> bool,
         mut shut_down: impl FnMut() -> bool,
     ) {
-        let (clock, id) = (&self.planned.clock, format!("{:016x}", self.node));
+        let (clock, id) = (&self.clock, format!("{:016x}", self.node));
+        self.planned.is_stopping.store(true, Ordering::Relaxed);
         let (signalled, is_planned) = (clock.now(), schedule());
         let (mut stop, mut has_succeeded) = (Stop::new(signalled, is_planned, clock.now()), true);
         loop {
@@ -46,7 +48,8 @@ impl Cluster {
                     reply.is_ok_and(|reply| reply == OK || reply == encode_error(&OTHER_VERSION))
                 }
                 Step::ShutDown if shut_down() => true,
-                Step::ShutDown | Step::Exit => return,
+                Step::ShutDown => return self.planned.is_stopping.store(false, Ordering::Relaxed),
+                Step::Exit => return,
             };
         }
     }

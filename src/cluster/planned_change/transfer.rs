@@ -1,54 +1,28 @@
-//! Runs a [`Transfer`]: after FAILOVER, before the process that leads ends, and while its disk is full.
+//! Runs a [`Transfer`]: after FAILOVER, before the process that leads ends, and if another node is better.
 
 use super::announcement::Announcement;
-use crate::cluster::{Cluster, Leadership, Purpose};
+use crate::cluster::{Cluster, Leadership};
 use crate::engine::Engine;
 use crate::journal::NodeId;
-use crate::limits::FAILOVER_TIMEOUT;
 use crate::net::{ClusterNode, Shared};
-use crate::planned_change::timeline::{
-    DISK_CHECK_PAUSE_MS, ELECTION_MS_MAX, READINESS_MS_MAX, after, duration, millis,
-};
-use crate::planned_change::transfer::{
-    Host, Outcome, Readiness, Step, Transfer, TransferError, candidates, most_ready,
-};
+use crate::planned_change::timeline::{after, duration, millis};
+use crate::planned_change::transfer::{Host, Outcome, Step, Transfer, TransferError};
 use crate::replication::NodeHandle;
 use crate::time::Millis;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
 use tokio::select;
-use tokio::time::{sleep, timeout};
-
-/// While the disk of the leader is full, no client can take a new lock. So another node leads as soon as one has space.
-pub(crate) async fn leave_full_disks(cluster: Arc<Cluster>, shared: Arc<Shared>) {
-    loop {
-        sleep(duration(DISK_CHECK_PAUSE_MS)).await;
-        let Some(log) = cluster.log.get().filter(|log| cluster.leads() && !log.has_disk_space()) else { continue };
-        let answers = cluster.ask_readiness(candidates(log)).await;
-        let Some(successor) = most_ready(&answers, Readiness::Ready) else { continue };
-        tracing::warn!("The disk is full or too slow, but another node takes new data");
-        if let Err(why) = cluster.transfer_leadership(&shared, Some(successor), FAILOVER_TIMEOUT).await {
-            tracing::warn!("Cannot transfer the leadership to a node with space: {why}");
-            sleep(FAILOVER_TIMEOUT).await;
-        }
-    }
-}
+use tokio::time::sleep;
 
 impl Cluster {
-    /// Whether this node can lead at once.
-    pub(in crate::cluster) fn readiness(&self) -> Readiness {
-        self.log.get().map_or(Readiness::Applying, Readiness::of)
-    }
-
-    /// Makes another node the leader: `to`, or the one that has most entries. Returns the new leader.
+    /// Makes another node the leader: `to`, or the best one. Returns the new leader.
     ///
     /// # Errors
     /// No other node leads within `limit`.
     pub(crate) async fn transfer_leadership(
-        &self,
+        self: &Arc<Self>,
         shared: &Shared,
         to: Option<NodeId>,
         limit: Duration,
@@ -56,12 +30,12 @@ impl Cluster {
         let (planned, log) = (&self.planned, self.log.get().ok_or(TransferError::NotLeading)?);
         let _running = planned.transfer.try_lock().map_err(|_| TransferError::Running)?;
         planned.is_aborted.store(false, Ordering::Relaxed);
-        let start = planned.clock.now();
+        let start = self.clock.now();
         let mut host = OldLeader { cluster: self, shared, log, announcement: Announcement::default(), held_at: start };
         let (mut transfer, mut outcome) = (Transfer::new(to, after(start, millis(limit))), Outcome::Done);
         sleep(planned.announcements.switch_time()).await;
         let leader = loop {
-            outcome = match transfer.next(&mut host, outcome, planned.clock.now()) {
+            outcome = match transfer.next(&mut host, outcome, self.clock.now()) {
                 Step::Sleep(ms) => {
                     sleep(duration(ms)).await;
                     Outcome::Done
@@ -80,20 +54,9 @@ impl Cluster {
                 Step::End(result) => break result?,
             };
         };
-        let waited_ms = planned.clock.now().since(host.held_at);
+        let waited_ms = self.clock.now().since(host.held_at);
         tracing::info!("Node {} leads. Requests have waited for {waited_ms} ms", self.name(leader));
         Ok(leader)
-    }
-
-    async fn ask_readiness(&self, nodes: Vec<NodeId>) -> Vec<(NodeId, Readiness)> {
-        let mut answers = Vec::new();
-        for node in nodes {
-            let answer = async { self.connect(node, Purpose::Readiness).await?.read_u8().await };
-            if let Ok(Ok(number)) = timeout(duration(READINESS_MS_MAX), answer).await {
-                answers.push((node, Readiness::from_number(number)));
-            }
-        }
-        answers
     }
 
     fn outcome(&self, successor: NodeId, sent: io::Result<()>) -> Outcome {
@@ -107,7 +70,7 @@ impl Cluster {
         select! {
             _ = named.wait_for(|leader| leader.is_current && leader.node != self.node) => Outcome::Done,
             _ = leadership.wait_for(|leader| *leader == Leadership::Own) => Outcome::Done,
-            () = sleep(duration(ELECTION_MS_MAX)) => Outcome::Failed,
+            () = sleep(duration(self.timeouts.successor_ms())) => Outcome::Failed,
         }
     }
 }
@@ -156,7 +119,7 @@ impl Host for OldLeader<'_> {
     fn hold_requests(&mut self) -> bool {
         let holds = self.shared.try_with_engine(Engine::hold_requests);
         if holds {
-            self.held_at = self.cluster.planned.clock.now();
+            self.held_at = self.cluster.clock.now();
             self.cluster.planned.switching_clients.set_delays(&self.announcement.switch_times);
         }
         holds

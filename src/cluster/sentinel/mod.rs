@@ -21,7 +21,7 @@ use super::planned_change::Watcher;
 use crate::config::{Config, SentinelPort};
 use crate::engine::Flow;
 use crate::journal::NodeId;
-use crate::limits::{LEADER_TIMEOUT, LOGIN_OUTPUT_BYTES_MAX, SENTINEL_ARGUMENT_BYTES_MAX, SENTINEL_ARGUMENTS_MAX};
+use crate::limits::{LOGIN_OUTPUT_BYTES_MAX, SENTINEL_ARGUMENT_BYTES_MAX, SENTINEL_ARGUMENTS_MAX};
 use crate::net::Shared;
 use crate::net::dispatcher::{Dispatcher, NewClient};
 use crate::replication::NodeHandle;
@@ -197,21 +197,28 @@ fn limits(client: &Subscriber) -> Limits {
 }
 
 impl Cluster {
-    /// The connection from `node` has closed. If this is the leader, it has probably failed. The log notices that only
-    /// after the election timeout, so questions for the leader wait until then.
+    /// The connection from `node` has closed. If this is the leader, it has probably failed. The log may notice that
+    /// only after the election timeout, so questions for the leader wait until then, or until it answers again.
     pub(super) async fn suspect(&self, node: NodeId) {
-        if self.named_leader.send_if_modified(|named| named.suspect(node)) {
-            sleep(LEADER_TIMEOUT).await;
+        let was_named = self.named_leader.send_if_modified(|named| named.suspect(node));
+        if was_named {
+            self.expect_election();
+        }
+        select! {
+            true = self.check_process(node) => {}
+            () = sleep(self.leader_timeout()) => {}
+        }
+        if was_named {
             self.named_leader.send_modify(NamedLeader::trust);
             self.follow_leader();
         }
     }
 
-    /// Waits until a leader is known, for at most [`LEADER_TIMEOUT`]. If this node leads, also waits for
+    /// Waits until a leader is known, for at most [`Cluster::election_wait`]. If this node leads, also waits for
     /// [`OWN_NAME_DELAY`].
     async fn wait_for_leader(&self) {
         let mut named = self.named_leader.subscribe();
-        let _ = timeout(LEADER_TIMEOUT, named.wait_for(|leader| leader.is_current)).await;
+        let _ = timeout(self.election_wait(), named.wait_for(|leader| leader.is_current)).await;
         if named.borrow().node == self.node {
             sleep(OWN_NAME_DELAY).await;
         }

@@ -109,6 +109,8 @@ mod table_rows {
             "sentinel-open-lookup",
             "tls-sentinel",
             "cluster-always-master",
+            "cluster-election-timeout",
+            "cluster-move-leader",
             "masterauth-alternate",
             "tls-cluster-optional",
             "cluster-feature-level-max",
@@ -155,7 +157,13 @@ mod table_rows {
             assert_eq!(config.ineffective(), if row.effect.is_some() { vec![] } else { vec![row.name] });
             let settings_differ = config.settings != Config::default().settings;
             // The engine reads these by their names: a new field would break programs that construct `Settings`.
-            let names = ["lock-shared-tokens", "lock-queue-durable", "hll-sparse-max-bytes"];
+            let names = [
+                "lock-shared-tokens",
+                "lock-queue-durable",
+                "hll-sparse-max-bytes",
+                "cluster-move-leader",
+                "replica-priority",
+            ];
             let is_read_by_name = names.contains(&row.name)
                 || ["source-", "stream-node-"].iter().any(|start| row.name.starts_with(start));
             let has_field = row.effect.is_some() && !is_read_by_name;

@@ -7,7 +7,7 @@ use crate::quota::Levels;
 use crate::server_commands::{DeadlockCounts, LockMetrics};
 use crate::status::{ClusterStatus, NodeStatus, OwnStatus};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet, text};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeMetric, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -119,23 +119,29 @@ impl Writer<'_> {
         let help = "Voters that this node reaches, itself included";
         self.gauge("voters_reachable", help, cluster.reachable_voters() as u64)?;
         let help = "1 if the other member answers this node and the leader, otherwise 0";
-        self.peers("peer_reachable", help, cluster, |peer| Some(peer.is_reachable.into()))?;
+        self.peers("peer_reachable", help, cluster, |peer| Some(i64::from(peer.is_reachable)))?;
+        let seconds = |us: u64| us as f64 / 1e6;
+        let help = "The shortest of the last ten round trips from this node to the other member";
+        self.peers("peer_round_trip_seconds", help, cluster, |peer| peer.round_trip_us.map(seconds))?;
+        let own = cluster.nodes.iter().find(|node| node.id == cluster.seen_by).and_then(|node| node.sync_us);
+        let help = "The time of recent syncs of this node, or the age of one that takes longer; 0 on a single server";
+        self.write("node_sync_seconds", help, &ConstGauge::new(own.map_or(0.0, seconds)))?;
         let help = "Entries of the leader that the other member lacks; only on the leader";
-        self.peers("peer_lag_entries", help, cluster, |peer| peer.lag.filter(|_| server.leader))
+        self.peers("peer_lag_entries", help, cluster, |peer| Some(peer.lag.filter(|_| server.leader)? as i64))
     }
 
     /// A gauge with a series for each other member that has a `value`.
-    fn peers(
+    fn peers<T: EncodeGaugeValue>(
         &mut self,
         name: &str,
         help: &str,
         cluster: &ClusterStatus,
-        value: impl Fn(&NodeStatus) -> Option<u64>,
+        value: impl Fn(&NodeStatus) -> Option<T>,
     ) -> fmt::Result {
         let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for peer in cluster.nodes.iter().filter(|node| node.id != cluster.seen_by) {
             if let (Some(address), Some(id), Some(value)) = (peer.address.as_deref(), peer.id.as_deref(), value(peer)) {
-                ConstGauge::new(value as i64).encode(family.encode_family(&[("peer", address), ("id", id)])?)?;
+                ConstGauge::new(value).encode(family.encode_family(&[("peer", address), ("id", id)])?)?;
             }
         }
         Ok(())
@@ -243,7 +249,13 @@ mod tests {
     #[test]
     fn dashboard_and_alerts_use_only_metrics_that_exist() {
         let name = Some("a".to_owned());
-        let peer = NodeStatus { id: name.clone(), address: name, lag: Some(0), ..NodeStatus::default() };
+        let peer = NodeStatus {
+            id: name.clone(),
+            address: name,
+            lag: Some(0),
+            round_trip_us: Some(0),
+            ..NodeStatus::default()
+        };
         let cluster = ClusterStatus { nodes: vec![peer], ..ClusterStatus::default() };
         let server = LockMetrics { leader: true, ..LockMetrics::default() };
         let metrics = super::text(Figures { server, cluster, ..Figures::default() }, &json!([slow("a", "lasts")]));

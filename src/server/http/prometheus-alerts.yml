@@ -100,6 +100,16 @@ groups:
           summary: '{{ $labels.instance }} has seen {{ $value }} changes of the leader in 15 minutes'
           description: Check for slow disks, large writes, and an overloaded machine or network.
 
+      - alert: HoldfastSlowDisk
+        expr: holdfast_node_sync_seconds > 0.1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A sync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}'
+          description: >-
+            Each lock takes that long if a majority needs this disk. Check its limits, and which other programs use it.
+
       - alert: HoldfastNodeLags
         expr: holdfast_peer_lag_entries > 1000 and holdfast_peer_reachable == 1
         for: 1m

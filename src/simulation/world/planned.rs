@@ -6,12 +6,14 @@ use super::{Event, Server, World};
 use crate::config::ShutdownOptions;
 use crate::journal::NodeId;
 use crate::limits::FAILOVER_TIMEOUT;
+use crate::planned_change::candidate::{Candidate, Readiness};
 use crate::planned_change::drain::Progress;
 use crate::planned_change::stop::{self, AnnouncedStops, Stop};
 use crate::planned_change::timeline::{
     ANNOUNCEMENT_MS_MAX, DRAIN_PAUSE_MS, ELECTION_MS_MAX, EXPORT_MS_MAX, READINESS_MS_MAX, after, millis,
 };
-use crate::planned_change::transfer::{self, Host as _, Outcome, Readiness, Transfer};
+use crate::planned_change::timeouts::Timeouts;
+use crate::planned_change::transfer::{self, Host as _, Outcome, Transfer};
 use crate::replication::NodeHandle;
 use crate::session::SessionFlags;
 use crate::time::Millis;
@@ -119,8 +121,10 @@ impl World {
             Step::Sleep(ms) => (ms, Outcome::Done),
             Step::AskReadiness(nodes) => {
                 let (answering, silent): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|it| self.answers(id, *it));
-                let answers = answering.into_iter().map(|it| (it, Readiness::of(self.server(it).stepper.handle())));
-                (silent.len() as i64 * READINESS_MS_MAX, Outcome::Readiness(answers.collect()))
+                let answers = answering.into_iter().map(|it| {
+                    Candidate::unmeasured(it, Readiness::of(self.server(it).stepper.handle(), Timeouts::DEFAULT))
+                });
+                (if silent.is_empty() { 0 } else { READINESS_MS_MAX }, Outcome::Readiness(answers.collect()))
             }
             Step::Announce(successor) if self.answers(id, successor) => (0, Outcome::Done),
             Step::Announce(_) => (ANNOUNCEMENT_MS_MAX, Outcome::Failed),
