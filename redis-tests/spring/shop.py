@@ -107,8 +107,9 @@ class Trade:
             os.waitid(os.P_PID, paused.process.pid, os.WSTOPPED)
 
         def is_overtaken():
-            return self.database.count(sales) > before or (
-                self.holders()[0] not in (None, paused) and self.database.waiting("insert into holdfast_fence%"))
+            """The next holder has sold, or waits for a row that the paused one has locked."""
+            waits = map(self.database.waiting, ("insert into holdfast_fence%", "update article%"))
+            return self.database.count(sales) > before or (self.holders()[0] not in (None, paused) and any(waits))
 
         try:
             wait_until("the other instance has got the lock", is_overtaken, PATIENCE_S, pause_s=0.3)
