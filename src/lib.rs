@@ -207,6 +207,7 @@
 //!   (`keyspace/field_expiry.rs`). So these deadlines cost a lock no memory.
 //! - The hash index is extendible hashing ordered by hash. The cursor of SCAN is a hash, so SCAN keeps its guarantee
 //!   when the table grows or shrinks, and growth never moves more than one segment.
+//!   Another leader has other hashes, and begins the scan again (`keyspace/scan_order.rs`).
 
 pub mod acl;
 mod agent;

@@ -15,7 +15,7 @@ use super::Engine;
 use super::scripts::ScriptCache;
 use super::scripts::functions::Libraries;
 use crate::journal::Progress;
-use crate::keyspace::Recorder;
+use crate::keyspace::{Recorder, ScanOrder};
 use crate::planned_change::drain::Drains;
 
 /// How often the server reads its journal before an error ends it.
@@ -85,6 +85,7 @@ impl Engine {
         }
         let handover = self.local.handovers.take_fitting(term, &*self.journal);
         self.replica.promote(term);
+        self.replica.state.scan_order = ScanOrder::new(term);
         if !self.local.pause.is_transferring() {
             // The time may have gone back since this server last led, so an old CLIENT PAUSE could seem to continue.
             self.local.pause.end().iter().for_each(|session| self.wake(session));

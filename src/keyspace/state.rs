@@ -6,6 +6,7 @@ use super::db::{Db, top};
 use super::db_handle::DbHandle;
 use super::libraries::Libraries;
 use super::recorder::Recorder;
+use super::scan_order::ScanOrder;
 use super::scripts::Scripts;
 use super::snapshot_scan::SnapshotScan;
 use super::source::Source;
@@ -32,6 +33,7 @@ pub struct State {
     /// The time and the database of the last key that [`State::expire_one`] has deleted.
     last_expiry: (Millis, usize),
     hasher: RandomState,
+    pub(crate) scan_order: ScanOrder,
     wall_offset_ms: i64,
     pub(super) last_token: u64,
     /// Whether a long key has ever had a deadline. If not, no database needs to be asked.
@@ -66,6 +68,7 @@ impl State {
             dbs: (0..databases).map(|_| Db::new(now, 0)).collect(),
             last_expiry: (now, 0),
             hasher: RandomState::new(),
+            scan_order: ScanOrder::new(RandomState::new().hash_one(0)),
             wall_offset_ms: 0,
             last_token: 0,
             had_long_expiring_key: false,

@@ -43,7 +43,7 @@ pub(super) const SCAN: DataCommand = Command::new(
 );
 
 fn scan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let cursor = scan::cursor(cx.args[1])?;
+    let cursor = cx.keys.state.scan_order.position(scan::cursor(cx.args[1])?);
     let options = ScanOptions::parse_for(&cx.args[2..], Scanned::Keys)?;
     let mut found = Vec::new();
     let next = cx.keys.scan(cursor, options.count, |key, value| {
@@ -51,7 +51,7 @@ fn scan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             found.push(key.to_vec());
         }
     });
-    scan::write_step(next, &found, out);
+    scan::write_step(cx.keys.state.scan_order.cursor(next), &found, out);
     Ok(())
 }
 

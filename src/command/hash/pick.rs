@@ -24,7 +24,7 @@ pub(super) const HSCAN: DataCommand = Command::new(
 );
 
 fn hscan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let cursor = scan::cursor(cx.args[2])?;
+    let cursor = cx.keys.state.scan_order.position(scan::cursor(cx.args[2])?);
     let Some(hash) = cx.keys.read_as::<Hash>(cx.args[1])? else {
         // If the key does not exist, Redis 7.0 does not check the options.
         scan::write_step(0, &[], out);
@@ -38,7 +38,7 @@ fn hscan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             found.extend(options.has_values.then(|| value.to_vec()));
         }
     });
-    scan::write_step(next, &found, out);
+    scan::write_step(cx.keys.state.scan_order.cursor(next), &found, out);
     Ok(())
 }
 

@@ -160,7 +160,7 @@ pub(super) const SSCAN: DataCommand = Command::new(
 );
 
 fn sscan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let cursor = scan::cursor(cx.args[2])?;
+    let cursor = cx.keys.state.scan_order.position(scan::cursor(cx.args[2])?);
     let Some(set) = cx.keys.read_as::<Set>(cx.args[1])? else {
         // If the key does not exist, Redis 7.0 does not check the options.
         scan::write_step(0, &[], out);
@@ -174,6 +174,6 @@ fn sscan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             found.push(member.to_vec());
         }
     });
-    scan::write_step(next, &found, out);
+    scan::write_step(cx.keys.state.scan_order.cursor(next), &found, out);
     Ok(())
 }

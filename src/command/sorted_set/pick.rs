@@ -70,7 +70,7 @@ pub(super) const ZSCAN: DataCommand = Command::new(
 );
 
 fn zscan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let cursor = scan::cursor(cx.args[2])?;
+    let cursor = cx.keys.state.scan_order.position(scan::cursor(cx.args[2])?);
     let Some(set) = cx.keys.read_as::<SortedSet>(cx.args[1])? else {
         // If the key does not exist, Redis 7.0 does not check the options.
         scan::write_step(0, &[], out);
@@ -84,7 +84,7 @@ fn zscan(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
             found.extend([member.to_vec(), score_text(score, compact)]);
         }
     });
-    scan::write_step(next, &found, out);
+    scan::write_step(cx.keys.state.scan_order.cursor(next), &found, out);
     Ok(())
 }
 
