@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from statistics import median
 
+from lib import releases
 from lib.agent import Agent
 from lib.nodes import Cluster
 from lib.server import Server
@@ -35,7 +36,7 @@ def cluster_with_agent() -> Iterator[tuple[Cluster, Agent]]:
     cores = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(cores)})
     with Cluster() as cluster:
-        cluster.wait_for_level(3)
+        cluster.wait_for_level(releases.LEVEL)
         os.sched_setaffinity(0, {max(cores)})
         with Agent(cluster.nodes) as agent:
             agent.wait_until_ready()

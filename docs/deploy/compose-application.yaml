@@ -12,12 +12,20 @@ x-container: &container
   security_opt: ["no-new-privileges:true"]
 
 services:
+  # Only owns the loopback interface of the other two, so that each keeps it when the other one restarts. Publish the
+  # ports of the application here.
+  network:
+    <<: *container
+    entrypoint: [sleep, infinity]
+    init: true
+    healthcheck: { disable: true }
   agent:
     <<: *container
     command: [agent, --http-port=9121]
+    network_mode: service:network
     environment:
       HOLDFAST_URL: holdfast-1,holdfast-2,holdfast-3
-    depends_on: [holdfast-1, holdfast-2, holdfast-3]
+    depends_on: [network, holdfast-1, holdfast-2, holdfast-3]
     healthcheck:
       test: [CMD, curl, -fsS, "http://127.0.0.1:9121/readyz"]
       interval: 5s
@@ -28,7 +36,6 @@ services:
     <<: *container
     entrypoint: [sh, -c, "REDISCLI_AUTH=`cat /run/secrets/password` exec redis-cli -r -1 -i 1 INCR seconds"]
     secrets: [password]
-    # Both share one loopback interface. Publish the ports of the application at the agent.
-    network_mode: service:agent
+    network_mode: service:network
     depends_on:
-      agent: { condition: service_healthy, restart: true }
+      agent: { condition: service_healthy }

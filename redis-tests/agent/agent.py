@@ -6,6 +6,8 @@ import time
 
 import applications
 import counting
+import operation
+import planned
 import service
 import transparency
 from lib import harness
@@ -17,6 +19,8 @@ def faults(default):
 
 def short(client):
     service.service(client)
+    operation.operation(client)
+    planned.table(client)
     counting.cluster(client, 6)
     counting.single(client, 3)
     applications.redisson(client, 2, ["4.7.0"])
@@ -24,12 +28,18 @@ def short(client):
 
 PARTS = {
     "service": service.service,
+    "operation": operation.operation,
+    "planned": planned.table,
+    "stalls": operation.stalls,
+    "versions": operation.versions,
     "counting": lambda client: counting.cluster(client, faults(100)),
     "partitions": lambda client: counting.partitions(client, faults(100)),
     "single": lambda client: counting.single(client, faults(100)),
     "queue-order": counting.queue_order,
     "members": service.members,
     "redisson": lambda client: applications.redisson(client, faults(40), ["3.20.0", "4.7.0"]),
+    "restarts": lambda client: applications.restarts(client, faults(20), ["3.20.0", "4.7.0"]),
+    "celery": applications.celery,
     "libraries": applications.libraries,
     "compare": transparency.random_commands,
     "official": transparency.official,

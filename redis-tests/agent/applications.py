@@ -1,15 +1,19 @@
-"""Client libraries with their default settings and one address, while the leader is killed and frozen."""
+"""Client libraries with their default settings and one address, while the leader is killed and frozen,
+and while the agent restarts."""
 
 import itertools
 import os
 import statistics
 import subprocess
+import tempfile
 from pathlib import Path
 
 import faults
 from lib import CLIENTS, ROOT
+from lib.agent import PATIENT, ActivatedAgent
 from lib.cycles import Cycles
-from lib.processes import dialogue
+from lib.processes import dialogue, running
+from lib.waiting import LIMIT_S, wait_until
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
 
@@ -29,6 +33,46 @@ def redisson(client, count, versions):
             assert not agent.closed(), agent.closed()
             for name, times in pauses.items():
                 print(f"  Redisson {version}, {name}: a median pause of {statistics.median(times):.0f} ms", flush=True)
+
+
+def restarts(client, count, versions):
+    for version in versions:
+        with (client.check(f"Redisson {version} through {count} restarts of the agent"),
+              faults.cluster_with_agent(make_agent=ActivatedAgent) as (_, agent),
+              Cycles(version, [agent.port]) as cycles):
+            for _ in range(count):
+                cycles.start()
+                agent.terminate()
+                agent.start()
+                cycles.wait_for_progress()
+                cycles.stop_and_check(agent)
+
+
+def run_tasks(python, fault, count, *options):
+    """Two tasks run during each fault."""
+    with faults.cluster_with_agent(*PATIENT, *options) as (nodes, agent), tempfile.TemporaryDirectory() as folder:
+        runs, variables = Path(folder, "runs"), {"URL": f"redis://{agent.address}", "PYTHONPATH": str(PROGRAMS)}
+        variables["PYTHONWARNINGS"] = "ignore"
+        where = {"cwd": folder, "env": {**os.environ, **variables}, "stdout": subprocess.DEVNULL}
+        with (running([python, "-B", "-m", "celery", "-A", "tasks", "worker", "-c", 2], **where),
+              running([python, PROGRAMS / "tasks.py", 2 * count], **where) as sender):
+            for pair in range(count):
+                wait_until("two tasks run", lambda pair=pair: len(runs.read_text().split()) >= 2 * pair + 2)
+                with fault(nodes, nodes.leader()):
+                    agent.ask("PING")
+                nodes.wait_for_followers()
+                Path(folder, f"end{pair}").touch()
+            assert sender.wait(LIMIT_S) == 0
+            assert sorted(map(int, runs.read_text().split())) == list(range(2 * count)), runs.read_text()
+            assert not agent.closed(), agent.closed()
+
+
+def celery(client):
+    python = client.venv("celery[redis]==5.7.*")
+    with client.check("Celery runs no task twice through 5 planned changes"):
+        run_tasks(python, faults.failover, 5)
+    with client.check("Celery runs no task twice through 5 kills, with restored subscriptions"):
+        run_tasks(python, faults.kill, 5, "--restore-subscriptions")
 
 
 def holders(client):

@@ -4,8 +4,10 @@ import contextlib
 import select
 import socket
 import threading
+import time
 from contextlib import contextmanager
 
+from lib import releases
 from lib.agent import Agent
 from lib.nodes import Cluster, ip
 from lib.processes import free_port
@@ -13,10 +15,10 @@ from lib.waiting import wait_until
 
 
 @contextmanager
-def cluster_with_agent(*options, make_cluster=Cluster):
+def cluster_with_agent(*options, make_cluster=Cluster, make_agent=Agent):
     with make_cluster() as cluster:
-        cluster.wait_for_level(3)
-        with Agent(cluster.nodes, *options) as agent:
+        cluster.wait_for_level(releases.LEVEL)
+        with make_agent(cluster.nodes, *options) as agent:
             agent.wait_until_ready()
             yield cluster, agent
 
@@ -75,9 +77,11 @@ def cut_from_all(cluster, node):
 
 
 class Cutter:
-    """A proxy that closes each connection after `next_budget()` bytes, within a request or a reply."""
+    """A proxy that closes each connection after `next_budget()` bytes, within a request or a reply. It delays each
+    piece by `delay_s`."""
 
-    def __init__(self, port, next_budget):
+    def __init__(self, port, next_budget, delay_s=0):
+        self.delay_s, self.connections = delay_s, 0
         self.target, self.next_budget, self.cuts = ("127.0.0.1", port), next_budget, 0
         self.listener = socket.create_server(("127.0.0.1", free_port()))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
@@ -86,6 +90,7 @@ class Cutter:
     def _accept(self):
         while True:
             threading.Thread(target=self._copy, args=[self.listener.accept()[0]], daemon=True).start()
+            self.connections += 1
 
     def _copy(self, near):
         with contextlib.suppress(OSError), near, socket.create_connection(self.target) as far:
@@ -96,6 +101,7 @@ class Cutter:
                 source = select.select([far, near], [], [])[0][0]
                 if not (received := source.recv(min(budget, 4096))):
                     return
+                time.sleep(self.delay_s)
                 (near if source is far else far).sendall(received)
                 budget -= len(received)
             self.cuts += 1

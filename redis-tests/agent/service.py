@@ -1,5 +1,6 @@
 """The agent as a process, and what its sockets must do."""
 
+import re
 import socket
 import subprocess
 import urllib.error
@@ -87,18 +88,20 @@ def the_server_can_close_a_client(server, agent):
 
 
 def sigterm_lets_open_requests_finish(server, agent):
-    with agent.connect() as holder, agent.connect() as writer, agent.connect() as blocked:
+    with agent.connect() as holder, agent.connect() as writer, agent.connect() as blocked, agent.connect() as idle:
         holder.ask("LOCK", "k", "a", "SESSION")
         blocked.send("BLPOP", "list", 0)
         wait_for_blocked(server, 1)
-        server.ask("CLIENT", "PAUSE", 1000 * LIMIT_S, "WRITE")
+        writer.ask("CLIENT", "SETINFO", "lib-name", "named")
+        idle.ask("MULTI")
+        server.stop()
         writer.send("INCR", "n")
-        wait_for_blocked(server, 2)
         agent.process.terminate()
-        assert "closed" in error_of(holder.reply) and "closed" in error_of(blocked.reply)
+        wait_until("the agent stops", lambda: "Stopping" in agent.log())
         assert not listens(agent.port) and "503" in error_of(agent.get, "/readyz")
-        server.ask("CLIENT", "UNPAUSE")
-        assert writer.reply() == 1
+        server.resume()
+        assert writer.reply() == 1 and error_of(blocked.reply).startswith("LOADING")
+        assert all("closed" in error_of(connection.reply) for connection in (holder, writer, blocked, idle))
         assert agent.process.wait(LIMIT_S / 2) == 0
         assert server.ask("EXISTS", "k"), "the application may still work under its session lock"
 
@@ -114,11 +117,15 @@ def without_a_leader_a_request_gets_an_error(server, _):
         assert server.ask("GET", "n") is None
 
 
-def tls_and_a_unix_socket_work(server, _):
-    cert, key, path = (server.directory / name for name in ("cert", "key", "socket"))
+def make_certificate(cert, key):
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-out", cert,
                     "-keyout", key, "-addext", "subjectAltName=DNS:localhost", "-addext", "basicConstraints=CA:FALSE"],
                    check=True, capture_output=True)
+
+
+def tls_and_a_unix_socket_work(server, _):
+    cert, key, path = (server.directory / name for name in ("cert", "key", "socket"))
+    make_certificate(cert, key)
     port = free_port()
     options = ["--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert]
     own = ["--cacert", cert, "--cert", cert, "--key", key, "--listen", f"unix://{path}", *PATIENT]
@@ -154,15 +161,17 @@ def remote_clients(cluster, host):
 
 def members(client):
     with client.check("the agent learns the members"), Cluster() as cluster:
-        cluster.wait_for_level(3)
+        cluster.wait_for_level(releases.LEVEL)
         known = cluster.leader()
         known.ask("ACL", "SETUSER", "default", ">secret")
-        with Agent([known], *PATIENT) as agent, agent.connect() as connection:
+        stranger = f"127.0.0.1:{free_port()}"
+        with Agent([known, stranger], *PATIENT) as agent, agent.connect() as connection:
             assert connection.ask_all([["AUTH", "secret"], ["INCR", "n"]]) == [b"OK", 1]
             known.kill()
             assert connection.ask("INCR", "n") == 2
+            assert re.findall(r"(\S+) does not serve, and is no member", agent.log()) == [stranger]
             assert agent.log().count("The leader of term") == 1 + agent.metric("leader_changes_total") > 1
-    with (client.check("the agent only forwards to the last release"), Cluster([releases.program()] * 3) as cluster,
+    with (client.check("the agent only forwards to version 0.1"), Cluster([releases.program("0.1.2")] * 3) as cluster,
           Agent(cluster.nodes, *PATIENT) as agent, agent.connect() as connection):
         assert connection.ask("INCR", "n") == 1
         assert "only forwards" in agent.log() and agent.metric("unprotected_connections") == 1

@@ -17,7 +17,7 @@ def in_compose(machine, program):
     path = machine.image.path.with_name("compose-application.yaml")
     project = read_compose_file(program, path, machine.new_folder())
     agent, application = (project["services"][name] for name in ("agent", "application"))
-    assert application["network_mode"] == "service:agent" and "secrets" not in agent
+    assert application["network_mode"] == agent["network_mode"] == "service:network" and "secrets" not in agent
     mounts = [(project["secrets"][it["source"]]["file"], it["target"], True) for it in application["secrets"]]
     mounts.append((machine.new_folder(), machine.image.volume, True))
     container = Container(machine, agent["environment"], mounts, agent["command"])

@@ -70,7 +70,7 @@ deb() {
     unit=$(dpkg --listfiles holdfast | grep '/holdfast.service$')
     [[ $(dpkg-query --show --showformat '${Depends}' holdfast) == *libc6* ]]
     expect "state of the unit" disabled "$(systemctl --root / is-enabled holdfast || true)"
-    expect "unit of the agent" "" "$(systemd-analyze verify holdfast-agent.service 2>&1)"
+    expect "units of the agent" "" "$(systemd-analyze verify holdfast-agent.service holdfast-agent.socket 2>&1)"
     use_service
 
     make_newer >/dev/null

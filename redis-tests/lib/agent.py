@@ -1,9 +1,12 @@
 """Starts `holdfast agent`, and reads its metrics."""
 
+import os
 import re
+import socket
+import subprocess
 import urllib.request
 
-from lib.processes import free_port, listens
+from lib.processes import bound, free_port, listens
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
@@ -44,3 +47,22 @@ class Agent(Server):
         if error:
             print(f"the agent:\n{self.log()}")
         super().__exit__()
+
+
+class ActivatedAgent(Agent):
+    """Gets its socket as from systemd, so that the port stays open between two processes."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.listener = socket.create_server((self.host, self.port), backlog=4096)
+
+    def spawn(self):
+        activate = ["sh", "-c", 'LISTEN_PID=$$ LISTEN_FDS=1 exec "$@" 3<&0 </dev/null', "sh"]
+        with self.log_file.open("ab") as log:
+            self.process = subprocess.Popen(bound(*activate, self.binary, *self.arguments(), *self.options),
+                                            stdin=self.listener, stdout=log, stderr=log,
+                                            env={**os.environ, **self.environment})
+
+    def __exit__(self, *error):
+        super().__exit__(*error)
+        self.listener.close()

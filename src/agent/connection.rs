@@ -1,7 +1,7 @@
 //! The task of one client: moves bytes between two sockets and its [`Relay`], and opens a link whenever that has none.
 
 use super::Agent;
-use super::nodes::{LATE_MS, Route, View};
+use super::nodes::{LATE_MS, Route, Stage, View};
 use crate::agent_protocol::Buffer;
 use crate::agent_protocol::control::ConnectionId;
 use crate::agent_protocol::frame::CloseReason;
@@ -21,6 +21,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::select;
 use tokio::sync::watch;
+use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep, timeout};
 
 thread_local! {
@@ -55,6 +56,8 @@ struct Connection {
     route: Option<Route>,
     /// The last attempt on `route` has not served.
     has_failed: bool,
+    /// The node of the open link is abandoned. Its frames that have arrived are still read.
+    is_abandoned: bool,
     /// Whether the metrics count it as one that is only forwarded.
     is_unprotected: bool,
     timer: Option<(Millis, Pin<Box<Sleep>>)>,
@@ -68,14 +71,17 @@ pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn Stream>, is_remote: bool
         request_ms: agent.options.request_timeout.as_millis() as i64,
         connection_ms: agent.options.connection_timeout.as_millis() as i64,
     };
+    let mut relay = Relay::new(id, timeouts, agent.clock.now());
+    relay.restores_subscriptions = agent.options.restores_subscriptions;
     let connection = Box::new(Connection {
         agent: Arc::clone(agent),
         client,
         is_remote,
-        relay: Relay::new(id, timeouts, agent.clock.now()),
+        relay,
         link: Link::None,
         route: None,
         has_failed: false,
+        is_abandoned: false,
         is_unprotected: false,
         timer: None,
     });
@@ -95,6 +101,9 @@ impl Connection {
             }
         };
         self.link = Link::None;
+        if matches!(reason, CloseReason::NoLeader | CloseReason::Server) {
+            self.agent.link_check.doubt.notify_one();
+        }
         self.agent.metrics.count_close(reason, self.is_unprotected);
         // The client may have left.
         let _ = Box::pin(self.close()).await;
@@ -109,16 +118,17 @@ impl Connection {
     /// Applies the decisions about the nodes.
     fn follow(&mut self, view: &View) {
         let now = self.agent.clock.now();
-        if view.is_stopping {
-            self.relay.end(CloseReason::Stop, now);
+        match view.stage {
+            Stage::Serving => {}
+            Stage::Draining => self.agent.drained.lock().extend(self.relay.drain(now).then_some(self.relay.id.0)),
+            Stage::Closing => self.relay.end(CloseReason::Stop, now),
         }
         let Some(route) = &self.route else { return };
-        let abandoned = view.abandoned.iter().find(|(node, _)| *node == route.node);
+        self.is_abandoned = view.abandoned.iter().any(|(node, _)| *node == route.node);
         let has_better = view.best.as_ref().is_some_and(|best| best != route);
-        match (&self.link, abandoned) {
-            (Link::Open { .. }, Some((_, since))) => self.relay.link_lost(*since),
-            (Link::Open { .. }, None) => self.relay.prefer_other_node(has_better, now),
-            _ if has_better || abandoned.is_some() => self.link = Link::None,
+        match &self.link {
+            Link::Open { .. } => self.relay.prefer_other_node(has_better, now),
+            _ if has_better || self.is_abandoned => self.link = Link::None,
             _ => {}
         }
     }
@@ -167,9 +177,9 @@ impl Connection {
         match (&mut self.link, self.relay.phase()) {
             (_, Phase::Closed(_)) => {}
             (Link::None, _) => {
-                let Some(route) = self.agent.nodes.view.borrow().best.clone() else { return Poll::Pending };
+                let Some(route) = self.agent.nodes.best() else { return Poll::Pending };
                 let pauses = std::mem::replace(&mut self.has_failed, true) && self.route.as_ref() == Some(&route);
-                self.route = Some(route.clone());
+                (self.route, self.is_abandoned) = (Some(route.clone()), false);
                 self.link = Link::Connecting(Box::pin(connect(Arc::clone(&self.agent), route, pauses, self.is_remote)));
             }
             (Link::Connecting(connecting), _) => match ready!(connecting.as_mut().poll(cx)) {
@@ -178,7 +188,10 @@ impl Connection {
                     self.relay.link_opened();
                 }
                 Ok(None) => self.relay.refuse(NEEDS_PASSWORD),
-                Err(_) => self.drop_link(),
+                Err(error) => {
+                    self.log_failure(&error);
+                    self.drop_link();
+                }
             },
             (Link::Open { .. }, Phase::Detached) => self.drop_link(),
             (Link::Open { stream, is_shut_down }, phase) => {
@@ -186,7 +199,7 @@ impl Connection {
                 let written = match poll_write(stream, cx, &mut self.relay.to_link) {
                     Poll::Ready(Err(error)) if !has_left(&error) => {
                         // A later write could succeed, and the server would not notice the gap.
-                        self.relay.link_lost(now);
+                        self.lose_link(&error, now);
                         return Poll::Ready(());
                     }
                     // A closed link is read to its end: the server may have said why it closes.
@@ -199,15 +212,37 @@ impl Connection {
                     return written;
                 }
                 match poll_read(stream, cx, |bytes| self.relay.receive_from_link(bytes, now)) {
+                    Poll::Pending if self.is_abandoned && has_budget_remaining() => self.abandon_link(now),
                     Poll::Pending => return written,
-                    Poll::Ready(read) => read.unwrap_or_else(|_| self.relay.link_lost(now)),
+                    Poll::Ready(read) => read.unwrap_or_else(|error| self.lose_link(&error, now)),
                 }
             }
         }
         Poll::Ready(())
     }
 
+    fn abandon_link(&mut self, now: Millis) {
+        let node = self.route.as_ref().map(|route| route.node);
+        let silence = self.agent.nodes.view.borrow().abandoned.iter().copied().find(|(key, _)| Some(*key) == node);
+        self.lose_link(&io::Error::other("the node is silent"), silence.map_or(now, |(_, since)| since));
+    }
+
+    fn lose_link(&mut self, error: &io::Error, since: Millis) {
+        // A server closes links for ordinary reasons. The probes report one that has ended.
+        if error.kind() != io::ErrorKind::UnexpectedEof && !self.relay.is_link_finished() {
+            self.log_failure(error);
+        }
+        self.relay.link_lost(since);
+    }
+
+    fn log_failure(&self, error: &io::Error) {
+        self.route.iter().for_each(|route| self.agent.note_link_failure(route, error));
+    }
+
     fn drop_link(&mut self) {
+        if self.has_failed {
+            self.agent.link_check.doubt.notify_one();
+        }
         self.link = Link::None;
         self.agent.nodes.doubt.notify_waiters();
     }
@@ -234,6 +269,11 @@ impl Connection {
     fn report(&mut self) {
         let report = std::mem::take(&mut self.relay.report);
         self.agent.metrics.count(&report);
+        if report.has_leader_resigned
+            && let Some(leader) = self.relay.leader()
+        {
+            self.agent.nodes.note_resignation(leader, self.agent.clock.now());
+        }
         if let Some(members) = report.members {
             self.agent.learn_members(members);
         }

@@ -1,6 +1,7 @@
 //! The HTTP port of the agent: health checks and metrics. They show no key and no address, so they need no login.
 
 use super::Agent;
+use super::nodes::Stage;
 use crate::limits::{HTTP_CLIENT_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
 use crate::server::pause_after;
 use hyper::body::Incoming;
@@ -48,8 +49,9 @@ fn respond(request: &Request<Incoming>, agent: &Agent) -> hyper::http::Result<Re
         "/metrics" => {
             return Response::builder().header(CONTENT_TYPE, OPEN_METRICS).body(agent.metrics.text(has_leader));
         }
-        "/readyz" if agent.nodes.view.borrow().is_stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping"),
+        "/readyz" if agent.nodes.view.borrow().stage != Stage::Serving => (StatusCode::SERVICE_UNAVAILABLE, "stopping"),
         "/readyz" if !has_leader => (StatusCode::SERVICE_UNAVAILABLE, "no leader"),
+        "/readyz" if agent.link_check.has_failed() => (StatusCode::SERVICE_UNAVAILABLE, "new links fail: see the log"),
         "/healthz" | "/readyz" => (StatusCode::OK, "ok"),
         _ => (StatusCode::NOT_FOUND, "the agent has /healthz, /readyz and /metrics"),
     };

@@ -4,6 +4,7 @@ use super::{Agent, connection};
 use crate::net::endpoint::Stream;
 use crate::net::stream::close_after_silence;
 use crate::server::pause_after;
+use listenfd::ListenFd;
 use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -61,12 +62,31 @@ impl fmt::Display for ListenAddress {
     }
 }
 
-pub(super) enum Listener {
+pub(crate) enum Listener {
     Tcp(TcpListener),
-    Unix(UnixListener, PathBuf),
+    /// With its file, if the agent has created that.
+    Unix(UnixListener, Option<PathBuf>),
 }
 
 impl Listener {
+    /// The sockets that systemd has passed. They queue new connections while no agent runs.
+    pub(crate) fn inherit() -> io::Result<(Vec<Self>, Vec<ListenAddress>)> {
+        let mut passed = ListenFd::from_env();
+        (0..passed.len()).map(|index| Self::take(&mut passed, index)).collect()
+    }
+
+    fn take(passed: &mut ListenFd, index: usize) -> io::Result<(Self, ListenAddress)> {
+        if let Ok(Some(socket)) = passed.take_unix_listener(index) {
+            socket.set_nonblocking(true)?;
+            let path = socket.local_addr()?.as_pathname().map_or("an abstract socket".into(), PathBuf::from);
+            return Ok((Self::Unix(UnixListener::from_std(socket)?, None), ListenAddress::Unix(path)));
+        }
+        let socket = passed.take_tcp_listener(index)?.ok_or(io::ErrorKind::NotFound)?;
+        socket.set_nonblocking(true)?;
+        let address = ListenAddress::Tcp(socket.local_addr()?);
+        Ok((Self::Tcp(TcpListener::from_std(socket)?), address))
+    }
+
     pub(super) fn bind(address: &ListenAddress) -> io::Result<Self> {
         match address {
             ListenAddress::Tcp(address) => {
@@ -79,7 +99,7 @@ impl Listener {
                 if is_dead_socket(path) {
                     fs::remove_file(path)?;
                 }
-                Ok(Self::Unix(UnixListener::bind(path)?, path.clone()))
+                Ok(Self::Unix(UnixListener::bind(path)?, Some(path.clone())))
             }
         }
     }
@@ -111,7 +131,7 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        if let Self::Unix(_, path) = self {
+        if let Self::Unix(_, Some(path)) = self {
             // The next start removes it otherwise.
             let _ = fs::remove_file(path);
         }

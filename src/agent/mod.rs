@@ -3,6 +3,7 @@
 //! It has the sockets and the clock, and [`agent_protocol`](crate::agent_protocol) makes all decisions. One thread runs
 //! a task for each client (`connection.rs`), for each listening socket (`listener.rs`) and for each node (`probe.rs`).
 //! `nodes.rs` has what they know about the nodes. `http.rs` serves health checks and `metrics.rs`.
+//! `upkeep.rs` reloads certificates and checks that new links work. `stop.rs` ends the connections.
 
 mod connection;
 mod http;
@@ -10,35 +11,48 @@ mod listener;
 mod metrics;
 mod nodes;
 mod probe;
+mod stop;
+mod upkeep;
 
-pub(crate) use listener::ListenAddress;
+pub(crate) use listener::{ListenAddress, Listener};
 
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, Tls};
 use crate::net::endpoint::Socket;
 use crate::net::tls::Connector;
 use crate::server::{self, supervisor};
 use crate::time::{Clock, Millis};
-use listener::Listener;
 use metrics::Metrics;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nodes::Nodes;
+use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use stop::Signals;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Sleep, sleep};
+use upkeep::LinkCheck;
 
 /// The command line.
 pub(crate) struct Options {
     pub(crate) listen: Vec<ListenAddress>,
     pub(crate) nodes: Vec<Socket>,
-    pub(crate) tls: Option<Connector>,
+    /// The files of the certificates.
+    pub(crate) tls: Tls,
+    pub(crate) restores_subscriptions: bool,
+    pub(crate) wait_for_clients: Duration,
     pub(crate) request_timeout: Duration,
     pub(crate) connection_timeout: Duration,
     pub(crate) http: Option<SocketAddr>,
+}
+
+/// Why the agent cannot start.
+pub(crate) enum StartError {
+    /// Two of its addresses share no locks.
+    SeparateServers([Socket; 2]),
+    Other(String),
 }
 
 /// What all tasks share.
@@ -47,6 +61,11 @@ struct Agent {
     clock: Clock,
     nodes: Nodes,
     metrics: Metrics,
+    /// Set if a node needs TLS.
+    connector: Mutex<Option<Connector>>,
+    link_check: LinkCheck,
+    /// The ids of the connections that the leader must drain.
+    drained: Mutex<Vec<[u8; 16]>>,
 }
 
 impl Agent {
@@ -55,30 +74,37 @@ impl Agent {
     }
 }
 
-/// Serves clients until SIGTERM or SIGINT, and then until their open requests have replies.
-///
-/// # Errors
-/// Why the agent cannot start.
-pub(crate) async fn run(options: Options) -> Result<(), String> {
-    prepare_process().map_err(|error| format!("cannot start: {error}"))?;
-    let watch = |kind| signal(kind).map_err(|error| format!("cannot receive signals: {error}"));
-    let (mut terminate, mut interrupt) = (watch(SignalKind::terminate())?, watch(SignalKind::interrupt())?);
-    let nodes = Nodes::new(options.connection_timeout);
-    let agent = Arc::new(Agent { options, clock: Clock::system(), nodes, metrics: Metrics::default() });
-    let mut listeners = listen(&agent).await?;
+/// Serves clients until SIGTERM or SIGINT, and then until they are at rest. Opens the addresses of the options, unless
+/// it has `inherited` their sockets.
+pub(crate) async fn run(
+    options: Options,
+    connector: Option<Connector>,
+    inherited: Vec<Listener>,
+) -> Result<(), StartError> {
+    prepare_process().map_err(|error| StartError::Other(format!("cannot start: {error}")))?;
+    let mut signals = Signals::new().map_err(|error| StartError::Other(format!("cannot receive signals: {error}")))?;
+    let agent = Arc::new(Agent {
+        nodes: Nodes::new(&options),
+        options,
+        clock: Clock::system(),
+        metrics: Metrics::default(),
+        connector: Mutex::new(connector),
+        link_check: LinkCheck::default(),
+        drained: Mutex::default(),
+    });
+    let mut listeners = listen(&agent, inherited).await.map_err(StartError::Other)?;
     agent.start_probes();
+    upkeep::start(&agent);
     let manager = std::env::var_os("NOTIFY_SOCKET").map(PathBuf::from);
     supervisor::notify(manager.as_deref(), supervisor::READY);
     tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+        () = signals.next() => {}
+        sockets = agent.nodes.separate_servers() => return Err(StartError::SeparateServers(sockets)),
     }
-    tracing::info!("Stopping: open requests get their replies");
     supervisor::notify(manager.as_deref(), supervisor::STOPPING);
+    stop::wait_for_clients(&agent, &mut signals).await;
     listeners.shutdown().await;
-    if timeout(agent.options.connection_timeout, agent.nodes.stop_connections()).await.is_err() {
-        tracing::warn!("{} connections have not finished in time", agent.metrics.connections.get());
-    }
+    stop::close_clients(&agent).await;
     server::flush_log();
     Ok(())
 }
@@ -97,13 +123,14 @@ fn prepare_process() -> Result<(), server::StartError> {
 }
 
 /// Opens all ports. Returns the tasks that accept clients.
-async fn listen(agent: &Arc<Agent>) -> Result<JoinSet<()>, String> {
+async fn listen(agent: &Arc<Agent>, mut listeners: Vec<Listener>) -> Result<JoinSet<()>, String> {
     let failed = |address: String, error| format!("cannot listen on {address}: {}", ConfigError::reason(&error));
-    let mut tasks = JoinSet::new();
-    for address in &agent.options.listen {
-        let listener = Listener::bind(address).map_err(|error| failed(address.to_string(), error))?;
-        tasks.spawn(listener.serve(Arc::clone(agent)));
+    if listeners.is_empty() {
+        for address in &agent.options.listen {
+            listeners.push(Listener::bind(address).map_err(|error| failed(address.to_string(), error))?);
+        }
     }
+    let tasks = listeners.into_iter().map(|listener| listener.serve(Arc::clone(agent))).collect();
     if let Some(address) = agent.options.http {
         let listener = TcpListener::bind(address).await.map_err(|error| failed(address.to_string(), error))?;
         tokio::spawn(http::serve(listener, Arc::clone(agent)));

@@ -1,10 +1,11 @@
 //! What the agent knows about the nodes. The probes report to [`Routing`], and the connections watch its decisions.
 
-use super::{Agent, probe};
+use super::{Agent, Options, probe};
 use crate::agent_protocol::frame::{Leader, Member, Refusal};
 use crate::agent_protocol::routing::{NodeKey, Routing};
 use crate::net::endpoint::{Socket, Stream};
 use crate::net::stream::close_after_silence;
+use crate::planned_change::timeline::duration;
 use crate::time::Millis;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -36,7 +37,18 @@ pub(super) struct View {
     pub(super) best: Option<Route>,
     /// See [`Routing::abandoned`].
     pub(super) abandoned: Vec<(NodeKey, Millis)>,
-    pub(super) is_stopping: bool,
+    pub(super) stage: Stage,
+}
+
+/// How far the stop of the agent has come.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Stage {
+    #[default]
+    Serving,
+    /// The leader brings the connections to rest.
+    Draining,
+    /// Each connection closes after its replies.
+    Closing,
 }
 
 struct Node {
@@ -44,6 +56,8 @@ struct Node {
     probe: AbortHandle,
     /// The last problem that the log has named.
     problem: Option<String>,
+    /// The log has said that it is none of the present members.
+    is_logged_stranger: bool,
 }
 
 struct Table {
@@ -63,25 +77,45 @@ pub(super) struct Nodes {
     pub(super) view: watch::Sender<View>,
     /// Makes all probes ask soon.
     pub(super) doubt: Notify,
+    has_separate_servers: Notify,
 }
 
 impl Nodes {
-    pub(super) fn new(silence_max: Duration) -> Self {
+    pub(super) fn new(options: &Options) -> Self {
         let table = Table {
-            routing: Routing::new(silence_max.as_millis() as i64),
+            routing: Routing::new(options.nodes.len(), options.connection_timeout.as_millis() as i64),
             nodes: BTreeMap::new(),
             next_key: 0,
             members: Vec::new(),
             logged_leader: None,
             only_forwards: false,
         };
-        Self { table: Mutex::new(table), view: watch::Sender::default(), doubt: Notify::new() }
+        Self {
+            table: Mutex::new(table),
+            view: watch::Sender::default(),
+            doubt: Notify::new(),
+            has_separate_servers: Notify::new(),
+        }
     }
 
-    /// Returns when all connections have closed.
-    pub(super) async fn stop_connections(&self) {
-        self.view.send_modify(|view| view.is_stopping = true);
-        self.view.closed().await;
+    /// Waits for [`Routing::separate`].
+    pub(super) async fn separate_servers(&self) -> [Socket; 2] {
+        self.has_separate_servers.notified().await;
+        let table = self.table.lock();
+        table.routing.separate().expect("it was reported").map(|key| table.nodes[&key].route.socket.clone())
+    }
+
+    /// The way for new links.
+    pub(super) fn best(&self) -> Option<Route> {
+        self.view.borrow().best.clone()
+    }
+
+    pub(super) fn patience(&self, node: NodeKey) -> Duration {
+        duration(self.table.lock().routing.patience_ms(node))
+    }
+
+    pub(super) fn note_resignation(&self, leader: Leader, now: Millis) {
+        self.change(|table| table.routing.resigned(leader, now));
     }
 
     pub(super) fn has_leader(&self, now: Millis) -> bool {
@@ -89,7 +123,7 @@ impl Nodes {
     }
 
     pub(super) fn is_in_doubt(&self, now: Millis) -> bool {
-        self.table.lock().routing.is_in_doubt(Millis(now.0 - LATE_MS / 2))
+        self.table.lock().routing.is_in_doubt(now)
     }
 
     pub(super) fn note_question(&self, node: NodeKey, now: Millis) {
@@ -107,6 +141,9 @@ impl Nodes {
     fn change(&self, change: impl FnOnce(&mut Table)) {
         let mut table = self.table.lock();
         change(&mut table);
+        if table.routing.separate().is_some() {
+            self.has_separate_servers.notify_one();
+        }
         let best = table.routing.best().and_then(|key| table.nodes.get(&key)).map(|node| node.route.clone());
         let has_changed = self.view.send_if_modified(|view| {
             let next = View { best, abandoned: table.routing.abandoned().collect(), ..*view };
@@ -123,6 +160,31 @@ impl Table {
         if let Some(node) = self.nodes.get_mut(&key).filter(|node| node.problem != problem) {
             problem.iter().for_each(|why| tracing::warn!(limited = true, "Cannot use {}: {why}", node.route.socket));
             node.problem = problem;
+        }
+    }
+
+    /// Warns of the addresses through which the agent would not find the cluster after its next start. One that serves
+    /// may be another name of a member.
+    fn log_strangers(&mut self) {
+        let is_member = |route: &&Route| match &route.socket {
+            Socket::Tcp { host, port, .. } => self.members.contains(&(host.clone(), *port)),
+            Socket::Unix(_) => false,
+        };
+        let members: Vec<_> = self.nodes.values().map(|node| &node.route).filter(is_member).cloned().collect();
+        for (&key, Node { route, problem, is_logged_stranger, .. }) in
+            self.nodes.iter_mut().filter(|_| !members.is_empty())
+        {
+            let fails = problem.is_some() || self.routing.abandoned().any(|(silent, _)| silent == key);
+            let is_same =
+                |member: &Route| member.node == key || member.address.is_some() && member.address == route.address;
+            if fails && !members.iter().any(is_same) && !std::mem::replace(is_logged_stranger, true) {
+                let names: Vec<_> = members.iter().map(|member| member.socket.to_string()).collect();
+                tracing::warn!(
+                    "{} does not serve, and is no member. Give --url the members: {}",
+                    route.socket,
+                    names.join(", ")
+                );
+            }
         }
     }
 
@@ -145,7 +207,7 @@ impl Agent {
     fn add_node(self: &Arc<Self>, table: &mut Table, socket: Socket) {
         let route = Route { node: table.next_key, socket, address: None };
         let probe = tokio::spawn(probe::run(Arc::clone(self), route.clone())).abort_handle();
-        table.nodes.insert(route.node, Node { route, probe, problem: None });
+        table.nodes.insert(route.node, Node { route, probe, problem: None, is_logged_stranger: false });
         table.next_key += 1;
     }
 
@@ -154,7 +216,7 @@ impl Agent {
         if self.nodes.table.lock().members == members {
             return;
         }
-        let uses_tls = self.options.tls.is_some();
+        let uses_tls = self.connector.lock().is_some();
         let sockets: Vec<_> =
             members.iter().cloned().map(|(host, port)| Socket::Tcp { host, port, uses_tls }).collect();
         self.nodes.change(|table| {
@@ -165,6 +227,7 @@ impl Agent {
                     node.probe.abort();
                     table.routing.remove(*key, self.clock.now());
                 }
+                node.is_logged_stranger = false;
                 stays
             });
             for socket in sockets {
@@ -180,28 +243,25 @@ impl Agent {
     pub(super) fn note_answer(&self, route: &Route, answer: Result<Leader, String>) -> bool {
         let mut is_current = false;
         self.nodes.change(|table| {
-            // The address that a member announces may belong to another server on this machine.
-            let is_member = |leader: &Leader| table.routing.leader().is_some_and(|it| it.cluster == leader.cluster);
-            let is_trusted = route.node < self.options.nodes.len() || answer.as_ref().is_ok_and(is_member);
-            let (outcome, problem) = match answer {
-                Ok(leader) if is_trusted => (Ok(leader), None),
-                Ok(_) => (Err(Refusal::Unavailable), Some("it belongs to another cluster".to_owned())),
-                Err(error) => match Refusal::of(error.as_bytes()) {
-                    Refusal::TooOld if is_trusted => (Err(Refusal::TooOld), None),
-                    Refusal::TooOld => (Err(Refusal::Unavailable), None),
-                    refusal => (Err(refusal), Some(error[1..].trim_end().to_owned())),
-                },
-            };
+            let outcome = answer.as_ref().copied().map_err(|error| Refusal::of(error.as_bytes()));
             table.nodes.entry(route.node).and_modify(|node| node.route.address = route.address);
             table.routing.answered(route.node, outcome, self.clock.now());
+            let own = table.routing.separate_from(route.node).and_then(|key| table.nodes.get(&key));
+            let problem = match answer {
+                Ok(_) => {
+                    own.map(|own| format!("it shares no locks with {}, whose cluster the agent uses", own.route.socket))
+                }
+                Err(error) => (outcome != Err(Refusal::TooOld)).then(|| error[1..].trim_end().to_owned()),
+            };
             table.log_problem(route.node, problem);
             match outcome {
                 Ok(leader) if table.routing.leader() == Some(leader) => {
                     is_current = true;
                     self.log_leader(table, leader, route);
                     table.log_protection(!leader.has_receipts);
+                    table.log_strangers();
                 }
-                Err(Refusal::TooOld) => table.log_protection(true),
+                Err(Refusal::TooOld) if route.node < self.options.nodes.len() => table.log_protection(true),
                 _ => {}
             }
         });
@@ -222,10 +282,10 @@ impl Agent {
     }
 
     pub(super) async fn connect(&self, route: &Route) -> io::Result<Box<dyn Stream>> {
-        let tls = self.options.tls.as_ref();
-        let Some(address) = route.address else { return route.socket.connect(tls).await };
+        let tls = self.connector.lock().clone();
+        let Some(address) = route.address else { return route.socket.connect(tls.as_ref()).await };
         let stream = TcpStream::connect(address).await?;
         close_after_silence(&stream, self.options.connection_timeout)?;
-        route.socket.open(stream, tls).await
+        route.socket.open(stream, tls.as_ref()).await
     }
 }

@@ -3,25 +3,22 @@
 use super::Agent;
 use super::nodes::Route;
 use crate::agent_protocol::control::Control;
-use crate::agent_protocol::frame::{Kind, Leader, Member, Received};
+use crate::agent_protocol::frame::{Kind, Leader, Member, Received, Refusal};
 use crate::config::ConfigError;
 use crate::net::endpoint::{Socket, Stream};
+use crate::net::resolver::socket_addresses;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::lookup_host;
 use tokio::select;
 use tokio::time::{sleep, timeout};
 
 /// The pause between two questions: usually, and while the leader is in doubt.
 const PAUSE: Duration = Duration::from_secs(1);
 const SHORT_PAUSE: Duration = Duration::from_millis(50);
-/// After this time without an answer, the question is also sent on a new connection. A follower may have forwarded the
-/// old one to a leader that hangs, and the name may have a new address.
-const PATIENCE: Duration = Duration::from_millis(100);
-/// After this time, another new connection replaces that one.
+/// If a new connection brings no answer for this time, another one replaces it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct Probe {
@@ -49,15 +46,33 @@ pub(super) async fn run(agent: Arc<Agent>, route: Route) {
             }
             Err(error) => agent.nodes.note_failure(route.node, ConfigError::reason(&error), agent.clock.now()),
         }
-        let doubt = agent.nodes.doubt.notified();
-        sleep(SHORT_PAUSE).await;
-        if !agent.nodes.is_in_doubt(agent.clock.now()) {
-            let _ = timeout(PAUSE - SHORT_PAUSE, doubt).await;
-        }
+        pause(&agent).await;
     }
 }
 
-/// Waits until the node answers, or a new connection to it fails. `attempts` counts the new connections.
+async fn pause(agent: &Agent) {
+    let doubt = agent.nodes.doubt.notified();
+    sleep(SHORT_PAUSE).await;
+    if !agent.nodes.is_in_doubt(agent.clock.now()) {
+        let _ = timeout(PAUSE - SHORT_PAUSE, doubt).await;
+    }
+}
+
+/// Fails if the node would not accept the link of a new client.
+pub(super) async fn try_new_connection(agent: &Agent, route: &Route) -> io::Result<()> {
+    let probe = Probe { route: route.clone(), stream: agent.connect(route).await? };
+    match probe.ask().await?.1.leader {
+        Err(error) if matches!(Refusal::of(error.as_bytes()), Refusal::Denied | Refusal::Unavailable) => {
+            Err(io::Error::other(error[1..].trim_end()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Waits until the node answers, or no connection to it is left. `attempts` counts the new connections.
+///
+/// A late question is also sent on a new connection. A follower may have forwarded the old one to a leader that hangs,
+/// and the name may have a new address.
 async fn ask(agent: &Agent, route: &Route, idle: Option<Probe>, attempts: &mut usize) -> io::Result<(Probe, Answer)> {
     agent.nodes.note_question(route.node, agent.clock.now());
     *attempts += 1;
@@ -72,25 +87,35 @@ async fn ask(agent: &Agent, route: &Route, idle: Option<Probe>, attempts: &mut u
         }
         ask_again(attempt).await
     });
-    if let Ok(outcome) = timeout(PATIENCE, &mut first).await {
+    if let Ok(outcome) = timeout(agent.nodes.patience(route.node), &mut first).await {
         return outcome;
     }
     agent.nodes.doubt.notify_waiters();
     loop {
         *attempts += 1;
+        let next = async {
+            let outcome = timeout(ATTEMPT_TIMEOUT, ask_again(*attempts)).await.ok()?;
+            if let Err(error) = &outcome {
+                agent.nodes.note_failure(route.node, ConfigError::reason(error), agent.clock.now());
+                pause(agent).await;
+            }
+            outcome.ok()
+        };
         select! {
             outcome = &mut first => return outcome,
-            outcome = ask_again(*attempts) => return outcome,
-            () = sleep(ATTEMPT_TIMEOUT) => agent.nodes.note_question(route.node, agent.clock.now()),
+            answered = next => match answered {
+                Some(answered) => return Ok(answered),
+                None => agent.nodes.note_question(route.node, agent.clock.now()),
+            }
         }
     }
 }
 
 impl Probe {
-    /// Resolves the name again. Each attempt begins with another one of its addresses.
+    /// Each attempt begins with another one of the last known addresses of the host.
     async fn open(agent: &Agent, route: &Route, attempt: usize) -> io::Result<Self> {
         let addresses = match &route.socket {
-            Socket::Tcp { host, port, .. } => lookup_host((host.as_str(), *port)).await?.map(Some).collect(),
+            Socket::Tcp { host, port, .. } => socket_addresses(host, *port).await?.into_iter().map(Some).collect(),
             Socket::Unix(_) => vec![None],
         };
         let mut failure = io::Error::other("it is the address of this agent");
@@ -120,7 +145,7 @@ impl Probe {
                     }
                 }
                 Received::Error(error) => break Err(String::from_utf8_lossy(error).into_owned()),
-                Received::Frame(header, note) if header.kind == Kind::Leader => break Ok(borsh::from_slice(note)?),
+                Received::Frame(header, note) if header.kind == Kind::Leader => break Ok(Leader::parse(header, note)?),
                 Received::Frame(header, note) if header.kind == Kind::Members && header.output_bytes == 0 => {
                     members = Some(borsh::from_slice(note)?);
                     input.drain(..header.frame_bytes());

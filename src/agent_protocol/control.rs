@@ -41,6 +41,15 @@ pub(crate) struct Attach {
     pub(crate) stamp: Stamp,
 }
 
+/// What an agent of version 0.3.0 or later adds to [`Attach`].
+#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
+pub(crate) struct LinkOptions {
+    /// That of the frame [`Moved`](super::frame::Moved), if the last link has ended with one.
+    pub(crate) handover: Option<u64>,
+    /// The state of the connection includes the subscriptions that can miss messages.
+    pub(crate) restores_subscriptions: bool,
+}
+
 /// Ends the requests that restore the connection.
 #[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Resume {
@@ -62,7 +71,13 @@ pub(crate) struct Hold<'a> {
 pub(crate) enum Control<'a> {
     /// Asks who leads. Only on a connection that is no link.
     Leader,
-    Attach(Attach),
+    /// With options its word is LINK, and the link can move and be drained.
+    Attach(Attach, Option<LinkOptions>),
+    /// The agent wants to continue through another node. The server ends the link with `Moved`, or ignores this.
+    Move,
+    /// The agent has been stopping for so many milliseconds: the server takes the next step in the drain of the
+    /// connections with these ids. Only on a connection that is no link. It has no answer.
+    Drain(u32, &'a [u8]),
     /// A part of the state of a connection: the server writes it, and the agent sends it back.
     Hold(Hold<'a>),
     Resume(Resume),
@@ -79,7 +94,12 @@ impl<'a> Control<'a> {
         match argv[1..] {
             [b"ACK", number] => Some(Self::Ack(u64::from_le_bytes(number.try_into().ok()?))),
             [b"LEADER"] => Some(Self::Leader),
-            [b"ATTACH", fields] => borsh::from_slice(fields).ok().filter(Attach::is_valid).map(Self::Attach),
+            [b"ATTACH", fields] => Some(Self::Attach(Attach::parse(fields)?, None)),
+            [b"LINK", fields, options] => {
+                Some(Self::Attach(Attach::parse(fields)?, Some(borsh::from_slice(options).ok()?)))
+            }
+            [b"MOVE"] => Some(Self::Move),
+            [b"DRAIN", ms, ids] => Some(Self::Drain(borsh::from_slice(ms).ok()?, ids)),
             [b"HOLD", fields, key] => {
                 borsh::from_slice(fields).ok().map(|(db, token)| Self::Hold(Hold { db, key, token }))
             }
@@ -92,7 +112,12 @@ impl<'a> Control<'a> {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Leader => write_request(out, &[NAME, b"LEADER"]),
-            Self::Attach(attach) => write_request(out, &[NAME, b"ATTACH", &encode(attach)]),
+            Self::Move => write_request(out, &[NAME, b"MOVE"]),
+            Self::Drain(ms, ids) => write_request(out, &[NAME, b"DRAIN", &encode(ms), ids]),
+            Self::Attach(attach, Some(options)) => {
+                write_request(out, &[NAME, b"LINK", &encode(attach), &encode(options)])
+            }
+            Self::Attach(attach, None) => write_request(out, &[NAME, b"ATTACH", &encode(attach)]),
             Self::Hold(Hold { db, key, token }) => {
                 // Each LOCK .. SESSION writes this, so the constant part is not encoded again.
                 let mut head = *b"*4\r\n$5\r\nAGENT\r\n$4\r\nHOLD\r\n$16\r\n[  db  ][ token]\r\n";
@@ -109,9 +134,9 @@ impl<'a> Control<'a> {
 }
 
 impl Attach {
-    /// Whether the server can count on from these numbers.
-    fn is_valid(&self) -> bool {
-        self.answered <= self.sent && self.sent < u64::MAX / 2
+    /// `None` unless the server can count on from its numbers.
+    fn parse(fields: &[u8]) -> Option<Self> {
+        borsh::from_slice(fields).ok().filter(|it: &Self| it.answered <= it.sent && it.sent < u64::MAX / 2)
     }
 }
 

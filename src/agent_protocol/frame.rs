@@ -34,6 +34,8 @@ pub(crate) enum Kind {
     Members,
     /// The connection of the client must close. The note is a [`CloseReason`].
     Close,
+    /// A planned change ends the link, and all its output is sent. The note is a [`Moved`].
+    Moved,
 }
 
 /// What a request has done to its connection, and the state afterwards that no request can restore.
@@ -58,6 +60,12 @@ bitflags::bitflags! {
         const MUTED = 1 << 8;
         /// CLIENT REPLY SKIP applies to the next request.
         const SKIPS = 1 << 9;
+        /// The connection is drained, and closes as soon as all its requests have replies.
+        const CLOSES_AT_REST = 1 << 10;
+        /// Of [`Kind::Leader`]: the new link has the session of the last one, whose output continues.
+        const CONTINUES = 1 << 11;
+        /// Of [`Kind::Leader`]: sessions of a planned change still wait for their connections.
+        const AWAITS_LINKS = 1 << 12;
     }
 }
 
@@ -68,6 +76,17 @@ pub(crate) struct Stamp {
     pub(crate) history: u64,
     /// The number of receipts so far.
     pub(crate) count: u64,
+}
+
+/// How a link continues after a planned change.
+#[derive(Debug, Clone, Copy, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Moved {
+    /// With it, the next link gets the session of this one. `None` if the agent must restore the connection.
+    pub(crate) handover: Option<u64>,
+    /// So many requests have run or are blocked. The agent sends the later ones again.
+    pub(crate) taken: u64,
+    /// Another node leads.
+    pub(crate) has_resigned: bool,
 }
 
 /// The server that runs the requests of a connection.
@@ -82,9 +101,27 @@ pub(crate) struct Leader {
     /// Whether the feature level allows links.
     pub(crate) has_receipts: bool,
     pub(crate) must_log_in: bool,
+    /// See [`ReplyFlags::AWAITS_LINKS`].
+    #[borsh(skip)]
+    pub(crate) awaits_links: bool,
 }
 
 impl Leader {
+    pub(crate) fn parse(header: Header, note: &[u8]) -> std::io::Result<Self> {
+        Ok(Self { awaits_links: header.flags.contains(ReplyFlags::AWAITS_LINKS), ..borsh::from_slice(note)? })
+    }
+
+    pub(crate) fn write(&self, mut flags: ReplyFlags, out: &mut Vec<u8>) {
+        flags.set(ReplyFlags::AWAITS_LINKS, self.awaits_links);
+        let start = begin(out);
+        finish(out, start, Kind::Leader, flags, &encode(self));
+    }
+
+    /// Whether both describe nodes of one cluster, or one process of a single server.
+    pub(crate) fn shares_locks_with(&self, other: &Self) -> bool {
+        self.run == other.run || self.cluster == other.cluster && self.cluster != 0
+    }
+
     /// Whether both describe the same process in the same term.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         (self.run, self.term) == (other.run, other.term)
@@ -131,9 +168,9 @@ impl Header {
     /// `None` for an unknown kind.
     #[inline]
     pub(crate) fn parse(bytes: &[u8; HEADER_BYTES]) -> Option<Self> {
-        use Kind::{Blocked, Close, Leader, Members, Message, Reply, Stamp};
+        use Kind::{Blocked, Close, Leader, Members, Message, Moved, Reply, Stamp};
         Some(Self {
-            kind: *[Reply, Blocked, Message, Stamp, Leader, Members, Close].get(usize::from(bytes[0]))?,
+            kind: *[Reply, Blocked, Message, Stamp, Leader, Members, Close, Moved].get(usize::from(bytes[0]))?,
             flags: ReplyFlags(u16::from_le_bytes([bytes[1], bytes[2]])),
             note_bytes: u16::from_le_bytes([bytes[3], bytes[4]]).into(),
             output_bytes: u32::from_le_bytes([bytes[5], bytes[6], bytes[7], bytes[8]]) as usize,
@@ -198,6 +235,8 @@ pub(crate) enum Refusal {
 impl Refusal {
     /// The error of a server whose feature level is too low.
     pub(crate) const LEVEL_TOO_LOW: &str = "ERR AGENT needs feature level 3";
+    /// The error for a request `AGENT ..` that the server does not know.
+    pub(crate) const UNKNOWN_REQUEST: &str = "ERR only `holdfast agent` can use AGENT";
 
     pub(crate) fn of(error: &[u8]) -> Self {
         let is_any = |starts: &[&str]| starts.iter().any(|start| error[1..].starts_with(start.as_bytes()));

@@ -7,6 +7,8 @@
 //! fault, the agent opens another link. The leader sends the replies from the receipts. All later requests have changed
 //! nothing, so the agent sends them again.
 //!
+//! In a planned change the session of a link stays, and the next link continues it. So nothing is restored or missed.
+//!
 //! - `control.rs`: what the agent sends besides the requests of its client. `frame.rs`: what the server sends.
 //! - `replies.rs`: the content of a receipt. `keyspace/receipts.rs` stores it; `engine/agent/` is the server's side.
 //! - `relay.rs`: the agent's side of one connection. `routing.rs`: which node gets the links.

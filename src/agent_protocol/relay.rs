@@ -6,6 +6,8 @@
 //!    └────────── link lost ─────┴─── (also from Serving)
 //! ```
 //!
+//! In a planned change, the link ends with the frame `Moved`. The next link then continues its session.
+//!
 //! This file has the events of the client, the link and the clock. `relay/answers.rs` reads what the server sends.
 
 mod answers;
@@ -13,8 +15,8 @@ mod requests;
 mod saved_state;
 
 use super::Buffer;
-use super::control::{Attach, ConnectionId, Control};
-use super::frame::{CloseReason, Leader, Member, ReplyFlags, Stamp};
+use super::control::{Attach, ConnectionId, Control, LinkOptions};
+use super::frame::{CloseReason, Leader, Member, Moved, ReplyFlags, Stamp};
 use crate::limits::{AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX};
 use crate::replication::mistake::{Mistake, is_made};
 use crate::reply::Sink;
@@ -57,6 +59,8 @@ pub(crate) struct Report {
     /// Requests that had not run on an earlier link, and were sent again.
     pub(crate) repeated_requests: u64,
     pub(crate) members: Option<Vec<Member>>,
+    /// [`Relay::leader`] has handed over to another node.
+    pub(crate) has_leader_resigned: bool,
 }
 
 /// One connection of a client.
@@ -65,7 +69,9 @@ pub(crate) struct Relay {
     pub(crate) to_client: Buffer,
     pub(crate) to_link: Buffer,
     pub(crate) report: Report,
-    id: ConnectionId,
+    pub(crate) id: ConnectionId,
+    /// See [`LinkOptions`].
+    pub(crate) restores_subscriptions: bool,
     timeouts: Timeouts,
     phase: Phase,
     requests: Requests,
@@ -77,6 +83,10 @@ pub(crate) struct Relay {
     link: LinkState,
     /// The server of the last link that has served.
     leader: Option<Leader>,
+    /// The last frame, if it has ended a link. Boxed, because it is rare.
+    moved: Option<Box<Moved>>,
+    /// No requests could restore the connection when that link ended.
+    was_fixed: bool,
     /// The oldest request has reached a second leader.
     is_second_leader: bool,
     /// When the last link that has served was lost, or else when the client has connected.
@@ -86,6 +96,8 @@ pub(crate) struct Relay {
     blocked_at: Option<Millis>,
     /// The client has closed its side, or the agent stops.
     ending: Option<CloseReason>,
+    /// See [`Relay::drain`].
+    is_drained: bool,
 }
 
 /// What ends with a link.
@@ -98,6 +110,9 @@ struct LinkState {
     passing_bytes: usize,
     /// The relay sends no further request, and detaches as soon as that loses nothing.
     is_leaving: bool,
+    has_asked_to_move: bool,
+    /// The server knows no [`LinkOptions`].
+    is_plain: bool,
     /// The relay sends nothing more.
     is_finished: bool,
 }
@@ -126,6 +141,10 @@ impl Relay {
             answered_at: now,
             blocked_at: None,
             ending: None,
+            restores_subscriptions: false,
+            moved: None,
+            was_fixed: false,
+            is_drained: false,
         }
     }
 
@@ -145,6 +164,13 @@ impl Relay {
         self.advance(now);
     }
 
+    /// The agent stops, and the server will close the connection when it is at rest. Returns false if that is known.
+    pub(crate) fn drain(&mut self, now: Millis) -> bool {
+        let is_new = !std::mem::replace(&mut self.is_drained, true);
+        self.advance(now);
+        is_new
+    }
+
     /// The client cannot be reached, but has not left.
     pub(crate) fn abort(&mut self) {
         self.phase = Phase::Closed(CloseReason::Client);
@@ -153,8 +179,7 @@ impl Relay {
     pub(crate) fn link_opened(&mut self) {
         debug_assert_eq!(self.phase, Phase::Detached, "a connection has one link at a time");
         self.phase = Phase::Attaching;
-        let attach = Attach { id: self.id, answered: self.answered, sent: self.sent, stamp: self.stamp };
-        Control::Attach(attach).write(self.to_link.end());
+        self.attach();
         if is_made(Mistake::SendBeforeAttached) && self.sent == 0 {
             self.phase = Phase::Serving;
             self.send_requests();
@@ -167,13 +192,17 @@ impl Relay {
         self.to_link.clear();
         if self.phase == Phase::Serving {
             self.detached_at = since.max(self.answered_at);
+            self.was_fixed = self.saved.flags.contains(ReplyFlags::FIXED);
         }
         self.phase = match (self.phase, self.ending) {
             (Phase::Closed(_), _) => self.phase,
+            // Also a client that has left must end its session.
+            _ if self.handover().is_some() => Phase::Detached,
             (_, Some(reason)) if link.is_finished || self.has_client_left() => Phase::Closed(reason),
             (Phase::Forwarding, _) => Phase::Closed(CloseReason::Unprotected),
             _ if link.passing_bytes > 0 => Phase::Closed(CloseReason::NoReceipt),
-            _ if self.saved.flags.contains(ReplyFlags::FIXED) => Phase::Closed(CloseReason::State),
+            // With open requests, the client first gets the replies from its receipts.
+            _ if self.was_fixed && self.sent == self.answered => Phase::Closed(CloseReason::State),
             _ => Phase::Detached,
         };
     }
@@ -181,7 +210,7 @@ impl Relay {
     /// Another node is better than that of the link, or no longer is.
     pub(crate) fn prefer_other_node(&mut self, prefers: bool, now: Millis) {
         self.link.is_leaving = prefers;
-        if prefers && self.phase == Phase::Attaching && !self.has_client_left() {
+        if prefers && self.phase == Phase::Attaching && !self.has_client_left() && self.handover().is_none() {
             self.link_lost(now);
         }
         self.advance(now);
@@ -208,6 +237,11 @@ impl Relay {
 impl Relay {
     pub(crate) fn phase(&self) -> Phase {
         self.phase
+    }
+
+    /// The server of the last link that has served.
+    pub(crate) fn leader(&self) -> Option<Leader> {
+        self.leader
     }
 
     /// When the connection stops waiting for a leader; `None` if it has one.
@@ -244,6 +278,11 @@ impl Relay {
         self.link.is_finished
     }
 
+    /// Set while a session waits for the next link. Only one link can get it.
+    fn handover(&self) -> Option<u64> {
+        self.moved.as_ref()?.handover
+    }
+
     fn awaits_leader(&self) -> bool {
         matches!(self.phase, Phase::Detached | Phase::Attaching)
     }
@@ -270,12 +309,22 @@ impl Relay {
 
 /// Decisions.
 impl Relay {
+    fn attach(&mut self) {
+        let attach = Attach { id: self.id, answered: self.answered, sent: self.sent, stamp: self.stamp };
+        let options = LinkOptions { handover: self.handover(), restores_subscriptions: self.restores_subscriptions };
+        Control::Attach(attach, (!self.link.is_plain).then_some(options)).write(self.to_link.end());
+    }
+
     /// Does what has become possible after an event.
     fn advance(&mut self, now: Millis) {
         self.requests.parse(now);
+        if self.is_drained && self.link.is_plain {
+            self.ending.get_or_insert(CloseReason::Stop);
+        }
         match (self.phase, self.ending) {
             (Phase::Serving, _) if !self.link.is_finished => self.serve(now),
             (Phase::Forwarding, Some(_)) => self.link.is_finished = true,
+            _ if self.handover().is_some() => {}
             // Only a new client may have closed its sending side and still wait. Any other has given up.
             (Phase::Detached | Phase::Attaching, Some(reason))
                 if self.requests.is_empty() || self.has_client_left() && self.leader.is_some() =>
@@ -287,12 +336,15 @@ impl Relay {
     }
 
     fn serve(&mut self, now: Millis) {
-        let loses_state = self.saved.flags.intersects(ReplyFlags::FIXED | ReplyFlags::WATCHES);
-        if self.link.is_leaving && !loses_state && self.ending.is_none() {
-            if self.link.sent == self.answered && self.link.passing_bytes == 0 {
-                self.link_lost(now);
+        if self.link.is_leaving && self.can_leave() {
+            if self.link.sent != self.answered || self.link.passing_bytes > 0 {
+                return;
             }
-            return;
+            if self.link.is_plain {
+                return self.link_lost(now);
+            }
+            self.link.has_asked_to_move = true;
+            Control::Move.write(self.to_link.end());
         }
         self.send_requests();
         let is_idle = self.requests.is_empty() && self.link.passing_bytes == 0;
@@ -303,11 +355,16 @@ impl Relay {
             self.phase = Phase::Closed(CloseReason::Protocol);
             return;
         }
+        let is_at_rest = || is_idle && self.requests.unparsed.is_empty() && !self.is_in_transaction();
         let has_sent_all = match self.ending {
+            None if self.saved.flags.contains(ReplyFlags::CLOSES_AT_REST) && is_at_rest() => {
+                self.phase = Phase::Closed(CloseReason::Stop);
+                return;
+            }
             None => return,
             Some(CloseReason::Client) => !self.requests.is_full() && self.requests.error.is_none(),
             // Until the replies are there, the connection can still continue on another link.
-            Some(_) => is_idle && self.requests.unparsed.is_empty() && !self.is_in_transaction(),
+            Some(_) => is_at_rest(),
         };
         self.link.is_finished = has_sent_all || self.blocked_at.is_some();
         if self.link.is_finished && self.has_client_left() {
@@ -315,10 +372,19 @@ impl Relay {
         }
     }
 
+    /// Whether the connection loses nothing if it continues through another node.
+    fn can_leave(&self) -> bool {
+        let lost = if self.link.is_plain { ReplyFlags::FIXED | ReplyFlags::WATCHES } else { ReplyFlags::WATCHES };
+        !self.saved.flags.intersects(lost) && !self.link.has_asked_to_move && self.ending.is_none() && !self.is_drained
+    }
+
     fn send_requests(&mut self) {
         let last = self.answered + self.requests.len() as u64;
         if self.link.sent < last {
-            Control::Ack(self.answered).write(self.to_link.end());
+            // A drain would take it for the start of a pipeline.
+            if !self.is_drained {
+                Control::Ack(self.answered).write(self.to_link.end());
+            }
             let unsent = self.requests.after((self.link.sent - self.answered) as usize);
             unsent.for_each(|request| self.to_link.push(request));
             (self.link.sent, self.sent) = (last, last);

@@ -1,12 +1,27 @@
 //! [`Routing`]: decides from the answers to `AGENT LEADER` which node gets new links, and which nodes lose theirs.
 //!
-//! No decision here is needed for safety: a link to the wrong node only gets no answer. But leaving a node closes the
-//! connections that cannot be restored, so a slow command, which delays the answers of all nodes, is no reason for it.
+//! Within a cluster, no decision here is needed for safety: a link to the wrong node only gets no answer. But leaving a
+//! node closes the connections that cannot be restored. So a slow command or a short stall of the leader, which delay
+//! the answers of all nodes, are no reason for it.
+//!
+//! Servers that share no locks would each grant them. So the agent compares all its addresses before it uses one, in a
+//! *survey*. Later it accepts other data only from an address that has had its own: that is a restart or a restore.
 
 use super::frame::{Leader, Refusal};
 use crate::limits::AGENT_SILENCE_MS;
 use crate::time::Millis;
 use std::collections::BTreeMap;
+
+#[cfg(test)]
+mod tests;
+
+/// An answer is late after this time, and twice the usual time of its node.
+const PATIENCE_MS: i64 = 100;
+const USUAL_MS_MAX: i64 = 1000;
+/// After a planned change, the nodes have this time to end their links themselves.
+const LAST_FRAMES_MS: i64 = 1500;
+/// How long the survey waits for the other addresses if a single server has answered.
+const SINGLE_SURVEY_MS: i64 = 1000;
 
 /// Identifies an address that the agent asks.
 pub(crate) type NodeKey = usize;
@@ -20,57 +35,103 @@ enum Rank {
     Leads,
 }
 
-#[derive(Default)]
-struct Node {
-    rank: Option<Rank>,
-    /// The time of the first question since its last answer.
-    asked_at: Option<Millis>,
+/// The questions since the last answer of a node.
+#[derive(Clone, Copy)]
+struct Silence {
+    since: Millis,
     /// When another node first answered after that.
     overtaken_at: Option<Millis>,
+    abandon_at: Millis,
     is_abandoned: bool,
 }
 
+#[derive(Default)]
+struct Node {
+    rank: Option<Rank>,
+    silence: Option<Silence>,
+    /// How long its last two answers have taken.
+    answer_ms: Option<[i64; 2]>,
+    /// It has served the data that the agent uses, and was not seen to serve others beside them.
+    is_own: bool,
+    /// Since when it serves other data.
+    differs_since: Option<Millis>,
+    is_surveyed: bool,
+}
+
+impl Node {
+    /// One slow answer does not change it.
+    fn usual_ms(&self) -> i64 {
+        self.answer_ms.map_or(0, |[earlier, last]| earlier.min(last).min(USUAL_MS_MAX))
+    }
+
+    fn patience_ms(&self) -> i64 {
+        PATIENCE_MS + 2 * self.usual_ms()
+    }
+}
+
 /// What the agent knows about the nodes.
+#[derive(Default)]
 pub(crate) struct Routing {
     nodes: BTreeMap<NodeKey, Node>,
+    /// The lower keys are those of the command line.
+    given: usize,
     best: Option<NodeKey>,
     leader: Option<Leader>,
+    has_leader_resigned: bool,
+    /// Set from the first answer of a leader until the survey has ended.
+    survey_until: Option<Millis>,
+    separate: Option<[NodeKey; 2]>,
     /// A node is abandoned after this time without an answer, even if no other node answers.
     silence_ms_max: i64,
 }
 
 impl Routing {
-    pub(crate) fn new(silence_ms_max: i64) -> Self {
-        Self { nodes: BTreeMap::new(), best: None, leader: None, silence_ms_max }
+    pub(crate) fn new(given: usize, silence_ms_max: i64) -> Self {
+        Self { given, silence_ms_max, ..Self::default() }
     }
 
     /// The agent sends a question to `key`, or tries to connect for that.
     pub(crate) fn asked(&mut self, key: NodeKey, now: Millis) {
-        self.nodes.entry(key).or_default().asked_at.get_or_insert(now);
+        let abandon_at = Millis(now.0 + self.silence_ms_max);
+        let silence = Silence { since: now, overtaken_at: None, abandon_at, is_abandoned: false };
+        self.nodes.entry(key).or_default().silence.get_or_insert(silence);
         self.decide(now);
     }
 
     /// The connection for questions has failed. The links to that node may still work.
     pub(crate) fn failed(&mut self, key: NodeKey, now: Millis) {
-        self.nodes.entry(key).or_default().rank = None;
+        let node = self.nodes.entry(key).or_default();
+        (node.rank, node.is_surveyed) = (None, self.leader.is_some());
         self.decide(now);
     }
 
     pub(crate) fn answered(&mut self, key: NodeKey, answer: Result<Leader, Refusal>, now: Millis) {
-        let before = self.nodes.remove(&key).and_then(|node| node.rank);
+        let node = self.nodes.entry(key).or_default();
+        let (before, asked_at) = (node.rank.take(), node.silence.take().map_or(now, |silence| silence.since));
+        let ms = now.since(asked_at);
+        node.answer_ms = Some([node.answer_ms.map_or(ms, |[_, last]| last), ms]);
+        let is_foreign = node.differs_since.is_some() && !node.is_own;
         let rank = match answer {
-            Ok(leader) if !self.follow(leader) => None,
+            Ok(leader) if !self.follow(key, leader, asked_at, now) => None,
+            Err(_) if is_foreign => None,
+            // The address that a member announces may belong to another server on this machine.
+            Err(Refusal::TooOld) if key >= self.given => None,
             Ok(Leader { is_forwarded: false, .. }) => Some(Rank::Leads),
             Ok(_) | Err(Refusal::TooOld) => Some(Rank::Forwards),
             Err(Refusal::Busy | Refusal::Denied) => before.max(Some(Rank::Refuses)),
             Err(Refusal::Unavailable) => None,
         };
         if rank.is_some() && matches!(answer, Ok(_) | Err(Refusal::TooOld)) {
-            for waiting in self.nodes.values_mut().filter(|node| node.asked_at.is_some()) {
-                waiting.overtaken_at.get_or_insert(now);
-            }
+            self.overtake(asked_at, answer.is_ok_and(|leader| leader.awaits_links), now);
         }
-        self.nodes.insert(key, Node { rank, ..Node::default() });
+        let node = self.nodes.entry(key).or_default();
+        (node.rank, node.is_surveyed) = (rank, self.leader.is_some());
+        self.decide(now);
+    }
+
+    /// `leader` has ended a link, because another node leads. New links wait for the next answer.
+    pub(crate) fn resigned(&mut self, leader: Leader, now: Millis) {
+        self.has_leader_resigned |= self.leader().is_some_and(|known| known.is_same(&leader));
         self.decide(now);
     }
 
@@ -90,100 +151,111 @@ impl Routing {
         self.leader
     }
 
+    /// A node that serves the data of the agent, if `key` serves others and is never used for that reason.
+    pub(crate) fn separate_from(&self, key: NodeKey) -> Option<NodeKey> {
+        self.nodes.get(&key).filter(|node| node.differs_since.is_some() && !node.is_own)?;
+        self.nodes.iter().find(|(_, node)| node.is_own).map(|(key, _)| *key)
+    }
+
+    /// Two addresses that share no locks, if the survey has found such. Then no node gets links.
+    pub(crate) fn separate(&self) -> Option<[NodeKey; 2]> {
+        self.separate
+    }
+
+    /// After this time, an answer of the node is late.
+    pub(crate) fn patience_ms(&self, key: NodeKey) -> i64 {
+        self.nodes.get(&key).map_or(PATIENCE_MS, Node::patience_ms)
+    }
+
     /// Whether a leader serves, and has not left a question unanswered since `asked_before`.
     pub(crate) fn is_served(&self, asked_before: Millis) -> bool {
-        let is_prompt = |node: &Node| node.asked_at.is_none_or(|at| at > asked_before);
-        self.nodes.values().any(|node| node.rank > Some(Rank::Refuses) && is_prompt(node))
+        let is_prompt = |node: &Node| node.silence.is_none_or(|silence| silence.since > asked_before);
+        self.survey_until.is_none()
+            && self.nodes.values().any(|node| node.rank > Some(Rank::Refuses) && is_prompt(node))
     }
 
     /// The nodes whose links must be given up, each with the time since which it is silent.
     pub(crate) fn abandoned(&self) -> impl Iterator<Item = (NodeKey, Millis)> {
-        self.nodes.iter().filter(|(_, node)| node.is_abandoned).filter_map(|(key, node)| Some((*key, node.asked_at?)))
+        self.nodes.iter().filter_map(|(key, node)| Some((*key, node.silence.filter(|it| it.is_abandoned)?.since)))
     }
 
-    /// Whether further answers may soon change a decision: no node serves, or one is silent since `asked_before`.
-    pub(crate) fn is_in_doubt(&self, asked_before: Millis) -> bool {
-        let is_late = |node: &Node| !node.is_abandoned && node.asked_at.is_some_and(|at| at <= asked_before);
+    /// Whether further answers may soon change a decision: no node serves, or one is late.
+    pub(crate) fn is_in_doubt(&self, now: Millis) -> bool {
+        let is_late =
+            |node: &Node| node.silence.is_some_and(|it| !it.is_abandoned && now.since(it.since) >= node.patience_ms());
         self.best.is_none() || self.nodes.values().any(is_late)
     }
 
-    /// Returns false for the late answer of an earlier leader, and for a server of another cluster.
-    fn follow(&mut self, leader: Leader) -> bool {
-        if let Some(known) = self.leader.filter(|known| !known.is_same(&leader)) {
-            let is_successor = leader.cluster == known.cluster && leader.term > known.term;
+    /// Returns false for the late answer of an earlier leader, and for a server with other data.
+    fn follow(&mut self, key: NodeKey, leader: Leader, asked_at: Millis, now: Millis) -> bool {
+        let known = *self.leader.get_or_insert_with(|| {
+            let ms = if leader.cluster == 0 { SINGLE_SURVEY_MS } else { AGENT_SILENCE_MS };
+            self.survey_until = Some(Millis(now.0 + ms));
+            leader
+        });
+        let (shares_locks, is_given) = (leader.shares_locks_with(&known), key < self.given);
+        if !shares_locks {
+            let node = self.nodes.entry(key).or_default();
+            node.differs_since.get_or_insert(now);
+            if !is_given || !node.is_own {
+                if is_given && self.survey_until.is_some() {
+                    self.separate = self.separate_from(key).map(|own| [own, key]);
+                }
+                return false;
+            }
+        }
+        if !known.is_same(&leader) {
+            let is_successor = shares_locks && leader.term > known.term;
             if !is_successor && self.nodes.values().any(|node| node.rank > Some(Rank::Refuses)) {
                 return false;
             }
-            for node in self.nodes.values_mut() {
-                if node.rank.take() == Some(Rank::Leads) {
-                    // No slow command explains its silence.
-                    node.overtaken_at = node.asked_at;
-                }
+            self.leave_leader(leader.awaits_links, now);
+        }
+        for (other, node) in &mut self.nodes {
+            if *other == key || !shares_locks && node.is_own {
+                (node.is_own, node.differs_since) = (true, None);
+            } else if is_given && node.differs_since.is_some_and(|since| since < asked_at) {
+                // Both have served at the same time.
+                node.is_own = false;
             }
         }
-        self.leader = Some(leader);
+        (self.leader, self.has_leader_resigned) = (Some(leader), false);
         true
     }
 
-    fn decide(&mut self, now: Millis) {
-        let has_passed = |since: Option<Millis>, ms| since.is_some_and(|since| now.since(since) >= ms);
+    fn leave_leader(&mut self, is_planned: bool, now: Millis) {
         for node in self.nodes.values_mut() {
-            if has_passed(node.overtaken_at, AGENT_SILENCE_MS) || has_passed(node.asked_at, self.silence_ms_max) {
-                (node.rank, node.is_abandoned) = (None, true);
+            if let (Some(Rank::Leads), Some(silence)) = (node.rank.take(), &mut node.silence) {
+                // No slow command explains its silence.
+                let at = if is_planned { now.0 + LAST_FRAMES_MS } else { silence.since.0 + AGENT_SILENCE_MS };
+                silence.abandon_at = silence.abandon_at.min(Millis(at));
             }
         }
-        let usable = self.nodes.iter().filter(|(_, node)| node.rank.is_some());
+    }
+
+    /// The leader has answered a question of `asked_at`. One answer proves nothing against the silent nodes, because
+    /// the leader may have stalled right after it.
+    fn overtake(&mut self, asked_at: Millis, is_planned: bool, now: Millis) {
+        for node in self.nodes.values_mut() {
+            let ms = node.usual_ms() + if is_planned { LAST_FRAMES_MS } else { AGENT_SILENCE_MS };
+            if let Some(silence) = &mut node.silence
+                && asked_at.since(*silence.overtaken_at.get_or_insert(now)) >= ms
+            {
+                silence.abandon_at = now;
+            }
+        }
+    }
+
+    fn decide(&mut self, now: Millis) {
+        for node in self.nodes.values_mut() {
+            if let Some(silence) = node.silence.as_mut().filter(|silence| silence.abandon_at <= now) {
+                (node.rank, silence.is_abandoned) = (None, true);
+            }
+        }
+        let has_heard_all = (0..self.given).all(|key| self.nodes.get(&key).is_some_and(|node| node.is_surveyed));
+        self.survey_until.take_if(|until| (has_heard_all || *until <= now) && self.separate.is_none());
+        let waits = self.survey_until.is_some() || self.has_leader_resigned;
+        let usable = self.nodes.iter().filter(|(_, node)| node.rank.is_some() && !waits);
         self.best = usable.max_by_key(|(key, node)| (node.rank, self.best == Some(**key))).map(|(key, _)| *key);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn answer(term: u64, is_forwarded: bool) -> Result<Leader, Refusal> {
-        Ok(Leader { cluster: 1, term, run: term, is_forwarded, ..Leader::default() })
-    }
-
-    /// Node 0 leads, and all three were asked again at the time 1000.
-    fn asked_cluster() -> Routing {
-        let mut routing = Routing::new(10_000);
-        (0..3).rev().for_each(|key| routing.answered(key, answer(1, key != 0), Millis(0)));
-        (0..3).for_each(|key| routing.asked(key, Millis(1000)));
-        assert_eq!(routing.best(), Some(0));
-        routing
-    }
-
-    #[test]
-    fn a_slow_command_moves_no_link() {
-        let mut routing = asked_cluster();
-        routing.answered(1, answer(1, true), Millis(5000));
-        assert_eq!((routing.best(), routing.abandoned().count()), (Some(0), 0));
-    }
-
-    #[test]
-    fn a_leader_that_only_other_nodes_reach_is_used_through_them() {
-        let mut routing = asked_cluster();
-        (1..3).for_each(|key| routing.answered(key, answer(1, true), Millis(1001)));
-        routing.asked(1, Millis(1001 + AGENT_SILENCE_MS));
-        assert_eq!((routing.best(), routing.abandoned().collect()), (Some(2), vec![(0, Millis(1000))]));
-        routing.answered(0, answer(1, false), Millis(3000));
-        assert_eq!((routing.best(), routing.abandoned().count()), (Some(0), 0));
-    }
-
-    #[test]
-    fn a_frozen_leader_is_left_at_the_first_answer_of_its_successor_and_its_late_answer_is_ignored() {
-        let mut routing = asked_cluster();
-        routing.answered(1, answer(2, false), Millis(1500));
-        assert_eq!((routing.best(), routing.abandoned().collect()), (Some(1), vec![(0, Millis(1000))]));
-        routing.answered(0, answer(1, false), Millis(1600));
-        assert_eq!(routing.best(), Some(1));
-    }
-
-    #[test]
-    fn all_links_end_after_a_long_silence() {
-        let mut routing = asked_cluster();
-        routing.asked(0, Millis(11_000));
-        assert_eq!((routing.best(), routing.abandoned().count()), (None, 3));
     }
 }

@@ -4,7 +4,8 @@ use super::address::Address;
 use super::arguments::{Servers, seconds};
 use super::client::Client;
 use super::outcome::{Exit, Outcome};
-use crate::agent::{self, ListenAddress, Options};
+use crate::agent::{self, ListenAddress, Listener, Options, StartError};
+use crate::config::Tls;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use std::net::{IpAddr, SocketAddr};
@@ -14,12 +15,14 @@ pub(super) const HELP: &str = "\
 Run one agent beside each application, and give the application only the address of --listen. It logs in as before.
 The agent has no user: it ignores REDISCLI_AUTH, and its URLs name no user, password or database.
 
-Exit code: 0 after SIGTERM or SIGINT, 64 for wrong usage, 69 if it cannot listen.
+Exit code: 0 after SIGTERM or SIGINT, 64 for wrong usage or URLs that share no locks, 69 if it cannot listen.
 
 Example:
   holdfast agent --listen 127.0.0.1:6379 --url redis://a,redis://b,redis://c";
 
 #[derive(Debug, Args)]
+#[command(mut_arg("cacert", |arg| arg.env("HOLDFAST_AGENT_CACERT")))]
+#[command(mut_arg("cert", |arg| arg.env("HOLDFAST_AGENT_CERT")), mut_arg("key", |arg| arg.env("HOLDFAST_AGENT_KEY")))]
 pub(super) struct AgentArguments {
     #[arg(help = "Where the application connects: IP:PORT, or unix://PATH. Repeat it for several addresses")]
     #[arg(long, value_name = "ADDRESS", env = "HOLDFAST_AGENT_LISTEN", value_delimiter = ',')]
@@ -36,6 +39,13 @@ pub(super) struct AgentArguments {
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_CONNECTION_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "10")]
     connection_timeout: Duration,
+    /// After a crash of the leader, subscribe again instead of closing subscribers. They can miss messages
+    #[arg(long, env = "HOLDFAST_AGENT_RESTORE_SUBSCRIPTIONS", value_parser = BoolishValueParser::new())]
+    restore_subscriptions: bool,
+    /// After SIGTERM, serve until all clients have left, but at most so long
+    #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_WAIT_FOR_CLIENTS", value_parser = seconds)]
+    #[arg(default_value = "0")]
+    wait_for_clients: Duration,
     /// Serve /healthz, /readyz and /metrics on this port, without a password
     #[arg(long, value_name = "PORT", env = "HOLDFAST_AGENT_HTTP_PORT")]
     http_port: Option<u16>,
@@ -48,6 +58,9 @@ pub(super) struct AgentArguments {
 
 pub(super) async fn run(arguments: AgentArguments) -> Result<Outcome, Outcome> {
     let AgentArguments { listen, request_timeout, connection_timeout, servers, .. } = arguments;
+    let unusable = |error| Exit::Unavailable.because(format_args!("cannot use the sockets of systemd: {error}"));
+    let (inherited, their_addresses) = Listener::inherit().map_err(unusable)?;
+    let listen = if inherited.is_empty() { listen } else { their_addresses };
     let (addresses, tls) = Client::new(&servers)?.into_parts();
     let has_login = |address: Address| address.user.is_some() || address.password.is_some() || address.db != 0;
     if servers.urls.iter().flat_map(|url| Address::parse(url)).any(has_login) {
@@ -67,6 +80,21 @@ pub(super) async fn run(arguments: AgentArguments) -> Result<Outcome, Outcome> {
         return Err(Exit::Usage.because(format_args!("{own} is the address of the agent: name the nodes with --url")));
     }
     let http = arguments.http_port.filter(|port| *port != 0).map(|port| SocketAddr::new(arguments.http_bind, port));
-    let ended = agent::run(Options { listen, nodes, tls, request_timeout, connection_timeout, http }).await;
-    ended.map(|()| Outcome::default()).map_err(|error| Exit::Unavailable.because(error))
+    let options = Options {
+        listen,
+        nodes,
+        tls: Tls { ca_cert_file: servers.cacert, cert_file: servers.cert, key_file: servers.key, ..Tls::default() },
+        restores_subscriptions: arguments.restore_subscriptions,
+        wait_for_clients: arguments.wait_for_clients,
+        request_timeout,
+        connection_timeout,
+        http,
+    };
+    match agent::run(options, tls, inherited).await {
+        Ok(()) => Ok(Outcome::default()),
+        Err(StartError::SeparateServers([one, other])) => Err(Exit::Usage.because(format_args!(
+            "{one} and {other} share no locks, because they are not nodes of one cluster. Correct --url or HOLDFAST_URL"
+        ))),
+        Err(StartError::Other(error)) => Err(Exit::Unavailable.because(error)),
+    }
 }

@@ -2,10 +2,10 @@
 //! listens (`peers.rs`). The leader adds the new address to the log, for members that the moved node does not find.
 
 use super::founding::{Answer, Statement};
-use super::resolver::resolve;
 use super::{Cluster, Leadership};
 use crate::config::NodeAddress;
 use crate::journal::NodeId;
+use crate::net::resolver::resolve;
 use crate::replication::MemberChange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

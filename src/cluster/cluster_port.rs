@@ -6,12 +6,12 @@
 use super::PeerStream;
 use super::connecting::is_own;
 use super::peers::{read_messages, write_frame};
-use super::resolver::resolve;
 use super::{Cluster, Purpose, forwarding, operations};
 use crate::config::Config;
 use crate::journal::NodeId;
 use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX};
 use crate::net::dispatcher::Dispatcher;
+use crate::net::resolver::resolve;
 use crate::net::tls::pace;
 use parking_lot::Mutex;
 use rand::TryRngCore;

@@ -1,12 +1,12 @@
 //! Opens and accepts connections between nodes, and runs the handshake of `authentication.rs` on them.
 
 use super::authentication::{Greeting, Greetings, MESSAGE_BYTES_MAX, Nonce, Refusal};
-use super::resolver::socket_addresses;
 use super::{Cluster, ClusterId, Purpose};
 use crate::config::NodeAddress;
 use crate::journal::NodeId;
 use crate::limits::PEER_HANDSHAKE_TIMEOUT;
 use crate::net::peer_stream::{PeerStream, Transport};
+use crate::net::resolver::socket_addresses;
 use crate::net::tls::PeerTls;
 use crate::planned_change::timeline::duration;
 use crate::planned_change::timeouts::{PROBE_PAUSE_MS, Timeouts};

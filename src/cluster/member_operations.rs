@@ -3,13 +3,13 @@
 use super::founding::{Answer, Statement, read_id};
 use super::members::REPLY_TIME;
 use super::operations::{OK, Operation, Request, Running};
-use super::resolver::refresh;
 use super::{Cluster, Leadership};
 use crate::command::{CommandError, args};
 use crate::config::NodeAddress;
 use crate::engine::EarlierData;
 use crate::journal::{NodeId, PeerStatus};
 use crate::limits::MEMBER_CHANGE_TIMEOUT;
+use crate::net::resolver::refresh;
 use crate::replication::{MemberChange, Members, NodeHandle};
 use crate::reply::Sink;
 use crate::resp::Encoder;

@@ -6,8 +6,8 @@
 //! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
 //! - `authentication.rs` lets two nodes prove that they know the shared secret; `connecting.rs` does this on a socket.
 //! - `cluster_port.rs` accepts the connections of other nodes.
-//! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved. `resolver.rs` looks up
-//!   their host names, and `names.rs` keeps these while DNS lags.
+//! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved. `names.rs` keeps
+//!   their host names while DNS lags.
 //! - `members.rs` follows the members of the cluster, which can change while it runs. `member_operations.rs` changes
 //!   them for an administrator.
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
@@ -47,7 +47,6 @@ mod peers;
 mod planned_change;
 mod processes;
 mod reports;
-mod resolver;
 mod restored_users;
 pub(crate) mod sentinel;
 mod shard;

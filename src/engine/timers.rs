@@ -7,7 +7,6 @@ use super::Engine;
 use super::persistence::SLICE_US;
 use crate::journal::WriteClass;
 use crate::replica::CLOCK_STEP_MS;
-use crate::session::Client;
 use crate::shrink::Shrink;
 use crate::time::Millis;
 
@@ -152,9 +151,7 @@ impl Engine {
         self.resume_deferred();
         self.request_link();
         self.storage().update_directory_locks();
-        for session in self.local.clients.take_abandoned(self.replica.now) {
-            self.disconnect(&mut Client::of(session));
-        }
+        self.drop_abandoned_sessions();
         if !self.local.debug.tick_paused {
             self.local.stats.sample_rates(&self.local.atomics, self.replica.clock.now_us());
             self.used_memory();

@@ -1,6 +1,7 @@
 //! The parsers of the agent's protocol, with the bytes of real links as samples.
 
 use super::Target;
+use crate::agent_protocol::control::Control;
 use crate::agent_protocol::relay::Phase;
 use crate::config::Config;
 use crate::journal::Memory;
@@ -39,7 +40,9 @@ fn record(stage: &mut Stage, client: &mut AgentClient) -> (Vec<u8>, Vec<u8>) {
 pub(super) fn agent_requests() -> Target {
     let (mut stage, mut client) = after_a_fault();
     let (requests, _) = record(&mut stage, &mut client);
-    Target::new(vec![requests, b"AGENT LEADER\r\nAGENT BYE\r\n".to_vec()], move |input| {
+    let mut drain = Vec::new();
+    Control::Drain(500, &client.relay.id.0).write(&mut drain);
+    Target::new(vec![requests, drain, b"AGENT LEADER\r\nAGENT BYE\r\n".to_vec()], move |input| {
         let mut link = Link::open(&mut stage);
         link.to_server = input.to_vec();
         link.serve(&mut stage);

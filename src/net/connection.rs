@@ -107,7 +107,7 @@ impl Connection {
     /// round. Ready when the caller must call [`Connection::end`].
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.session().has(SessionFlags::CLOSE_AFTER_REPLY) {
-            if matches!(self.session().attachment(), Attachment::Leaving(_)) {
+            if matches!(self.session().attachment(), Attachment::Leaving(_)) || self.session().releases_socket() {
                 return Poll::Ready(());
             }
             self.closing = true;
@@ -115,7 +115,7 @@ impl Connection {
         if !self.is_at_rest() && self.poll_requests(cx).is_pending() && !self.is_at_rest() {
             return Poll::Pending;
         }
-        if self.session().try_fix() || self.session().has(SessionFlags::KILLED) {
+        if self.session().try_fix() || self.session().has(SessionFlags::KILLED) || self.session().releases_socket() {
             return Poll::Ready(());
         }
         // The next leader has the session, and must learn of the end. The engine wakes the connection.
@@ -219,11 +219,15 @@ impl Connection {
 
     /// Removes the connection from this server: it closes, or leaves for another leader.
     pub(super) fn end(mut self) {
-        let Attachment::Leaving(handover) = self.session().attachment() else { return self.close() };
+        let is_expected = match self.session().attachment() {
+            _ if self.session().releases_socket() => true,
+            Attachment::Leaving(handover) => handover.is_some(),
+            _ => return self.close(),
+        };
         self.set_unauthenticated_bytes(0);
         // A killed connection may lack replies.
         let is_killed = self.session().has(SessionFlags::KILLED);
-        if handover.is_none() && (self.closing || is_killed) {
+        if !is_expected && (self.closing || is_killed) {
             return self.shared.remove_link(&self.link);
         }
         let input_bytes_max = self.query_buffer_limit();

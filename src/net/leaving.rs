@@ -1,10 +1,21 @@
 //! What an I/O thread gives up when a connection leaves for another leader. `cluster/planned_change/` brings it there.
 
+use super::Shared;
 use super::link::Link;
 use super::stream::Reader;
-use crate::session::Resumption;
+use crate::planned_change::timeline::{REPLY_PAUSE_MS, duration};
+use crate::session::{Resumption, SessionFlags};
 use borsh::{BorshDeserialize, BorshSerialize};
+use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncWriteExt, copy, sink};
+use tokio::select;
+use tokio::time::{sleep, timeout};
+
+/// How long an agent may take to close a link that has ended. A close with unread input could destroy the last frames.
+const LINGER: Duration = Duration::from_millis(500);
 
 /// What a connection takes from one leader to the next.
 #[derive(Default, BorshSerialize, BorshDeserialize)]
@@ -22,4 +33,34 @@ pub(crate) struct LeavingConnection {
     pub(crate) departure: Departure,
     /// The query buffer limit of the client.
     pub(crate) input_bytes_max: usize,
+}
+
+impl LeavingConnection {
+    /// Sends the last output of a link with [`SessionFlags::LINK_ENDS`], and closes it. The agent sends the remaining
+    /// requests again on its next link.
+    pub(crate) async fn end_link(self, shared: &Shared) -> io::Result<()> {
+        let Self { link, mut reader, .. } = self;
+        let (session, mut writer, _permit) = link.into_parts().await;
+        let mut output = session.take_last_output().unwrap_or_default();
+        let send = async {
+            while !output.is_empty() {
+                match output.ready(shared.commits.committed()) {
+                    // The journal may have lost entries.
+                    _ if session.has(SessionFlags::KILLED) => return Err(io::ErrorKind::ConnectionAborted.into()),
+                    [] => sleep(duration(REPLY_PAUSE_MS)).await,
+                    ready => {
+                        let count = writer.write_all(ready).await.map(|()| ready.len())?;
+                        output.advance(count);
+                    }
+                }
+            }
+            writer.flush().await
+        };
+        let (mut send, mut discard) = (pin!(send), pin!(async { copy(&mut reader, &mut sink()).await }));
+        select! {
+            sent = &mut send => sent?,
+            _ = &mut discard => return send.await,
+        }
+        timeout(LINGER, discard).await?.map(drop)
+    }
 }

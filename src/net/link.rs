@@ -66,6 +66,9 @@ impl Link {
             outbox.drop_all();
             return Flushed::Closed;
         }
+        if self.session.has(SessionFlags::LINK_ENDS) {
+            return Flushed::Done;
+        }
         let committed = shared.commits.committed();
         loop {
             let ready = outbox.ready(committed);

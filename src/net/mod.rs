@@ -6,7 +6,7 @@
 //!
 //! - Sockets: `stream.rs` has those of clients, `peer_stream.rs` those between nodes. `tcp_io.rs`, `tls/`,
 //!   `checked_stream.rs`, `multiplexer/` and `frames.rs` carry their bytes. `endpoint.rs` connects to a server as a
-//!   client.
+//!   client. `resolver.rs` looks up host names.
 //! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`threads.rs`,
 //!   `event_loop.rs`). `connection.rs` reads it, `link.rs` writes to it, and `leaving.rs` gives it up to a new leader.
 //! - The engine: `engine_lock.rs` locks it, `commit_watch.rs` follows its journal, and `timer.rs` wakes it.
@@ -24,6 +24,7 @@ pub(crate) mod limiter;
 pub(crate) mod link;
 pub(crate) mod multiplexer;
 pub(crate) mod peer_stream;
+pub(crate) mod resolver;
 pub(crate) mod stream;
 mod tcp_io;
 pub(crate) mod threads;
@@ -140,8 +141,10 @@ impl Shared {
 
     /// Removes a connection that leaves for another leader.
     pub(crate) fn remove_link(&self, link: &Arc<Link>) {
+        // The next link of an agent may continue the session on this leader.
+        let stays = link.session.is_detached();
         // The session may be back already, if this node leads again.
-        self.registry.remove_if(&link.session.id, |_, session| Arc::ptr_eq(session, &link.session));
+        self.registry.remove_if(&link.session.id, |_, session| Arc::ptr_eq(session, &link.session) && !stays);
         self.links.remove_if(&link.session.id, |_, known| Arc::ptr_eq(known, link));
     }
 

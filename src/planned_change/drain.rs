@@ -1,10 +1,14 @@
-//! On the leader: brings a connection to rest before it closes, because its node stops.
+//! On the leader: brings a connection to rest before it closes, because its node or its agent stops.
 //!
 //! A request that is on its way while the connection closes gets no reply. So a connection closes when its client sends
 //! nothing: right after a reply, or after a time of silence. The flags of its session say how far it has come.
+//!
+//! An anonymous client must get no reply that makes it subscribe while its subscriber is closed. With a node, that
+//! connection closes first, and another node replaces it at once. The next agent starts only after the drain, so there
+//! it closes last.
 
 use super::libraries::{is_anonymous, is_anonymous_subscriber, repeats_refused_batch, resends_after_close};
-use super::timeline::{DRAIN_DELAY_MS, DRAIN_MS_MAX, DRAIN_REST_MS, DRAIN_SUBSCRIBERS_MS, after};
+use super::timeline::{DRAIN_AGENT_DELAY_MS, DRAIN_DELAY_MS, DRAIN_MS_MAX, DRAIN_REST_MS, DRAIN_SUBSCRIBERS_MS, after};
 use crate::session::{Session, SessionFlags};
 use crate::time::Millis;
 use std::collections::BTreeMap;
@@ -28,11 +32,14 @@ pub(crate) enum Progress {
     LeaderChanges,
 }
 
-/// The drains of all nodes.
+/// The drains of all nodes and agents.
 #[derive(Default)]
 pub(crate) struct Drains {
     /// Until when the writes of the anonymous clients at each address wait, because a subscriber must be replaced.
-    delays: BTreeMap<IpAddr, Millis>,
+    /// The clients of an agent count as another address.
+    delays: BTreeMap<(IpAddr, bool), Millis>,
+    /// When a stopping agent last had an anonymous client that is no subscriber.
+    other_link_at: Millis,
 }
 
 impl Drains {
@@ -44,11 +51,13 @@ impl Drains {
         now: Millis,
         has_output: bool,
     ) -> Option<Step> {
-        if session.is_link() {
-            // The agent continues the connection through another node.
-            return Some(Step::Close);
-        }
         let (is_delayed, drained_ms) = (session.has(SessionFlags::PAUSED), now.since(start));
+        if session.is_link() && session.has(SessionFlags::DRAINING) && is_anonymous(session) {
+            if is_anonymous_subscriber(session) && !session.has(SessionFlags::PAUSED | SessionFlags::BLOCKED) {
+                return self.close_last(session, start, now);
+            }
+            self.other_link_at = now;
+        }
         let is_quiet = match is_anonymous_subscriber(session) {
             // Messages do not count: a new subscriber gets those that it needs.
             true => drained_ms >= DRAIN_SUBSCRIBERS_MS,
@@ -65,11 +74,23 @@ impl Drains {
         }
     }
 
+    fn close_last(&mut self, subscriber: &Session, start: Millis, now: Millis) -> Option<Step> {
+        let alone_since = self.other_link_at.clamp(start, after(start, DRAIN_MS_MAX));
+        (now.since(alone_since) >= DRAIN_REST_MS).then(|| {
+            self.delay_address(subscriber, after(now, DRAIN_AGENT_DELAY_MS));
+            Step::Close
+        })
+    }
+
+    fn delay_address(&mut self, subscriber: &Session, until: Millis) {
+        self.delays.extend(subscriber.ip().map(|ip| ((ip, subscriber.is_link()), until)));
+    }
+
     fn begin(&mut self, session: &Session, now: Millis) {
         session.set_flags(SessionFlags::DRAINING | SessionFlags::INTERRUPTED);
         session.assign_flags(SessionFlags::REFUSED, is_anonymous(session));
-        if let Some(ip) = session.ip().filter(|_| is_anonymous_subscriber(session)) {
-            self.delays.insert(ip, after(now, DRAIN_DELAY_MS));
+        if is_anonymous_subscriber(session) && !session.is_link() {
+            self.delay_address(session, after(now, DRAIN_DELAY_MS));
         }
     }
 
@@ -82,9 +103,8 @@ impl Drains {
     #[cold]
     fn has_delay_for(&self, session: &Session) -> bool {
         !session.has(SessionFlags::DRAINING)
-            && !session.is_link()
             && is_anonymous(session)
-            && session.ip().is_some_and(|ip| self.delays.contains_key(&ip))
+            && session.ip().is_some_and(|ip| self.delays.contains_key(&(ip, session.is_link())))
     }
 
     /// When the next of these delays ends.

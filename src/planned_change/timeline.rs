@@ -89,6 +89,8 @@ limits! {
         /// The writes of clients that name no library wait this long if they have the address of such a subscriber, so
         /// that it can subscribe again first. So do their drained pipelines.
         const DRAIN_DELAY_MS: i64 = 700;
+        /// An agent that stops closes such a subscriber last. Then the writes through the next agent wait this long.
+        const DRAIN_AGENT_DELAY_MS: i64 = 1500;
         /// After this time the drain closes all connections, after the replies to the requests that have run.
         const DRAIN_MS_MAX: i64 = 1000;
     }
@@ -137,6 +139,7 @@ const _: () = {
     assert!(DRAIN_REST_MS + DRAIN_PAUSE_MS < CLIENT_RETRY_MS_MIN, "a refused client comes to rest before it retries");
     assert!(DRAIN_REST_MS < DRAIN_DELAY_MS, "idle connections are replaced before delayed requests run");
     assert!(DRAIN_DELAY_MS + DRAIN_REST_MS < DRAIN_MS_MAX, "a delayed connection can still come to rest");
+    assert!(DRAIN_AGENT_DELAY_MS < CLIENT_TIMEOUT_MS);
     assert!(DRAIN_DELAY_MS < CLIENT_TIMEOUT_MS, "no client repeats a request that is still delayed");
 };
 

@@ -1,19 +1,22 @@
 //! [`AgentLink`]: what a session has in addition if its connection is the link of an agent (`agent_protocol/`).
 
-use super::{Client, Muted, Session, SessionFlags};
-use crate::agent_protocol::control::{Attach, Control, Hold, IdHash};
+use super::{Client, Muted, Outbox, Session, SessionFlags};
+use crate::agent_protocol::control::{Attach, Control, Hold, IdHash, LinkOptions};
 use crate::agent_protocol::frame::{ReplyFlags, Stamp};
 use crate::agent_protocol::replies::Replies;
 use crate::limits::AGENT_STATE_BYTES_MAX;
+use borsh::{BorshDeserialize, BorshSerialize};
 use parking_lot::{Mutex, MutexGuard};
 
 /// What the agent has for restoring a connection.
+#[derive(Clone, Default, BorshSerialize, BorshDeserialize)]
 pub(crate) enum LinkState {
     /// The first `settings_bytes` restore all but the session locks.
     Requests { bytes: Vec<u8>, settings_bytes: usize },
     /// No requests can restore the connection.
     Fixed,
     /// The next reply must describe the connection.
+    #[default]
     Outdated,
 }
 
@@ -46,6 +49,7 @@ impl LinkState {
 }
 
 /// The server's side of a link.
+#[derive(Default)]
 pub(crate) struct AgentLink {
     pub(crate) id: IdHash,
     /// The agent has the replies to so many requests.
@@ -56,6 +60,12 @@ pub(crate) struct AgentLink {
     pub(crate) last_repeated: u64,
     /// The requests restore the connection. They have no number and no reply.
     pub(crate) is_restoring: bool,
+    /// The session has all the state of the connection, so it can be handed over.
+    pub(crate) is_complete: bool,
+    /// See [`LinkOptions`].
+    pub(crate) restores_subscriptions: bool,
+    /// See [`SessionFlags::LINK_ENDS`].
+    pub(super) last_output: Option<Box<Outbox>>,
     /// How long the next request has been blocked on earlier links.
     pub(crate) waited_ms: u32,
     pub(crate) state: LinkState,
@@ -75,7 +85,7 @@ pub(crate) struct AgentLink {
 
 impl Session {
     /// Makes this connection a link whose requests up to `last` have run. From now on its output has frames.
-    pub(crate) fn become_link(&self, attach: &Attach, last: u64, stamp: Stamp) {
+    pub(crate) fn become_link(&self, attach: &Attach, options: Option<LinkOptions>, last: u64, stamp: Stamp) {
         let is_restoring = attach.sent > 0;
         let link = AgentLink {
             id: attach.id.hash(),
@@ -83,23 +93,27 @@ impl Session {
             unlogged: Replies::after(last),
             last_repeated: attach.sent,
             is_restoring,
-            waited_ms: 0,
+            is_complete: !is_restoring,
+            restores_subscriptions: options.is_some_and(|it| it.restores_subscriptions),
             state: if is_restoring {
                 LinkState::Outdated
             } else {
                 LinkState::Requests { bytes: Vec::new(), settings_bytes: 0 }
             },
-            locks_version: 0,
-            has_hidden_login: false,
-            flags: ReplyFlags::empty(),
-            db: 0,
-            queued: 0,
             stamp,
-            members_version: 0,
+            ..AgentLink::default()
         };
+        if options.is_none() {
+            // For an older agent, a planned change takes the path of a crash.
+            self.try_fix();
+        }
+        // The drain of a node may have taken it for a client, and the session can outlast that node.
+        self.clear_flags(SessionFlags::DRAINING | SessionFlags::REFUSED | SessionFlags::INTERRUPTED);
+        self.set_link(link);
+    }
+
+    pub(super) fn set_link(&self, link: AgentLink) {
         assert!(self.agent_link.set(Box::new(Mutex::new(link))).is_ok(), "a link refuses ATTACH");
-        // Each planned change takes the path of a crash: the link closes, and the agent opens another one.
-        self.try_fix();
         self.outbox.lock().use_frames();
         self.clear_flags(SessionFlags::USER_CHOSEN);
     }

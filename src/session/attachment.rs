@@ -29,6 +29,8 @@ pub(crate) enum Attachment {
     Detached(HandoverId),
     /// The session is still detached, and already part of the next handover.
     PassedOn(HandoverId),
+    /// The connection is a new link of an agent. It leaves its own session for this detached one.
+    Joining(HandoverId, ClientId),
 }
 
 /// Why a connection does not get its session.
@@ -52,6 +54,11 @@ impl Session {
         *attachment
     }
 
+    /// Whether the session waits for its connection.
+    pub(crate) fn is_detached(&self) -> bool {
+        matches!(self.attachment(), Attachment::Detached(_) | Attachment::PassedOn(_))
+    }
+
     /// Keeps the session out of all handovers. False if it is part of one already.
     pub(crate) fn try_fix(&self) -> bool {
         self.change_attachment(|it| if it == Attachment::Movable { Attachment::Fixed } else { it }) == Attachment::Fixed
@@ -59,7 +66,7 @@ impl Session {
 }
 
 /// What a connection needs to continue on another leader: the name of its session, and its [`Client`].
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Resumption {
     handover: HandoverId,
     id: ClientId,
@@ -87,7 +94,14 @@ impl Resumption {
     /// `None` if the session of `client` has not left with a handover.
     pub(crate) fn of(client: Client, has_ended: bool) -> Option<Self> {
         let Client { session, db, muted, transaction, watched, .. } = client;
-        let Attachment::Leaving(Some(handover)) = session.attachment() else { return None };
+        let handover = match session.attachment() {
+            Attachment::Leaving(Some(handover)) => handover,
+            // The agent may wait for output. The session of a link has the other fields.
+            Attachment::Joining(handover, id) => {
+                return Some(Self { handover, id, is_blocked: true, ..Self::default() });
+            }
+            _ => return None,
+        };
         let transaction = transaction.map(|transaction| {
             let Transaction { queue, selected_db, aborted, .. } = *transaction;
             QueuedRequests { queue, selected_db, aborted }
@@ -113,6 +127,9 @@ impl Resumption {
             Attachment::PassedOn(_) => return Err(ResumeError::Later),
             _ => return Err(ResumeError::Unknown),
         }
+        if session.is_link() {
+            return Ok(Client::of(session));
+        }
         // The keys may have changed while the session was detached.
         session.assign_flags(SessionFlags::WATCH_BROKEN, self.watches);
         let transaction = self.transaction.clone().map(|QueuedRequests { queue, selected_db, aborted }| {
@@ -123,14 +140,21 @@ impl Resumption {
 }
 
 impl Client {
-    /// A client with the user, the protocol and the options that `session` shows.
+    /// A client with the user, the protocol and the options that `session` shows. That of a link also has its
+    /// database and its flags.
     pub(crate) fn of(session: Arc<Session>) -> Self {
         let (flags, user) = (session.flags(), session.info.lock().user.clone());
-        Self {
+        let link = session.is_link().then(|| session.link()).map(|link| (link.db, link.flags));
+        let mut client = Self {
             user,
             resp3: flags.contains(SessionFlags::RESP3),
             no_touch: flags.contains(SessionFlags::NO_TOUCH),
             ..Self::new(session, !flags.contains(SessionFlags::NOT_LOGGED_IN))
+        };
+        if let Some((db, flags)) = link {
+            client.db = db;
+            client.restore_flags(flags);
         }
+        client
     }
 }

@@ -10,6 +10,7 @@ mod agent_link;
 mod attachment;
 mod client;
 mod client_info;
+mod link_move;
 mod memory;
 mod outbox;
 
@@ -18,6 +19,7 @@ pub(crate) use attachment::{Attachment, HandoverId, ResumeError, Resumption};
 pub use client::{Client, Muted, SyncOptions, Transaction, WatchedKey, WatchedKeys};
 pub(crate) use client_info::ip_of;
 pub use client_info::{Activity, ClientInfo, SharedActivity};
+pub(crate) use link_move::HandedLink;
 pub use outbox::{Outbox, Verdict};
 
 use crate::config::{OutputLimit, OutputLimits};
@@ -93,6 +95,8 @@ bitflags::bitflags! {
 
 /// The flags that only the link of an agent needs.
 impl SessionFlags {
+    /// The socket of the link must end after [`Session::take_last_output`]. The outbox belongs to the next link.
+    pub(crate) const LINK_ENDS: Self = Self::from_bits_retain(1 << 28);
     /// The server closes the connection on purpose, so the agent must not continue it on another link.
     pub(crate) const DISMISSED: Self = Self::from_bits_retain(1 << 29);
     /// The client of the agent has left.
@@ -101,7 +105,7 @@ impl SessionFlags {
     pub(crate) const USER_CHOSEN: Self = Self::from_bits_retain(1 << 31);
 }
 
-const _: () = assert!(SessionFlags::all().bits() < SessionFlags::DISMISSED.bits(), "each flag has its own bit");
+const _: () = assert!(SessionFlags::all().bits() < SessionFlags::LINK_ENDS.bits(), "each flag has its own bit");
 
 /// The shared half of a connection.
 pub struct Session {

@@ -5,7 +5,7 @@ use crate::agent_protocol::control::{ConnectionId, write_request};
 use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
 use crate::engine::Flow;
 use crate::resp::{Limits, Parsed, Parser};
-use crate::session::{Client, Registry, SessionFlags};
+use crate::session::{Attachment, Client, Outbox, Registry, Resumption, SessionFlags};
 use crate::time::Millis;
 use std::sync::Arc;
 
@@ -17,14 +17,21 @@ pub(crate) struct Link {
     /// `None` once the server has closed it.
     client: Option<Client>,
     sessions: Arc<Registry>,
+    /// See `Session::take_last_output`.
+    last_output: Option<Outbox>,
 }
 
 impl Link {
     pub(crate) fn open(stage: &mut Stage) -> Self {
         stage.open("link");
         let client = stage.connections.by_name.remove("link").expect("it was just opened").client;
-        client.session.try_fix();
-        Self { to_server: Vec::new(), to_agent: Vec::new(), client: Some(client), sessions: stage.engine.sessions() }
+        Self {
+            to_server: Vec::new(),
+            to_agent: Vec::new(),
+            client: Some(client),
+            sessions: stage.engine.sessions(),
+            last_output: None,
+        }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -43,7 +50,8 @@ impl Link {
         let session = Arc::clone(&client.session);
         let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED | SessionFlags::CLOSE_AFTER_REPLY;
         let (mut parser, mut has_turn) = (Parser::new(), false);
-        while !session.has(waits | SessionFlags::KILLED)
+        while self.last_output.is_none()
+            && !session.has(waits | SessionFlags::KILLED)
             && let Ok(Parsed::Request { consumed }) = parser.parse(&self.to_server, &Limits::default())
         {
             let argv: Vec<_> = parser.args().iter().map(|at| &parser.source(&self.to_server)[at.clone()]).collect();
@@ -57,7 +65,10 @@ impl Link {
         if has_turn {
             engine.finish_turn(client);
         }
-        let mut outbox = session.outbox.lock();
+        self.last_output = self.last_output.take().or_else(|| session.take_last_output());
+        let ends = self.last_output.is_some() || session.has(SessionFlags::CLOSE_AFTER_REPLY);
+        let mut own = session.outbox.lock();
+        let outbox = self.last_output.as_mut().unwrap_or(&mut own);
         while !session.has(SessionFlags::KILLED)
             && let ready @ [_, ..] = outbox.ready(engine.committed_ticket())
         {
@@ -65,15 +76,20 @@ impl Link {
             let count = ready.len();
             outbox.advance(count);
         }
-        if session.has(SessionFlags::KILLED) || session.has(SessionFlags::CLOSE_AFTER_REPLY) && outbox.is_empty() {
-            drop(outbox);
+        let has_ended = session.has(SessionFlags::KILLED) || ends && outbox.is_empty();
+        drop(own);
+        if matches!(session.attachment(), Attachment::Joining(..)) {
+            self.sessions.remove(&session.id);
+            self.client = self.client.take().and_then(|own| Resumption::of(own, false)?.resume(&self.sessions).ok());
+        } else if has_ended {
             self.close(stage);
         }
     }
 
     /// The server notices the end of the link.
     pub(crate) fn close(&mut self, stage: &mut Stage) {
-        if let Some(mut client) = self.client.take() {
+        let has_session = |it: &Client| self.last_output.is_none() && it.session.take_last_output().is_none();
+        if let Some(mut client) = self.client.take().filter(has_session) {
             client.session.set_flags(SessionFlags::KILLED);
             self.sessions.remove(&client.session.id);
             stage.engine.disconnect(&mut client);
@@ -145,7 +161,7 @@ impl AgentClient {
     pub(crate) fn read(&mut self, bytes_max: usize) {
         let Some(link) = &mut self.link else { return };
         self.relay.receive_from_link(link.to_agent.drain(..bytes_max.min(link.to_agent.len())).as_slice(), self.now);
-        if link.is_closed() && link.to_agent.is_empty() {
+        if link.is_closed() && link.to_agent.is_empty() || self.relay.phase() == Phase::Detached {
             self.cut();
         }
     }

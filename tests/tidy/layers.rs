@@ -161,7 +161,7 @@ const MODULES: &[(&str, &[&str])] = &[
         ],
     ),
     // `server` has the log, and the protocol of systemd.
-    ("agent", &["time", "config", "agent_protocol", "net", "server"]),
+    ("agent", &["time", "config", "agent_protocol", "planned_change", "net", "server"]),
     // `net` reads certificates, and `config` has the texts of system errors. `rdb` checks a backup, and `lock` has
     // conventions that clients share with the server.
     ("cli", &["platform", "time", "config", "value", "lock", "status", "rdb", "net", "agent"]),

@@ -1,7 +1,9 @@
 //! What a [`Relay`] does with the bytes from its link.
 
 use super::{Phase, Relay};
-use crate::agent_protocol::frame::{CloseReason, HEADER_BYTES, Header, Kind, Leader, Received, Refusal, ReplyFlags};
+use crate::agent_protocol::frame::{
+    CloseReason, HEADER_BYTES, Header, Kind, Leader, Moved, Received, Refusal, ReplyFlags,
+};
 use crate::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
 use crate::time::Millis;
 
@@ -59,6 +61,7 @@ impl Relay {
         self.link.passing_bytes = header.output_bytes;
         let is_attaching = self.phase == Phase::Attaching;
         let expects_reply = self.answered < if is_attaching { self.sent } else { self.link.sent };
+        let moved = self.moved.take_if(|_| matches!(header.kind, Kind::Reply | Kind::Leader));
         match header.kind {
             Kind::Reply | Kind::Blocked if !expects_reply => return None,
             Kind::Reply => {
@@ -78,7 +81,16 @@ impl Relay {
             }
             Kind::Message => {}
             Kind::Stamp => self.stamp = borsh::from_slice(note).ok()?,
-            Kind::Leader if is_attaching => self.resume(borsh::from_slice(note).ok()?, now),
+            Kind::Leader if is_attaching && header.flags.contains(ReplyFlags::CONTINUES) => {
+                self.continue_session(borsh::from_slice(note).ok()?, moved?.taken);
+            }
+            Kind::Leader if is_attaching => self.resume(borsh::from_slice(note).ok()?, moved.is_some(), now),
+            Kind::Moved => {
+                let is_valid = |moved: &Moved| !is_attaching && (self.answered..=self.link.sent).contains(&moved.taken);
+                let moved = borsh::from_slice(note).ok().filter(is_valid)?;
+                (self.report.has_leader_resigned, self.moved) = (moved.has_resigned, Some(Box::new(moved)));
+                self.link_lost(now);
+            }
             Kind::Leader => {}
             Kind::Members => self.report.members = Some(borsh::from_slice(note).ok()?),
             Kind::Close => self.phase = Phase::Closed(borsh::from_slice(note).ok()?),
@@ -87,7 +99,13 @@ impl Relay {
     }
 
     fn read_refusal(&mut self, error: &[u8], now: Millis) {
-        match Refusal::of(error) {
+        let refusal = Refusal::of(error);
+        // During a slow script, a server accepts a new client if it knows the request.
+        let is_unknown =
+            error[1..].starts_with(Refusal::UNKNOWN_REQUEST.as_bytes()) || refusal == Refusal::Busy && self.sent == 0;
+        let was_plain = std::mem::replace(&mut self.link.is_plain, true);
+        match refusal {
+            _ if is_unknown && !was_plain => self.attach(),
             Refusal::TooOld if self.sent == 0 => {
                 let requests = std::mem::take(&mut self.requests);
                 requests.after(0).chain([&*requests.unparsed]).for_each(|bytes| self.to_link.push(bytes));
@@ -99,16 +117,26 @@ impl Relay {
         }
     }
 
+    /// The link has the session of the last one, which lacks only the open transaction.
+    fn continue_session(&mut self, leader: Leader, taken: u64) {
+        (self.phase, self.link.sent, self.leader) = (Phase::Serving, taken, Some(leader));
+        self.report.repeated_requests += self.sent - taken;
+        if self.is_in_transaction() {
+            self.saved.write_transaction(0, &mut self.to_link);
+        }
+    }
+
     /// The leader has sent all receipts. So the open requests have not run, and no earlier link can run them.
-    fn resume(&mut self, leader: Leader, now: Millis) {
+    fn resume(&mut self, leader: Leader, is_planned: bool, now: Millis) {
         let is_other_leader = self.leader.replace(leader).is_some_and(|before| !before.is_same(&leader));
         let repeated = self.sent - self.answered;
-        if self.saved.flags.contains(ReplyFlags::FIXED) {
+        if self.was_fixed || self.saved.flags.contains(ReplyFlags::FIXED) {
             self.phase = Phase::Closed(CloseReason::State);
         } else if self.request_deadline().is_some_and(|deadline| deadline <= now) {
             self.sent = self.answered;
             self.give_up();
-        } else if is_other_leader && repeated > 0 && std::mem::replace(&mut self.is_second_leader, true) {
+        } else if is_other_leader && !is_planned && repeated > 0 && std::mem::replace(&mut self.is_second_leader, true)
+        {
             // The request may be what ends one leader after the other.
             self.phase = Phase::Closed(CloseReason::Unrepeatable);
         } else {

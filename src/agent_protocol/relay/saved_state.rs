@@ -34,7 +34,14 @@ impl SavedState {
 
     /// Appends all that restores the connection. See [`Resume::waited_ms`].
     pub(super) fn write(&self, waited_ms: u32, out: &mut Buffer) {
-        [&*self.login, &self.state, &self.transaction].into_iter().for_each(|requests| out.push(requests));
+        out.push(&self.login);
+        out.push(&self.state);
+        self.write_transaction(waited_ms, out);
+    }
+
+    /// Appends the last part of that.
+    pub(super) fn write_transaction(&self, waited_ms: u32, out: &mut Buffer) {
+        out.push(&self.transaction);
         Control::Resume(Resume { flags: self.flags, waited_ms }).write(out.end());
     }
 }

@@ -66,6 +66,10 @@ pub(crate) async fn route_leaving(dispatcher: Arc<Dispatcher>, cluster: Arc<Clus
         let (dispatcher, cluster) = (Arc::clone(&dispatcher), Arc::clone(&cluster));
         dispatcher.shared.remove_link(&connection.link);
         tokio::spawn(async move {
+            if connection.link.session.has(SessionFlags::LINK_ENDS) {
+                // After a failure, the agent restores the connection as after a crash.
+                return drop(timeout(duration(HANDOVER_MS_MAX), connection.end_link(&dispatcher.shared)).await);
+            }
             // After this time, the new leader has given up the session.
             match timeout(duration(HANDOVER_MS_MAX), connection.leave()).await.unwrap_or_else(|ended| Err(ended.into()))
             {

@@ -52,10 +52,11 @@ impl BusyHandler {
     fn run_control(&self, running: &mut RunningScript, client: &Client, argv: Argv<'_>, reply: &mut Vec<u8>) -> Flow {
         match Control::parse(argv) {
             Some(control) if run_on_link(&client.session, &control) => {}
+            Some(Control::Move | Control::Drain(..)) => {}
             _ if client.session.is_link() => return close(reply, CloseReason::Protocol),
             // A new client needs no receipts, and may have come for SCRIPT KILL.
-            Some(Control::Attach(attach)) if attach.sent == 0 && can_become_link(client) => {
-                client.session.become_link(&attach, 0, Stamp::default());
+            Some(Control::Attach(attach, options)) if attach.sent == 0 && can_become_link(client) => {
+                client.session.become_link(&attach, options, 0, Stamp::default());
                 running.deferred.push(Deferred::Link(Arc::clone(&client.session)));
                 write_note(reply, Kind::Leader, &Leader { must_log_in: self.must_log_in(client), ..Leader::default() });
             }

@@ -1,8 +1,8 @@
 //! Answers the requests `AGENT ..`.
 
 use super::close;
-use crate::agent_protocol::control::{Attach, Control, IdHash};
-use crate::agent_protocol::frame::{CloseReason, Kind, Leader, Refusal, Stamp, write_note};
+use crate::agent_protocol::control::{Attach, Control, IdHash, LinkOptions};
+use crate::agent_protocol::frame::{CloseReason, Kind, Leader, Refusal, ReplyFlags, Stamp, write_note};
 use crate::config::Fsync;
 use crate::engine::{Engine, Flow};
 use crate::journal::WriteClass;
@@ -14,8 +14,6 @@ use crate::resp::Encoder;
 use crate::session::{Client, Session, SessionFlags};
 use rand::Rng;
 use std::sync::Arc;
-
-const ONLY_FOR_AGENT: &str = "ERR only `holdfast agent` can use AGENT";
 
 /// Runs a request of a link that needs no engine. Returns false for any other one.
 #[inline]
@@ -60,17 +58,25 @@ impl Engine {
         let error = match control {
             Some(Control::Hold(hold)) if is_restoring => return self.restore_hold(client, hold),
             Some(Control::Resume(resume)) if is_restoring => return self.resume_link(client, resume),
+            Some(Control::Move) if is_link => {
+                self.move_link(&client.session);
+                return Flow::Next;
+            }
             _ if is_link => return close(&mut client.reply, CloseReason::Protocol),
+            Some(Control::Drain(ms, ids)) => {
+                self.drain_links(ms, ids);
+                return Flow::Next;
+            }
             Some(Control::Leader) => {
-                let answer = self.describe_leader(client);
+                let answer = self.describe_leader(client, ReplyFlags::empty());
                 client.reply.extend(answer);
                 return Flow::Next;
             }
-            Some(Control::Attach(attach)) if can_become_link(client) => match self.prepare_receipts() {
-                Ok(()) => return self.attach(client, &attach),
+            Some(Control::Attach(attach, options)) if can_become_link(client) => match self.prepare_receipts() {
+                Ok(()) => return self.attach(client, &attach, options),
                 Err(error) => error,
             },
-            _ => ONLY_FOR_AGENT,
+            _ => Refusal::UNKNOWN_REQUEST,
         };
         Encoder::new(&mut client.reply, client.resp3).error(error.as_bytes());
         Flow::Next
@@ -104,7 +110,7 @@ impl Engine {
     }
 
     /// The frames that end the answers to LEADER and ATTACH.
-    fn describe_leader(&mut self, client: &Client) -> Vec<u8> {
+    pub(super) fn describe_leader(&mut self, client: &Client, flags: ReplyFlags) -> Vec<u8> {
         if self.local.links.members.is_empty() {
             self.update_members();
         }
@@ -115,19 +121,24 @@ impl Engine {
             is_forwarded: client.session.info.lock().forwarded_by.is_some(),
             has_receipts: self.has_receipts(),
             must_log_in: self.must_log_in(client),
+            awaits_links: self.local.clients.awaits_connections(),
         };
         let mut frames = Vec::new();
         if !leader.must_log_in {
             self.write_members(&client.session, &mut frames);
         }
-        write_note(&mut frames, Kind::Leader, &leader);
+        leader.write(flags, &mut frames);
         frames
     }
 
     /// Sends the replies that the agent lacks, and makes the connection a link. The later requests of the client have
     /// not run, and no earlier link can run them any more.
-    fn attach(&mut self, client: &mut Client, attach: &Attach) -> Flow {
-        let (id, leader) = (attach.id.hash(), self.describe_leader(client));
+    fn attach(&mut self, client: &mut Client, attach: &Attach, options: Option<LinkOptions>) -> Flow {
+        let id = attach.id.hash();
+        if options.and_then(|it| it.handover).is_some_and(|handover| self.join_session(client, id, handover)) {
+            return Flow::Next;
+        }
+        let leader = self.describe_leader(client, ReplyFlags::empty());
         self.close_earlier_link(id);
         let (stamp, mut answer) = (self.stamp(), Vec::new());
         let flow = match self.replica.state.receipts.missing_replies(id, attach) {
@@ -141,7 +152,7 @@ impl Engine {
                 answer.extend_from_slice(frames);
                 write_note(&mut answer, Kind::Stamp, &stamp);
                 answer.extend(leader);
-                client.session.become_link(attach, last, stamp);
+                client.session.become_link(attach, options, last, stamp);
                 let earlier = self.local.links.open.insert(id, Arc::clone(&client.session));
                 debug_assert!(earlier.is_none() || is_made(Mistake::KeepEarlierLink), "the earlier link is closed");
                 Flow::Next
@@ -162,10 +173,11 @@ impl Engine {
         if let Some(earlier) = self.local.links.open.get(&id).cloned().filter(|_| !is_made(Mistake::KeepEarlierLink)) {
             self.local.links.remove(&earlier);
             self.kill(&earlier);
+            self.local.clients.drop_if_detached(&earlier);
         }
     }
 
-    /// Registers a link that has begun during a slow script.
+    /// Registers a link that has begun during a slow script, or on the leader before.
     pub(in crate::engine) fn add_link(&mut self, session: Arc<Session>) {
         if !self.has_receipts() {
             return self.kill(&session);

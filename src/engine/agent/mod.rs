@@ -1,6 +1,7 @@
 //! The server's side of the [protocol of the agent](crate::agent_protocol).
 //!
 //! - `control.rs` answers the requests `AGENT ..`, and decides whether a connection can continue on a new link.
+//! - `planned.rs` continues a session on a new link, and drains the clients of an agent that stops.
 //! - `replies.rs` puts each reply of a link into a frame, and adds a receipt to the entry of each write.
 //! - `state.rs` describes a connection as requests, and restores what no command can.
 //! - `upkeep.rs` forgets old receipts, and sends stamps and members.
@@ -8,6 +9,7 @@
 
 mod busy;
 mod control;
+mod planned;
 mod replies;
 mod state;
 #[cfg(test)]

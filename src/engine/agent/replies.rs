@@ -192,6 +192,8 @@ pub(super) fn finish_reply(
     }
     let mut flags = link.flags | events;
     flags.set(ReplyFlags::FIXED, link.has_hidden_login || !matches!(link.state, LinkState::Requests { .. }));
+    let drain = session.flags() & (SessionFlags::DRAINING | SessionFlags::REFUSED);
+    flags.set(ReplyFlags::CLOSES_AT_REST, drain == SessionFlags::DRAINING);
     let bytes_max = match session.has(SessionFlags::KILLED) {
         // The reply may have exceeded a limit, and be incomplete.
         true => 0,

@@ -9,16 +9,20 @@ use crate::acl::Origin;
 use crate::agent_protocol::control::{Hold, Resume, write_request};
 use crate::agent_protocol::frame::{self, CloseReason, HEADER_BYTES, ReplyFlags};
 use crate::engine::{Engine, Flow};
+use crate::keyspace::State;
 use crate::limits::AGENT_STATE_BYTES_MAX;
 use crate::lock::libraries::channels::Awaited;
 use crate::lock::queue::CHANNEL_PREFIX;
 use crate::lock::sessions::HandedLock;
+use crate::lock::shared::as_shared;
 use crate::lock::tokens::Token;
 use crate::pubsub::Kind;
 use crate::reply::Sink;
 use crate::resp::Encoder;
 use crate::session::{AgentLink, Client, LinkState, Session, SessionFlags};
 use crate::tracking::{Mode, Tracker};
+use smallvec::SmallVec;
+use std::collections::BTreeSet;
 
 /// More channels or locks than this cannot fit into the state, so a request does not visit them.
 const NAMES_MAX: usize = AGENT_STATE_BYTES_MAX / 24;
@@ -43,6 +47,9 @@ impl Engine {
             has_changed |= std::mem::replace(&mut link.locks_version, version) != version;
             match locks.len() {
                 _ if !has_changed => return false,
+                ..=NAMES_MAX if self.replica.state.has_shared_holds => {
+                    link.state.set_locks(owned(&self.replica.state, locks))
+                }
                 ..=NAMES_MAX => link.state.set_locks(locks),
                 _ => link.state = LinkState::Fixed,
             }
@@ -56,7 +63,7 @@ impl Engine {
     fn update_settings(&mut self, session: &Session, link: &mut AgentLink) -> bool {
         let mut requests = std::mem::take(&mut self.local.links.state_buffer);
         requests.clear();
-        let description = self.describe_settings(session, link.db, &mut requests).map(|()| &*requests);
+        let description = self.describe_settings(session, link, &mut requests).map(|()| &*requests);
         let has_changed = link.state.set_settings(description);
         if requests.len() <= AGENT_STATE_BYTES_MAX {
             self.local.links.state_buffer = requests;
@@ -65,18 +72,18 @@ impl Engine {
     }
 
     /// `None` if no requests can restore the connection.
-    fn describe_settings(&self, session: &Session, db: usize, out: &mut Vec<u8>) -> Option<()> {
+    fn describe_settings(&self, session: &Session, link: &AgentLink, out: &mut Vec<u8>) -> Option<()> {
         if session.has(SessionFlags::MONITOR | SessionFlags::SYNC_STREAM) {
             return None;
         }
-        write_options(session, db, out);
+        write_options(session, link.db, out);
         let tracker = self.local.clients.tracking().tracker(session.id);
         if let Some(tracker) = tracker {
             write_tracking(tracker, out)?;
         }
         if session.has(SessionFlags::SUBSCRIBED) {
             // After them, RESP2 allows no other command.
-            self.write_subscriptions(session, out)?;
+            self.write_subscriptions(session, link.restores_subscriptions, out)?;
         }
         if let Some(Tracker { caching: true, mode, .. }) = tracker {
             write_request(out, &[b"CLIENT", b"CACHING", if *mode == Mode::OptIn { b"YES" } else { b"NO" }]);
@@ -84,20 +91,37 @@ impl Engine {
         (out.len() <= AGENT_STATE_BYTES_MAX).then_some(())
     }
 
-    /// `None` if the client could miss a message between two links. A close is its only sign of that.
-    fn write_subscriptions(&self, session: &Session, out: &mut Vec<u8>) -> Option<()> {
+    /// `None` if the client could miss a message between two links, unless it `accepts_gaps`. A close is its only sign
+    /// of that.
+    fn write_subscriptions(&self, session: &Session, accepts_gaps: bool, out: &mut Vec<u8>) -> Option<()> {
         let pubsub = self.local.clients.pubsub();
-        if pubsub.count(Kind::Pattern, session.id) > 0 {
-            return None;
-        }
-        for (kind, command) in [(Kind::Channel, "SUBSCRIBE"), (Kind::Shard, "SSUBSCRIBE")] {
+        for (kind, command) in
+            [(Kind::Pattern, "PSUBSCRIBE"), (Kind::Channel, "SUBSCRIBE"), (Kind::Shard, "SSUBSCRIBE")]
+        {
             let names = (pubsub.count(kind, session.id) <= NAMES_MAX).then(|| pubsub.names(kind, session.id))?;
             for name in names {
-                gets_missed_messages(&name).then(|| write_request(out, &[command.as_bytes(), &name]))?;
+                // A cache that misses an invalidation stays wrong.
+                let may_miss = accepts_gaps && *name != *b"__redis__:invalidate";
+                let is_restored = may_miss || kind != Kind::Pattern && gets_missed_messages(&name);
+                is_restored.then(|| write_request(out, &[command.as_bytes(), &name]))?;
             }
         }
         Some(())
     }
+}
+
+/// A database, a key and a token.
+type SessionLock<'a> = (usize, &'a [u8], u64);
+
+/// Omits the hashes of shared locks in which the client has no hold. They stay in its session after its release, and
+/// end when the other owners release.
+fn owned<'a>(state: &'a State, locks: impl Iterator<Item = SessionLock<'a>>) -> impl Iterator<Item = SessionLock<'a>> {
+    let locks: SmallVec<[_; 4]> = locks.collect();
+    let held: BTreeSet<_> =
+        locks.iter().filter_map(|&(db, key, _)| Some((db, state.lock_of_hold_key(db, key)?))).collect();
+    locks
+        .into_iter()
+        .filter(move |&(db, key, _)| held.contains(&(db, key)) || state.value(db, key).and_then(as_shared).is_none())
 }
 
 /// Whether the server tells a new subscriber of this channel all that it needs.
@@ -214,12 +238,15 @@ impl Engine {
             return close(&mut client.reply, CloseReason::State);
         }
         client.restore_flags(flags);
-        frame::write_message(&self.messages_after_gap(client), |bytes| client.reply.extend_from_slice(bytes));
         let mut link = client.session.link();
         note_request(client, &mut link, None, must_log_in);
         (link.is_restoring, link.waited_ms) = (false, waited_ms);
-        // The agent has just sent this state.
-        self.update_state(&client.session, &mut link, true);
+        // A session that has continued has lacked only its transaction.
+        if !std::mem::replace(&mut link.is_complete, true) {
+            frame::write_message(&self.messages_after_gap(client), |bytes| client.reply.extend_from_slice(bytes));
+            // The agent has just sent this state.
+            self.update_state(&client.session, &mut link, true);
+        }
         Flow::Next
     }
 }

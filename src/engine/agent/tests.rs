@@ -1,5 +1,7 @@
 //! A client behind an agent on a bare engine, whose links are cut. `simulation/agents/` adds changes of the leader.
 
+mod planned;
+
 use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
 use crate::config::Config;
@@ -247,6 +249,35 @@ fn a_connection_that_may_have_missed_messages_closes() {
         setup.ask(request);
         setup.cut().assert_closes(CloseReason::State);
     }
+}
+
+#[test]
+fn a_subscriber_gets_its_receipts_before_it_closes() {
+    let mut setup = Setup::new(&[]);
+    setup.ask("HELLO 3; SUBSCRIBE news");
+    assert_eq!(setup.lose("INCR k; INCR k").replies(), ":1; :2");
+    setup.assert_closes(CloseReason::State);
+}
+
+#[test]
+fn an_option_restores_all_subscriptions_but_those_of_caches() {
+    let mut setup = Setup::new(&[]);
+    setup.client.relay.restores_subscriptions = true;
+    setup.cut().ask("SUBSCRIBE news; PSUBSCRIBE n*; SSUBSCRIBE news");
+    assert_eq!(setup.cut().replies(), "");
+    setup.stage.play("A: PUBLISH news m\nA= :2\nA: SPUBLISH news m\nA= :1");
+    assert_eq!(setup.ask("SUBSCRIBE __redis__:invalidate").matches("message").count(), 3);
+    setup.cut().assert_closes(CloseReason::State);
+}
+
+#[test]
+fn a_released_permit_is_not_restored() {
+    let mut setup = Setup::new(&[]);
+    setup.stage.play("A: LOCK permits b SESSION SHARED\nA~ :");
+    setup.ask("LOCK k a SESSION; LOCK held a SESSION SHARED; LOCK permits a SESSION SHARED; UNLOCK permits a");
+    setup.stage.play("A: UNLOCK permits b\nA= :1");
+    setup.cut().replies();
+    assert_eq!(setup.pass(30_000).ask("EXISTS k held"), ":2");
 }
 
 #[test]

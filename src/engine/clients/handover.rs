@@ -5,6 +5,7 @@
 
 use super::Clients;
 use crate::acl::Users;
+use crate::agent_protocol::frame::ReplyFlags;
 use crate::engine::waiters::Waiters;
 use crate::planned_change::timeline::{HANDOVER_BLOCKED_MS_MAX, HANDOVER_MS_MAX};
 use crate::pubsub::Kind;
@@ -58,6 +59,10 @@ pub(super) struct DetachedSessions {
 }
 
 impl HandedSession {
+    pub(in crate::engine) fn id(&self) -> ClientId {
+        self.id
+    }
+
     pub(in crate::engine) fn monitors(&self) -> bool {
         self.monitors
     }
@@ -71,8 +76,10 @@ impl HandedSession {
 /// The old leader.
 impl Clients {
     /// Describes the sessions that can continue on another node. Their connections stay open for now.
-    pub(in crate::engine) fn export(&self, id: HandoverId, waiters: &Waiters) -> Vec<HandedSession> {
-        self.open().iter().filter_map(|session| self.export_session(session, id, waiters)).collect()
+    /// Those of links are included only `with_links`.
+    pub(in crate::engine) fn export(&self, id: HandoverId, waiters: &Waiters, with_links: bool) -> Vec<HandedSession> {
+        let can_move = |session: &&Arc<Session>| !session.is_link() || with_links && session.can_move_link();
+        self.open().iter().filter(can_move).filter_map(|session| self.export_session(session, id, waiters)).collect()
     }
 
     /// `None` if the connection cannot continue on another node.
@@ -124,13 +131,31 @@ impl Clients {
     /// Makes the connections leave for the next leader.
     pub(in crate::engine) fn complete_export(&self) {
         for session in self.open() {
-            session.change_attachment(|attachment| match attachment {
+            let attachment = session.change_attachment(|attachment| match attachment {
                 Attachment::HandedOver(id) => Attachment::Leaving(Some(id)),
                 // It was accepted after the export.
                 Attachment::Movable => Attachment::Leaving(None),
                 other => other,
             });
+            if let (Attachment::Leaving(handover), true) = (attachment, session.is_link()) {
+                session.end_link(handover, true);
+            }
         }
+    }
+
+    /// Ends a link, and keeps its session on this leader for the next one. Returns false if it cannot move.
+    pub(in crate::engine) fn detach_link(&mut self, session: &Arc<Session>, id: HandoverId, now: Millis) -> bool {
+        let detach = |it| if it == Attachment::Movable { Attachment::Detached(id) } else { it };
+        if !session.can_move_link() || session.change_attachment(detach) != Attachment::Detached(id) {
+            return false;
+        }
+        if session.link().flags.contains(ReplyFlags::WATCHES) {
+            self.forget_watches(session.id);
+        }
+        session.end_link(Some(id), false);
+        self.await_connection(session, now);
+        self.wake(session, now);
+        true
     }
 
     /// Removes the sessions for which no connection will call `Engine::disconnect`, after all were closed.
@@ -192,8 +217,25 @@ impl Clients {
         }
         session.change_attachment(|_| Attachment::Detached(handed.handover));
         self.sessions.insert(session.id, Arc::clone(session));
+        self.await_connection(session, now);
+    }
+
+    /// Whether sessions were detached at the last check, or since.
+    pub(in crate::engine) fn awaits_connections(&self) -> bool {
+        !self.detached.sessions.is_empty()
+    }
+
+    fn await_connection(&mut self, session: &Arc<Session>, now: Millis) {
         self.detached.sessions.push(Arc::clone(session));
         self.detached.progress_at = now;
+    }
+
+    /// Forgets a killed session at once, if no connection will do that.
+    pub(in crate::engine) fn drop_if_detached(&self, session: &Session) {
+        if give_up(session) {
+            self.sessions.remove(&session.id);
+            session.unaccount(&self.atomics.client_bytes);
+        }
     }
 
     /// Removes and returns the detached sessions whose connection does not arrive. The caller must disconnect them.
@@ -207,15 +249,19 @@ impl Clients {
         let waited_ms = now.since(*progress_at);
         let is_abandoned = |session: &mut Arc<Session>| {
             let ms_max = if session.has(SessionFlags::BLOCKED) { HANDOVER_BLOCKED_MS_MAX } else { HANDOVER_MS_MAX };
-            // The connection may arrive at this moment.
-            let give_up = |it| if matches!(it, Attachment::Detached(_)) { Attachment::Leaving(None) } else { it };
-            waited_ms > ms_max && session.change_attachment(give_up) == Attachment::Leaving(None)
+            waited_ms > ms_max && give_up(session)
         };
         let abandoned: Vec<_> = sessions.extract_if(.., is_abandoned).collect();
         for session in &abandoned {
-            session.interrupt();
+            session.interrupt_for_node();
             self.sessions.remove(&session.id);
         }
         abandoned
     }
+}
+
+/// Makes sure that no connection gets a detached session. Returns false if one has arrived.
+fn give_up(session: &Session) -> bool {
+    let leave = |it| if matches!(it, Attachment::Detached(_)) { Attachment::Leaving(None) } else { it };
+    session.change_attachment(leave) == Attachment::Leaving(None)
 }

@@ -2,6 +2,7 @@
 
 use super::Clients;
 use crate::keyspace::Change;
+use crate::request::ClientId;
 use crate::session::{Client, Session, SessionFlags, WatchedKey, WatchedKeys};
 use std::sync::Arc;
 
@@ -38,6 +39,11 @@ impl Clients {
             }
         }
         session.clear_flags(SessionFlags::WATCH_BROKEN);
+    }
+
+    /// Removes all watches of a client whose keys are unknown. O(watched keys of all clients).
+    pub(super) fn forget_watches(&mut self, id: ClientId) {
+        self.watchers.retain(|_, sessions| sessions.remove(&id).is_none() || !sessions.is_empty());
     }
 
     /// Makes the next EXEC of all clients fail that watch the changed key. Removes their watches of this key, so that

@@ -1,5 +1,6 @@
 //! Carries out the steps of a [drain](crate::planned_change::drain).
 
+use crate::agent_protocol::frame::{CloseReason, Kind, write_note};
 use crate::command::CommandError;
 use crate::engine::Engine;
 use crate::planned_change::drain::{Progress, Step};
@@ -23,18 +24,40 @@ impl Engine {
         let mut progress = Progress::Done;
         for (session, has_output) in connections.filter(|(it, _)| !it.has(SessionFlags::CLOSE_AFTER_REPLY)) {
             progress = Progress::Running;
-            match self.local.drains.next_step(&session, start, self.replica.now, has_output) {
-                None => continue,
-                Some(Step::EndWait) => self.refuse_wait(&session),
-                Some(Step::Close) => {
-                    session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
-                    self.local.waiters.remove(session.id, self.replica.now, &mut self.local.timer);
-                }
+            if !session.is_link() {
+                self.drain_client(&session, start, has_output);
+            } else if !self.move_link(&session) && session.try_fix() {
+                // The agent restores the connection through another node.
+                self.close_after_replies(&session);
             }
-            self.wake(&session);
+        }
+        progress
+    }
+
+    /// Takes the next step with a client whose node or agent stops.
+    pub(in crate::engine) fn drain_client(&mut self, session: &Arc<Session>, start: Millis, has_output: bool) {
+        match self.local.drains.next_step(session, start, self.replica.now, has_output) {
+            None => {}
+            Some(Step::EndWait) => {
+                self.refuse_wait(session);
+                self.wake(session);
+            }
+            Some(Step::Close) => {
+                if session.is_link() {
+                    let mut frame = Vec::new();
+                    write_note(&mut frame, Kind::Close, &CloseReason::Stop);
+                    session.outbox.lock().push_raw(&frame, None);
+                }
+                self.close_after_replies(session);
+            }
         }
         self.local.timer.request_any(self.local.drains.next_timer());
-        progress
+    }
+
+    fn close_after_replies(&mut self, session: &Arc<Session>) {
+        session.set_flags(SessionFlags::CLOSE_AFTER_REPLY);
+        self.local.waiters.remove(session.id, self.replica.now, &mut self.local.timer);
+        self.wake(session);
     }
 
     fn refuse_wait(&mut self, session: &Session) {

@@ -22,7 +22,7 @@ use crate::lock::view::clients::HandedHolds;
 use crate::replication::FeatureLevel;
 use crate::replication::mistake::{Mistake, is_made};
 use crate::request::{Argv, ClientId};
-use crate::session::{Client, Muted, Session, SessionFlags};
+use crate::session::{Client, HandedLink, Muted, Session, SessionFlags};
 use crate::time::Millis;
 use borsh::{BorshDeserialize, BorshSerialize};
 use rand::Rng;
@@ -53,21 +53,28 @@ struct Additions {
     places: Vec<HandedClaim>,
     /// From feature level 3 on.
     holds: Vec<HandedHolds>,
+    /// From feature level 4 on: what the sessions of links have in addition.
+    links: Vec<(ClientId, HandedLink)>,
 }
 
 impl BorshSerialize for Additions {
     fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
-        match (&self.places[..], &self.holds[..]) {
-            ([], []) => Ok(()),
-            (places, []) => places.serialize(writer),
-            both => both.serialize(writer),
+        match (&self.places[..], &self.holds[..], &self.links[..]) {
+            ([], [], []) => Ok(()),
+            (places, [], []) => places.serialize(writer),
+            (places, holds, []) => (places, holds).serialize(writer),
+            all => all.serialize(writer),
         }
     }
 }
 
 impl BorshDeserialize for Additions {
     fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
-        Ok(Self { places: read_unless_missing(reader)?, holds: read_unless_missing(reader)? })
+        Ok(Self {
+            places: read_unless_missing(reader)?,
+            holds: read_unless_missing(reader)?,
+            links: read_unless_missing(reader)?,
+        })
     }
 }
 
@@ -188,7 +195,7 @@ impl Engine {
         Some(Handover {
             term: self.replica.term(),
             entry: *Numbering::with_peer(level).current_entries(&*self.journal).end(),
-            sessions: self.local.clients.export(id, waiters),
+            sessions: self.local.clients.export(id, waiters, self.replica.state.feature_level >= FeatureLevel::FOUR),
             session_locks: self.replica.state.export_session_locks(),
             plain_places: if has_claims { Vec::new() } else { waiters.locks().export_plain() },
             waits: waiters.export(),
@@ -199,6 +206,7 @@ impl Engine {
                 } else {
                     Vec::new()
                 },
+                links: self.open_sessions().iter().filter_map(|it| Some((it.id, it.export_link()?))).collect(),
             },
         })
     }
@@ -258,7 +266,9 @@ impl Engine {
 
     /// Takes over the clients of the leader before this one. No request may have run yet.
     pub(in crate::engine) fn import_clients(&mut self, handover: Handover) {
-        let imported = handover.sessions.into_iter().filter_map(|handed| self.import_session(handed));
+        let mut links: BTreeMap<_, _> = handover.additions.links.into_iter().collect();
+        let imported =
+            handover.sessions.into_iter().filter_map(|handed| self.import_session(links.remove(&handed.id()), handed));
         let sessions: BTreeMap<ClientId, _> = imported.map(|session| (session.id, session)).collect();
         // This server does not know which keys the clients cache.
         self.local.clients.invalidate_all();
@@ -270,7 +280,7 @@ impl Engine {
         let (queues, now) = (self.local.waiters.locks_mut(), self.replica.now);
         handover.plain_places.into_iter().for_each(|place| queues.import_plain(place, now));
         handover.additions.places.iter().for_each(|place| queues.import(place, now));
-        // An agent sends the waits of its clients again, in any order.
+        // The agent of a link that was not handed over sends its wait again, in any order.
         let waiting = handover.waits.iter().map(|wait| wait.client);
         let absent: BTreeSet<_> = waiting.filter(|client| !sessions.contains_key(client)).collect();
         queues.await_owners(|client| absent.contains(&client), now, self.local.config.lock_session_timeout_ms);
@@ -288,12 +298,28 @@ impl Engine {
         }
     }
 
-    fn import_session(&mut self, handed: HandedSession) -> Option<Arc<Session>> {
+    /// Ends the detached sessions whose connection does not arrive. An agent can still restore its connections, so
+    /// their places wait as after a crash.
+    pub(in crate::engine) fn drop_abandoned_sessions(&mut self) {
+        let (now, kept_ms) = (self.replica.now, self.local.config.lock_session_timeout_ms);
+        let abandoned = self.local.clients.take_abandoned(now);
+        let links: BTreeSet<_> = abandoned.iter().filter(|it| it.is_link()).map(|it| it.id).collect();
+        abandoned.into_iter().for_each(|session| self.disconnect(&mut Client::of(session)));
+        if !links.is_empty() {
+            self.local.waiters.locks_mut().await_owners(|client| links.contains(&client), now, kept_ms);
+        }
+    }
+
+    fn import_session(&mut self, link: Option<HandedLink>, handed: HandedSession) -> Option<Arc<Session>> {
         let local = &self.local;
         let session = local.clients.prepare_import(&handed, &local.rights.users, local.config.io_threads)?;
         if handed.monitors() {
             self.run_again(Client::of(Arc::clone(&session)), true, &[b"MONITOR"]);
             session.has(SessionFlags::MONITOR).then_some(())?;
+        }
+        if let Some(link) = link {
+            session.import_link(link);
+            self.add_link(Arc::clone(&session));
         }
         self.local.clients.import(&session, handed, self.replica.now);
         Some(session)

@@ -79,7 +79,8 @@ impl Connection {
     fn delay_drained_turn(&mut self, bytes: &[u8], first_bytes: usize) -> bool {
         let name = &self.parser.source(bytes)[self.parser.args()[0].clone()];
         let is_delayed = delay_drained_batch(self.session(), name, first_bytes < bytes.len());
-        self.closes_at_rest = !self.session().has(SessionFlags::REFUSED);
+        // An agent does that itself, because it knows whether its client has sent more.
+        self.closes_at_rest = !self.session().has(SessionFlags::REFUSED) && !self.session().is_link();
         is_delayed
     }
 

@@ -1,7 +1,7 @@
 //! TLS with rustls. `certificates` loads certificates and keys; `socket` encrypts a TCP connection, `peers` one
 //! between two nodes of a cluster, `connector` one of a subcommand, `source` one to the source of REPLICAOF.
 //! `https` accepts clients of the HTTP port. `pacing` lets other tasks run between handshakes. `expiry`
-//! reads how long the own certificate is valid.
+//! reads how long the own certificate is valid, and `renewal` notices a new one.
 
 mod certificates;
 mod connector;
@@ -9,6 +9,7 @@ mod expiry;
 mod https;
 mod pacing;
 mod peers;
+mod renewal;
 mod socket;
 mod source;
 
@@ -19,6 +20,7 @@ pub(crate) use https::PortTls;
 use pacing::YieldingReader;
 pub(crate) use pacing::pace;
 pub(crate) use peers::{PeerTls, is_damaged, session_key};
+pub(crate) use renewal::Renewal;
 pub(crate) use rustls::ServerConfig;
 pub(crate) use socket::{TlsReader, TlsWriter, refuse, split, split_session};
 pub(crate) use source::connect_to_source;

@@ -1,21 +1,26 @@
 //! Clients behind agents, with the shipped relay: each request runs once, in its order, whatever fails.
 //!
 //! `workload.rs` plays random programs under random faults. `mistakes.rs` has a schedule for each planted mistake.
+//! `subscribers.rs` checks that no message is lost or repeated.
 
 mod mistakes;
+mod subscribers;
 mod workload;
-
-pub(super) use workload::play;
 
 use super::World;
 use crate::journal::NodeId;
 use crate::replication::FeatureLevel;
 
-/// Lets the cluster reach the feature level of receipts. Returns the leader.
+pub(super) fn play(seed: u64) {
+    workload::play(seed);
+    subscribers::play(seed);
+}
+
+/// Lets the cluster reach the feature level at which links move. Returns the leader.
 fn upgrade(world: &mut World) -> NodeId {
     world.old_until_us.clear();
     world.wait_for_leader(None);
-    while world.ids().into_iter().any(|id| world.level_of(id) < FeatureLevel::THREE) {
+    while world.ids().into_iter().any(|id| world.level_of(id) < FeatureLevel::FOUR) {
         assert!(world.now_us < 20_000_000, "the level does not rise");
         world.pass(50);
     }

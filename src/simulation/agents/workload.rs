@@ -123,7 +123,8 @@ impl Workload {
         program.steps_left -= 1;
         let id = program.id;
         let requests = match self.world.random.random_range(0..60) {
-            0..20 => format!("INCR k{id}"),
+            0..16 => format!("INCR k{id}"),
+            16..20 => format!("LOCK permits o{id} SESSION SHARED; UNLOCK permits o{id}"),
             20..32 => format!("GET k{id}"),
             32..36 => format!("SETNX k{id} 100"),
             36..39 => format!("DEL k{id}"),
@@ -154,8 +155,12 @@ impl Workload {
         self.move_bytes(program);
         for reply in program.client.replies() {
             let (request, expected) = program.open.pop_front().expect("a reply has a request");
-            // The number of receivers depends on the faults.
-            assert!(reply == expected || request.starts_with("PUBLISH"), "{request}: {reply:.40}, not {expected:.40}");
+            // Tokens and the number of receivers depend on the faults.
+            let is_any_number = ["PUBLISH", "LOCK"].iter().any(|name| request.starts_with(name));
+            assert!(
+                reply == expected || is_any_number && reply.starts_with(':'),
+                "{request}: {reply:.40}, not {expected:.40}"
+            );
         }
         match program.client.relay.phase() {
             Phase::Closed(CloseReason::NoReceipt) if program.may_lack_receipt => {}
@@ -177,6 +182,9 @@ impl Workload {
         let is_misled = leader.is_some_and(|leader| leader != program.node);
         if (self.has_faults || is_misled) && self.one_in(25) {
             self.give_up_link(program);
+        }
+        if self.has_faults && self.one_in(25) {
+            program.client.relay.prefer_other_node(true, program.client.now);
         }
         if program.client.link.is_none() {
             // Sometimes a node that only believes that it leads.

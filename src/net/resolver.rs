@@ -1,5 +1,5 @@
-//! Looks up the host names of nodes. Only the first lookup of a name makes its caller wait, because a node needs a new
-//! connection for each client that it forwards. Later callers get the last known addresses, and start a new lookup.
+//! Looks up the host names of nodes, for other nodes and for agents. Only the first lookup of a name makes its caller
+//! wait, because DNS may fail together with a node. Later callers get the last known addresses, and start a new lookup.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ struct Host {
 ///
 /// # Errors
 /// No lookup of this name has succeeded.
-pub(super) async fn socket_addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn socket_addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
@@ -39,12 +39,12 @@ pub(super) async fn socket_addresses(host: &str, port: u16) -> io::Result<Vec<So
 }
 
 /// The IP addresses of a host; none if its name is unknown.
-pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
+pub(crate) async fn resolve(host: &str) -> Vec<IpAddr> {
     socket_addresses(host, 0).await.into_iter().flatten().map(|address| address.ip().to_canonical()).collect()
 }
 
 /// Looks up `host` again, and waits for the result.
-pub(super) async fn refresh(host: &str) {
+pub(crate) async fn refresh(host: &str) {
     resolve(host).await;
     // Fails only if the resolver has forgotten the name.
     let _ = RESOLVER.host(host).subscribe().wait_for(|host| !host.has_running_lookup).await;
