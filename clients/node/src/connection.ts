@@ -44,9 +44,17 @@ function isIoRedis(client: AnyClient): client is IoRedis {
     return 'call' in client;
 }
 
+/** ioredis makes a system call for each request. With this, the requests of one microtask share a call. */
+function joinWrites(socket: Socket): void {
+    if (socket.writableCorked) return;
+    socket.cork();
+    void Promise.resolve().then(() => socket.uncork());
+}
+
 async function send(client: AnyClient, words: Words): Promise<unknown> {
     if (isIoRedis(client)) {
         const socket = client.status === 'ready' && client.stream;
+        if (socket) joinWrites(socket);
         const reply = await client.call(words[0].toLowerCase(), words.slice(1));
         // ioredis repeats requests on a new socket. An UNLOCK that was repeated unnoticed would look like a lost lock.
         if (socket && socket !== client.stream) throw new Error('the connection was replaced');

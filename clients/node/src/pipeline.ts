@@ -3,7 +3,7 @@ import type { Endpoint, Purpose } from './endpoints.js';
 import { asError, silence } from './errors.js';
 import type { Nodes, Visitor } from './nodes.js';
 import { type Command, type Reply, Request, type RequestOptions } from './request.js';
-import { Moment, later } from './time.js';
+import { Moment, later, setImmediate } from './time.js';
 import { Watchdog } from './watchdog.js';
 
 const IDLE_MS = 30_000;
@@ -86,10 +86,13 @@ export class Pipeline implements Visitor {
     #planFlush(): void {
         if (this.#isFlushPlanned) return;
         this.#isFlushPlanned = true;
-        void Promise.resolve().then(() => {
+        const flush = () => {
             this.#isFlushPlanned = false;
             this.#flush();
-        });
+        };
+        // On a busy connection, the requests of one turn of the event loop travel together.
+        if (this.#link?.inFlight.size) setImmediate(flush);
+        else void Promise.resolve().then(flush);
     }
 
     #flush(): void {
