@@ -13,7 +13,7 @@ from lib.processes import running
 from lib.server import Server
 
 RELEASE = "0.2.0"
-WARM_UP_ROUNDS = 5
+WARM_UP_ROUNDS = 15
 
 
 def build_release(project: Path) -> Path:
@@ -36,7 +36,7 @@ def measure(process: subprocess.Popen[str], call: str, tasks: int) -> float:
 
 
 parser = argparse.ArgumentParser(prog="run")
-parser.add_argument("--rounds", type=int, default=15, help="measurements of each cell")
+parser.add_argument("--rounds", type=int, default=40, help="measurements of each cell")
 parser.add_argument("--cycles", type=int, default=1000, help="of one measurement")
 parser.add_argument("--peer", default="redis@6.4.0", help="the Redis client")
 options = parser.parse_args()
