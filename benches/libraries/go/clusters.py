@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from lib.nodes import Cluster
 from lib.processes import free_port, listens, running
+from lib.releases import LEVEL
 from lib.waiting import wait_until
 
 
@@ -26,7 +27,7 @@ def etcd_nodes(binary: str, folder: str) -> Iterator[list[str]]:
 
 
 with Cluster() as cluster, etcd_nodes(sys.argv[1], cluster.folder) as etcd:
-    cluster.wait_for_level(3)
+    cluster.wait_for_level(LEVEL)
     cluster.wait_for_followers()
     status = subprocess.call([*sys.argv[2:], "-holdfast", cluster.leader().address, "-etcd", ",".join(etcd)])
 sys.exit(status)
