@@ -44,7 +44,9 @@ impl Cluster {
 
     /// Names the leader that the log knows to clients of the Sentinel port, and returns it.
     pub(super) fn follow_leader(&self) -> Leader {
-        let known = self.log.get().map_or_else(Leader::default, NodeHandle::leader);
+        let mut known = self.log.get().map_or_else(Leader::default, NodeHandle::leader);
+        // While the disk of this node hangs or is full, its log learns of no commit.
+        known.has_committed = known.has_committed || self.reports.leads_in(known.node) == Some(known.term);
         self.named_leader.send_if_modified(|named| {
             let (term, has_changed) = (named.term, named.follow(known));
             if term != 0 && term != named.term {

@@ -56,9 +56,12 @@ struct Report {
     /// Follows the other fields if both nodes support feature level 3.
     #[borsh(skip)]
     own: Option<OwnStatus>,
-    /// Follows that if both nodes support feature level 4.
+    /// This field and the next follow if both nodes support feature level 4.
     #[borsh(skip)]
     fitness: Option<Fitness>,
+    /// The term in which it leads and has committed an entry.
+    #[borsh(skip)]
+    leads_in: Option<u64>,
 }
 
 impl Report {
@@ -68,7 +71,7 @@ impl Report {
             report.own = Option::deserialize(&mut bytes)?;
         }
         if !bytes.is_empty() {
-            report.fitness = Option::deserialize(&mut bytes)?;
+            (report.fitness, report.leads_in) = BorshDeserialize::deserialize(&mut bytes)?;
         }
         Ok(report)
     }
@@ -117,6 +120,11 @@ impl Reports {
     /// From the last report of `node`, if it answers.
     pub(super) fn fitness(&self, node: NodeId) -> Option<Fitness> {
         self.contacts.lock().get(&node).filter(|contact| contact.answers)?.report.as_ref()?.fitness.clone()
+    }
+
+    /// The term in which `node` leads and has committed an entry, according to its last report.
+    pub(super) fn leads_in(&self, node: NodeId) -> Option<u64> {
+        self.contacts.lock().get(&node)?.report.as_ref()?.leads_in
     }
 
     /// To each node that answers.
@@ -207,6 +215,10 @@ impl Cluster {
             committed: log.map_or(0, NodeHandle::committed),
             is_loading: log.is_none_or(NodeHandle::is_loading),
             followers: followers.collect(),
+            leads_in: log
+                .map(NodeHandle::leader)
+                .filter(|it| it.node == self.node && it.has_committed)
+                .map(|it| it.term),
             fitness: Some(self.fitness()),
             own: Some(self.reports.own.lock().clone()),
         }
@@ -219,7 +231,7 @@ impl Cluster {
                 Question::deserialize(&mut &read_frame(&mut stream, REPORT_BYTES_MAX).await?[..])?;
             self.planned.placement.lock().adopt_cooldown(cooldown_ms.into(), self.clock.now());
             let report = self.report();
-            send(&mut stream, &(&report, &report.own, &report.fitness)).await?;
+            send(&mut stream, &(&report, &report.own, &report.fitness, report.leads_in)).await?;
         }
         loop {
             let report = self.report();
@@ -286,6 +298,7 @@ impl Cluster {
                 askers: asks.then(|| askers.clone()),
             };
             self.reports.contacts.lock().insert(node, contact);
+            self.follow_leader();
             for asker in waiting.drain(..) {
                 // It may have given up.
                 let _ = asker.send(());

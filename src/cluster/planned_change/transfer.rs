@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, Leadership};
 use crate::engine::Engine;
 use crate::journal::NodeId;
 use crate::net::{ClusterNode, Shared};
-use crate::planned_change::timeline::{after, duration, millis};
+use crate::planned_change::timeline::{RETRY_PAUSE_MS, after, duration, millis};
 use crate::planned_change::transfer::{Host, Outcome, Step, Transfer, TransferError};
 use crate::replication::NodeHandle;
 use crate::time::Millis;
@@ -67,7 +67,15 @@ impl Cluster {
 
     async fn await_election(&self) -> Outcome {
         let (mut leadership, mut named) = (self.leadership(), self.named_leader.subscribe());
+        // If the disk of this node hangs, only a report tells it that the successor serves.
+        let ask_successor = async {
+            loop {
+                sleep(duration(RETRY_PAUSE_MS)).await;
+                let _ = self.reports.ask_now(self.follow_leader().node).await;
+            }
+        };
         select! {
+            never = ask_successor => never,
             _ = named.wait_for(|leader| leader.is_current && leader.node != self.node) => Outcome::Done,
             _ = leadership.wait_for(|leader| *leader == Leadership::Own) => Outcome::Done,
             () = sleep(duration(self.timeouts.successor_ms())) => Outcome::Failed,
