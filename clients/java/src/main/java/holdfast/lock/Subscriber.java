@@ -9,6 +9,8 @@ import java.util.function.Consumer;
 /** Keeps a subscription to the channel of the turns for as long as owners wait. */
 final class Subscriber implements Nodes.User {
     private static final long PING_MILLIS = 1000;
+    /** The subscription outlasts the waits, so that a key that is often busy does not cost a connection each time. */
+    private static final long LINGER_MILLIS = 10_000;
 
     final String channel = "holdfast_queue:" + Claim.randomWord();
 
@@ -65,6 +67,7 @@ final class Subscriber implements Nodes.User {
         StatefulRedisPubSubConnection<String, String> connection;
         boolean isConfirmed;
         boolean isSilent;
+        long idleMillis;
 
         @Override
         public void message(String from, String owner) {
@@ -80,7 +83,7 @@ final class Subscriber implements Nodes.User {
             }
             connection = opened;
             connection.addListener(this);
-            nodes.connections.onBreak(connection, () -> end(Errors.disconnected()));
+            nodes.connections.onBreak(connection, () -> end(waits.needMessages() ? Errors.disconnected() : null));
             await(connection.async().subscribe(channel), error -> {
                 if (error != null) {
                     end(error);
@@ -93,8 +96,13 @@ final class Subscriber implements Nodes.User {
         }
 
         private void ping() {
-            if (current != this || !waits.needMessages()) {
+            idleMillis = waits.needMessages() ? 0 : idleMillis + PING_MILLIS;
+            if (current != this || idleMillis > LINGER_MILLIS) {
                 end(null);
+                return;
+            }
+            if (idleMillis > 0) {
+                loop.after(PING_MILLIS, this::ping);
                 return;
             }
             await(connection.async().ping(), error -> {
