@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from lib import releases
 from lib.nodes import Cluster
 from lib.packages import packages
 
@@ -12,6 +13,7 @@ parser = argparse.ArgumentParser(prog="run")
 parser.add_argument("--rounds", type=int, default=5, help="measurements of each cell")
 parser.add_argument("--seconds", default="2", help="of one measurement")
 parser.add_argument("--warm-up", default="15", help="seconds for each cell before the first round")
+parser.add_argument("--against", choices=("redisson", "block"), default="redisson")
 options = parser.parse_args()
 
 classes = packages.folder("classes")
@@ -19,8 +21,8 @@ path = f"{classes}:{packages.java_project()}/target/*:{packages.jar('org.redisso
 packages.fetch(["javac", "-proc:none", "-cp", path, "-d", classes, Path(__file__).with_name("Compare.java")])
 if options.rounds > 0:
     with Cluster() as cluster:
-        cluster.wait_for_level(3)
+        cluster.wait_for_level(releases.LEVEL)
         cluster.wait_for_followers()
         status = subprocess.call(["java", "-cp", path, "Compare", f"redis://{cluster.leader().address}",
-                                  str(options.rounds), options.seconds, options.warm_up])
+                                  str(options.rounds), options.seconds, options.warm_up, options.against])
     sys.exit(status)
