@@ -22,6 +22,7 @@ from hung_disk import hung_disk, import_to_hung_disk
 from jobs import bullmq, rq, stream_readers
 from key_scans import key_scans
 from lib.nodes import Cluster, SeparateCluster
+from lib.waiting import wait_until
 from lock_set import lock_set
 from lookup import open_lookup
 from mixed import mixed
@@ -325,7 +326,7 @@ def clients():
         survivors = [node for node in cluster.nodes if node is not old]
         for node in survivors:
             node.stop()
-        time.sleep(1.5)
+        wait_until("the leader steps down", lambda: b"no-leader" in old.manage("INFO", "nodes"))
         quiet, start = old.connect(), time.monotonic()
         try:
             reply = old.connect().ask("SET", "alone", 1)
