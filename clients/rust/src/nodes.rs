@@ -119,7 +119,7 @@ impl Nodes {
         while self.choose(Some(from), interval).await.is_ok() {
             sleep(FAILOVER_PAUSE).await;
         }
-        pending().await
+        pending::<()>().await;
     }
 
     /// Searches for the best node, unless the client has left `from`, or has chosen it again within `interval`.

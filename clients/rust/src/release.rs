@@ -15,17 +15,17 @@ pub(crate) const RELEASE_LIMIT: Duration = Duration::from_secs(5);
 /// Sends the request now. The task continues for a lease, also if no caller waits for it.
 pub(crate) fn begin(hold: &Arc<Hold>) -> JoinHandle<Option<Result<(), Error>>> {
     let Hold { client, claim, granted, .. } = &**hold;
-    let held = hold.begin_release().then(|| granted.steady_elapsed());
-    let is_early = held.is_some_and(|held| claim.shortest_hold.saturating_sub(held).as_millis() > 0);
+    let duration = hold.begin_release().then(|| granted.steady_elapsed());
+    let is_early = duration.is_some_and(|duration| claim.shortest_hold.saturating_sub(duration).as_millis() > 0);
     let command = if is_early { last_renewal(hold, Some("FINAL")) } else { claim.unlock() };
     let reply = client.urgent.call(Arc::clone(&command), Duration::ZERO);
-    let release = Release { hold: Arc::clone(hold), held };
+    let release = Release { hold: Arc::clone(hold), duration };
     let task = Cleanups::spawn(client, command, claim.ttl.max(RELEASE_LIMIT), async move {
         let (hold, reply) = (&release.hold, reply.await);
         let result = if is_early { Box::pin(check_last_renewal(hold, reply)).await } else { check_unlock(hold, reply) };
         release.finish(result)
     });
-    if held.is_some() {
+    if duration.is_some() {
         client.waits().vacate(client, &claim.target);
     }
     task
@@ -67,13 +67,13 @@ async fn check_last_renewal(hold: &Hold, mut reply: Reply) -> Result<(), Error> 
 /// Tells the listener of the end of a hold, also if no reply comes.
 struct Release {
     hold: Arc<Hold>,
-    /// `None` if the lock was lost.
-    held: Option<Duration>,
+    /// That of the hold; `None` if the lock was lost.
+    duration: Option<Duration>,
 }
 
 impl Release {
     fn finish(mut self, result: Result<(), Error>) -> Result<(), Error> {
-        if self.held.take_if(|_| matches!(result, Err(Error::Lost))).is_some() {
+        if self.duration.take_if(|_| matches!(result, Err(Error::Lost))).is_some() {
             self.hold.report_loss(LossReason::Deleted, None);
         }
         result
@@ -82,8 +82,8 @@ impl Release {
 
 impl Drop for Release {
     fn drop(&mut self) {
-        if let Some(held) = self.held {
-            self.hold.claim.tell(EventKind::Released, || held);
+        if let Some(duration) = self.duration {
+            self.hold.claim.tell(EventKind::Released, || duration);
         }
     }
 }

@@ -80,7 +80,8 @@ impl<'a> Waiting<'a> {
             now = began.elapsed().max(alarm);
             if now < limit {
                 continue;
-            } else if self.client.waits().is_busy(id) {
+            }
+            if self.client.waits().is_busy(id) {
                 return Err(self.client.nodes.outage().map_or(Error::Busy, Error::Unavailable));
             }
             if now > alarm + BLOCKED_DELAY && !was_blocked {
