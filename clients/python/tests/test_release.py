@@ -76,7 +76,7 @@ def test_locks_that_guard_a_process_stay_and_get_a_warning(locks, admin, caplog)
 
 def test_grant_that_ended_before_its_task_ran_is_taken_again(locks, admin):
     async def main():
-        task = asyncio.ensure_future(locks.lock("job", hold_at_most=1).acquire_async())
+        task = asyncio.ensure_future(locks.lock("job", hold_at_most=3).acquire_async())
         await asyncio.sleep(0)
         wait_until(lambda: admin.exists("job"))
         wait_until(lambda: not admin.exists("job"))
