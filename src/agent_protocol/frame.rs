@@ -66,6 +66,8 @@ bitflags::bitflags! {
         const CONTINUES = 1 << 11;
         /// Of [`Kind::Leader`]: sessions of a planned change still wait for their connections.
         const AWAITS_LINKS = 1 << 12;
+        /// Of [`Kind::Close`]: the requests that were on their way get the error of the drain.
+        const REFUSES = 1 << 13;
     }
 }
 
@@ -113,8 +115,7 @@ impl Leader {
 
     pub(crate) fn write(&self, mut flags: ReplyFlags, out: &mut Vec<u8>) {
         flags.set(ReplyFlags::AWAITS_LINKS, self.awaits_links);
-        let start = begin(out);
-        finish(out, start, Kind::Leader, flags, &encode(self));
+        write_flagged_note(out, Kind::Leader, flags, self);
     }
 
     /// Whether both describe nodes of one cluster, or one process of a single server.
@@ -254,8 +255,12 @@ impl Refusal {
 
 /// Appends a frame that has only a note.
 pub(crate) fn write_note(out: &mut Vec<u8>, kind: Kind, note: &impl BorshSerialize) {
+    write_flagged_note(out, kind, ReplyFlags::empty(), note);
+}
+
+pub(crate) fn write_flagged_note(out: &mut Vec<u8>, kind: Kind, flags: ReplyFlags, note: &impl BorshSerialize) {
     let start = begin(out);
-    finish(out, start, kind, ReplyFlags::empty(), &encode(note));
+    finish(out, start, kind, flags, &encode(note));
 }
 
 /// Passes the frames for output that answers no request to `write`, in parts.

@@ -219,7 +219,7 @@ impl Relay {
     /// Must be called at [`Relay::deadline`].
     pub(crate) fn check_time(&mut self, now: Millis) {
         if self.deadline().is_some_and(|deadline| deadline <= now) {
-            self.give_up();
+            self.give_up(NO_LEADER, CloseReason::NoLeader);
         }
     }
 
@@ -391,11 +391,11 @@ impl Relay {
         }
     }
 
-    /// No leader has served in time. Requests that have certainly not run get an error.
-    fn give_up(&mut self) {
+    /// Closes the connection. Requests that have certainly not run get the error.
+    fn give_up(&mut self, error: &[u8], reason: CloseReason) {
         if self.sent == self.answered && !self.saved.flags.intersects(ReplyFlags::MUTED | ReplyFlags::SKIPS) {
-            (0..self.requests.len()).for_each(|_| self.to_client.push(NO_LEADER));
+            (0..self.requests.len()).for_each(|_| self.to_client.push(error));
         }
-        self.phase = Phase::Closed(CloseReason::NoLeader);
+        self.phase = Phase::Closed(reason);
     }
 }

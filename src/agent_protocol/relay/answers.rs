@@ -1,11 +1,13 @@
 //! What a [`Relay`] does with the bytes from its link.
 
-use super::{Phase, Relay};
+use super::{NO_LEADER, Phase, Relay};
 use crate::agent_protocol::frame::{
     CloseReason, HEADER_BYTES, Header, Kind, Leader, Moved, Received, Refusal, ReplyFlags,
 };
 use crate::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
 use crate::time::Millis;
+
+const AGENT_STOPS: &[u8] = b"-LOADING The agent stops, and has not executed the request. Send it again\r\n";
 
 impl Relay {
     pub(crate) fn receive_from_link(&mut self, bytes: &[u8], now: Millis) {
@@ -93,6 +95,10 @@ impl Relay {
             }
             Kind::Leader => {}
             Kind::Members => self.report.members = Some(borsh::from_slice(note).ok()?),
+            Kind::Close if header.flags.contains(ReplyFlags::REFUSES) => {
+                self.sent = self.answered;
+                self.give_up(AGENT_STOPS, CloseReason::Stop);
+            }
             Kind::Close => self.phase = Phase::Closed(borsh::from_slice(note).ok()?),
         }
         Some(())
@@ -134,7 +140,7 @@ impl Relay {
             self.phase = Phase::Closed(CloseReason::State);
         } else if self.request_deadline().is_some_and(|deadline| deadline <= now) {
             self.sent = self.answered;
-            self.give_up();
+            self.give_up(NO_LEADER, CloseReason::NoLeader);
         } else if is_other_leader && !is_planned && repeated > 0 && std::mem::replace(&mut self.is_second_leader, true)
         {
             // The request may be what ends one leader after the other.

@@ -1,6 +1,6 @@
 //! Carries out the steps of a [drain](crate::planned_change::drain).
 
-use crate::agent_protocol::frame::{CloseReason, Kind, write_note};
+use crate::agent_protocol::frame::{CloseReason, Kind, ReplyFlags, write_flagged_note};
 use crate::command::CommandError;
 use crate::engine::Engine;
 use crate::planned_change::drain::{Progress, Step};
@@ -44,8 +44,10 @@ impl Engine {
             }
             Some(Step::Close) => {
                 if session.is_link() {
-                    let mut frame = Vec::new();
-                    write_note(&mut frame, Kind::Close, &CloseReason::Stop);
+                    let (mut frame, mut flags) = (Vec::new(), ReplyFlags::empty());
+                    let is_at_rest = !session.has(SessionFlags::BLOCKED | SessionFlags::TRANSACTION);
+                    flags.set(ReplyFlags::REFUSES, is_at_rest && session.has(SessionFlags::REFUSED));
+                    write_flagged_note(&mut frame, Kind::Close, flags, &CloseReason::Stop);
                     session.outbox.lock().push_raw(&frame, None);
                 }
                 self.close_after_replies(session);

@@ -70,7 +70,8 @@ fn a_stopping_agent_refuses_an_anonymous_client_until_it_rests() {
     let mut setup = Setup::new(&[]);
     setup.ask("LOCK k a SESSION; BLPOP l 0");
     assert_eq!(setup.stop_agent(0).ask("INCR n").matches("-LOADING").count(), 2);
-    setup.stop_agent(DRAIN_REST_MS).assert_closes(CloseReason::Stop);
+    assert!(setup.stop_agent(DRAIN_REST_MS).ask("INCR n").starts_with("-LOADING The agent stops"));
+    setup.assert_closes(CloseReason::Stop);
     setup.stage.play("A: KEYS *\nA= [\"k\"]");
 }
 
