@@ -8,10 +8,15 @@ import contextlib
 import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import faults
-from lib.agent import PATIENT
+from lib import releases
+from lib.agent import PATIENT, Agent
+from lib.nodes import Cluster
+from lib.processes import free_port
 from lib.waiting import LIMIT_S, wait_until
+from service import make_certificate
 
 
 def block(connection, ask, *request):
@@ -183,9 +188,27 @@ def a_rolling_restart(cluster, nodes):
         cluster.wait_for_followers()
 
 
+@contextlib.contextmanager
+def cluster_with_tls():
+    """The links of the agent use TLS. The other parts of the suite have plain ones."""
+    cluster, port, tls_port = Cluster(), free_port(), free_port()
+    cert, key = Path(cluster.folder, "cert"), Path(cluster.folder, "key")
+    for number, node in enumerate(cluster.nodes, 1):
+        # Both ports of each node must have the same distance.
+        node.host, node.port = f"127.0.0.{number}", port
+        node.options += ["--bind", node.host, "--masterauth", "secret", "--tls-cluster", "yes",
+                         "--tls-port", tls_port, "--tls-cert-file", cert, "--tls-key-file", key,
+                         "--tls-ca-cert-file", cert]
+    make_certificate(cert, key, ",".join(f"IP:{node.host}" for node in cluster.nodes))
+    urls = [f"rediss://{node.host}:{tls_port}" for node in cluster.nodes]
+    with cluster, Agent(urls, *PATIENT, "--cacert", cert, "--cert", cert, "--key", key) as agent:
+        cluster.wait_for_level(releases.LEVEL)
+        yield cluster, agent
+
+
 def table(client):
     numbers = itertools.count()
-    with faults.cluster_with_agent(*PATIENT) as (cluster, agent), publishing(agent), contextlib.ExitStack() as stack:
+    with cluster_with_tls() as (cluster, agent), publishing(agent), contextlib.ExitStack() as stack:
         agent.ask("CONFIG", "SET", "lock-session-timeout", 600_000)
 
         def begin(server):

@@ -117,9 +117,9 @@ def without_a_leader_a_request_gets_an_error(server, _):
         assert server.ask("GET", "n") is None
 
 
-def make_certificate(cert, key):
+def make_certificate(cert, key, names="DNS:localhost"):
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-out", cert,
-                    "-keyout", key, "-addext", "subjectAltName=DNS:localhost", "-addext", "basicConstraints=CA:FALSE"],
+                    "-keyout", key, "-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE"],
                    check=True, capture_output=True)
 
 

@@ -27,7 +27,7 @@ const READ_BUFFER_BYTES: usize = 64 * 1024;
 
 thread_local! {
     /// A connection copies only incomplete requests out of it.
-    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BUFFER_BYTES]);
+    pub(super) static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BUFFER_BYTES]);
 }
 
 /// The limit for one read from a client that must log in, because the parser splits words slowly.

@@ -1,17 +1,21 @@
 //! What an I/O thread gives up when a connection leaves for another leader. `cluster/planned_change/` brings it there.
 
 use super::Shared;
+use super::connection::READ_BUFFER;
 use super::link::Link;
 use super::stream::Reader;
 use crate::planned_change::timeline::{REPLY_PAUSE_MS, duration};
 use crate::session::{Resumption, SessionFlags};
 use borsh::{BorshDeserialize, BorshSerialize};
+use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Context;
 use std::time::Duration;
-use tokio::io::{AsyncWriteExt, copy, sink};
+use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::select;
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 /// How long an agent may take to close a link that has ended. A close with unread input could destroy the last frames.
@@ -56,11 +60,25 @@ impl LeavingConnection {
             }
             writer.flush().await
         };
-        let (mut send, mut discard) = (pin!(send), pin!(async { copy(&mut reader, &mut sink()).await }));
+        let (mut send, mut discard) = (pin!(send), pin!(discard_input(&mut reader)));
         select! {
             sent = &mut send => sent?,
             _ = &mut discard => return send.await,
         }
-        timeout(LINGER, discard).await?.map(drop)
+        timeout(LINGER, discard).await?
     }
+}
+
+/// Reads until the end. The buffer of `tokio::io::copy` would be too small for a record of TLS.
+async fn discard_input(reader: &mut Reader) -> io::Result<()> {
+    let mut read = |cx: &mut Context<'_>| {
+        READ_BUFFER.with_borrow_mut(|buffer| {
+            let mut buffer = ReadBuf::new(buffer);
+            AsyncRead::poll_read(Pin::new(&mut *reader), cx, &mut buffer).map_ok(|()| buffer.filled().len())
+        })
+    };
+    while poll_fn(&mut read).await? > 0 {
+        yield_now().await;
+    }
+    Ok(())
 }
