@@ -1,6 +1,6 @@
 # `make run` and `make test` need only Rust and a C compiler.
 
-.PHONY: run cluster package test check reference bench redis-tests
+.PHONY: run cluster package release test check reference bench redis-tests
 
 # Options of the server: make run ARGS="--port 7777"
 run:
@@ -26,15 +26,16 @@ cluster:
 	wait
 
 PROFILE = release
+BUILD_DIR = target
 ARCHIVE = holdfast-$(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)-$(shell rustc --print host-tuple)
 CARGO_DEB = $(shell command -v cargo-deb || echo target/tools/bin/cargo-deb)
 
 # Writes a tarball to target/dist, and on Debian and its derivatives also a .deb.
 package:
-	cargo build --locked --profile $(PROFILE) --target-dir target
+	$(BUILD_ENV) cargo build --locked --profile $(PROFILE) --target-dir $(BUILD_DIR)
 	rm -rf target/dist
 	mkdir -p target/dist/holdfast
-	cp -R target/$(PROFILE:dev=debug)/holdfast src/config/holdfast.conf src/server/holdfast.service \
+	cp -R $(BUILD_DIR)/$(PROFILE:dev=debug)/holdfast src/config/holdfast.conf src/server/holdfast.service \
 		docs/deploy/holdfast-agent.service README.md LICENSE docs target/dist/holdfast
 	strip target/dist/holdfast/holdfast
 	tar -czf target/dist/$(ARCHIVE).tar.gz -C target/dist holdfast
@@ -44,15 +45,20 @@ ifneq ($(wildcard /etc/debian_version),)
 	$(CARGO_DEB) --no-build --no-strip --output target/dist/
 endif
 
+# The packages for glibc 2.28, a wheel with the program, the package of each library, and their checksums.
+release:
+	.ci/release $(PROFILE)
+
 # The same random cases in each run. redis-tests/rust runs the skipped tests, and other seeds.
 test:
 	PROPTEST_RNG_SEED=1 cargo test --profile ci --tests --no-fail-fast -- --skip ::measured_ --skip btrfs --skip xfs
 
 check:
 	cargo fmt --check
+	.ci/release --check
 	.ci/lint/run
-	cargo clippy --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --document-private-items
+	cargo clippy --profile ci --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" cargo doc --profile ci --no-deps --document-private-items
 
 # Writes docs/reference/{commands,options,limits,metrics}.md from the declarations in the code.
 reference:
