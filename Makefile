@@ -36,7 +36,7 @@ package:
 	rm -rf target/dist
 	mkdir -p target/dist/holdfast
 	cp -R $(BUILD_DIR)/$(PROFILE:dev=debug)/holdfast src/config/holdfast.conf src/server/holdfast.service \
-		docs/deploy/holdfast-agent.service README.md LICENSE docs target/dist/holdfast
+		docs/deploy/holdfast-agent.service docs/deploy/holdfast-agent.socket README.md LICENSE docs target/dist/holdfast
 	strip target/dist/holdfast/holdfast
 	tar -czf target/dist/$(ARCHIVE).tar.gz -C target/dist holdfast
 ifneq ($(wildcard /etc/debian_version),)

@@ -1,4 +1,4 @@
-//! How long the disk of a log takes. The log's thread measures that, and other threads can read it while the disk hangs.
+//! How long the disk of a log takes. The log's thread measures that; others can read it while the disk hangs.
 
 use parking_lot::Mutex;
 
