@@ -110,8 +110,8 @@ fn files_of_a_single_server_open_completely() {
 
 #[test]
 fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
-    for (recorded_level, release) in [(1, "0.1.2"), (2, "0.1.2"), (3, "0.2.0")] {
-        let files = recorded(&format!("tests/old-data/{release}/level-{recorded_level}"));
+    let recordings = ["tests/old-data/0.1.2/level-1", "tests/old-data/0.1.2/level-2", "tests/old-data/0.2.0/level-3"];
+    for (recorded_level, files) in (1..).zip(recordings.map(recorded)) {
         let mut cluster = old_cluster("upgrade-levels", &files);
         for level in [recorded_level, 4] {
             let options = format!("--cluster-feature-level-max {level} --lock-session-timeout 600");

@@ -15,6 +15,7 @@ const TOP: &[&str] = &[
     ".cargo",
     ".ci",
     ".dockerignore",
+    ".github",
     ".gitignore",
     "Cargo.lock",
     "Cargo.toml",
