@@ -60,8 +60,8 @@ class Holdfast(Nodes):
     failover_timeout_s = 10
 
     def command(self, _, directory):
-        return [BINARY, "--dir", directory, "--http-port", SECOND_PORT, "--masterauth", "secret", "--protected-mode", "no",
-                "--cluster-nodes", ",".join(f"{address(node)}:{PORT}" for node in NODES)]
+        return [BINARY, "--dir", directory, "--http-port", SECOND_PORT, "--masterauth", "secret",
+                "--protected-mode", "no", "--cluster-nodes", ",".join(f"{address(node)}:{PORT}" for node in NODES)]
 
     def read_role(self, _):
         connection = http.client.HTTPConnection("127.0.0.1", SECOND_PORT, timeout=5)

@@ -67,7 +67,8 @@ def tls_options(folder):
                     "-out", certificate, "-addext", "basicConstraints=CA:FALSE",
                     "-addext", "subjectAltName=" + ",".join(f"IP:{address(node)}" for node in NODES)],
                    check=True, capture_output=True)
-    return ["--tls-cluster", "yes", "--tls-key-file", key, "--tls-cert-file", certificate, "--tls-ca-cert-file", certificate]
+    return ["--tls-cluster", "yes", "--tls-key-file", key, "--tls-cert-file", certificate,
+            "--tls-ca-cert-file", certificate]
 
 
 def planned(lab, kind):
@@ -76,7 +77,8 @@ def planned(lab, kind):
     for change in ["FAILOVER", "SIGTERM"] * 2:
         time.sleep(3)
         old, *others = nodes.settle()
-        with Load(nodes, direct(old)) as own, Load(nodes, direct(others[0])) as one, Load(nodes, direct(others[1])) as other:
+        own, one, other = (Load(nodes, direct(node)) for node in (old, *others))
+        with own, one, other:
             if change == "FAILOVER":
                 assert nodes.fail_over(old) == b"OK"
             else:
