@@ -1,7 +1,7 @@
 //! The exchange of Raft messages. Each node has two connections to each other node, on which it only sends: one for
 //! entries and snapshots, and one for all other messages. So heartbeats do not wait until 100 MB have arrived.
 //!
-//! A message may be lost; Raft sends it again. So a queue that is full drops messages, and the log's thread never waits
+//! A message may be lost; Raft sends it again. So a queue that is full drops messages, and the sender never waits
 //! for the network.
 
 mod queue;

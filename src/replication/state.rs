@@ -401,7 +401,9 @@ impl NodeState {
     /// last record then.
     pub(super) fn try_lead(&self) -> Option<Position> {
         let mut state = self.state.lock();
-        let has_applied_all = state.applied.number == state.status.last;
+        // The first entry of the term has no records, so the engine need not wait until the own disk has it.
+        let has_all_records = state.waiting.is_empty() && state.applied.index == state.committed.index;
+        let has_applied_all = has_all_records && state.committed.number == state.status.last;
         let is_ready = state.status.accepts && (has_applied_all || is_made(Mistake::ServeEarly));
         if self.is_lost() || state.leads_in.is_some() || state.resigns || !is_ready {
             return None;

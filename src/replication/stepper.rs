@@ -71,10 +71,10 @@ impl Stepper {
         self.handle.node.state.status()
     }
 
-    /// Whether the engine leads, or can begin to: it applies only the entries that its own disk has.
+    /// Whether the engine leads, or can begin to: a change of the members can delay that.
     pub(crate) fn lets_engine_lead(&self) -> bool {
         let (state, status) = (&self.handle.node.state, self.status());
-        status.accepts && (state.leads_in().is_some() || status.durable.min(state.last_committed()) >= status.committed)
+        status.accepts && (state.leads_in().is_some() || state.last_committed() == status.committed)
     }
 
     /// The entries that were committed since the last call.

@@ -88,6 +88,23 @@ fn planned_change_needs_no_disk_of_the_old_leader() {
 }
 
 #[test]
+fn new_leader_serves_before_its_disk_has_an_entry_of_its_term() {
+    let (mut world, [old, new, _]) = start(0, 30);
+    let term = world.term();
+    world.transfer_leadership(old, new);
+    while world.term() == term {
+        world.pass(1);
+    }
+    // Its vote is durable by then, and those of the others have not arrived.
+    world.pass(20);
+    world.stall_disk(new, 3_000);
+    world.pass(200);
+    time_ms(&mut world, new, "INCR count", ":1");
+    world.pass(3_000);
+    world.assert_converged();
+}
+
+#[test]
 fn idle_node_notices_that_its_disk_is_fast_again() {
     let (mut world, [leader, slow, _]) = start(0, 0);
     world.slow_disks.insert(slow);

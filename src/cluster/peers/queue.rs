@@ -1,6 +1,6 @@
 //! The messages for one connection to another node, and the writing half of that connection.
 //!
-//! The log's thread writes a short message to the socket itself, because to wake another thread would take as long. The
+//! The sender writes a short message to the socket itself, because to wake another thread would take as long. The
 //! task of the connection writes long messages, and what the socket has not accepted at once.
 
 use super::{PIECE_BYTES, SHORT_MESSAGE_BYTES_MAX};
