@@ -93,14 +93,21 @@ impl FoundEntries {
     fn add(&mut self, batch: StoredBatch<'_>) -> Result<(), String> {
         let Place { term, number, committed } = batch.place;
         // A snapshot of the leader also replaces batches with greater numbers; they end before it.
-        if number <= self.base.number || batch.last < self.base.index {
+        if batch.last < self.base.index {
+            return Ok(());
+        }
+        // The snapshot can end with entries that have no records. The batches that these have replaced then end with
+        // its last record, too.
+        if number <= self.base.number {
+            (self.uncommitted, self.index) = Default::default();
             return Ok(());
         }
         let Some(kept) = number.checked_sub(self.committed.number + 1) else {
             return Err(format!("entry {number} replaces a committed one"));
         };
         if kept as usize > self.uncommitted.len() {
-            return Err(format!("the entries before {number} are missing"));
+            let is_replaced = batch.last == self.base.index && self.snapshot.is_some();
+            return if is_replaced { Ok(()) } else { Err(format!("the entries before {number} are missing")) };
         }
         self.uncommitted.truncate(kept as usize);
         let body = Bytes::copy_from_slice(batch.body);
@@ -144,5 +151,31 @@ impl FoundEntries {
     pub(super) fn committed(&self) -> Committed {
         let forgets = is_made(Mistake::ForgetCommitted) && self.committed == self.base;
         if forgets { Committed::default() } else { self.committed }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::Span;
+    use crate::time::Millis;
+
+    /// Each batch is a term, a number and the last record. The snapshot ends with entry 5 of term 2, and with record 9.
+    fn entries_after_snapshot(batches: &[(u64, u64, u64)]) -> Result<Vec<(u64, u64)>, String> {
+        let last = EntryId { term: 2, number: 5 };
+        let snapshot = SoundSnapshot { index: 9, last, time: Millis(0), bytes: 0, members: None };
+        let mut found = FoundEntries::after(Some(snapshot));
+        for &(term, number, last) in batches {
+            let (place, span) = (Place { term, number, committed: 4 }, Span { segment: 1, start: 0, end: 0 });
+            found.add(StoredBatch { place, span, body: &[], last })?;
+        }
+        Ok(found.uncommitted.iter().map(|(entry, _)| (entry.term, entry.number)).collect())
+    }
+
+    #[test]
+    fn entries_stay_replaced_if_the_snapshot_ends_with_the_empty_entry_that_replaced_them() {
+        assert_eq!(entries_after_snapshot(&[(1, 5, 8), (1, 6, 9), (2, 5, 9)]), Ok(vec![]));
+        assert_eq!(entries_after_snapshot(&[(1, 5, 7), (1, 6, 8), (1, 7, 9), (2, 5, 9), (3, 6, 9)]), Ok(vec![(3, 6)]));
+        assert!(entries_after_snapshot(&[(2, 5, 9), (2, 7, 10)]).is_err());
     }
 }
