@@ -91,6 +91,11 @@ impl NodeHandle {
         self.node.state.last_committed()
     }
 
+    /// The number of the last committed entry that the disk of this node has.
+    pub(crate) fn stored(&self) -> u64 {
+        self.committed().min(self.node.state.status().durable)
+    }
+
     /// Makes this node propose a change of the members, if it leads. [`NodeHandle::members`] shows the change once it
     /// is committed.
     pub fn change_members(&self, change: MemberChange) {
