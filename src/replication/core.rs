@@ -405,14 +405,20 @@ impl Core {
     }
 
     /// How many bytes a majority of the members can still write, minus the uncommitted entries. Correct on the leader
-    /// only. The leader's own disk counts as one with space, a node that does not answer as a full one.
+    /// only. The leader's own disk counts as one with space, a node that does not answer as a full one. But a leader
+    /// that hears no majority keeps the last reports. It will step down, and must not blame a disk until then.
     pub(super) fn majority_space(&self) -> Space {
+        let is_silent = |node: &NodeId| {
+            self.space.get(node).is_some_and(|(_, at)| self.ticks - at > self.options.silent_ticks_max())
+        };
+        let voters = &self.members().voters;
+        let hears_majority = voters.keys().filter(|node| !is_silent(node)).count() > voters.len() / 2;
         let of = |node| match self.space.get(node) {
-            Some((_, reported_at)) if self.ticks - reported_at > self.options.silent_ticks_max() => Space::NONE,
+            _ if hears_majority && is_silent(node) => Space::NONE,
             known => known.map_or(Space::UNLIMITED, |(space, _)| *space),
         };
         let of_majority = |field: fn(Space) -> u64| {
-            let mut bytes: Vec<u64> = self.members().voters.keys().map(of).map(field).collect();
+            let mut bytes: Vec<u64> = voters.keys().map(of).map(field).collect();
             bytes.sort_unstable();
             bytes.get(bytes.len().saturating_sub(1) / 2).copied().unwrap_or(u64::MAX)
         };

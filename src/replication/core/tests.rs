@@ -60,6 +60,16 @@ fn pass(core: &mut Core, ticks: u64) -> Vec<Message> {
 }
 
 #[test]
+fn silent_node_counts_as_full_only_while_a_majority_answers() {
+    let (mut core, little) = (leader(), Space { reserve_bytes: 7, total_bytes: 7 });
+    core.space.extend([2, 3].map(|node| (node, (Space::UNLIMITED, core.ticks))));
+    core.ticks += core.options.silent_ticks_max() + 1;
+    assert_eq!(core.majority_space().reserve_bytes, u64::MAX);
+    core.space.insert(2, (little, core.ticks));
+    assert_eq!(core.majority_space().reserve_bytes, little.reserve_bytes);
+}
+
+#[test]
 fn loading_node_does_not_stand_for_election() {
     let mut core = founder();
     (0..200).for_each(|_| core.tick(true));
