@@ -265,6 +265,16 @@ def partitions():
     report(ledger, times)
 
 
+def refusal(node):
+    """The error that a node without a majority gives for a write."""
+    try:
+        reply = node.ask("SET", "alone", 1)
+    except RuntimeError as error:
+        assert "no leader" in str(error), error
+        return str(error)
+    raise AssertionError(f"a node without a majority replied {reply}")
+
+
 def clients():
     """Uses a follower as if it were the only server."""
     with Cluster() as cluster:
@@ -327,12 +337,10 @@ def clients():
         for node in survivors:
             node.stop()
         wait_until("the leader steps down", lambda: b"no-leader" in old.manage("INFO", "nodes"))
+        # For a moment after that, it still closes the connections of its leadership.
+        wait_until("the node refuses requests", lambda: refusal(old))
         quiet, start = old.connect(), time.monotonic()
-        try:
-            reply = old.connect().ask("SET", "alone", 1)
-            raise AssertionError(f"a node without a majority replied {reply}")
-        except (RuntimeError, OSError) as error:
-            print(f"  without a majority: {error} after {1000 * (time.monotonic() - start):.0f} ms")
+        print(f"  without a majority: {refusal(old)} after {1000 * (time.monotonic() - start):.0f} ms")
         for node in survivors:
             node.resume()
         cluster.wait_for_followers()
