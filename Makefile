@@ -49,7 +49,7 @@ endif
 release:
 	.ci/release $(PROFILE)
 
-# The same random cases in each run. redis-tests/rust runs the skipped tests, and other seeds.
+# The same random cases in each run. redis-tests/slow-rust runs the skipped tests, and other seeds.
 test:
 	PROPTEST_RNG_SEED=1 cargo test --profile ci --tests --no-fail-fast -- --skip ::measured_ --skip btrfs --skip xfs
 

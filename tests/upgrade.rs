@@ -51,7 +51,7 @@ fn old_cluster(name: &str, files: &Path) -> Cluster {
     cluster
 }
 
-/// Compares the replies with those of the release that wrote the files: see `redis-tests/rust/record_files.py`.
+/// Compares the replies with those of the release that wrote the files: see `redis-tests/slow-rust/record_files.py`.
 fn assert_recorded_replies(client: &mut Connection, files: &Path) {
     for line in fs::read_to_string(files.join("replies.txt")).expect("a file").lines() {
         let (request, reply) = line.split_once(" => ").expect("a request and its reply");

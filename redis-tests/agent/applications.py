@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 import faults
-from lib import CLIENTS, ROOT
+from lib import ROOT, THIRD_PARTY
 from lib.agent import PATIENT, ActivatedAgent
 from lib.cycles import Cycles
 from lib.processes import dialogue, running
@@ -82,7 +82,8 @@ def holders(client):
     assert status == 0, out[-1500:]
     predis = client.folder("predis")
     client.fetch(["sh", "-c", "apt-get download php-predis && dpkg -x *.deb ."], cwd=predis)
-    java = ["java", "-Xmx128m", "-cp", f"{client.maven(CLIENTS / 'programs' / 'java')}/lib/*", PROGRAMS / "Holder.java"]
+    built = client.maven(THIRD_PARTY / "programs" / "java")
+    java = ["java", "-Xmx128m", "-cp", f"{built}/lib/*", PROGRAMS / "Holder.java"]
     return {"redis-py": [client.venv("redis==8.2.1"), PROGRAMS / "holder.py"], "go-redis": [client.home / "holder"],
             "ioredis": ["node", PROGRAMS / "holder.js"], "Lettuce": java, "Jedis": java,
             "Predis": ["php", "-d", f"include_path={predis}/usr/share/php", PROGRAMS / "holder.php"]}

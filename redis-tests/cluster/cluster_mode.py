@@ -8,7 +8,7 @@ in ms. With DEFAULT_SETTINGS it changes no setting of its library.
 import os
 import time
 
-from lib import CLIENTS
+from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster
 from sentinel import ELECTION_MIN_S, HERE, START_S, Program
@@ -24,7 +24,7 @@ def commands():
     go = client.home / "go-redis"
     status, out = client.go(PROGRAMS / "go-redis", "build", "-o", go, ".")
     assert status == 0, out[-1500:]
-    libraries = client.maven(CLIENTS / "programs" / "java") / "lib"
+    libraries = client.maven(THIRD_PARTY / "programs" / "java") / "lib"
     java = ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", f"{libraries}/*", PROGRAMS / "ClusterLocks.java"]
     programs = {"redis-py": [client.venv("redis==8.2.1"), PROGRAMS / "cluster_locks.py"], "Jedis": [*java, "Jedis"],
                 "Lettuce": [*java, "Lettuce"], "ioredis": ["node", PROGRAMS / "cluster-locks.js"], "go-redis": [go]}

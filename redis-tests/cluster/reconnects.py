@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 
-from lib import CLIENTS
+from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster, Node
 from lib.processes import bound, free_port
@@ -113,7 +113,7 @@ def restart(node, nodes):
 
 
 def reconnects():
-    spring = Client("reconnects", "Redisson and Spring Integration").maven(CLIENTS / "programs" / "java")
+    spring = Client("reconnects", "Redisson and Spring Integration").maven(THIRD_PARTY / "programs" / "java")
     *options, class_path = java()
     command = [*options, f"{class_path}:{spring}/lib/*", HERE / "programs" / "Reconnects.java"]
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:

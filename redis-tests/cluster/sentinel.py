@@ -7,7 +7,7 @@ import threading
 import time
 from pathlib import Path
 
-from lib import CLIENTS
+from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster
 from lib.processes import bound
@@ -45,9 +45,9 @@ class Program:
 
 def more_programs(client):
     """Commands of the clients whose programs take minutes to build."""
-    java = client.maven(CLIENTS / "programs" / "java")
+    java = client.maven(THIRD_PARTY / "programs" / "java")
     java = ["java", "-Xmx128m", "-cp", f"{java}/classes:{java}/lib/*", "holdfast.locks.SentinelLocks"]
-    go, module = client.home / "locks", CLIENTS / "programs" / "go"
+    go, module = client.home / "locks", THIRD_PARTY / "programs" / "go"
     status, out = client.go(module, "build", "-o", go, ".")
     assert status == 0, out[-1500:]
     rust = client.cargo(HERE / "programs" / "redis-rs", "build", "--examples") / "examples/sentinel-locks"

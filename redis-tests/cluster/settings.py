@@ -1,12 +1,12 @@
 """The rows of the table "Client settings" in docs/reference/direct-clients.md, with the real library. The suite
-`clients` runs rueidislock with its setting."""
+`third-party` runs rueidislock with its setting."""
 
 import contextlib
 import functools
 import subprocess
 import time
 
-from lib import CLIENTS
+from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster
 from lib.server import Server
@@ -23,7 +23,7 @@ def frozen_leader():
     """Clients find the next leader although no connection closes. Each node is frozen once, and so is each Sentinel."""
     client = Client("cluster", "clients that use Sentinel")
     environment = {"NODE_PATH": str(client.npm(ioredis="6.2.0", redis="6.4.0") / "node_modules"), "DETECTS_FREEZE": "1"}
-    libraries = client.maven(CLIENTS / "programs" / "java") / "lib"
+    libraries = client.maven(THIRD_PARTY / "programs" / "java") / "lib"
     commands = {name: ["node", PROGRAMS / "locks.js", name] for name in ("ioredis", "node-redis")}
     commands["Lettuce"] = ["java", "-Xmx128m", "-cp", f"{libraries}/*", PROGRAMS / "LettuceLocks.java"]
     with Cluster() as cluster:

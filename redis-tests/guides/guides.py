@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from lib import CLIENTS, ROOT, harness
+from lib import ROOT, THIRD_PARTY, harness
 from lib.downloads import Missing
 from lib.packages import SOURCES, packages
 
@@ -48,7 +48,7 @@ func main() {
 """
 PROMTOOL = ROOT / "target" / "prometheus" / "usr" / "bin" / "promtool"
 # A module that uses clients/go.
-GO_MODULE = CLIENTS / "programs" / "holder"
+GO_MODULE = THIRD_PARTY / "programs" / "holder"
 # What a guide expects on the reader's machine.
 BEFORE = {
     "docs/operating/migration.md": """

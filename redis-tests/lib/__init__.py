@@ -4,6 +4,6 @@ import os
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-CLIENTS = ROOT / "redis-tests" / "clients"
+THIRD_PARTY = ROOT / "redis-tests" / "third-party"
 # The server under test.
 BINARY = Path(os.environ.get("HOLDFAST_BIN", ROOT / "target" / "release" / "holdfast")).absolute()

@@ -1,7 +1,7 @@
 """Runs the tests of a suite, also those of other test runners, and records their results.
 
 A script creates one `Client`, records the result of each test, and calls `finish()`, which prints the results and
-checks the failures against clients/exceptions.txt.
+checks the failures against third-party/exceptions.txt.
 """
 
 import json
@@ -18,13 +18,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from lib import BINARY, CLIENTS
+from lib import BINARY, THIRD_PARTY
 from lib.downloads import CACHE, Downloads, Missing
 from lib.processes import end_group
 from lib.server import Server, StartFailed
 
 CARGO_TARGET = CACHE / "cargo"
-EXCEPTIONS = CLIENTS / "exceptions.txt"
+EXCEPTIONS = THIRD_PARTY / "exceptions.txt"
 # Commands that holdfast does not have. If a test fails because one of them is unknown, it counts as skipped.
 ABSENT = {
     "modules": r"module|\w+\.\w+",
@@ -63,7 +63,7 @@ class Client(Downloads):
         """Runs pytest. Records each test when it ends, so that a test that hangs does not lose the results before it.
         `path` are directories to import from, in addition to `cwd`."""
         record = Path(tempfile.mkdtemp(dir=self.scratch.name)) / "record"
-        path = ":".join(str(folder) for folder in (CLIENTS, cwd, *path))
+        path = ":".join(str(folder) for folder in (THIRD_PARTY, cwd, *path))
         environment = {**os.environ, "PYTHONPATH": path, "PYTHONDONTWRITEBYTECODE": "", "RECORD": str(record),
                        **(env or {})}
         command = [python, "-m", "pytest", "-p", "pytest_record", "-p", "no:cacheprovider", "-q", "--tb=native",

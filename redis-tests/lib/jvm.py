@@ -1,8 +1,8 @@
-"""Builds and starts the programs in clients/programs/java."""
+"""Builds and starts the programs in third-party/programs/java."""
 
 import subprocess
 
-from lib import CLIENTS, ROOT
+from lib import ROOT, THIRD_PARTY
 
 OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx128m", f"-Drecipes={ROOT / 'lua'}"]
 
@@ -21,7 +21,7 @@ class Programs:
     """The built programs. Those that only need Jedis also run with its version 3."""
 
     def __init__(self, client):
-        built = client.maven(CLIENTS / "programs" / "java")
+        built = client.maven(THIRD_PARTY / "programs" / "java")
         needed = sorted((built / "lib").glob("*.jar"))
         self.client, self.classes, self.new = client, built / "classes", needed
         self.old = [*(built / "old").glob("*.jar"), *(jar for jar in needed if not jar.name.startswith("jedis-"))]

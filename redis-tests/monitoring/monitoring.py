@@ -103,7 +103,7 @@ def check_metrics(client, cluster, prometheus):
     with client.check("each node has measured its syncs and its round trips"):
         for query, count in ("holdfast_node_sync_seconds", 3), ("holdfast_peer_round_trip_seconds", 6):
             wait_for([count], prometheus.values, f"count({query} > 0 < 2)")
-    # The suite `clients` has the queries that need busy locks, and the schema of Grafana.
+    # The suite `third-party` has the queries that need busy locks, and the schema of Grafana.
     for panel in json.loads((FILES / "grafana-dashboard.json").read_text())["panels"]:
         for query in (target["expr"] for target in panel["targets"]):
             if re.search("holdfast_(has_leader|leader|voters|peer|memory|clients|quota)", query):

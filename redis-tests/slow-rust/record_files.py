@@ -1,6 +1,6 @@
 """Records the files that a release writes, and its replies to requests for their data. tests/upgrade.rs opens them.
 
-    HOLDFAST_BIN=PROGRAM redis-tests/lib/python redis-tests/rust/record_files.py DIRECTORY LEVEL [single]
+    HOLDFAST_BIN=PROGRAM redis-tests/lib/python redis-tests/slow-rust/record_files.py DIRECTORY LEVEL [single]
 
 Each kind of data is written twice: before a snapshot of the first node, and after it. The files are copied while the
 servers run, as a crash leaves them. Only the reserves and the zeros at the end of each segment are left out.
