@@ -13,7 +13,6 @@ parser = argparse.ArgumentParser(prog="run")
 parser.add_argument("--rounds", type=int, default=5, help="measurements of each cell")
 parser.add_argument("--seconds", default="2", help="of one measurement")
 parser.add_argument("--warm-up", default="15", help="seconds for each cell before the first round")
-parser.add_argument("--against", choices=("redisson", "block"), default="redisson")
 options = parser.parse_args()
 
 classes = packages.folder("classes")
@@ -24,5 +23,5 @@ if options.rounds > 0:
         cluster.wait_for_level(releases.LEVEL)
         cluster.wait_for_followers()
         status = subprocess.call(["java", "-cp", path, "Compare", f"redis://{cluster.leader().address}",
-                                  str(options.rounds), options.seconds, options.warm_up, options.against])
+                                  str(options.rounds), options.seconds, options.warm_up])
     sys.exit(status)
