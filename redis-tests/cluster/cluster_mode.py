@@ -11,7 +11,7 @@ import time
 from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster
-from sentinel import ELECTION_MIN_S, HERE, START_S, Program
+from sentinel import HERE, LATE_REPLY_S, START_S, Program
 
 PROGRAMS = HERE / "programs"
 # Shorter than the pauses of Lettuce and go-redis with their default settings.
@@ -45,8 +45,8 @@ def cluster_mode():
                 [program.time_to_lock(time.time(), START_S) for program in running.values()]
                 leader = cluster.leader()
                 leader.kill()
-                since = time.time() + ELECTION_MIN_S
-                pauses = {name: it.time_to_lock(since, limit_s) + ELECTION_MIN_S for name, it in running.items()}
+                since = time.time() + LATE_REPLY_S
+                pauses = {name: it.time_to_lock(since, limit_s) + LATE_REPLY_S for name, it in running.items()}
                 shown = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in pauses.items())
                 print(f"  until the next lock: {shown}", flush=True)
                 rival = cluster.leader().connect()

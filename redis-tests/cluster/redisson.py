@@ -10,7 +10,7 @@ from pathlib import Path
 from lib.jvm import with_redisson
 from lib.nodes import Cluster
 from lib.processes import bound
-from sentinel import ELECTION_MIN_S, Program
+from sentinel import LATE_REPLY_S, Program
 
 HERE = Path(__file__).resolve().parent
 WAITERS = {"lock", "fair-lock", "reader-1", "reader-2", "semaphore-1", "semaphore-2", "permits", "latch"}
@@ -142,7 +142,7 @@ def redisson():
                 cluster.wait_for_followers()
                 leader = cluster.leader()
                 leader.kill()
-                times.append(program.time_to_lock(time.time() + ELECTION_MIN_S) + ELECTION_MIN_S)
+                times.append(program.time_to_lock(time.time() + LATE_REPLY_S) + LATE_REPLY_S)
                 leader.start(cluster.nodes)
         finally:
             program.process.kill()

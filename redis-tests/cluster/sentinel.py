@@ -16,8 +16,8 @@ from lib.resp import Connection, ErrorReply
 HERE = Path(__file__).resolve().parent
 ROUNDS = 3
 START_S = 90
-# No election is shorter. A reply that comes earlier was sent before the kill.
-ELECTION_MIN_S = 0.1
+# A reply that comes within this time may have been sent before the kill. So no shorter pause is measured.
+LATE_REPLY_S = 0.1
 
 
 class Program:
@@ -101,7 +101,7 @@ def sentinel(has_more=False):
                 new = cluster.leader()
                 assert message == f"mymaster 127.0.0.1 {leader.port} 127.0.0.1 {new.port}".encode(), message
                 for name, program in running.items():
-                    times[name].append(program.time_to_lock(killed + ELECTION_MIN_S) + ELECTION_MIN_S)
+                    times[name].append(program.time_to_lock(killed + LATE_REPLY_S) + LATE_REPLY_S)
                 leader.start(cluster.nodes)
                 time.sleep(1)
         finally:

@@ -12,7 +12,7 @@ from lib.nodes import Cluster
 from lib.server import Server
 from lib.waiting import wait_until
 from redisson import Steps
-from sentinel import ELECTION_MIN_S, HERE, Program
+from sentinel import HERE, LATE_REPLY_S, Program
 
 PROGRAMS = HERE / "programs"
 # Longer than the lease of Redisson's watchdog, 30 seconds.
@@ -37,7 +37,7 @@ def frozen_leader():
                 time.sleep(7)
                 [program.time_to_lock(time.time(), 90) for program in running.values()]
                 node.stop()
-                since = time.time() + 3 * ELECTION_MIN_S
+                since = time.time() + 3 * LATE_REPLY_S
                 times = [f"{name} {program.time_to_lock(since, 60):.1f} s" for name, program in running.items()]
                 print(f"  until the next lock: {', '.join(times)}", flush=True)
                 node.resume()

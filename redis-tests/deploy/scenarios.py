@@ -253,7 +253,7 @@ def replace_volume(nodes, name):
     manual = (nodes.machine.image.top / "docs/operating/deploy.md").read_text()
     pod, script = re.search(r"kubectl exec (\S+) -- sh -c '(.*?)'", manual, re.DOTALL).groups()
     done = nodes.containers[pod].execute(["sh", "-c", script])
-    assert done.stdout == "OK\n", done
+    assert done.returncode == 0, done
     nodes.wait_until_ready(name)
     wait_until("it votes", lambda: b"learner" not in sentinel(nodes, pod).execute_command("CLUSTER", "NODES"))
 

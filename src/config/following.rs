@@ -9,7 +9,7 @@ use super::table::{Row, one_of, text};
 pub(super) const SOURCE: &[Row] = &[
     text("source-user", "").effect(|_, _| ()).about(
         "The user that logs in to the Redis server which `REPLICAOF` names; none: `default`. It needs `PSYNC`, \
-         `REPLCONF` and `TIME`. Only in holdfast.",
+         `REPLCONF`, `TIME` and `CLUSTER INFO`. Only in holdfast.",
     ),
     text("source-password", "").sensitive().effect(|_, _| ()).about(
         "The password of that user. The source never gets `masterauth`. Each node of a cluster needs these three \

@@ -41,6 +41,14 @@ fn page_is_current() {
     });
     page.table(["command", "summary", "addition", "ACL categories"], additions);
 
+    page.block("## Feature levels");
+    page.block("A cluster runs these commands only from this [feature level](../upgrade.md#feature-levels) on.");
+    let mut levels: BTreeMap<u16, Vec<String>> = BTreeMap::new();
+    for row in all().filter(|row| row.spec.level().0 > 0) {
+        levels.entry(row.spec.level().0).or_default().push(name(row));
+    }
+    page.table(["level", "commands"], levels.into_iter().map(|(level, names)| [level.to_string(), code_list(names)]));
+
     page.block("## Commands of Redis 7.0");
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for row in rows.iter().filter(|row| !is_new(row)) {
