@@ -25,18 +25,22 @@ cluster:
 	done; \
 	wait
 
-PROFILE = release
+PROFILE = packaged
 BUILD_DIR = target
 ARCHIVE = holdfast-$(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)-$(shell rustc --print host-tuple)
 CARGO_DEB = $(shell command -v cargo-deb || echo target/tools/bin/cargo-deb)
+# The files outside docs/ to which the manual links.
+LINKED = $(shell grep -rhoE --include='*.md' '].(\.\./)*(clients|redis-tests|src)/[A-Za-z0-9_./-]+' README.md docs | \
+	sed -E 's,^..(\.\./)*,,' | sort -u)
 
 # Writes a tarball to target/dist, and on Debian and its derivatives also a .deb.
 package:
 	$(BUILD_ENV) cargo build --locked --profile $(PROFILE) --target-dir $(BUILD_DIR)
 	rm -rf target/dist
 	mkdir -p target/dist/holdfast
-	cp -R $(BUILD_DIR)/$(PROFILE:dev=debug)/holdfast src/config/holdfast.conf src/server/holdfast.service \
-		docs/deploy/holdfast-agent.service docs/deploy/holdfast-agent.socket README.md LICENSE docs target/dist/holdfast
+	cp $(BUILD_DIR)/$(PROFILE:dev=debug)/holdfast src/config/holdfast.conf src/server/holdfast.service \
+		docs/deploy/holdfast-agent.service docs/deploy/holdfast-agent.socket target/dist/holdfast
+	tar -cf - README.md LICENSE docs lua $(LINKED) | tar -xf - -C target/dist/holdfast
 	strip target/dist/holdfast/holdfast
 	tar -czf target/dist/$(ARCHIVE).tar.gz -C target/dist holdfast
 ifneq ($(wildcard /etc/debian_version),)

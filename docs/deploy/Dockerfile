@@ -5,7 +5,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /build
 COPY . .
-RUN cargo build --release --locked && strip --strip-debug target/release/holdfast
+RUN cargo build --profile packaged --locked && strip --strip-debug target/packaged/holdfast
 
 FROM debian:bookworm-slim
 # curl runs the health check, and redis-cli is for the operator. Debian removes old versions, so none is pinned.
@@ -14,7 +14,7 @@ RUN apt-get update \
     && apt-get install --yes --no-install-recommends curl redis-tools \
     && rm -rf /var/lib/apt/lists/*
 RUN install -d -o 10001 -g 10001 /data
-COPY --from=build /build/target/release/holdfast /usr/local/bin/holdfast
+COPY --from=build /build/target/packaged/holdfast /usr/local/bin/holdfast
 
 # A number, because Kubernetes cannot check `runAsNonRoot` for a name.
 USER 10001:10001
