@@ -37,6 +37,7 @@ type nodes struct {
 	hasContact atomic.Bool           // a server has replied, so the addresses are right
 	searching  chan struct{}         // has one element during a search, and guards chosenAt
 	chosenAt   time.Time
+	burst      burst // of all pipelines
 
 	mu        sync.Mutex
 	replyTime time.Duration // smoothed

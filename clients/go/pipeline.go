@@ -39,6 +39,7 @@ func (p *pipeline) send(r *request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.queue = append(p.queue, r)
+	p.nodes.burst.countRequest()
 	p.addSender(p.depth)
 }
 
@@ -99,11 +100,20 @@ func (p *pipeline) isIdle() bool {
 	return p.senders == 0
 }
 
+func (p *pipeline) hasQueue() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.queue) > 0
+}
+
 func (p *pipeline) run() {
 	var batch []*request
 	for linger := time.NewTimer(lingerTime); ; {
 		// The goroutines that were woken together with the first caller can join its batch.
 		runtime.Gosched()
+		if p.hasQueue() {
+			p.nodes.burst.await()
+		}
 		if batch = p.take(batch[:0]); len(batch) > 0 {
 			p.finish(batch, p.attempt(batch))
 			continue
@@ -192,6 +202,7 @@ func (p *pipeline) exchange(v *visit, batch []*request) (failed []*request, caus
 	}
 	if !p.nodes.isFailure(replies[0].err) {
 		p.nodes.succeeded(replyTime)
+		p.nodes.burst.begin(len(batch), replyTime)
 	}
 	for i, r := range batch {
 		if p.nodes.isFailure(replies[i].err) {
