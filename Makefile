@@ -30,8 +30,8 @@ BUILD_DIR = target
 ARCHIVE = holdfast-$(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)-$(shell rustc --print host-tuple)
 CARGO_DEB = $(shell command -v cargo-deb || echo target/tools/bin/cargo-deb)
 # The files outside docs/ to which the manual links.
-LINKED = $(shell grep -rhoE --include='*.md' '].(\.\./)*(clients|redis-tests|src)/[A-Za-z0-9_./-]+' README.md docs | \
-	sed -E 's,^..(\.\./)*,,' | sort -u)
+LINKED = $(shell grep -rhoE --include='*.md' '].(\.\./)*(\.cargo|clients|redis-tests|src)/[[:alnum:]_./-]+' \
+	README.md docs | sed -E 's,^..(\.\./)*,,' | sort -u)
 
 # Writes a tarball to target/dist, and on Debian and its derivatives also a .deb.
 package:

@@ -12,6 +12,7 @@ from lib.harness import Client
 from lib.nodes import Cluster
 from lib.processes import bound
 from lib.resp import Connection, ErrorReply
+from lib.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 ROUNDS = 3
@@ -109,8 +110,7 @@ def sentinel(has_more=False):
 
         alone, *others = cluster.nodes
         [node.stop() for node in others]
-        time.sleep(1.5)
-        assert leader_of(alone) is None, "a node without a majority names no leader"
+        wait_until("a node without a majority names no leader", lambda: leader_of(alone) is None, 5)
         [node.resume() for node in others]
     for name, seconds in times.items():
         print(f"  {name:32} {' '.join(f'{1000 * value:.0f}' for value in seconds)} ms until the next lock", flush=True)

@@ -67,7 +67,7 @@ make_newer() {
 
 deb() {
     dpkg --install holdfast.deb >/dev/null
-    unit=$(dpkg --listfiles holdfast | grep '/holdfast.service$')
+    unit=$(dpkg --listfiles holdfast | grep '/system/holdfast.service$')
     [[ $(dpkg-query --show --showformat '${Depends}' holdfast) == *libc6* ]]
     expect "state of the unit" disabled "$(systemctl --root / is-enabled holdfast || true)"
     expect "units of the agent" "" "$(systemd-analyze verify holdfast-agent.service holdfast-agent.socket 2>&1)"
