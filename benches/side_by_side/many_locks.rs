@@ -59,10 +59,12 @@ pub(crate) fn compare_restarts(servers: &[Server], count: usize, rounds: usize) 
             cpu_seconds.push(single.cpu_seconds());
         }
     }
-    let mut table = format!("\n| {RESTART} | CPU s | bytes of a lock in the snapshot |\n|---|---:|---:|\n");
+    let mut table =
+        format!("\n| {RESTART} | CPU s | each round | bytes of a lock in the snapshot |\n|---|---:|---:|---:|\n");
     for (server, (_, bytes, cpu_seconds)) in servers.iter().zip(&measured) {
         let (cpu, ratio) = (median(cpu_seconds), ratio(&measured[0].2, cpu_seconds, false));
-        let _ = writeln!(table, "| {} | {cpu:.2} ({ratio:.2}x) | {} |", server.name, bytes / count as u64);
+        let (name, bytes) = (&server.name, bytes / count as u64);
+        let _ = writeln!(table, "| {name} | {cpu:.2} ({ratio:.2}x) | {cpu_seconds:.2?} | {bytes} |");
     }
     Ok(table)
 }
