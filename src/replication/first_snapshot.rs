@@ -6,7 +6,7 @@ use crate::journal::{Ballot, ClosedLog, EntryId, NodeId, WalError};
 /// The entry that the data of the single server count as.
 const FIRST: EntryId = EntryId { term: 1, number: 1 };
 
-/// Makes all entries of the log the first snapshot of the cluster. Does nothing if the log is empty, or belongs to a
+/// Makes all entries of the log the first snapshot of the cluster. Does nothing if the log is new, or belongs to a
 /// node already, except to the one with the id `former`. One write of the manifest decides: after a crash, the log
 /// belongs to its earlier owner or to `node`.
 pub(super) fn found_cluster(log: &ClosedLog, node: NodeId, former: Option<NodeId>) -> Result<(), WalError> {
@@ -114,6 +114,18 @@ mod tests {
                 entries(count + 1..=count + 10).iter().for_each(|entry| _ = wal.append(entry));
             }
             assert!(matches!(open_founder(&disk), Err(WalError::Membership(_))));
+        }
+    }
+
+    #[test]
+    fn a_node_without_records_founds_a_new_cluster() {
+        let disk = Simulated::default();
+        for (node, former) in [(7, None), (8, Some(7)), (8, Some(7))] {
+            let mut wal = open_node(&disk, node, former).expect("a log of either node");
+            assert!(recovered(&mut wal).is_empty());
+            while wal.try_lead().is_none() {
+                wal.take_committed(&mut |_| Ok(())).expect("valid entries");
+            }
         }
     }
 

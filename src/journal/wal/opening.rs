@@ -116,7 +116,8 @@ impl ClosedLog {
     }
 
     /// Replaces the log by a snapshot that counts as the Raft entry `id`, and stores `ballot` in the same write of the
-    /// manifest. `committed` is as for [`Contents::read`]. Does nothing and returns false if the log is empty.
+    /// manifest. `committed` is as for [`Contents::read`]. Does nothing and returns false if the log is empty, and
+    /// belongs to no node.
     pub(crate) fn replace_by_snapshot(
         &self,
         committed: Option<u64>,
@@ -127,11 +128,12 @@ impl ClosedLog {
         let contents = Contents::find(&**disk, None)?;
         let parts = contents.parts.unwrap_or_else(|| Parts::of(&contents.files));
         let End { last, reached, .. } = contents.read_segments(&**disk, &mut |_, _| Ok(()))?;
-        if last == 0 && contents.snapshot.is_none() {
+        let is_of_node = parts.ballot != Ballot::default();
+        if last == 0 && contents.snapshot.is_none() && !is_of_node {
             return Ok(false);
         }
         // The batches of a node must end before the snapshot: their numbers are those of another cluster.
-        let index = last + u64::from(parts.ballot != Ballot::default());
+        let index = last + u64::from(is_of_node);
         let io = |error| WalError::Io { file: snapshot_name(index), error };
         let manifest = Arc::new(Manifest::open(Arc::clone(disk), parts)?);
         let shared = Arc::new(Shared::new(&self.options, true, Position { term: 0, index }, 0));
