@@ -115,7 +115,7 @@
 //!
 //! - the entry in the slice: the compiler (dead code) and `tests/tidy`;
 //! - summary, version, syntax, or flags that contradict the keys: `server_commands/command_info/tests.rs`;
-//! - the feature level of the next release, `..Spec::new(..).needs_level(4)`: `engine/feature_level/tests.rs`. A
+//! - the feature level of the next release, `..Spec::new(..).needs_level(5)`: `engine/feature_level/tests.rs`. A
 //!   replicated setting needs the same call, and an effect that is no command a line in `command/levels.rs`. Code that
 //!   logs such an effect, or a new option of an old command, first calls `engine.levels().check(..)`;
 //! - the page in `docs/reference/`, which `make reference` writes;

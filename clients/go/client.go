@@ -26,7 +26,7 @@ import (
 )
 
 // Version is the version of this package.
-const Version = "0.3.0"
+const Version = "0.4.0"
 
 const (
 	cleanupLimit  = time.Second // for the requests that are under way at Close

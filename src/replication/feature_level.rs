@@ -17,8 +17,10 @@ impl FeatureLevel {
     pub(crate) const THREE: Self = Self(3);
     /// Adds the effects and messages of version 0.3.0.
     pub(crate) const FOUR: Self = Self(4);
+    /// Adds the effects and messages of version 0.4.0.
+    pub(crate) const FIVE: Self = Self(5);
     /// The highest level that this program supports.
-    pub(crate) const SUPPORTED: Self = Self::FOUR;
+    pub(crate) const SUPPORTED: Self = Self::FIVE;
 }
 
 impl Display for FeatureLevel {
