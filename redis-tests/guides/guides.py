@@ -150,7 +150,7 @@ class Reader:
     def yaml(self, text):
         """A configuration of Prometheus, with the alert rules next to it."""
         (self.folder / "prometheus.yml").write_text(text)
-        shutil.copy(ROOT / "src/server/http/prometheus-alerts.yml", self.folder)
+        shutil.copy(ROOT / "docs/deploy/chart/monitoring/prometheus-alerts.yml", self.folder)
         self.run(PROMTOOL, "check", "config", "prometheus.yml")
 
     def java(self, text):

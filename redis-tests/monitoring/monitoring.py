@@ -16,7 +16,7 @@ from lib.processes import free_port, stop
 from lib.waiting import wait_for
 
 HERE = Path(__file__).resolve().parent
-FILES = ROOT / "src" / "server" / "http"
+FILES = ROOT / "docs/deploy/chart/monitoring"
 RULES = FILES / "prometheus-alerts.yml"
 CONFIG = """
 global: {{ scrape_interval: 1s, evaluation_interval: 1s }}

@@ -1,5 +1,5 @@
 # For `promtool test rules`: the alert rules with their real times.
-rule_files: [../../src/server/http/prometheus-alerts.yml]
+rule_files: [../../docs/deploy/chart/monitoring/prometheus-alerts.yml]
 evaluation_interval: 15s
 tests:
   - name: an election and a restart raise no alert

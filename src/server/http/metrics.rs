@@ -259,9 +259,9 @@ mod tests {
         let cluster = ClusterStatus { nodes: vec![peer], ..ClusterStatus::default() };
         let server = LockMetrics { leader: true, ..LockMetrics::default() };
         let metrics = super::text(Figures { server, cluster, ..Figures::default() }, &json!([slow("a", "lasts")]));
-        let dashboard = include_str!("grafana-dashboard.json");
+        let dashboard = include_str!("../../../docs/deploy/chart/monitoring/grafana-dashboard.json");
         assert!(serde_json::from_str::<Value>(dashboard).is_ok());
-        for file in [dashboard, include_str!("prometheus-alerts.yml")] {
+        for file in [dashboard, include_str!("../../../docs/deploy/chart/monitoring/prometheus-alerts.yml")] {
             let words = file.split(|char: char| !char.is_ascii_alphanumeric() && char != '_');
             let names: HashSet<&str> = words.filter(|word| word.starts_with("holdfast_")).collect();
             let exists =
