@@ -14,7 +14,7 @@ jobs:
       # The tests mount small disks, and make network namespaces.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: { fetch-depth: 0 }
       - uses: ./.github/actions/tools
       - run: bash .ci/run

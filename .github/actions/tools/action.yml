@@ -9,9 +9,9 @@ runs:
         apt-get update -qq
         apt-get install -qq --no-install-recommends python3-venv python3-pip python3-dev openjdk-17-jdk-headless maven
         rustup component add clippy rustfmt
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v6
       with: { go-version: stable, cache: false }
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v6
       with: { node-version: 20 }
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: { init-shell: none }
