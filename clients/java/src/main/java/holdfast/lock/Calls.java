@@ -65,9 +65,15 @@ final class Calls {
     private Waiter begin(
             Claim.Target target, LockOptions options, Request.Style style, String candidate, Moment began) {
         Nesting.Position position = nesting.locate(target, options, style);
-        String owner = candidate == null ? position.newOwner() : candidate + "/" + Claim.newOwner();
+        Owner owner = options.companion == null ? null : options.companion.lease.request.owner();
+        boolean mayShare = candidate == null && style != Request.Style.ASYNC && position.conflict() == null;
+        if (owner == null || !mayShare || !owner.admit(session.nodes, target.keys())) {
+            String id = candidate == null ? position.newOwner() : candidate + "/" + Claim.newOwner();
+            owner = new Owner(id, session.nodes, mayShare ? Thread.currentThread() : null, target.keys());
+        }
         Thread thread = style == Request.Style.SCOPED ? Thread.currentThread() : null;
-        Request request = new Request(new Claim(target, owner, options.leaseMillis()), options, style, thread, began);
+        Claim claim = new Claim(target, owner.id, options.leaseMillis());
+        Request request = new Request(claim, owner, options, style, thread, began);
         if (position.isCertain()) {
             LockException deadlock = new LockException.Deadlock(position.conflict().claim.keys());
             session.reports.event(LockEvent.Kind.REFUSED, request, began, deadlock);

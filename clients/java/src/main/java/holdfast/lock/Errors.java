@@ -25,6 +25,8 @@ final class Errors {
             return new LockException.Denied(reply(error), error);
         } else if (isReply(error, "WRONGTYPE")) {
             return new LockException.WrongType(error);
+        } else if (isDeadlock(error)) {
+            return new LockException.Deadlock(reply(error), error);
         } else if (isReply(error, "ERR unknown command")) {
             return new LockException.NotHoldfast(error);
         }
@@ -44,6 +46,15 @@ final class Errors {
     static boolean refusesQueue(Throwable error) {
         return isReply(error, "ERR syntax error", "ERR 'queue' needs feature level")
                 || isReply(error, "NOPERM") && reply(error).contains("channels");
+    }
+
+    /** Whether the server is too old for NODEADLOCK. */
+    static boolean refusesNoDeadlock(Throwable error) {
+        return isReply(error, "ERR syntax error", "ERR 'nodeadlock' needs feature level");
+    }
+
+    static boolean isDeadlock(Throwable error) {
+        return isReply(error, "DEADLOCK");
     }
 
     static boolean refusesLogin(Throwable error) {

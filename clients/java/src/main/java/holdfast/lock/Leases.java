@@ -143,6 +143,9 @@ final class Leases {
                 send();
             } else {
                 Loop.stop(timer);
+                if (!keepsLock && reply.error() == null) {
+                    lease.request.owner().settle(lease.claim.keys());
+                }
                 settle(showsLoss(reply), Errors.classify(reply.error()));
             }
         }

@@ -41,13 +41,18 @@ public sealed class LockException extends RuntimeException {
         }
     }
 
-    /** The request would wait for a lock that encloses it. */
+    /** The request would wait for a lock that encloses it, or for an owner that waits for the caller. */
     public static final class Deadlock extends LockException {
         private static final long serialVersionUID = 1;
 
         /** For an enclosing hold of {@code keys}. */
         public Deadlock(List<String> keys) {
             super("deadlock: an enclosing lock holds " + keys, null);
+        }
+
+        /** With the error that the server has sent, which describes the cycle. */
+        public Deadlock(String reply, Throwable cause) {
+            super(reply, cause);
         }
     }
 

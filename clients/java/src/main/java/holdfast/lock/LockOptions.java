@@ -19,6 +19,8 @@ public final class LockOptions {
     final boolean belongsToThread;
     /** Null unless the user has named it. */
     final Hold enclosing;
+    /** Null unless the user has named it. */
+    final Hold companion;
     final long atLeastMillis;
     final long atMostMillis;
     final String name;
@@ -30,6 +32,7 @@ public final class LockOptions {
         long waitMillis = UNLIMITED;
         boolean belongsToThread = true;
         Hold enclosing;
+        Hold companion;
         long atLeastMillis;
         long atMostMillis = UNLIMITED;
         String name = "";
@@ -44,6 +47,7 @@ public final class LockOptions {
         this.waitMillis = draft.waitMillis;
         this.belongsToThread = draft.belongsToThread;
         this.enclosing = draft.enclosing;
+        this.companion = draft.companion;
         this.atLeastMillis = draft.atLeastMillis;
         this.atMostMillis = draft.atMostMillis;
         this.name = draft.name;
@@ -110,11 +114,22 @@ public final class LockOptions {
         return with(draft -> draft.enclosing = Objects.requireNonNull(hold));
     }
 
+    /**
+     * Takes the lock as the owner of {@code hold}, and promises that no lock of that owner is released during this
+     * wait. If threads that do so wait for each other without a timeout, one of them gets
+     * {@link LockException.Deadlock} within a few seconds. Each hold still has its own lease and release. A request of
+     * another thread, an asynchronous one, or one for a key that this owner still uses gets a new owner instead.
+     */
+    public LockOptions sameOwnerAs(Hold hold) {
+        return with(draft -> draft.companion = Objects.requireNonNull(hold));
+    }
+
     /** Says that this lock is unrelated to the others of the thread, for example because another thread releases it. */
     public LockOptions independent() {
         return with(draft -> {
             draft.belongsToThread = false;
             draft.enclosing = null;
+            draft.companion = null;
         });
     }
 
@@ -137,6 +152,7 @@ public final class LockOptions {
         draft.waitMillis = waitMillis;
         draft.belongsToThread = belongsToThread;
         draft.enclosing = enclosing;
+        draft.companion = companion;
         draft.atLeastMillis = atLeastMillis;
         draft.atMostMillis = atMostMillis;
         draft.name = name;

@@ -5,6 +5,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 
 /** Chooses the node that all connections of a client use. With one address, it only paces the attempts. */
@@ -15,6 +16,8 @@ final class Nodes {
 
     final Connections connections;
     final Timeouts timeouts;
+    /** Counts the batches whose connection was given up before their reply. They may still reach a server. */
+    final AtomicLong abandonedBatches = new AtomicLong();
 
     private final Loop loop;
     private final Reports reports;

@@ -164,6 +164,7 @@ final class Pipeline implements Nodes.User {
         connection = null;
         connecting = null;
         silentMillis = 0;
+        nodes.abandonedBatches.addAndGet(inFlight.size());
         while (!inFlight.isEmpty()) {
             new ArrayDeque<>(inFlight.removeLast().requests).descendingIterator().forEachRemaining(queue::push);
         }

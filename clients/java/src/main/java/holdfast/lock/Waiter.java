@@ -1,5 +1,6 @@
 package holdfast.lock;
 
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 
@@ -30,6 +31,7 @@ final class Waiter {
     private Future<?> limit;
     private Future<?> repetition;
     private Future<?> suspicion;
+    private boolean refusesDeadlock;
     private boolean wasSent;
     private boolean wasRefused;
     private boolean hasBlocked;
@@ -53,6 +55,7 @@ final class Waiter {
         this.request = request;
         this.guessed = guessed;
         this.claim = request.claim();
+        this.refusesDeadlock = request.refusesDeadlock();
     }
 
     void start() {
@@ -132,11 +135,19 @@ final class Waiter {
         waits.countRequests(1);
         method = chosen;
         via = pipeline;
-        pending = pipeline.send(() -> switch (chosen) {
+        pending = pipeline.send(() -> words(chosen, blockMillis), blockMillis, this::replied);
+    }
+
+    private List<Object> words(Method chosen, long blockMillis) {
+        List<Object> words = switch (chosen) {
             case TRY -> claim.lock();
             case QUEUE -> claim.lock("QUEUE", Waits.PLACE_MILLIS, waits.subscriber.channel);
             case BLOCK, POLL -> claim.lock("BLOCK", blockMillis);
-        }, blockMillis, this::replied);
+        };
+        if (refusesDeadlock) {
+            words.add("NODEADLOCK");
+        }
+        return words;
     }
 
     /** Sends the one BLOCK of this waiter, if it is the next of its client and another client has the lock. */
@@ -171,6 +182,11 @@ final class Waiter {
         if (method == Method.QUEUE && Errors.refusesQueue(reply.error())) {
             waits.fallBack();
             ask(waits.ordinary);
+        } else if (refusesDeadlock && Errors.refusesNoDeadlock(reply.error())) {
+            refusesDeadlock = false;
+            ask(waits.ordinary);
+        } else if (Errors.isDeadlock(reply.error()) && request.owner().settle(claim.keys())) {
+            refuse(Errors.classify(reply.error()));
         } else if (reply.error() != null) {
             fail(Errors.classify(reply.error()));
         } else if (wasRefused) {

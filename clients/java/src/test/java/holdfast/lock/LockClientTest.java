@@ -3,6 +3,7 @@ package holdfast.lock;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -33,6 +34,56 @@ class LockClientTest extends WithServer {
             assertThrows(LockException.Busy.class, () -> locks.acquire(key, unrelated));
         }
         assertFalse(locks.acquire(key).owner().contains("~~"));
+    }
+
+    @Test
+    void ownerIsSharedOnlyInItsThreadAndForKeysThatItDoesNotUse() throws Exception {
+        try (Hold first = locks.acquire(key)) {
+            LockOptions same = EXCLUSIVE.sameOwnerAs(first);
+            assertTrue(locks.tryAcquire(key, same).isEmpty());
+            for (int round = 0; round < 2; round++) {
+                assertEquals(first.owner(), locks.withLock(key + 2, same, Hold::owner));
+            }
+            locks.acquire(key + 2, same.holdAtLeast(Duration.ofMinutes(10))).close();
+            assertTrue(locks.tryAcquire(key + 2, same).isEmpty());
+            assertNotEquals(first.owner(), locks.acquireAsync(List.of(key + 3), same).join().owner());
+            assertNotEquals(first.owner(), server.client().acquire(key + 4, same).owner());
+            assertNotEquals(first.owner(), inThread(() -> ownerOf(key + 5, same)).join());
+        }
+    }
+
+    @Test
+    void oneOfTwoOwnersThatWaitForEachOtherIsRefusedAgainAndAgain() throws Exception {
+        CompletableFuture<Hold> theirs = new CompletableFuture<>();
+        Hold ours = locks.acquire(key);
+        CompletableFuture<String> other = inThread(() -> {
+            FencedLock lock = locks.getLock(key + 2);
+            lock.lock();
+            theirs.complete(lock.hold());
+            return ownerOf(key, EXCLUSIVE.sameOwnerAs(lock.hold()));
+        });
+        theirs.join();
+        waitUntil(this::hasWaiter);
+        for (int round = 0; round < 2; round++) {
+            assertThrows(LockException.Deadlock.class, () -> locks.acquire(key + 2, EXCLUSIVE.sameOwnerAs(ours)));
+        }
+        ours.close();
+        assertEquals(theirs.join().owner(), other.join());
+    }
+
+    private String ownerOf(String name, LockOptions options) {
+        FencedLock lock = locks.getLock(name, options);
+        lock.lock();
+        return lock.hold().owner();
+    }
+
+    private boolean hasWaiter() {
+        RedisClient redis = RedisClient.create(server.url());
+        try {
+            return !redis.connect().sync().pubsubChannels().isEmpty();
+        } finally {
+            redis.shutdown();
+        }
     }
 
     @Test

@@ -54,6 +54,16 @@ public final class HoldfastServer
         return client;
     }
 
+    /** Stops the server and closes its clients, for code that uses this class without registering it with JUnit. */
+    public synchronized void stop() {
+        if (process != null) {
+            clients.forEach(LockClient::close);
+            clients.clear();
+            process.close();
+            process = null;
+        }
+    }
+
     @Override
     public void beforeAll(ExtensionContext context) {
         enter();
@@ -98,11 +108,8 @@ public final class HoldfastServer
 
     private synchronized void leave() {
         users = Math.max(0, users - 1);
-        if (users == 0 && process != null) {
-            clients.forEach(LockClient::close);
-            clients.clear();
-            process.close();
-            process = null;
+        if (users == 0) {
+            stop();
         }
     }
 }

@@ -67,7 +67,12 @@ final class ServerProcess implements AutoCloseable {
 
     @Override
     public void close() {
-        Runtime.getRuntime().removeShutdownHook(atExit);
+        try {
+            Runtime.getRuntime().removeShutdownHook(atExit);
+        } catch (IllegalStateException exiting) {
+            // Spring closes its cached contexts in a shutdown hook, and ours is already running then.
+            return;
+        }
         stop();
     }
 
