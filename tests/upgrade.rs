@@ -93,7 +93,8 @@ fn assert_recorded_receipts(port: u16, files: &Path) {
 
 #[test]
 fn files_of_a_single_server_open_completely() {
-    for (level, files) in [(2, "tests/old-data/0.1.2/single"), (3, "tests/old-data/0.2.0/single")] {
+    let recordings = ["tests/old-data/0.1.2/single", "tests/old-data/0.2.0/single", "tests/old-data/0.3.0/single"];
+    for (level, files) in (2..).zip(recordings) {
         let (files, dir) = (recorded(files), Scratch::new("upgrade-single"));
         copy_journal(&files.join("0"), dir.path());
         let start = || Server::start(&["--dir", dir.text(), "--appendonly", "yes", "--lock-session-timeout", "600"]);
@@ -110,7 +111,12 @@ fn files_of_a_single_server_open_completely() {
 
 #[test]
 fn files_of_a_cluster_open_completely_before_and_after_the_level_rises() {
-    let recordings = ["tests/old-data/0.1.2/level-1", "tests/old-data/0.1.2/level-2", "tests/old-data/0.2.0/level-3"];
+    let recordings = [
+        "tests/old-data/0.1.2/level-1",
+        "tests/old-data/0.1.2/level-2",
+        "tests/old-data/0.2.0/level-3",
+        "tests/old-data/0.3.0/level-4",
+    ];
     for (recorded_level, files) in (1..).zip(recordings.map(recorded)) {
         let mut cluster = old_cluster("upgrade-levels", &files);
         for level in [recorded_level, 5] {
