@@ -13,9 +13,10 @@ SOURCE = "127.0.0.1"
 
 
 class NamedNode(Node):
-    def __init__(self, folder, number):
+    def __init__(self, folder, number, announces):
         super().__init__(f"{folder}/{number}", f"127.0.0.1{number}", free_port())
         self.name = f"node-{number}"
+        self.announcement = ["--cluster-announce-ip", self.name] if announces else []
         self.wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT, folder]
 
     @property
@@ -23,14 +24,16 @@ class NamedNode(Node):
         return f"{self.name}:{self.port}"
 
     def start(self, nodes):
-        self.options = ["--bind", self.host, "--masterauth", "secret"]
+        self.options = ["--bind", self.host, "--masterauth", "secret", *self.announcement]
         super().start(nodes)
 
 
 class NamedCluster(Cluster):
+    announces = False
+
     def make_nodes(self):
         Path(self.folder, "nsswitch.conf").write_text("hosts: files\n")
-        self.nodes = [NamedNode(self.folder, number) for number in (1, 2, 3)]
+        self.nodes = [NamedNode(self.folder, number, self.announces) for number in (1, 2, 3)]
         self.update_dns()
         return self.nodes
 
@@ -58,8 +61,14 @@ class NamedCluster(Cluster):
         wait_until(f"clients get {host}", lambda: all(is_known(node) for node in self.nodes if node is not moved))
 
 
-def name_returns():
-    with NamedCluster() as cluster:
+class AnnouncingCluster(NamedCluster):
+    """Each node announces its name, as in the files for Compose and Kubernetes."""
+
+    announces = True
+
+
+def name_returns(kind):
+    with kind() as cluster:
         cluster.wait_for_followers()
         moved = cluster.followers()[0]
         cluster.move(moved, SOURCE)
@@ -69,9 +78,9 @@ def name_returns():
         cluster.wait_until_clients_get(moved, moved.name)
 
 
-def name_decides_replacement():
+def name_decides_replacement(kind):
     """The name never leads to the moved node before that loses its files. All others restart meanwhile."""
-    with NamedCluster() as cluster:
+    with kind() as cluster:
         cluster.wait_for_followers()
         cluster.leader().connect().ask("SET", "lock", "a")
         moved = cluster.followers()[0]
@@ -100,5 +109,6 @@ def name_decides_replacement():
 
 
 def names():
-    name_returns()
-    name_decides_replacement()
+    for kind in NamedCluster, AnnouncingCluster:
+        name_returns(kind)
+        name_decides_replacement(kind)

@@ -7,6 +7,7 @@ use crate::config::NodeAddress;
 use crate::journal::NodeId;
 use crate::net::resolver::resolve;
 use crate::replication::MemberChange;
+use indexmap::IndexSet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -116,13 +117,15 @@ impl Cluster {
         let Some(known) = self.address(statement.node) else { return true };
         let hosts = [&statement.announced.host, &known.host].into_iter().filter(|host| !host.is_empty());
         let moved: Vec<_> = hosts.map(|host| statement.address_on(host)).collect();
-        for address in std::iter::once(known).chain(moved).chain(others) {
-            if self.is_at(statement.node, &address).await {
-                let address = self.public_address(statement, &address).await;
+        // Each question to an outdated address lasts until its timeout.
+        let addresses: IndexSet<_> = std::iter::once(known).chain(moved).chain(others).collect();
+        for reached in addresses {
+            if self.is_at(statement.node, &reached).await {
+                let address = self.public_address(statement, &reached).await;
                 if statement.announced.host.is_empty() {
                     self.note_address(statement.node, address);
                 } else {
-                    self.set_address(statement.node, address);
+                    self.note_announced_address(statement.node, address, reached.host);
                 }
                 return true;
             }

@@ -205,7 +205,8 @@ pub(super) fn meet_command(address: &NodeAddress) -> String {
 }
 
 const NOT_LISTED: &str = "no address in `cluster-nodes` leads to this node. Add its own address: host:port, or \
-                          host:port@cluster-port if the cluster port is not the port plus 10000";
+                          host:port@cluster-port if the cluster port is not the port plus 10000. If its host name is \
+                          in the list already, DNS does not know its new address yet";
 
 /// Why no cluster can be founded yet.
 fn obstacle(

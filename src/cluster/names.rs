@@ -1,4 +1,4 @@
-//! Keeps the host names in `cluster-nodes` while DNS lags.
+//! Keeps the host names in `cluster-nodes` and `cluster-announce-ip` while DNS lags.
 //!
 //! A node that starts with a new IP address often connects before its name leads there. The other nodes and their
 //! clients then use the IP address. But the member keeps its name: the log stores the name, CLUSTER MEET replaces the
@@ -37,7 +37,11 @@ impl Cluster {
     }
 
     fn lagging_name(&self, node: NodeId) -> Option<String> {
-        self.lagging_names.lock().get(&node).filter(|name| self.lists_host(name)).cloned()
+        self.lagging_names.lock().get(&node).filter(|_| self.lists_names()).cloned()
+    }
+
+    fn lists_names(&self) -> bool {
+        self.listed.iter().any(|listed| is_name(&listed.host))
     }
 
     fn lists_host(&self, host: &str) -> bool {
@@ -50,6 +54,16 @@ impl Cluster {
         let is_given = is_name(&address.host) || self.lists_host(&address.host);
         let host = self.named_nodes().remove(&node).map(|known| known.host);
         self.store_address(node, address, host.filter(|host| !is_given && is_name(host) && self.lists_host(host)));
+    }
+
+    /// Stores the address that a member announces, after this node has found it on the host `reached`. If that is an IP
+    /// address and the member announces a name, the name may not lead there yet.
+    pub(super) fn note_announced_address(self: &Arc<Self>, node: NodeId, announced: NodeAddress, reached: String) {
+        if is_name(&announced.host) && !is_name(&reached) && self.lists_names() {
+            self.store_address(node, NodeAddress { host: reached, ..announced }, Some(announced.host));
+        } else {
+            self.set_address(node, announced);
+        }
     }
 
     /// The member that a new node at `address` replaces. The name decides first, because the IP address of a lost
