@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub(super) const HELP: &str = "\
 Run one agent beside each application, and give the application only the address of --listen. It logs in as before.
-The agent has no user: it ignores REDISCLI_AUTH, and its URLs name no user, password or database.
+The agent has no user: it takes no password, and its URLs name no user, password or database.
 
 Exit code: 0 after SIGTERM or SIGINT, 64 for wrong usage or URLs that share no locks, 69 if it cannot listen.
 
@@ -63,7 +63,7 @@ pub(super) async fn run(arguments: AgentArguments) -> Result<Outcome, Outcome> {
     let listen = if inherited.is_empty() { listen } else { their_addresses };
     let (addresses, tls) = Client::new(&servers)?.into_parts();
     let has_login = |address: Address| address.user.is_some() || address.password.is_some() || address.db != 0;
-    if servers.urls.iter().flat_map(|url| Address::parse(url)).any(has_login) {
+    if servers.password_file.is_some() || servers.urls.iter().flat_map(|url| Address::parse(url)).any(has_login) {
         return Err(Exit::Usage.because("the agent has no user, password or database: give them to the application"));
     }
     if let Some(open) = listen.iter().find(|address| !address.is_local() && !arguments.allow_remote_clients) {

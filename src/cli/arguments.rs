@@ -217,7 +217,8 @@ pub(super) struct FailoverArguments {
 
 #[derive(Debug, Args)]
 pub(super) struct BackupArguments {
-    /// The backup, in the format of dump.rdb. It replaces a file of this name once it is complete
+    /// The backup, in the format of dump.rdb. It replaces a file of this name once it is complete. With -, it goes to
+    /// standard output
     pub(super) file: PathBuf,
     /// Print the result as JSON
     #[arg(long)]
@@ -242,7 +243,7 @@ pub(super) enum Order {
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Connection (the password is in REDISCLI_AUTH)")]
+#[command(next_help_heading = "Connection")]
 pub(super) struct Servers {
     #[arg(
         help = "redis://[USER@]HOST[:PORT][/DB], rediss://.. for TLS, or unix://PATH. Repeat it for each node of a \
@@ -251,6 +252,9 @@ pub(super) struct Servers {
     #[arg(long = "url", value_name = "URL", env = "HOLDFAST_URL", hide_env_values = true, value_delimiter = ',')]
     #[arg(default_value = "redis://127.0.0.1:6379", global = true)]
     pub(super) urls: Vec<String>,
+    /// Read the password from this file [default: the environment variable REDISCLI_AUTH]
+    #[arg(long, value_name = "FILE", global = true)]
+    pub(super) password_file: Option<PathBuf>,
     /// The authorities that sign the server's certificate [default: those of the system]
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) cacert: Option<PathBuf>,

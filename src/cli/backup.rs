@@ -1,8 +1,8 @@
-//! `holdfast backup`: downloads all data with SYNC. The file gets its name only when it is checked and on disk.
+//! `holdfast backup`: downloads all data with SYNC. A file gets its name only when it is checked and on disk.
 
-use super::arguments::BackupArguments;
+use super::arguments::{BackupArguments, Servers};
 use super::client::{ClientError, Timing};
-use super::connection::{Connection, Failure};
+use super::connection::Failure;
 use super::console::Progress;
 use super::outcome::{Exit, Outcome};
 use super::signals::Signals;
@@ -12,49 +12,83 @@ use crate::limits::CLI_STALL_TIMEOUT;
 use crate::rdb::{Item, read_any_image};
 use crate::value::EncodingLimits;
 use serde_json::json;
+use std::fmt::Display;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader, IsTerminal, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 pub(super) async fn run(arguments: BackupArguments) -> Result<Outcome, Outcome> {
+    if arguments.file == Path::new("-") {
+        return to_standard_output(&arguments).await;
+    }
     let mut signals = Signals::listen();
     // Dropping the future removes the incomplete file.
     tokio::select! {
-        outcome = back_up(&arguments) => outcome,
+        outcome = to_file(&arguments) => outcome,
         signal = signals.next_ending() => Err(Outcome::silent(Outcome::code_of_signal(signal))),
     }
 }
 
-async fn back_up(arguments: &BackupArguments) -> Result<Outcome, Outcome> {
+async fn to_file(arguments: &BackupArguments) -> Result<Outcome, Outcome> {
     let name = arguments.file.display();
-    let cannot_write = |error| Exit::File.because(format_args!("cannot write {name}: {}", ConfigError::reason(&error)));
+    let cannot_write = |error| cannot_write(&name, &error);
     let mut draft = Draft::create(&arguments.file).map_err(cannot_write)?;
-    let mut client = checked_client(&arguments.servers).await?;
-    client.ask(|| ["REPLCONF", "rdb-only", "1"].map(Vec::from).into(), Timing::of_operator()).await?;
-    let connection = client.into_connection().expect("a server has just answered");
     let mut progress = Progress::new();
-    let bytes = download(connection, &mut progress, |bytes| draft.file.write_all(bytes).map_err(cannot_write)).await?;
+    let write = |bytes: &[u8]| draft.file.write_all(bytes).map_err(cannot_write);
+    let bytes = download(&arguments.servers, &mut progress, write).await?;
 
     progress.show("checking the file");
-    let path = draft.path.clone();
-    let keys = spawn_blocking(move || count_keys(&path)).await.expect("the check does not panic");
+    let keys = count_keys(File::open(&draft.path).map_err(cannot_write)?).await.expect("the check does not panic");
     let keys =
         keys.map_err(|why| Exit::File.because(format_args!("the backup is damaged, and was discarded: {why}")))?;
     draft.commit().map_err(cannot_write)?;
     let result = json!({ "file": name.to_string(), "keys": keys, "bytes": bytes });
-    let noun = if keys == 1 { "key" } else { "keys" };
-    Ok(Outcome::done(arguments.json, &result, format_args!("{name} has {keys} {noun}.")))
+    Ok(Outcome::done(arguments.json, &result, summary(&name, keys)))
+}
+
+/// Checks the bytes as they pass, because a container may have neither a writable directory nor memory for a copy.
+async fn to_standard_output(arguments: &BackupArguments) -> Result<Outcome, Outcome> {
+    let mut output = io::stdout();
+    if output.is_terminal() || arguments.json {
+        return Err(
+            Exit::Usage.because("`backup -` writes binary data: redirect it to a file or a pipe, without --json")
+        );
+    }
+    let cannot_write = |error| cannot_write("to standard output", &error);
+    let (copy, mut to_check) = io::pipe().map_err(cannot_write)?;
+    let keys = count_keys(copy);
+    let write = |bytes: &[u8]| {
+        // Fails only if the check has ended, and its result says why.
+        let _ = to_check.write_all(bytes);
+        output.write_all(bytes).and_then(|()| output.flush()).map_err(cannot_write)
+    };
+    download(&arguments.servers, &mut Progress::new(), write).await?;
+    drop(to_check);
+    let keys = keys.await.expect("the check does not panic");
+    let keys = keys.map_err(|why| Exit::File.because(format_args!("the backup is damaged, so discard it: {why}")))?;
+    Ok(Outcome::silent(0).with_message(summary("the backup", keys)))
+}
+
+fn cannot_write(target: impl Display, error: &io::Error) -> Outcome {
+    Exit::File.because(format_args!("cannot write {target}: {}", ConfigError::reason(error)))
+}
+
+fn summary(name: impl Display, keys: u64) -> String {
+    format!("{name} has {keys} {}.", if keys == 1 { "key" } else { "keys" })
 }
 
 /// Passes the image to `write`, and returns its length.
 async fn download(
-    mut connection: Connection,
+    servers: &Servers,
     progress: &mut Progress,
     mut write: impl FnMut(&[u8]) -> Result<(), Outcome>,
 ) -> Result<usize, Outcome> {
+    let mut client = checked_client(servers).await?;
+    client.ask(|| ["REPLCONF", "rdb-only", "1"].map(Vec::from).into(), Timing::of_operator()).await?;
+    let mut connection = client.into_connection().expect("a server has just answered");
     progress.show("the server takes a snapshot");
     let (length, mut received) = (receive(connection.begin_sync()).await?, 0);
     while received < length {
@@ -73,14 +107,16 @@ async fn receive<T>(part: impl Future<Output = Result<T, Failure>>) -> Result<T,
     })
 }
 
-/// Reads each value and the checksum, as a restore does.
-fn count_keys(path: &Path) -> Result<u64, String> {
-    let (file, mut keys) = (File::open(path).map_err(|error| ConfigError::reason(&error))?, 0);
-    let read = read_any_image(BufReader::new(file), &EncodingLimits::default(), |item| {
-        keys += u64::from(matches!(item, Ok(Item::Key { .. })));
-        Ok(())
-    });
-    read.map(|()| keys).map_err(|error| error.to_string())
+/// Reads each value and the checksum, as a restore does, on another thread.
+fn count_keys(image: impl Read + Send + 'static) -> JoinHandle<Result<u64, String>> {
+    spawn_blocking(|| {
+        let mut keys = 0;
+        let read = read_any_image(BufReader::new(image), &EncodingLimits::default(), |item| {
+            keys += u64::from(matches!(item, Ok(Item::Key { .. })));
+            Ok(())
+        });
+        read.map(|()| keys).map_err(|error| error.to_string())
+    })
 }
 
 /// A hidden file beside the target. Dropping it removes the file.
@@ -93,7 +129,7 @@ struct Draft {
 impl Draft {
     fn create(target: &Path) -> io::Result<Self> {
         // A rename would replace a device or a symbolic link itself.
-        if target == Path::new("-") || target.metadata().is_ok_and(|old| !old.is_file()) {
+        if target.metadata().is_ok_and(|old| !old.is_file()) {
             return Err(io::Error::other("give the name of a regular file"));
         }
         let target = target.canonicalize().or_else(|_| std::path::absolute(target))?;

@@ -17,7 +17,6 @@ use crate::net::tls::Connector;
 use parking_lot::Mutex;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::collections::BTreeMap;
-use std::os::unix::ffi::OsStringExt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -89,7 +88,9 @@ impl From<ClientError> for Outcome {
             }
             ClientError::NoServer(failures) => Exit::Unavailable.because(format_args!("no server: {failures}")),
             ClientError::Refused(error) => match error.split(' ').next() {
-                Some("NOAUTH") => Exit::NoRights.because("the server needs a password: set REDISCLI_AUTH"),
+                Some("NOAUTH") => {
+                    Exit::NoRights.because("the server needs a password: set REDISCLI_AUTH or --password-file")
+                }
                 Some("WRONGPASS" | "NOPERM" | "DENIED") => Exit::NoRights.because(error),
                 Some("WRONGTYPE" | "CROSSSLOT") => Exit::Usage.because(error),
                 _ => Exit::Unavailable.because(error),
@@ -119,9 +120,9 @@ impl Client {
     /// Checks the URLs and reads the certificates. Connects to nothing yet.
     pub(super) fn new(servers: &Servers) -> Result<Self, Outcome> {
         let mut addresses = Address::parse_list(&servers.urls).map_err(|why| Exit::Usage.because(why))?;
-        let password = std::env::var_os("REDISCLI_AUTH").filter(|password| !password.is_empty());
+        let password = super::password::find(servers)?;
         for address in addresses.iter_mut().filter(|address| address.password.is_none()) {
-            address.password = password.clone().map(OsStringExt::into_vec);
+            address.password.clone_from(&password);
         }
         if (servers.cacert.is_some() || servers.cert.is_some()) && !addresses.iter().all(Address::uses_tls) {
             return Err(Exit::Usage.because("with --cacert or --cert, each URL must begin with rediss://"));

@@ -3,10 +3,10 @@
 //! - **Command lines:** `arguments` declares them, and `invocation` tells them from those of the server.
 //! - **Subcommands:** `lock/` runs a command under a lock. `locks/` shows and releases locks, `status` shows the nodes,
 //!   `cluster/` changes them, and `backup` downloads the data. `agent` starts the agent.
-//! - **Servers:** `client` sends a request to whichever `address` answers, over a `connection`. `survey` asks all
-//!   addresses for their cluster, and `advice` adds the next step to a failure.
+//! - **Servers:** `client` sends a request to whichever `address` answers, over a `connection`, with the `password`.
+//!   `survey` asks all addresses for their cluster, and `advice` adds the next step to a failure.
 //! - **Output:** a subcommand returns its result as an [`Outcome`]. Only `console` writes earlier, for progress and
-//!   questions. `entry` and `columns` format replies.
+//!   questions, and `backup -` for its data. `entry` and `columns` format replies.
 
 mod address;
 mod advice;
@@ -24,6 +24,7 @@ mod invocation;
 mod lock;
 mod locks;
 mod outcome;
+mod password;
 mod signals;
 mod status;
 mod survey;

@@ -4,7 +4,9 @@ use super::{Running, client, run};
 use crate::cluster::{Cluster, SOON};
 use crate::harness::{Connection, Scratch, Server, free_port, wait_for};
 use nix::sys::signal::Signal;
+use std::fs::File;
 use std::net::TcpListener;
+use std::path::Path;
 
 #[test]
 fn backup_through_a_follower_can_be_restored() {
@@ -16,6 +18,29 @@ fn backup_through_a_follower_can_be_restored() {
     assert_eq!(run(client(port, "backup --json").arg(&file)).json()["keys"], 1);
     let restored = Server::start(&["--dir", dir.text(), "--save", "3600 1"]);
     run(&mut client(restored.port, "lock -n k -- true")).assert_is(75, "");
+}
+
+#[test]
+fn backup_on_standard_output_can_be_restored_and_a_failed_write_is_reported() {
+    let (server, dir) = (Server::start(&[]), Scratch::new("shell-backup-output"));
+    // More than a pipe holds.
+    let fill = "EVAL \"for n = 1, 20000 do redis.call('set', n, redis.sha1hex(n)) end\" 0";
+    assert_eq!(server.connect().ask(fill), "nil");
+    let back_up_to = |path: &Path| {
+        let output = client(server.port, "backup -").stdout(File::create(path).expect("a file")).output();
+        let output = output.expect("the binary runs");
+        (output.status.code(), String::from_utf8(output.stderr).expect("text"))
+    };
+    assert_eq!(
+        back_up_to(&dir.path().join("dump.rdb")),
+        (Some(0), "holdfast: the backup has 20000 keys.\n".to_owned())
+    );
+    let restored = Server::start(&["--dir", dir.text(), "--save", "3600 1"]);
+    assert_eq!(restored.connect().ask("DBSIZE"), ":20000");
+    if cfg!(target_os = "linux") {
+        assert_eq!(back_up_to(Path::new("/dev/full")).0, Some(74));
+    }
+    run(&mut client(server.port, "backup --json -")).assert_failure(64, "without --json");
 }
 
 #[test]

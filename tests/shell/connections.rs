@@ -47,6 +47,21 @@ fn password_and_user_are_checked() {
 }
 
 #[test]
+fn password_comes_from_a_file_or_a_variable_without_its_line_end() {
+    let (server, dir) = (Server::start(&["--requirepass", "secret"]), Scratch::new("shell-password"));
+    let (file, missing) = (format!("{}/password", dir.text()), format!("{}/missing", dir.text()));
+    std::fs::write(&file, "secret\r\n").expect("a file");
+    let echo = |words: &str| lock(server.port, words, "echo ran");
+    run(echo("k").env("REDISCLI_AUTH", "secret\n")).assert_is(0, "ran\n");
+    run(echo(&format!("--password-file {file} k")).env("REDISCLI_AUTH", "wrong")).assert_is(0, "ran\n");
+    run(&mut echo(&format!("--password-file {missing} k"))).assert_failure(64, "cannot read a password");
+    run(echo("k").env("HOLDFAST_REQUIREPASS_FILE", &file)).assert_is(0, "ran\n");
+    run(echo("k").env("HOLDFAST_REQUIREPASS_FILE", &file).env("REDISCLI_AUTH", "wrong"))
+        .assert_failure(77, "WRONGPASS");
+    run(echo("k").env("HOLDFAST_REQUIREPASS_FILE", &missing)).assert_failure(77, "--password-file");
+}
+
+#[test]
 fn tls_checks_the_certificates_of_both_sides() {
     let (certificates, strangers, port) = (Certificates::new(), Certificates::new(), free_port());
     certificates.issue("client");
