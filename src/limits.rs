@@ -329,6 +329,9 @@ limits! {
         /// each this much higher. A script that has begun to write may exceed `maxmemory`, but a loop must not fill the
         /// memory of the machine.
         const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
+        /// `maxmemory` should be this much below three quarters of the memory limit of a container or service. If it
+        /// reaches the limit, the server uses that value instead, but at least a quarter of the limit.
+        const MEMORY_LIMIT_RESERVE_BYTES: u64 = 32 << 20;
         /// The memory that a script or transaction may take for its journal entry and its messages, from the level
         /// `critical` on. Its further writes get `OOM`.
         const SCRIPT_MEMORY_BYTES_MAX: u64 = MEMORY_LEVEL_BYTES / 8;

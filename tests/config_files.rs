@@ -141,3 +141,30 @@ fn secret_file_decides_the_password_after_a_rewrite_and_beside_users() {
     }
     assert!(refusal(&["--requirepass-file", "missing"]).contains("Can't read `requirepass` from"));
 }
+
+#[test]
+fn node_that_listens_only_on_loopback_gets_a_warning() {
+    let warns = |bind: &str, nodes: &str| check(&["--bind", bind, "--cluster-nodes", nodes]).1.contains("`bind ");
+    assert!(warns("127.0.0.1 -::1", "10.0.0.1,10.0.0.2,10.0.0.3") && warns("127.0.0.1", "a,b,c"));
+    assert!(!warns("127.0.0.1 10.0.0.1", "10.0.0.1,10.0.0.2,10.0.0.3") && !warns("* -::*", "a,b,c"));
+    assert!(!warns("127.0.0.1", "localhost:7001,127.0.0.2:7002,[::1]:7003"));
+}
+
+#[test]
+fn alternate_password_works_until_its_file_is_emptied() {
+    let dir = Scratch::new("alternate-password");
+    let lines = format!("dir {}\nrequirepass-file password\nrequirepass-alternate-file alternate\n", dir.text());
+    let file = write(&dir, "a.conf", &lines);
+    for (password, alternate, accepted) in [("old", "new\n", [true, true]), ("new", "", [false, true])] {
+        write(&dir, "password", password);
+        write(&dir, "alternate", alternate);
+        let port = free_port();
+        let server = Server::start_at(port, &[&file, "--port", &port.to_string()]);
+        let mut client = server.connect();
+        assert_eq!(["AUTH old", "AUTH new"].map(|login| client.ask(login) == "+OK"), accepted);
+        assert!(server.connect().ask("GET a").starts_with("-NOAUTH"));
+        assert_eq!(client.ask("CONFIG REWRITE"), "+OK");
+    }
+    let (status, _, errors) = check(&["--requirepass", "old", "--requirepass-alternate", "new"]);
+    assert!(status == Some(1) && errors.contains("needs `requirepass-file`"), "{errors}");
+}

@@ -162,10 +162,15 @@ impl Users {
 
     /// `requirepass`: the only password of the default user; empty means that it needs none.
     pub fn set_default_password(&mut self, password: &[u8]) {
+        self.set_default_passwords(&[password]);
+    }
+
+    /// Like [`Users::set_default_password`], for a user that accepts each of these passwords.
+    pub(crate) fn set_default_passwords(&mut self, passwords: &[&[u8]]) {
         let mut user = (*self.default).clone();
-        let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
-        for rule in [b"resetpass", &rule[..]] {
-            user.apply(&self.catalog, false, rule).expect("a rule");
+        let rule = |password: &&[u8]| if password.is_empty() { b"nopass".to_vec() } else { [b">", *password].concat() };
+        for rule in std::iter::once(b"resetpass".to_vec()).chain(passwords.iter().map(rule)) {
+            user.apply(&self.catalog, false, &rule).expect("a rule");
         }
         self.put(DEFAULT, user);
     }

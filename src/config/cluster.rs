@@ -2,6 +2,7 @@
 
 use super::{Config, ConfigError, Settings};
 use std::fmt::{self, Display, Formatter};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// The cluster port of a node is its port plus this number, as in Redis.
@@ -140,7 +141,7 @@ impl Config {
         if self.repair {
             return Err(ConfigError::Other(
                 "A node of a cluster cannot start with --repair: the other nodes count on the records that this \
-                 removes. Empty its `dir`, start it, and send the command CLUSTER MEET that it logs"
+                 removes. Empty its `dir`, start it, and run the command `holdfast members add` that it logs"
                     .to_owned(),
             ));
         }
@@ -160,6 +161,19 @@ impl Config {
             self.replace(name, value);
         }
         Ok(())
+    }
+
+    /// A warning if `bind` keeps the nodes on other machines from connecting to this one.
+    pub(crate) fn bind_warning(&self) -> Option<String> {
+        let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let is_closed = self.bind.iter().all(|address| is_local(address.trim_start_matches('-')));
+        let remote = self.cluster_nodes().into_iter().find(|node| is_closed && !is_local(&node.host))?;
+        Some(format!(
+            "`bind {}` accepts connections only on the loopback interface, but `cluster-nodes` lists {}, so the nodes \
+             cannot reach each other. Add this machine's address to `bind`, or use `bind * -::*`",
+            self.bind.join(" "),
+            remote.host
+        ))
     }
 
     /// Sets the number of databases, which a cluster fixes when it is founded.

@@ -216,6 +216,12 @@ const ACCESS: &[Row] = &[
         "The password of the user `default`. In a cluster, `CONFIG GET` shows the one in the files of the leader, \
          which may be older.",
     ),
+    // `secrets.rs` reads its value.
+    text("requirepass-alternate", "").sensitive().immutable().effect(|_, _| ()).about(
+        "A second password of the user `default`, so that you can \
+         [rotate the password](../operating/security.md#rotate-the-password) without locking clients out. It needs \
+         `requirepass` from a file or an environment variable. Only in holdfast.",
+    ),
     text("aclfile", "").immutable().effect(|s, v| s.aclfile = v.path_if_any()).about(
         "A file with users and their permissions, as in Redis. Lines `user NAME RULE ...` in the config file are the \
          alternative.",
@@ -242,7 +248,8 @@ const DATA: &[Row] = &[
     memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
         "Above it, commands that need memory fail with `OOM`, and nothing is evicted; 0: no limit. Clients can still \
          renew and release locks; scripts with `#!lua` and functions need the flag `allow-oom` for that. A script or \
-         transaction that has begun to write can exceed it, and so can a compaction.",
+         transaction that has begun to write can exceed it, and so can a compaction. A value above the \
+         [memory limit of the container](../operating/sizing.md#memory) is lowered.",
     ),
     row("maxmemory-clients", "0", Kind::MemoryOrPercent)
         .replicated()

@@ -4,8 +4,8 @@
 //! those that Redis 7.0 lacks, `value` parses and formats values, `settings` has the typed fields, `cluster` those of a
 //! node of a cluster, `replicated` selects and adopts the settings that all nodes share, `text` finds the lines of a
 //! file, `source` reads files, `variables` the environment, `secrets` files with one secret, `eviction` judges an
-//! eviction policy, `command_line` reads arguments, `rewrite` writes files, `title` makes the title of the process. In
-//! tests, `reference` generates the reference of the manual.
+//! eviction policy, `memory_limit` fits `maxmemory` to a container, `command_line` reads arguments, `rewrite` writes
+//! files, `title` makes the title of the process. In tests, `reference` generates the reference of the manual.
 //!
 //! This module does not apply settings, print or exit. It accesses the disk only to read and rewrite config files and
 //! the ACL file, to read secrets, to check the directory `dir`, and to check at the end of a load that the log file can
@@ -21,6 +21,7 @@ mod following;
 mod implicit_save;
 mod inert;
 mod leadership;
+mod memory_limit;
 mod other_versions;
 #[cfg(test)]
 mod reference;
@@ -52,6 +53,7 @@ pub(crate) use following::SourceLogin;
 use implicit_save::SaveOrigin;
 pub(crate) use leadership::{MoveLeader, PlacementSettings};
 pub use rewrite::replace_file;
+pub(crate) use secrets::read_secret;
 pub(crate) use sentinel_port::SentinelPort;
 pub use settings::{
     ClientCerts, ClientShare, Fsync, LogLevel, OutputLimit, OutputLimits, Permission, Rename, SavePoint, Settings,
@@ -82,6 +84,8 @@ pub struct Config {
     renames: Vec<Rename>,
     users: Vec<UserLine>,
     file: Option<PathBuf>,
+    /// The memory limit of the process, which is no setting.
+    memory_limit_bytes: Option<u64>,
 }
 
 impl Deref for Config {
@@ -118,6 +122,7 @@ impl Default for Config {
             renames: Vec::new(),
             users: Vec::new(),
             file: None,
+            memory_limit_bytes: None,
         }
     }
 }

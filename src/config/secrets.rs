@@ -14,6 +14,8 @@ use super::{Config, ConfigError, text};
 use crate::limits::SECRET_FILE_BYTES_MAX;
 
 const SUFFIX: &str = "-file";
+const ALTERNATE_PASSWORD: &str = "requirepass-alternate";
+const EMPTY: &str = "it is empty";
 
 /// A file that the loader reads at its end, when `dir` is known.
 pub(super) struct SecretFile {
@@ -42,14 +44,18 @@ pub(super) fn parse(text: &[u8]) -> Result<Vec<u8>, &'static str> {
     let text = text::normalize(text)?;
     let mut lines = text.split(|b| *b == b'\n').filter(|line| !line.trim_ascii().is_empty());
     match (lines.next(), lines.next()) {
-        (None, _) => Err("it is empty"),
+        (None, _) => Err(EMPTY),
         (_, Some(_)) => Err("it has several lines. It must contain only the secret"),
         (Some(line), _) if line.trim_ascii() != line => Err("a space or tab is before or after the secret. Remove it"),
         (Some(line), _) => Ok(line.to_vec()),
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
+/// The secret in a file.
+///
+/// # Errors
+/// The file cannot be read, or [`parse`] refuses its text.
+pub(crate) fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
     let mut text = Vec::new();
     let read = File::open(path).and_then(|file| file.take(SECRET_FILE_BYTES_MAX as u64 + 1).read_to_end(&mut text));
     if read.map_err(|error| reason(&error))? > SECRET_FILE_BYTES_MAX {
@@ -69,19 +75,36 @@ impl Loader<'_> {
         for (index, SecretFile { row, path, place }) in std::mem::take(&mut self.secret_files) {
             let path = self.config.dir.join(path);
             self.config.external.insert(index);
-            if let Err(why) = read(&path).and_then(|secret| Ok(self.config.assign(index, row, &[&secret])?)) {
+            let secret = match read_secret(&path) {
+                // Between two rotations there is no second secret, but a deployment keeps its file.
+                Err(why) if why == EMPTY && row.name.ends_with("-alternate") => Ok(Vec::new()),
+                secret => secret,
+            };
+            if let Err(why) = secret.and_then(|secret| Ok(self.config.assign(index, row, &[&secret])?)) {
                 let (name, path) = (row.name, path.display());
                 self.refuse(ConfigError::Other(format!("{place}: Can't read `{name}` from '{path}': {why}")));
             }
+        }
+        // CONFIG REWRITE would store its hash with the user, where it would outlive the rotation.
+        if self.config.alternate_password().is_some() && !self.config.has_external_password() {
+            let why =
+                format!("`{ALTERNATE_PASSWORD}` needs `requirepass-file`, or the password in HOLDFAST_REQUIREPASS");
+            self.refuse(ConfigError::Other(why));
         }
     }
 }
 
 impl Config {
-    /// `requirepass` if it comes from a variable or a secret file. It then replaces the passwords that the config file
-    /// or the ACL file gives the user `default`. Otherwise a line of an earlier CONFIG REWRITE would disable it.
-    pub(crate) fn external_password(&self) -> Option<&[u8]> {
-        Some(&self.requirepass[..]).filter(|password| self.has_external_password() && !password.is_empty())
+    /// `requirepass` and its alternate, if it comes from a variable or a secret file. They then replace the passwords
+    /// that the config file or the ACL file gives the user `default`. Otherwise a line of an earlier CONFIG REWRITE
+    /// would disable them.
+    pub(crate) fn external_passwords(&self) -> Vec<&[u8]> {
+        let is_external = self.has_external_password() && !self.requirepass.is_empty();
+        std::iter::once(&self.requirepass[..]).chain(self.alternate_password()).filter(|_| is_external).collect()
+    }
+
+    fn alternate_password(&self) -> Option<&[u8]> {
+        Some(self.current(ALTERNATE_PASSWORD).text()).filter(|password| !password.is_empty())
     }
 
     pub(super) fn has_external_password(&self) -> bool {

@@ -258,20 +258,20 @@ fn not_one_of(choices: &[&str]) -> Reason {
     format!("argument(s) must be one of the following: {}", choices.join(", ")).into()
 }
 
-/// Parses a number of bytes: digits and a unit in any case (`b`, `k` 1000, `kb` 1024, and so on for `m` and `g`). As in
-/// Redis 7.0, a missing number is 0, a number that is too large becomes the greatest one, and its product with the unit
-/// wraps.
+/// Parses a number of bytes: digits and a unit in any case (`b`, `k` 1000, `kb` 1024, and so on for `m` and `g`). `Ki`,
+/// as in Kubernetes, and `KiB` mean `kb`. As in Redis 7.0, a missing number is 0, a number that is too large becomes
+/// the greatest one, and its product with the unit wraps.
 pub(super) fn memory(word: &[u8]) -> Option<u64> {
     let end = word.iter().position(|b| !b.is_ascii_digit()).unwrap_or(word.len());
     let (digits, unit) = word.split_at(end);
     let factor: u64 = match unit.to_ascii_lowercase().as_slice() {
         b"" | b"b" => 1,
         b"k" => 1000,
-        b"kb" => 1 << 10,
+        b"kb" | b"ki" | b"kib" => 1 << 10,
         b"m" => 1_000_000,
-        b"mb" => 1 << 20,
+        b"mb" | b"mi" | b"mib" => 1 << 20,
         b"g" => 1_000_000_000,
-        b"gb" => 1 << 30,
+        b"gb" | b"gi" | b"gib" => 1 << 30,
         _ => return None,
     };
     let number = digits.iter().fold(0u64, |n, digit| n.saturating_mul(10).saturating_add(u64::from(digit - b'0')));

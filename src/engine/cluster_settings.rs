@@ -8,7 +8,7 @@
 
 use super::Engine;
 use super::feature_level::common_level;
-use crate::acl::{UserChange, Users};
+use crate::acl::{DEFAULT, UserChange, Users};
 use crate::command::{CommandError, LEVEL_EFFECT};
 use crate::config::Config;
 use crate::journal::{NodeId, Position, WriteClass};
@@ -149,6 +149,12 @@ impl Engine {
         };
         let changes_users = *users != *self.local.rights.users;
         if changes_users {
+            if !node.config.external_passwords().iter().all(|password| users.authenticate(DEFAULT, password)) {
+                tracing::warn!(
+                    "A password from this node's files or environment has no effect, because the cluster stores its \
+                     users. Change the passwords with `ACL SETUSER default`"
+                );
+            }
             self.local.set_users(users);
         }
         self.set_config(config);

@@ -174,12 +174,13 @@ const TWO_SOURCES: &str = "Configuring Redis with users defined in redis.conf an
 pub(crate) fn read_acl_file(config: &Config, users: &Users) -> Result<Users, Vec<u8>> {
     let (path, text) = config.read_acl_file().map_err(String::into_bytes)?;
     let users = users.loaded(&path, &text, config.acl_pubsub_default_all_channels)?;
-    Ok(with_external_password(users, config))
+    Ok(with_external_passwords(users, config))
 }
 
-fn with_external_password(mut users: Users, config: &Config) -> Users {
-    if let Some(password) = config.external_password() {
-        users.set_default_password(password);
+fn with_external_passwords(mut users: Users, config: &Config) -> Users {
+    let passwords = config.external_passwords();
+    if !passwords.is_empty() {
+        users.set_default_passwords(&passwords);
     }
     users
 }
@@ -206,7 +207,7 @@ pub(super) fn initial_users(commands: &Commands, config: &Config) -> Result<User
         }
         declared.insert(&user.name[..]);
     }
-    if errors.is_empty() { Ok(with_external_password(users, config)) } else { Err(errors.join("\n")) }
+    if errors.is_empty() { Ok(with_external_passwords(users, config)) } else { Err(errors.join("\n")) }
 }
 
 /// Names and categories of all commands, in the order of their ids.

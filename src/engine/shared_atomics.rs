@@ -118,7 +118,9 @@ impl SharedAtomics {
 fn client_limit_bytes(config: &Config) -> u64 {
     let limit = match config.maxmemory_clients {
         ClientShare::Bytes(bytes) => bytes,
-        ClientShare::Percent(percent) => (u128::from(config.maxmemory_bytes) * u128::from(percent) / 100) as u64,
+        ClientShare::Percent(percent) => {
+            (u128::from(config.effective_maxmemory_bytes()) * u128::from(percent) / 100) as u64
+        }
     };
     if limit == 0 { 0 } else { limit.max(MAXMEMORY_CLIENTS_BYTES_MIN) }
 }

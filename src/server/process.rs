@@ -89,6 +89,14 @@ pub(super) fn raise_file_limit(config: &mut Config) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Tells `config` the memory limit of the container or service, and warns if `maxmemory` does not fit it.
+pub(super) fn read_memory_limit(config: &mut Config) {
+    config.set_memory_limit(crate::platform::process::memory_limit_bytes());
+    if let Some(warning) = config.memory_warning() {
+        tracing::warn!("{warning}");
+    }
+}
+
 /// Locks the directories that a server with these settings writes to.
 pub(super) fn lock_directories(config: &Config) -> Result<(DirectoryLocks, DirectoryGuard), StartError> {
     let mut locks = DirectoryLocks::default();

@@ -169,6 +169,9 @@ fn complete_changes(engine: &mut Engine, changed: &[&'static str]) {
         engine.set_users(users);
     }
     let config = &engine.local.config;
+    if let Some(warning) = config.memory_warning().filter(|_| changed.contains(&"maxmemory")) {
+        tracing::warn!("{warning}");
+    }
     if changed.contains(&"loglevel") {
         engine.local.env.set_log_level(config.loglevel);
     }

@@ -113,7 +113,7 @@ fn usage(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
 }
 
 fn doctor(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    let limit = cx.engine.local.config.maxmemory_bytes;
+    let limit = cx.engine.local.config.effective_maxmemory_bytes();
     let figures = memory_figures(cx.engine);
     let mut findings = Vec::new();
     if limit > 0 && figures.used.saturating_sub(cx.engine.journal.memory_bytes()) > limit / 10 * 9 {

@@ -15,6 +15,7 @@ holdfast uses the names and the file format of `redis.conf`, also `include`, `re
 come [from a file](../operating/config.md#secrets), as with `requirepass-file`.
 If an option is unknown, or has a value that holdfast does not support, holdfast does not start and
 [lists all errors](../operating/config.md). A size is a number of bytes, or has a unit such as `kb`, `mb` or `gb`.
+`Ki`, `Mi` and `Gi`, as in Kubernetes, are accepted for these three.
 
 `CONFIG SET` changes a setting while the server runs, and `CONFIG REWRITE` writes the settings back to the file. The
 column `CONFIG SET` says where a change applies:";

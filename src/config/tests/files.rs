@@ -239,17 +239,21 @@ fn error_names_an_invalid_line_and_the_reason() {
 fn sample_file_is_valid_with_and_without_its_examples() {
     let scratch = Scratch::new("sample");
     let mut sample = include_str!("../holdfast.conf").to_owned();
-    for dir in ["/var/lib/holdfast", "/var/log/holdfast"] {
+    for dir in ["/var/lib/holdfast", "/var/log/holdfast", "/etc/holdfast"] {
         assert!(sample.contains(dir));
         sample = sample.replace(dir, scratch.0.to_str().expect("utf-8"));
     }
     let config = from_text(&sample).expect("valid");
     assert!(config.appendonly && config.appendfsync == Fsync::Always && config.requirepass.is_empty());
+    for secret in ["password", "cluster-secret"] {
+        std::fs::write(scratch.0.join(secret), "secret\n").expect("written");
+    }
     let mut examples = sample.clone();
     for letter in 'a'..='z' {
         examples = examples.replace(&format!("\n#{letter}"), &format!("\n{letter}"));
     }
     let config = from_text(&examples).expect("valid");
     assert!(config.tls.port > 0 && !config.requirepass.is_empty());
+    assert!(config.is_clustered() && !config.cluster.secret.is_empty() && config.bind_warning().is_none());
     assert_eq!(config.ineffective(), [""; 0]);
 }

@@ -39,7 +39,7 @@ impl Engine {
     /// Forgets the oldest receipts if all together are too large.
     #[inline]
     pub(super) fn limit_receipts(&mut self) {
-        let bytes_max = match self.local.config.maxmemory_bytes {
+        let bytes_max = match self.local.config.effective_maxmemory_bytes() {
             0 => RECEIPTS_BYTES_MAX,
             bytes => RECEIPTS_BYTES_MAX.min(bytes as usize / RECEIPTS_MAXMEMORY_DIVISOR),
         };

@@ -89,7 +89,7 @@ impl<'a> ScriptCache<'a> {
     /// The limit for the texts of each [`ScriptSource`]. Scripts must leave most of `maxmemory` to the keys, because
     /// a restart does not remove them.
     fn stored_bytes_max(&self) -> usize {
-        match self.local.config.maxmemory_bytes as usize {
+        match self.local.config.effective_maxmemory_bytes() as usize {
             0 => STORED_SCRIPT_BYTES_MAX,
             limit => (limit / 16).clamp(STORED_SCRIPT_BYTES_MIN, STORED_SCRIPT_BYTES_MAX),
         }

@@ -1,5 +1,6 @@
 //! The version for Linux.
 
+mod cgroup;
 pub(crate) mod clock;
 pub(crate) mod files;
 pub(crate) mod process;

@@ -10,6 +10,7 @@ use std::fs::{read, read_dir, read_link, read_to_string};
 use std::io;
 use std::path::PathBuf;
 
+pub(crate) use super::cgroup::memory_limit_bytes;
 pub(crate) use super::title::set_title;
 
 /// Asks `getrusage` about the calling thread; `None` if the system cannot answer that.

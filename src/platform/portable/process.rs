@@ -77,6 +77,11 @@ fn parse_process(line: &str) -> Option<Process> {
     })
 }
 
+/// macOS has no control groups.
+pub(crate) fn memory_limit_bytes() -> Option<u64> {
+    None
+}
+
 /// On macOS, process 1 adopts all orphans.
 pub(crate) fn adopt_orphans() -> bool {
     false

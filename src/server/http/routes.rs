@@ -242,7 +242,7 @@ fn figures_of_engine(engine: &mut Engine) -> Figures {
         dropped_handovers: engine.dropped_handovers(),
         own: own_status(engine),
         used_bytes: engine.used_memory().saturating_sub(engine.journal.memory_bytes()),
-        maxmemory_bytes: engine.config().maxmemory_bytes,
+        maxmemory_bytes: engine.config().effective_maxmemory_bytes(),
         ..Figures::default()
     }
 }

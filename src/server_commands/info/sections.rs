@@ -113,7 +113,7 @@ pub(super) fn memory(engine: &mut Engine, page: &mut Page) {
     page.line("allocator_resident", figures.resident);
     page.bytes("total_system_memory", total);
     scripting(engine.local.scripts.memory(), page);
-    page.bytes("maxmemory", engine.local.config.maxmemory_bytes);
+    page.bytes("maxmemory", engine.local.config.effective_maxmemory_bytes());
     page.constants(&[
         ("maxmemory_policy", "noeviction"),
         ("allocator_rss_ratio", "1.00"),

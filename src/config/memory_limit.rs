@@ -1,0 +1,70 @@
+//! Fits `maxmemory` to the memory limit of the process, so that a full server refuses writes instead of being killed.
+//!
+//! The setting keeps its value, because a cluster shares it, and each node can have another limit.
+
+use super::Config;
+use crate::limits::MEMORY_LIMIT_RESERVE_BYTES;
+
+/// The highest `maxmemory` that leaves enough room for buffers, compaction and the binary itself.
+fn safe_maxmemory(limit_bytes: u64) -> u64 {
+    let quarter = limit_bytes / 4;
+    (3 * quarter).saturating_sub(MEMORY_LIMIT_RESERVE_BYTES).max(quarter)
+}
+
+impl Config {
+    /// The kernel kills this process if it uses more memory than this.
+    pub(crate) fn set_memory_limit(&mut self, limit_bytes: Option<u64>) {
+        self.memory_limit_bytes = limit_bytes;
+    }
+
+    /// `maxmemory`, or less if the process could never use that much. 0 means no limit.
+    #[inline]
+    pub(crate) fn effective_maxmemory_bytes(&self) -> u64 {
+        match self.memory_limit_bytes {
+            Some(limit_bytes) if self.maxmemory_bytes >= limit_bytes => safe_maxmemory(limit_bytes),
+            _ => self.maxmemory_bytes,
+        }
+    }
+
+    /// A warning unless `maxmemory` fits the memory limit.
+    pub(crate) fn memory_warning(&self) -> Option<String> {
+        let limit_bytes = self.memory_limit_bytes?;
+        let (limit, safe) = (limit_bytes >> 20, safe_maxmemory(limit_bytes) >> 20);
+        let limit = format!("the memory limit of this container or service (cgroup), {limit}mb");
+        let risk = format!("so the kernel can kill the server. Set `maxmemory {safe}mb`, or less");
+        match self.maxmemory_bytes {
+            0 => Some(format!("`maxmemory` is not set, and clients can exceed {limit}, {risk}")),
+            bytes if bytes >= limit_bytes => {
+                Some(format!("`maxmemory` does not fit into {limit}, so this server uses {safe}mb instead"))
+            }
+            bytes if bytes > safe_maxmemory(limit_bytes) => Some(format!("`maxmemory` is close to {limit}, {risk}")),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Config;
+
+    #[test]
+    fn maxmemory_above_the_limit_is_lowered_and_a_risky_one_gets_a_warning() {
+        for (maxmemory, limit_mb, effective_mb, warning) in [
+            ("256Mi", None, 256, None),
+            ("256MiB", Some(96), 40, Some("uses 40mb instead")),
+            ("1Gi", Some(1024), 736, Some("uses 736mb instead")),
+            ("1gb", Some(32), 8, Some("uses 8mb instead")),
+            ("900mb", Some(1024), 900, Some("is close to")),
+            ("736mb", Some(1024), 736, None),
+            ("0", Some(1024), 0, Some("Set `maxmemory 736mb`")),
+        ] {
+            let mut config = Config::default();
+            config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
+            config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
+            assert_eq!(config.effective_maxmemory_bytes(), effective_mb << 20, "{maxmemory}");
+            let found = config.memory_warning();
+            assert_eq!(found.is_some(), warning.is_some(), "{maxmemory}");
+            assert!(found.unwrap_or_default().contains(warning.unwrap_or_default()), "{maxmemory}");
+        }
+    }
+}
