@@ -100,6 +100,7 @@ mod table_rows {
         let known = [
             "http-port",
             "http-bind",
+            "requirepass-alternate",
             "auto-aof-rewrite-min-interval",
             "restart-lease-grace",
             "import-skip-unsupported",

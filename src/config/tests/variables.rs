@@ -34,6 +34,11 @@ fn from_variables(variables: &[(&str, &str)]) -> Config {
     load("", variables, &[]).expect("valid")
 }
 
+/// The variables of the settings without which this one is refused.
+fn needed_for(row: &table::Row) -> &'static [(&'static str, &'static str)] {
+    if row.name == "requirepass-alternate" { &[("HOLDFAST_REQUIREPASS", "first")] } else { &[] }
+}
+
 #[test]
 fn each_setting_has_a_variable() {
     let defaults = Config::default();
@@ -44,7 +49,7 @@ fn each_setting_has_a_variable() {
             value => value,
         };
         let name = format!("HOLDFAST_{}", row.name.to_uppercase().replace('-', "_"));
-        let config = from_variables(&[(&name, &value)]);
+        let config = from_variables(&[&[(&*name, &*value)], needed_for(row)].concat());
         assert!(config.external.contains(&index), "{name}");
         assert_eq!(value_of(&config, row.name), value.replace('"', ""), "{name}");
     }
@@ -152,6 +157,9 @@ fn each_secret_can_come_from_a_file() {
     for (_, row) in table::rows().filter(|(_, row)| row.sensitive) {
         let option = format!("{}-file", row.name);
         let variable = format!("HOLDFAST_{}", option.to_uppercase().replace('-', "_"));
+        let load = |file: &str, variables: &[(&str, &str)], options: &[&str]| {
+            load(file, &[variables, needed_for(row)].concat(), options)
+        };
         for config in [
             load(&format!("{option} secret\ndir {}", folder.0.display()), &[], &[]),
             load(&format!("{} old", row.name), &[(&variable, &path)], &[]),
@@ -201,7 +209,7 @@ fn rewrite_leaves_these_settings_as_they_are() {
         let new = String::from_utf8(config.rewritten(old.as_bytes(), all, &users)).expect("text");
         assert!(new.starts_with(&old.replace("hz 5", "hz 6")), "{new}");
         assert!(new.ends_with("user a on #12 ~*\nuser default on ~* +@all\n"), "{new}");
-        assert!(!["hunter2", "\nrequirepass", "\nport", "\ntimeout"].iter().any(|part| new.contains(part)), "{new}");
+        assert!(!["hunter2", "\nrequirepass ", "\nport", "\ntimeout"].iter().any(|part| new.contains(part)), "{new}");
     }
 }
 
