@@ -24,6 +24,9 @@ final class Tap implements TestExecutionListener {
     public void executionFinished(TestIdentifier test, TestExecutionResult result) {
         if (test.isTest() || result.getThrowable().isPresent()) {
             String name = test.getUniqueId().replaceAll(".*holdfast\\.spring\\.|]|#", "").replaceAll("/\\[.*?:", " ");
+            if (test.getUniqueId().contains("[dynamic-test:")) {
+                name = name.replaceAll("\\(.*", ": ") + test.getDisplayName();
+            }
             String line = "ok " + ++count + " - " + name;
             switch (result.getStatus()) {
                 case SUCCESSFUL -> System.out.println(line);

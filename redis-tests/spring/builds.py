@@ -12,8 +12,9 @@ from lib.packages import BUILT, SOURCES, copy_source, digest, packages
 HERE = Path(__file__).resolve().parent
 SHOP = ROOT / "docs/examples/shop"
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-# With each Boot, a ShedLock and a Redisson of its time.
-BOOTS = {"3.2.12": ("5.16.0", "3.37.0"), "3.5.16": ("6.9.2", "3.52.0"), "4.2.0": ("7.2.1", "4.8.0")}
+# With each Boot, a ShedLock, a Redisson and a MyBatis-Spring of its time.
+BOOTS = {"3.2.12": ("5.16.0", "3.37.0", "3.0.3"), "3.5.16": ("6.9.2", "3.52.0", "3.0.5"),
+         "4.2.0": ("7.2.1", "4.8.0", "4.0.0")}
 
 
 def state(project):
@@ -43,8 +44,8 @@ class Builds(Downloads):
 
     def class_path(self, boot, with_redisson=False):
         """The jars of an application that depends on the starter, with the versions that `boot` selects."""
-        shedlock, redisson = BOOTS[boot]
-        versions = [f"-Dboot.version={boot}", f"-Dshedlock.version={shedlock}"]
+        shedlock, redisson, mybatis = BOOTS[boot]
+        versions = [f"-Dboot.version={boot}", f"-Dshedlock.version={shedlock}", f"-Dmybatis-spring.version={mybatis}"]
         versions += [f"-Dredisson.version={redisson}"] if with_redisson else []
         ours, folder = self.jars, self.home / f"boot-{boot}-{with_redisson}"
         poms = digest(HERE / "pom.xml", SOURCES / "java/pom.xml", SOURCES / "spring/pom.xml")
@@ -52,6 +53,13 @@ class Builds(Downloads):
             HERE, "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", *versions,
             "-DexcludeGroupIds=holdfast", f"-DoutputDirectory={folder}"))
         return [*ours, *sorted(folder.glob("*.jar"))]
+
+    def mysql(self):
+        """The directory with the binaries of MySQL, which Debian does not package."""
+        folder, wanted = self.home / "mysql", ["mysql-server=8.4", "mysql-client=8.4"]
+        self._once(folder, f"{wanted}", lambda: self.fetch(
+            ["micromamba", "create", "-q", "-y", "--prefix", folder / "env", "--channel", "conda-forge", *wanted]))
+        return folder / "env/bin"
 
     def shop(self, fenced):
         """The class path of the shop. Without `fenced`, that attribute is removed from its source."""

@@ -1,4 +1,4 @@
-"""Installs and starts Debian's PostgreSQL and MariaDB, each with an empty database on a free port."""
+"""Installs and starts PostgreSQL, MariaDB and MySQL, each with an empty database on a free port."""
 
 import contextlib
 import os
@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from builds import builds
 from lib import ROOT
 from lib.processes import free_port, running
 from lib.waiting import LIMIT_S, wait_until
@@ -16,6 +17,9 @@ from lib.waiting import LIMIT_S, wait_until
 class Database(contextlib.ExitStack):
     """Use it with `with`. Without `durable`, a commit does not wait for the disk."""
 
+    # PostgreSQL and MariaDB refuse to run as root.
+    instead_of_root = "nobody"
+
     def __init__(self, durable=False):
         super().__init__()
         self.durable, self.port = durable, str(free_port())
@@ -23,8 +27,7 @@ class Database(contextlib.ExitStack):
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            # Both refuse to run as root.
-            user = "nobody" if os.geteuid() == 0 else None
+            user = self.instead_of_root if os.geteuid() == 0 else None
             if user:
                 shutil.chown(folder, user)
             log = stack.enter_context((folder / "log").open("w"))
@@ -107,3 +110,22 @@ class MariaDB(Database):
 
     def shell(self):
         return ["mariadb", "--no-defaults", "-BNn", "-h127.0.0.1", "-P", self.port, "-ushop", self.schema]
+
+
+class MySQL(Database):
+    name, schema = "mysql", "shop"
+    # Its binaries are in the checkout, which another user may be unable to read.
+    instead_of_root = None
+
+    def commands(self, data):
+        self.programs = builds.mysql()
+        setup = data.with_name("setup.sql")
+        setup.write_text("CREATE DATABASE shop;\nCREATE USER shop;\nGRANT ALL ON *.* TO shop;\n")
+        server = [self.programs / "mysqld", "--no-defaults", f"--datadir={data}", "--innodb-redo-log-capacity=16M",
+                  "--performance-schema=OFF", "--skip-log-bin", *["--user=root"] * (os.geteuid() == 0)]
+        return ([*server, "--initialize-insecure", f"--init-file={setup}"],
+                [*server, "--bind-address=127.0.0.1", f"--port={self.port}", f"--socket={data}/socket", "--mysqlx=OFF",
+                 f"--innodb-flush-log-at-trx-commit={int(self.durable)}"])
+
+    def shell(self):
+        return [self.programs / "mysql", "--no-defaults", "-BNn", "-h127.0.0.1", "-P", self.port, "-ushop", self.schema]

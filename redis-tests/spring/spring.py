@@ -7,18 +7,18 @@ import subprocess
 
 import shop
 from builds import BOOTS, HERE, builds, java
-from databases import MariaDB, PostgreSQL
-from lib import ROOT, harness
+from databases import MariaDB, MySQL, PostgreSQL
+from lib import BINARY, ROOT, harness
 from lib.processes import free_port
 
 OLDEST, MIDDLE, NEWEST = BOOTS
 # The version of Boot, the database (None: H2), and whether Redisson's starter is there too.
-STARTERS = [(OLDEST, PostgreSQL, False), (MIDDLE, MariaDB, True), (NEWEST, None, True)]
+STARTERS = [(OLDEST, PostgreSQL, False), (MIDDLE, MariaDB, True), (MIDDLE, MySQL, False), (NEWEST, None, True)]
 # What an application may lack.
 OPTIONAL = {
-    "JPA": r"hibernate|jpa|persistence|spring-orm|spring-data|spring-aspects|shedlock",
+    "JPA": r"hibernate|jpa|persistence|spring-orm|spring-data|spring-aspects|shedlock|mybatis",
     "any optional dependency": r"hibernate|jpa|persistence|spring-orm|spring-data|aspect|shedlock|jdbc|actuator|health"
-                               r"|micrometer-(?!observation|commons)",
+                               r"|micrometer-(?!observation|commons)|mybatis|spring-web|servlet|dynamic-data|jedis",
 }
 
 
@@ -32,7 +32,8 @@ def starter(client, title, path, database_type, tests=()):
     with client.server(*tls) as server, (database_type or contextlib.nullcontext)() as database:
         environment = {"HOLDFAST_URL": f"redis://{server.address}", "SPRING_DATA_REDIS_HOST": server.host,
                        "SPRING_DATA_REDIS_PORT": str(server.port), "TLS_ADDRESS": f"localhost:{tls_port}",
-                       "TLS_FILES": str(certificates), **(database.environment if database else {})}
+                       "TLS_FILES": str(certificates), "HOLDFAST_BIN": str(BINARY),
+                       **(database.environment if database else {})}
         client.tap(java([builds.tests, *path], HERE / "Tap.java", *tests), certificates, f"{title}: ", environment, 900)
 
 
@@ -40,13 +41,24 @@ def three_steps(database_type):
     """The statements in the guide on fencing."""
     guide = (ROOT / "docs/locks/fencing.md").read_text()
     steps = re.search(r"(?s)```sql .*?\n(.*?)```", guide)[1]
-    if database_type is MariaDB:
-        steps = re.sub(r"ON CONFLICT[^;]*", re.search(r"`(ON DUPLICATE.*)`", guide)[1], steps)
+    if database_type is not PostgreSQL:
+        first = re.search(r'(?s)```sql title="MySQL and MariaDB"\n(.*?)```', guide)[1]
+        steps = re.sub(r"INSERT[^;]*;", first, steps)
     with database_type() as database:
         database.create_fence()
         assert database.ask(steps) == ["3", "3"] and database.count("holdfast_fence") == 0
         database.ask("INSERT INTO holdfast_fence VALUES ('orders:42', 4)")
         assert database.ask(steps) == ["4"] and database.count("holdfast_fence") == 1
+
+
+def recipes_are_tested():
+    """Each piece of Java in the guide's recipes is in the source of RecipesTest."""
+    recipes = re.search(r"(?s)\n## Recipes\n(.*?)\n## ", (ROOT / "docs/libraries/spring.md").read_text())[1]
+    source = (ROOT / "clients/spring/src/test/java/holdfast/spring/RecipesTest.java").read_text()
+    blocks = re.findall(r"(?s)```java\n(.*?)```", recipes)
+    assert blocks
+    for block in blocks:
+        assert " ".join(block.split()) in " ".join(source.split()), block
 
 
 def is_chosen(part, title):
@@ -58,6 +70,11 @@ def body(client):
         title = f"Boot {boot} on {database.name if database else 'h2'}{' beside Redisson' * redisson}"
         if is_chosen("starter", title):
             starter(client, title, builds.class_path(boot, redisson), database)
+    if options.short and is_chosen("starter", title := f"Boot {OLDEST} on mysql"):
+        starter(client, title, builds.class_path(OLDEST), MySQL, ["MyBatisPatternsTest"])
+    if is_chosen("example", title := "the recipes of the guide are those of the tests"):
+        with client.check(title):
+            recipes_are_tested()
     for (lack, jars), test in zip(OPTIONAL.items(), ("JdbcTransactionTest", "AnnotationTest"), strict=True):
         if not options.short and is_chosen("starter", title := f"without {lack}"):
             path = [jar for jar in builds.class_path(OLDEST) if not re.search(jars, jar.name)]
@@ -70,7 +87,7 @@ def body(client):
     if not options.short and is_chosen("example", title := "the shop starts with one command"):
         with client.check(title):
             shop.example()
-    for database in (PostgreSQL, MariaDB):
+    for database in (PostgreSQL, MariaDB, MySQL):
         if not options.short and is_chosen("example", title := f"the three steps of the guide on {database.name}"):
             with client.check(title):
                 three_steps(database)

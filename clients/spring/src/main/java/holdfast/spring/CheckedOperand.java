@@ -1,6 +1,7 @@
 package holdfast.spring;
 
 import java.util.Arrays;
+import java.util.Collection;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.expression.TypedValue;
 import org.springframework.expression.spel.ExpressionState;
@@ -10,18 +11,21 @@ import org.springframework.expression.spel.ast.SpelNodeImpl;
 
 /** An operand of {@code +} that fails instead of giving {@code orders:null} or {@code orders:Order@1b6d3586}. */
 final class CheckedOperand extends SpelNodeImpl {
-    private CheckedOperand(SpelNodeImpl operand) {
+    private final CallSite site;
+
+    private CheckedOperand(SpelNodeImpl operand, CallSite site) {
         super(operand.getStartPosition(), operand.getEndPosition(), operand);
+        this.site = site;
     }
 
     /** Changes the parsed expression, because SpEL appends "null" without asking a converter. */
-    static void install(SpelNode node) {
+    static void install(SpelNode node, CallSite site) {
         for (int index = 0; index < node.getChildCount(); index++) {
-            install(node.getChild(index));
+            install(node.getChild(index), site);
         }
         if (node instanceof OpPlus) {
             SpelNodeImpl[] operands = (SpelNodeImpl[]) new DirectFieldAccessor(node).getPropertyValue("children");
-            Arrays.setAll(operands, index -> new CheckedOperand(operands[index]));
+            Arrays.setAll(operands, index -> new CheckedOperand(operands[index], site));
         }
     }
 
@@ -29,6 +33,9 @@ final class CheckedOperand extends SpelNodeImpl {
     public TypedValue getValueInternal(ExpressionState state) {
         TypedValue operand = children[0].getValueInternal(state);
         Keys.checkPart(operand.getValue());
+        if (operand.getValue() instanceof Collection) {
+            site.refuse(Hazard.COLLECTION_IN_KEY);
+        }
         return operand;
     }
 

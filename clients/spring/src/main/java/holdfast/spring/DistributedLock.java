@@ -36,7 +36,7 @@ public @interface DistributedLock {
     /** Makes the lock a semaphore with at most so many holders. */
     int limit() default 0;
 
-    /** The limit of the wait. By default there is none, and {@link OnBusy#SKIP} makes one attempt. */
+    /** The timeout of the wait. By default {@code holdfast.wait-for} or none; {@link OnBusy#SKIP} makes one attempt. */
     String waitFor() default "";
 
     /** What happens if the lock is still busy at the end of the wait. */
@@ -53,7 +53,8 @@ public @interface DistributedLock {
 
     /**
      * Lets the database refuse the commit once a later holder has begun. It needs an exclusive lock,
-     * {@code @Transactional}, and the table {@code holdfast_fence}.
+     * {@code @Transactional}, and the table {@code holdfast_fence}. A call that the fence cannot guard fails with
+     * {@link IllegalStateException}, which names the remedy.
      */
     boolean fenced() default false;
 }

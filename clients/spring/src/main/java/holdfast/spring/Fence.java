@@ -6,25 +6,54 @@ import holdfast.lock.LossReason;
 import java.util.SortedMap;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
+import org.springframework.util.Assert;
 
-/**
- * The three steps of a fenced transaction: store the token, verify it before each commit, delete it.
- *
- * @param rows sorted, so that all holders lock them in the same order
- */
-record Fence(FencedDatabase database, SortedMap<String, Grant> rows) {
+/** The three steps of a fenced transaction: store the token, verify it before each commit, delete it. */
+final class Fence {
     private static final Log LOG = LogFactory.getLog(Fence.class);
+
+    private final FencedDatabase database;
+    private final SortedMap<String, Grant> rows;
+    /** Where the tokens were stored; null before that. */
+    private FenceTable.Location location;
 
     /** The key is as the server knows it, with the prefix. */
     record Row(String key, long token) {}
 
-    void store() {
-        rows.forEach((key, grant) -> database.table.store(grant.row(key)));
-        verify();
+    /** The rows are sorted, so that all holders lock them in the same order. */
+    Fence(FencedDatabase database, SortedMap<String, Grant> rows) {
+        this.database = database;
+        this.rows = rows;
     }
 
+    FencedDatabase database() {
+        return database;
+    }
+
+    SortedMap<String, Grant> rows() {
+        return rows;
+    }
+
+    void store(CallSite site) {
+        rows.forEach((key, grant) -> database.table.store(grant.row(key)));
+        rows.forEach((key, grant) -> {
+            location = database.table.lock(grant.row(key));
+            require(location != null, grant.hold);
+        });
+        database.table.checkColumn(location, site);
+    }
+
+    /** A row is also missing if a routing data source has led this transaction elsewhere, which is no loss. */
     void verify() {
-        rows.forEach((key, grant) -> require(database.table.lock(grant.row(key)), grant.hold));
+        try {
+            rows.forEach((key, grant) -> {
+                boolean hasRow = database.table.lock(grant.row(key)) != null;
+                Assert.state(hasRow || database.table.locate().equals(location), this::elsewhere);
+                require(hasRow, grant.hold);
+            });
+        } catch (FenceTable.Missing missing) {
+            throw new IllegalStateException(elsewhere(), missing.getCause());
+        }
     }
 
     void verifyAndDelete() {
@@ -38,6 +67,12 @@ record Fence(FencedDatabase database, SortedMap<String, Grant> rows) {
         } catch (RuntimeException failed) {
             LOG.warn("The rows of " + rows.keySet() + " may stay in holdfast_fence until their next hold: " + failed);
         }
+    }
+
+    private String elsewhere() {
+        return "the lock " + rows.keySet() + " is fenced in one database, but the data source has routed this"
+                + " transaction to another database or schema; choose it before the lock, or declare the transaction"
+                + " readOnly if it only reads";
     }
 
     private static void require(boolean hasRow, Hold hold) {

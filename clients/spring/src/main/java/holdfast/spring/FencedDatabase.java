@@ -16,16 +16,11 @@ import org.springframework.transaction.support.ResourceTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
-import org.springframework.util.ClassUtils;
 
 /** The database of a transaction manager. Two are equal if they have the same data source. */
 final class FencedDatabase {
     /** The name of the transactions that only store or delete tokens. */
     static final String OWN_NAME = "holdfast_fence";
-
-    private static final boolean HAS_JPA =
-            isPresent("jakarta.persistence.EntityManager") && isPresent("org.springframework.orm.jpa.JpaDialect");
-    private static final boolean HAS_HIBERNATE = HAS_JPA && isPresent("org.hibernate.Session");
 
     final FenceTable table;
 
@@ -46,7 +41,7 @@ final class FencedDatabase {
 
     /** Null for a manager of something else, such as a message broker. */
     static DataSource dataSourceOf(PlatformTransactionManager manager) {
-        if (HAS_JPA && manager instanceof JpaTransactionManager jpa) {
+        if (Present.JPA && manager instanceof JpaTransactionManager jpa) {
             return jpa.getDataSource();
         }
         return manager instanceof ResourceTransactionManager resources
@@ -55,6 +50,11 @@ final class FencedDatabase {
 
     boolean isManagedBy(PlatformTransactionManager other) {
         return dataSourceOf(other) == dataSource;
+    }
+
+    /** The holder of the connection that Spring has bound to this thread, or null. */
+    Object boundConnection() {
+        return TransactionSynchronizationManager.getResource(dataSource);
     }
 
     /** Whether this thread has begun a transaction in this database, and not only in another resource. */
@@ -82,7 +82,7 @@ final class FencedDatabase {
         own.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
         own.setName(OWN_NAME);
         own.executeWithoutResult(status -> {
-            if (HAS_HIBERNATE) {
+            if (Present.HIBERNATE) {
                 SuspendedFlush.begin(manager);
             }
             statements.run();
@@ -97,10 +97,6 @@ final class FencedDatabase {
     @Override
     public int hashCode() {
         return System.identityHashCode(dataSource);
-    }
-
-    private static boolean isPresent(String type) {
-        return ClassUtils.isPresent(type, FencedDatabase.class.getClassLoader());
     }
 
     /** Keeps the entities that a request has changed in its open session out of the current transaction. */

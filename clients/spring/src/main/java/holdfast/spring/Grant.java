@@ -3,7 +3,7 @@ package holdfast.spring;
 import holdfast.lock.Hold;
 import holdfast.lock.LockClient;
 import holdfast.lock.LockException;
-import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -14,28 +14,32 @@ import java.util.concurrent.atomic.AtomicInteger;
  * can enter again until the last one has left. The lock lasts until the last one has released, which a future delays.
  */
 final class Grant {
-    private static final ThreadLocal<Map<Id, Grant>> ENTERED = ThreadLocal.withInitial(HashMap::new);
+    private static final ThreadLocal<Map<Id, Grant>> ENTERED = ThreadLocal.withInitial(LinkedHashMap::new);
     private static final ThreadLocal<Hold> RELEASING = new ThreadLocal<>();
 
     final Hold hold;
     /** The open transaction that has stored a token of this hold, and so has locked its row. Otherwise null. */
     TransactionLocks fencedIn;
+    /** The transaction that keeps this hold for a call that did not join it, so its reads were not checked; or null. */
+    TransactionLocks uncheckedIn;
 
     private final LockClient client;
     /** Without the prefix of the client. */
     private final List<String> keys;
     private final int holders;
+    private final boolean isAsync;
     private final Map<Id, Grant> ofThread = ENTERED.get();
     private final AtomicInteger users = new AtomicInteger();
     private int entries;
 
     private record Id(LockClient client, String key) {}
 
-    Grant(LockClient client, List<String> keys, Hold hold, int holders) {
+    Grant(LockClient client, List<String> keys, Hold hold, LockPolicy policy) {
         this.client = client;
         this.keys = keys;
         this.hold = hold;
-        this.holders = holders;
+        this.holders = policy.holders();
+        this.isAsync = policy.isAsync();
     }
 
     /** The grant of this thread that satisfies a request, or null. */
@@ -46,6 +50,16 @@ final class Grant {
         }
         if (holders == LockPolicy.EXCLUSIVE) {
             throw new LockException.Deadlock(List.of(key));
+        }
+        return null;
+    }
+
+    /** The oldest hold that only this thread can release, and so does not release while it waits; or null. */
+    static Hold oldest(LockClient client) {
+        for (Grant grant : ENTERED.get().values()) {
+            if (grant.client == client && !grant.isAsync) {
+                return grant.hold;
+            }
         }
         return null;
     }

@@ -6,6 +6,7 @@ import holdfast.lock.LockListener;
 import io.micrometer.core.instrument.binder.MeterBinder;
 import java.time.Duration;
 import net.javacrumbs.shedlock.core.LockProvider;
+import org.aopalliance.aop.Advice;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.config.AopConfigUtils;
@@ -27,12 +28,17 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
 import org.springframework.context.annotation.Role;
+import org.springframework.core.Ordered;
+import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
 import org.springframework.util.Assert;
 import org.springframework.util.StringUtils;
 
 /** Creates the client, the template and the advice of {@link DistributedLock}, and adapters for what is installed. */
-@AutoConfiguration
+// Among advisors of the same order, the one that is defined last is the innermost.
+@AutoConfiguration(afterName = {
+    "org.springframework.boot.autoconfigure.transaction.TransactionAutoConfiguration",
+    "org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration"})
 @EnableConfigurationProperties(HoldfastProperties.class)
 @Import({HoldfastAutoConfiguration.Proxies.class, Boot3Health.class, Boot4Health.class})
 public class HoldfastAutoConfiguration {
@@ -59,8 +65,9 @@ public class HoldfastAutoConfiguration {
     }
 
     @Bean(RUNNER)
-    LockRunner holdfastLockRunner(LockClient client, HoldfastProperties properties, BeanFactory beans) {
-        return new LockRunner(client, properties.ttl(), beans);
+    LockRunner holdfastLockRunner(
+            LockClient client, HoldfastProperties properties, Environment environment, BeanFactory beans) {
+        return new LockRunner(client, properties.ttl(), CallProperties.of(environment), beans);
     }
 
     @Bean
@@ -81,11 +88,19 @@ public class HoldfastAutoConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static Advisor holdfastLockAdvisor(LockInterceptor interceptor) {
-        DefaultPointcutAdvisor advisor = new DefaultPointcutAdvisor(
-                new AnnotationMatchingPointcut(null, DistributedLock.class, true), interceptor);
-        advisor.setOrder(LockInterceptor.ORDER);
-        return advisor;
+    static Advisor holdfastLockAdvisor(LockInterceptor interceptor, Environment environment) {
+        return advisor(interceptor, CallProperties.of(environment).order());
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static Advisor holdfastBodyAdvisor() {
+        return advisor(new BodyInterceptor(), Ordered.LOWEST_PRECEDENCE);
+    }
+
+    @Bean
+    static LifecycleCheck holdfastLifecycleCheck(ConfigurableListableBeanFactory beans, Environment environment) {
+        return new LifecycleCheck(beans, CallProperties.of(environment));
     }
 
     @Bean
@@ -96,6 +111,13 @@ public class HoldfastAutoConfiguration {
     @Bean
     static ClientShutdown holdfastClientShutdown(ConfigurableListableBeanFactory beans) {
         return new ClientShutdown(beans);
+    }
+
+    private static Advisor advisor(Advice advice, int order) {
+        DefaultPointcutAdvisor advisor =
+                new DefaultPointcutAdvisor(new AnnotationMatchingPointcut(null, DistributedLock.class, true), advice);
+        advisor.setOrder(order);
+        return advisor;
     }
 
     /** The first connection loads many classes, for which a call with a short wait has no time. */
@@ -113,6 +135,15 @@ public class HoldfastAutoConfiguration {
         @Override
         public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
             AopConfigUtils.registerAutoProxyCreatorIfNecessary(registry);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(name = {"org.springframework.web.servlet.DispatcherServlet", "jakarta.servlet.Servlet"})
+    static class WebMvc {
+        @Bean
+        BusyResolver holdfastBusyResolver() {
+            return new BusyResolver();
         }
     }
 

@@ -32,7 +32,7 @@ final class KeyExpressions {
     private final List<SpelExpression> expressions;
     private final BeanFactoryResolver beans;
 
-    KeyExpressions(Method method, String[] sources, ConfigurableListableBeanFactory factory) {
+    KeyExpressions(Method method, String[] sources, ConfigurableListableBeanFactory factory, CallSite site) {
         Assert.notEmpty(sources, "it needs a key");
         String[] names = new DefaultParameterNameDiscoverer().getParameterNames(method);
         for (int index = 0; index < method.getParameterCount(); index++) {
@@ -47,7 +47,7 @@ final class KeyExpressions {
         ExpressionCheck check = new ExpressionCheck(method, variables, factory);
         for (SpelExpression expression : expressions) {
             check.visit(expression.getAST(), false);
-            CheckedOperand.install(expression.getAST());
+            CheckedOperand.install(expression.getAST(), site);
         }
     }
 

@@ -77,29 +77,31 @@ public final class LockCall {
 
     /** Runs {@code work} under the lock. Throws {@link LockException.Busy} at the end of the wait. */
     public void run(Runnable work) {
-        call(returningTrue(work));
+        execute(work, OnBusy.THROW, returningTrue(work), null);
     }
 
     /** Like {@link #run}, and returns the result of {@code work}. */
     public <T> T call(Supplier<T> work) {
-        return execute(OnBusy.THROW, work, null);
+        return execute(work, OnBusy.THROW, work, null);
     }
 
     /** Like {@link #run}, but returns false if the lock is busy. Without {@link #waitFor}, it makes one attempt. */
     public boolean runIfFree(Runnable work) {
-        return execute(OnBusy.SKIP, returningTrue(work), false);
+        return execute(work, OnBusy.SKIP, returningTrue(work), false);
     }
 
     /** Waits for the lock and calls {@code work} in this thread. The lock lasts until the result completes. */
     public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> work) {
         Assert.isNull(policy.database, "a fence cannot follow the work of a future to another thread");
-        return runner.runAsync(keys, policy.build(OnBusy.THROW, true), work::get);
+        return runner.runAsync(keys, policy.build(runner.siteOf(work, false), OnBusy.THROW, true), work::get);
     }
 
-    private <T> T execute(OnBusy onBusy, Supplier<T> work, T skipped) {
+    /** {@code given} is the lambda of the application, which identifies the call site. */
+    private <T> T execute(Object given, OnBusy onBusy, Supplier<T> work, T skipped) {
         FencedDatabase database = policy.database;
-        return runner.run(keys, policy.build(onBusy, false),
-                () -> database == null ? work.get() : database.inTransaction(work), skipped);
+        Supplier<T> body = () -> Section.innermost().runBody(work::get);
+        return runner.run(keys, policy.build(runner.siteOf(given, database != null), onBusy, false),
+                () -> database == null ? body.get() : database.inTransaction(body), skipped);
     }
 
     private static Supplier<Boolean> returningTrue(Runnable work) {

@@ -3,6 +3,7 @@ package holdfast.spring;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -12,16 +13,12 @@ import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.MethodClassKey;
 import org.springframework.core.MethodIntrospector;
-import org.springframework.core.Ordered;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /** Applies {@link DistributedLock}, and checks all of its uses at the start. */
 final class LockInterceptor implements MethodInterceptor, SmartInitializingSingleton {
-    /** Inside Spring Security, and around transactions and caches. An odd number avoids a tie. */
-    static final int ORDER = Ordered.LOWEST_PRECEDENCE - 137;
-
     private final ConfigurableListableBeanFactory beans;
     private final Map<MethodClassKey, LockedMethod> methods = new ConcurrentHashMap<>();
 
@@ -39,17 +36,22 @@ final class LockInterceptor implements MethodInterceptor, SmartInitializingSingl
     public void afterSingletonsInstantiated() {
         for (String name : beans.getBeanNamesForType(Object.class)) {
             Class<?> type = AutoProxyUtils.determineTargetClass(beans, name);
-            if (type == null || type.getName().startsWith("org.springframework.")) {
-                continue;
-            }
-            ReflectionUtils.MethodFilter isLocked =
-                    method -> AnnotatedElementUtils.hasAnnotation(method, DistributedLock.class);
-            for (Method method : MethodIntrospector.selectMethods(type, isLocked)) {
+            for (Method method : lockedMethods(type)) {
                 find(method, type).checkTable();
                 // So the client is still open when another bean calls this one while it is destroyed.
                 beans.registerDependentBean(HoldfastAutoConfiguration.RUNNER, name);
             }
         }
+    }
+
+    /** {@code type} is null if it is not known yet. */
+    static Set<Method> lockedMethods(Class<?> type) {
+        if (type == null || type.getName().startsWith("org.springframework.")) {
+            return Set.of();
+        }
+        ReflectionUtils.MethodFilter isLocked =
+                method -> AnnotatedElementUtils.hasAnnotation(method, DistributedLock.class);
+        return MethodIntrospector.selectMethods(type, isLocked);
     }
 
     private LockedMethod find(Method method, Class<?> target) {

@@ -7,13 +7,14 @@ import org.springframework.util.Assert;
 /**
  * All that describes a locked call, except its keys.
  *
+ * @param isAsync whether another thread may release the lock
  * @param holders {@link #EXCLUSIVE}, {@link #READERS}, or the limit of a semaphore
  * @param database null without a fence
  * @param joinsTransaction whether the work runs in a transaction that has begun before the grant, if there is one
  * @param isOneTransaction whether one commit decides on the whole work
  */
-record LockPolicy(String name, LockOptions options, int holders, OnBusy onBusy, FencedDatabase database,
-        boolean joinsTransaction, boolean isOneTransaction) {
+record LockPolicy(String name, CallSite site, LockOptions options, boolean isAsync, int holders, OnBusy onBusy,
+        FencedDatabase database, boolean joinsTransaction, boolean isOneTransaction) {
     static final int EXCLUSIVE = 0;
     static final int READERS = -1;
 
@@ -29,9 +30,12 @@ record LockPolicy(String name, LockOptions options, int holders, OnBusy onBusy, 
         boolean joinsTransaction = true;
         boolean isOneTransaction;
 
-        Builder(String name, Duration ttl) {
+        private final Duration defaultWait;
+
+        Builder(String name, Duration ttl, Duration defaultWait) {
             this.name = name;
             this.ttl = ttl;
+            this.defaultWait = defaultWait;
         }
 
         void limit(int limit) {
@@ -39,14 +43,16 @@ record LockPolicy(String name, LockOptions options, int holders, OnBusy onBusy, 
             holders = limit;
         }
 
-        LockPolicy build(OnBusy onBusy, boolean isAsync) {
+        LockPolicy build(CallSite site, OnBusy onBusy, boolean isAsync) {
             Assert.isTrue(database == null || holders == EXCLUSIVE, "only an exclusive lock can be fenced");
             LockOptions options = mode().named(name).ttl(ttl);
-            options = waitFor == null ? options : options.waitAtMost(waitFor);
+            Duration wait = waitFor == null && onBusy == OnBusy.THROW ? defaultWait : waitFor;
+            options = wait == null ? options : options.waitAtMost(wait);
             options = holdAtLeast == null ? options : options.holdAtLeast(holdAtLeast);
             options = holdAtMost == null ? options : options.holdAtMost(holdAtMost);
             options = isAsync ? options.independent() : options;
-            return new LockPolicy(name, options, holders, onBusy, database, joinsTransaction, isOneTransaction);
+            return new LockPolicy(
+                    name, site, options, isAsync, holders, onBusy, database, joinsTransaction, isOneTransaction);
         }
 
         private LockOptions mode() {

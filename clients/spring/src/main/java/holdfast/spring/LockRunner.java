@@ -15,23 +15,40 @@ import org.springframework.transaction.PlatformTransactionManager;
 
 /** Runs work in a {@link Section}, and decides what its caller gets. */
 final class LockRunner {
+    final CallProperties properties;
+
     private final LockClient client;
     private final Duration ttl;
     private final BeanFactory beans;
     private final Map<String, FencedDatabase> databases = new ConcurrentHashMap<>();
+    private final Map<Block, CallSite> blocks = new ConcurrentHashMap<>();
+
+    /** Each lambda in the source has a class of its own. */
+    private record Block(Class<?> work, boolean isFenced) {}
 
     interface Work<T, E extends Throwable> {
         T run() throws E;
     }
 
-    LockRunner(LockClient client, Duration ttl, BeanFactory beans) {
+    LockRunner(LockClient client, Duration ttl, CallProperties properties, BeanFactory beans) {
         this.client = client;
         this.ttl = ttl;
+        this.properties = properties;
         this.beans = beans;
     }
 
     LockPolicy.Builder policy(String name) {
-        return new LockPolicy.Builder(name, ttl);
+        return new LockPolicy.Builder(name, ttl, properties.waitFor());
+    }
+
+    CallSite site(String name, boolean isFenced) {
+        return new CallSite(name, isFenced && properties.strictFencing());
+    }
+
+    /** The call site of a template. */
+    CallSite siteOf(Object work, boolean isFenced) {
+        return blocks.computeIfAbsent(new Block(work.getClass(), isFenced),
+                block -> site("a LockTemplate call in " + block.work.getName().split("\\$\\$")[0], isFenced));
     }
 
     /** The database of a transaction manager. The empty qualifier means the primary one. */

@@ -13,7 +13,6 @@ import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.core.KotlinDetector;
-import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.expression.ExpressionException;
 import org.springframework.scheduling.annotation.Async;
@@ -23,21 +22,9 @@ import org.springframework.transaction.interceptor.BeanFactoryTransactionAttribu
 import org.springframework.transaction.interceptor.TransactionAttribute;
 import org.springframework.transaction.interceptor.TransactionAttributeSource;
 import org.springframework.util.Assert;
-import org.springframework.util.ClassUtils;
 
 /** A method with {@link DistributedLock}. The constructor refuses what the lock cannot guard. */
 final class LockedMethod {
-    /** Results whose work goes on after the return, with no end that the lock could wait for. */
-    private static final List<String> UNFINISHED = List.of(
-            "java.util.concurrent.Future",
-            "java.util.concurrent.CompletionStage",
-            "java.util.concurrent.Callable",
-            "java.util.concurrent.Flow$Publisher",
-            "java.util.stream.BaseStream",
-            "org.springframework.web.context.request.async.DeferredResult",
-            "org.springframework.web.context.request.async.WebAsyncTask",
-            "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter",
-            "org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody");
     private static final Set<Propagation> JOINING =
             Set.of(Propagation.REQUIRED, Propagation.MANDATORY, Propagation.NESTED);
 
@@ -59,8 +46,9 @@ final class LockedMethod {
         this.returnsFuture = Set.of(CompletableFuture.class, CompletionStage.class).contains(method.getReturnType());
         try {
             checkSignature();
-            keys = new KeyExpressions(method, lock.key(), beans);
-            policy = readPolicy();
+            CallSite site = runner.site(type.getName() + "." + method.getName(), lock.fenced());
+            keys = new KeyExpressions(method, lock.key(), beans, site);
+            policy = readPolicy(site);
         } catch (RuntimeException wrong) {
             throw new IllegalStateException(describe(wrong), wrong);
         }
@@ -69,7 +57,7 @@ final class LockedMethod {
     void checkTable() {
         try {
             if (lock.fenced()) {
-                policy.database().table.probe();
+                policy.database().table.probe(policy.site());
             }
         } catch (IllegalStateException missing) {
             throw new IllegalStateException(describe(missing), missing);
@@ -96,20 +84,13 @@ final class LockedMethod {
         Assert.isTrue((method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL)) == 0,
                 "Spring cannot intercept a private, static or final method");
         Assert.isTrue(!KotlinDetector.isSuspendingFunction(method), "it cannot guard a suspending function");
-        Assert.isTrue(returnsFuture || !isUnfinished(result), "the work of a " + result.getSimpleName()
+        Assert.isTrue(returnsFuture || !Results.isUnfinished(result), "the work of a " + result.getSimpleName()
                 + " would go on after the release; return a plain value or a CompletableFuture");
         Assert.isTrue(lock.onBusy() == OnBusy.THROW || result == void.class || !result.isPrimitive(),
                 "a skipped call has no " + result + " to return; use void, Optional or another class");
     }
 
-    private boolean isUnfinished(Class<?> result) {
-        ClassLoader loader = beans.getBeanClassLoader();
-        return ReactiveAdapterRegistry.getSharedInstance().getAdapter(result) != null || UNFINISHED.stream()
-                .filter(name -> ClassUtils.isPresent(name, loader))
-                .anyMatch(name -> ClassUtils.resolveClassName(name, loader).isAssignableFrom(result));
-    }
-
-    private LockPolicy readPolicy() {
+    private LockPolicy readPolicy(CallSite site) {
         LockPolicy.Builder read =
                 runner.policy(lock.name().isEmpty() ? type.getSimpleName() + "." + method.getName() : lock.name());
         if (lock.limit() != 0) {
@@ -126,7 +107,7 @@ final class LockedMethod {
                     "each instance would wait and then run the job; add onBusy = SKIP");
         }
         readTransaction(read);
-        return read.build(lock.onBusy(), returnsFuture);
+        return read.build(site, lock.onBusy(), returnsFuture);
     }
 
     private void readTransaction(LockPolicy.Builder read) {
@@ -150,10 +131,10 @@ final class LockedMethod {
         }
     }
 
-    /** An application can order that with {@code @EnableTransactionManagement}. */
+    /** An application can order that with {@code @EnableTransactionManagement}. A tie counts, to be safe. */
     private boolean transactionBeginsFirst() {
         return beans.getBeanProvider(BeanFactoryTransactionAttributeSourceAdvisor.class).stream()
-                .anyMatch(advisor -> advisor.getOrder() < LockInterceptor.ORDER);
+                .anyMatch(advisor -> advisor.getOrder() <= runner.properties.order());
     }
 
     /** With {@code @Async}, Spring changes the thread before the lock, and the future only wraps the result. */

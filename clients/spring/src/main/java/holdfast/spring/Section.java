@@ -3,7 +3,9 @@ package holdfast.spring;
 import holdfast.lock.Hold;
 import holdfast.lock.LockClient;
 import holdfast.lock.LockException;
+import holdfast.lock.LockOptions;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -11,6 +13,7 @@ import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Predicate;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.Assert;
@@ -51,12 +54,14 @@ final class Section {
                 missing.add(key);
             }
         }
+        checkHazards(policy, grants.values());
         if (!missing.isEmpty()) {
             Hold hold = acquire(client, missing, policy);
             if (hold == null) {
                 return null;
             }
-            Grant grant = new Grant(client, missing, hold, policy.holders());
+            Grant grant = new Grant(client, missing, hold, policy);
+            grant.uncheckedIn = policy.joinsTransaction() ? null : TransactionLocks.join();
             missing.forEach(key -> grants.put(key, grant));
         }
         grants.values().forEach(Grant::enter);
@@ -77,6 +82,14 @@ final class Section {
             storeTokens(hasJoined ? transaction : null);
             check();
         }
+    }
+
+    /** Runs the application's own code, inside its transaction. */
+    <T, E extends Throwable> T runBody(LockRunner.Work<T, E> body) throws E {
+        check();
+        T result = body.run();
+        Results.check(result, policy);
+        return result;
     }
 
     /** Refuses the commit of a transaction that began inside this section, unless the lock still protects it. */
@@ -146,11 +159,11 @@ final class Section {
         }
         fence = new Fence(policy.database(), rows);
         if (joined == null) {
-            policy.database().separately(fence::store);
+            policy.database().separately(() -> fence.store(policy.site()));
         } else {
             Assert.state(!TransactionSynchronizationManager.isCurrentTransactionReadOnly(),
                     () -> policy.name() + " is fenced, and cannot store its token in a read-only transaction");
-            joined.store(fence);
+            joined.store(fence, policy.site());
         }
     }
 
@@ -159,11 +172,34 @@ final class Section {
                 + " take the lock before the first one begins";
     }
 
+    /** {@code grants} has null for each key that the thread lacks. */
+    private static void checkHazards(LockPolicy policy, Collection<Grant> grants) {
+        Predicate<Grant> isUnchecked = grant -> grant != null && grant.uncheckedIn != null
+                && policy.joinsTransaction() && grant.uncheckedIn == TransactionLocks.current();
+        boolean takesKeys = grants.contains(null) || grants.stream().anyMatch(isUnchecked);
+        UnseenCommits.check(policy, takesKeys);
+        if (takesKeys) {
+            StaleReads.check(policy);
+            for (Grant grant : grants) {
+                if (isUnchecked.test(grant)) {
+                    grant.uncheckedIn = null;
+                }
+            }
+        }
+    }
+
+    /** The locks of a thread share one owner, so that the server can end a deadlock among them. */
     private static Hold acquire(LockClient client, List<String> keys, LockPolicy policy) {
+        Hold oldest = policy.isAsync() ? null : Grant.oldest(client);
+        LockOptions options = oldest == null ? policy.options() : policy.options().sameOwnerAs(oldest);
         try {
-            return policy.onBusy() == OnBusy.SKIP
-                    ? client.tryAcquire(keys, policy.options()).orElse(null)
-                    : client.acquire(keys, policy.options());
+            Hold hold = policy.onBusy() == OnBusy.SKIP
+                    ? client.tryAcquire(keys, options).orElse(null)
+                    : client.acquire(keys, options);
+            // A real client never returns null from getLock, which sends nothing.
+            Assert.state(hold != null || client.getLock(keys, options) != null, () -> policy.name()
+                    + " got no lock, because the LockClient is a mock; give the test a server: @WithHoldfastServer");
+            return hold;
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
             throw new CancellationException(policy.name() + " was interrupted while it waited for " + keys);

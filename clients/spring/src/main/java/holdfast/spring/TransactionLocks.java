@@ -50,9 +50,9 @@ final class TransactionLocks implements TransactionSynchronization {
     }
 
     /** The rows stay locked until the completion, so the next holder waits for that. */
-    void store(Fence fence) {
+    void store(Fence fence, CallSite site) {
         fence.rows().values().forEach(grant -> grant.fencedIn = this);
-        fence.store();
+        fence.store(site);
         fences.computeIfAbsent(fence.database(), database -> new Fence(database, new TreeMap<>()))
                 .rows().putAll(fence.rows());
     }

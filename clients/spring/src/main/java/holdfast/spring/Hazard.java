@@ -1,0 +1,36 @@
+package holdfast.spring;
+
+/** A situation in which a lock alone does not prevent a lost update, with its cause and its remedy. */
+enum Hazard {
+    OLD_SNAPSHOT("its caller's transaction has already used a table, so under REPEATABLE READ it can read data from"
+            + " before the lock. Take all keys on the outermost @Transactional method, or use"
+            + " isolation = READ_COMMITTED there, or propagation = REQUIRES_NEW here"),
+    STALE_CHECK("its caller's transaction can have a snapshot from before the lock. The database rejects a stale write,"
+            + " but a check can still see old data. Take all keys on the outermost @Transactional method, or use"
+            + " isolation = READ_COMMITTED there"),
+    UNKNOWN_SNAPSHOT("the database did not tell whether its caller's transaction has a snapshot (%s). Take all keys on"
+            + " the outermost @Transactional method, or declare isolation = READ_COMMITTED there"),
+    LOADED_ENTITIES("the JPA session has loaded entities before the lock, and will not read them again: %s. Take the"
+            + " lock before loading them, or refresh them, and set spring.jpa.open-in-view=false"),
+    FINISHED_TRANSACTION("it would join a transaction whose commit the lock cannot wait for, as in a"
+            + " @TransactionalEventListener or in afterCommit(). Use propagation = REQUIRES_NEW"),
+    DS_TRANSACTIONAL("it runs inside @DSTransactional, which commits after the release. Take the lock outside of that"
+            + " transaction, or use @Transactional instead"),
+    LIFECYCLE_CALLBACK("Spring calls a lifecycle method such as @PostConstruct without its proxy, so it takes no lock."
+            + " Use LockTemplate in it, or move the work to an ApplicationRunner"),
+    COLLECTION_IN_KEY("a collection is concatenated into one key, which does not exclude the keys of its elements. Use"
+            + " a projection, as in \"#ids.!['articles:' + #this]\", or toString() if you mean one key"),
+    UNFINISHED_RESULT("it returns a %s, whose work goes on after the call. Return a plain value"),
+    COLLATION("holdfast_fence.lock_key has the collation %s, so keys that differ only in case would make each other"
+            + " fail. Run: ALTER TABLE holdfast_fence MODIFY lock_key VARBINARY(255)");
+
+    private final String text;
+
+    Hazard(String text) {
+        this.text = text;
+    }
+
+    String describe(Object... details) {
+        return text.formatted(details);
+    }
+}

@@ -1,0 +1,343 @@
+package holdfast.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.junit.jupiter.api.DynamicTest.dynamicTest;
+
+import holdfast.lock.LockException;
+import java.sql.Connection;
+import java.util.List;
+import java.util.Optional;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Phaser;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.Assumptions;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.DynamicTest;
+import org.junit.jupiter.api.MethodOrderer;
+import org.junit.jupiter.api.Order;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestFactory;
+import org.junit.jupiter.api.TestMethodOrder;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.core.NestedExceptionUtils;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.annotation.Isolation;
+import org.springframework.transaction.annotation.Propagation;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.transaction.event.TransactionalEventListener;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/** The ways in which applications reach a fenced method. In each, a call may fail, but a confirmed update is stored. */
+@ExtendWith(OutputCaptureExtension.class)
+@TestMethodOrder(MethodOrderer.OrderAnnotation.class)
+abstract class PatternsContract extends WithServer {
+    static final String DATABASE = System.getenv().getOrDefault("SPRING_DATASOURCE_URL", "jdbc:h2").split(":")[1];
+    static final boolean IS_INNODB = DATABASE.startsWith("m");
+    /** Rows of the table {@code tally}. All callers compete for the first, and none changes the second. */
+    static final int SHARED = 0;
+    static final int UNRELATED = 1;
+    private static final int CALLERS = 4;
+    private static final int ROUNDS = 5;
+
+    ConfigurableApplicationContext context;
+    JdbcTemplate jdbc;
+    Services services;
+
+    /** What a pattern must do besides losing nothing. */
+    enum Outcome { WORKS, SNAPSHOT, FINISHED, STALE_ENTITY }
+
+    /** {@code call} gets the number of a row that only its caller uses. */
+    record Pattern(String name, Outcome outcome, Consumer<Integer> call) {}
+
+    record Committed(Runnable then) {}
+
+    record RolledBack(Runnable then) {}
+
+    static class Services {
+        @DistributedLock(key = "#keys", fenced = true)
+        @Transactional
+        void fenced(Object keys, Runnable work) {
+            work.run();
+        }
+
+        @DistributedLock(key = "#key", fenced = true)
+        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        void fencedAnew(String key, Runnable work) {
+            work.run();
+        }
+
+        @Transactional
+        void transaction(Runnable work) {
+            work.run();
+        }
+
+        @Transactional(isolation = Isolation.READ_COMMITTED)
+        void readCommitted(Runnable work) {
+            work.run();
+        }
+
+        @Transactional(isolation = Isolation.REPEATABLE_READ)
+        void repeatableRead(Runnable work) {
+            work.run();
+        }
+
+        @TransactionalEventListener
+        void on(Committed event) {
+            event.then().run();
+        }
+
+        @TransactionalEventListener(phase = TransactionPhase.AFTER_ROLLBACK)
+        void on(RolledBack event) {
+            event.then().run();
+        }
+    }
+
+    abstract Class<?> configuration();
+
+    abstract int read(int row);
+
+    abstract void write(int row, int amount);
+
+    /** The outcome if the caller's session has read the shared row before the lock. */
+    abstract Outcome afterSameRead();
+
+    @BeforeAll
+    void start() {
+        context = application(configuration(), Services.class).properties("spring.sql.init.mode=always",
+                "spring.sql.init.schema-locations=classpath:holdfast/fence-" + DATABASE + ".sql",
+                "spring.jpa.hibernate.ddl-auto=none", "logging.level.org.mariadb=off",
+                "logging.level.org.hibernate=off").run();
+        jdbc = context.getBean(JdbcTemplate.class);
+        services = context.getBean(Services.class);
+        jdbc.batchUpdate("CREATE TABLE IF NOT EXISTS tally (id INT PRIMARY KEY, amount INT)", "DELETE FROM tally");
+        IntStream.range(0, CALLERS + 2).forEach(row -> jdbc.update("INSERT INTO tally VALUES (?, 0)", row));
+    }
+
+    @AfterAll
+    void stop() {
+        Optional.ofNullable(context).ifPresent(ConfigurableApplicationContext::close);
+    }
+
+    List<Pattern> patterns() {
+        Outcome byDefault = IS_INNODB ? Outcome.SNAPSHOT : Outcome.WORKS;
+        Runnable unrelated = () -> read(UNRELATED);
+        return List.of(
+                new Pattern("outermost", Outcome.WORKS, own -> add(SHARED)),
+                new Pattern("all keys on the outermost method", Outcome.WORKS, own -> services.fenced(
+                        List.of(key + own, key + SHARED), steps(unrelated, () -> add(own), this::add))),
+                new Pattern("first in a transaction", Outcome.WORKS, own -> services.transaction(this::add)),
+                new Pattern("after a read", byDefault, own -> services.transaction(steps(unrelated, this::add))),
+                new Pattern("cart", byDefault, own -> services.transaction(steps(() -> add(own), this::add))),
+                new Pattern("inside another lock", byDefault,
+                        own -> services.fenced(key + own, steps(unrelated, this::add))),
+                new Pattern("template after a read", byDefault, own -> services.transaction(steps(unrelated,
+                        () -> locks().lock(key + SHARED).fenced().run(() -> increment(SHARED))))),
+                new Pattern("after a read with REPEATABLE READ", Outcome.SNAPSHOT,
+                        own -> services.repeatableRead(steps(unrelated, this::add))),
+                new Pattern("after a read with READ COMMITTED", Outcome.WORKS,
+                        own -> services.readCommitted(steps(unrelated, this::add))),
+                new Pattern("after the same read with READ COMMITTED", afterSameRead(),
+                        own -> services.readCommitted(steps(() -> read(SHARED), this::add))),
+                new Pattern("REQUIRES_NEW after the same read", Outcome.WORKS,
+                        own -> services.transaction(steps(() -> read(SHARED), this::addAnew))),
+                new Pattern("with a key that REQUIRES_NEW took after a read", byDefault, own -> services.transaction(
+                        steps(unrelated, () -> services.fencedAnew(key + SHARED, NOTHING), this::add))),
+                new Pattern("listener", Outcome.FINISHED, own -> inListener(this::add)),
+                new Pattern("transactional method in a listener", Outcome.FINISHED,
+                        own -> inListener(() -> services.transaction(this::add))),
+                new Pattern("listener of a rollback", Outcome.FINISHED, own -> afterRollback(this::add)),
+                new Pattern("afterCommit", Outcome.FINISHED, own -> afterCommit(this::add)),
+                new Pattern("REQUIRES_NEW in a listener", Outcome.WORKS, own -> inListener(this::addAnew)),
+                new Pattern("REQUIRES_NEW in afterCommit", Outcome.WORKS, own -> afterCommit(this::addAnew)));
+    }
+
+    /** It runs first, because each warning is logged only once. */
+    @Order(1)
+    @TestFactory
+    Stream<DynamicTest> eachConfirmedUpdateIsStored(CapturedOutput log) {
+        return patterns().stream().map(pattern -> dynamicTest(pattern.name(), () -> {
+            jdbc.update("UPDATE tally SET amount = 0");
+            AtomicInteger confirmed = new AtomicInteger();
+            Queue<String> errors = new ConcurrentLinkedQueue<>();
+            inThreads(CALLERS, caller -> IntStream.range(0, ROUNDS).forEach(round -> {
+                try {
+                    pattern.call().accept(caller + 2);
+                    confirmed.incrementAndGet();
+                } catch (RuntimeException failed) {
+                    errors.add(failed + " " + NestedExceptionUtils.getMostSpecificCause(failed));
+                }
+            }));
+            if (pattern.outcome() != Outcome.STALE_ENTITY) {
+                assertThat(stored()).as(pattern.name()).isEqualTo(confirmed.get());
+            }
+            assertOutcome(pattern.outcome(), List.copyOf(errors), log);
+            assertThat(jdbc.queryForList("SELECT * FROM holdfast_fence")).isEmpty();
+        }));
+    }
+
+    @Test
+    void lockWithoutAFenceOnlyWarnsOnce(CapturedOutput log) {
+        for (int round = 0; round < 2; round++) {
+            inListener(() -> locks().lock(key).run(() -> read(SHARED)));
+            services.repeatableRead(steps(() -> read(UNRELATED), () -> locks().lock(key).run(() -> read(SHARED))));
+        }
+        String ofTemplate = "Check the lock of a LockTemplate call in " + PatternsContract.class.getName() + ": ";
+        assertThat(log).containsOnlyOnce(ofTemplate + "it would join").containsOnlyOnce(ofTemplate + "its caller's");
+    }
+
+    @Test
+    void callAfterAReadRunsWhereTheDatabaseRejectsStaleWrites() {
+        Assumptions.assumeFalse(DATABASE.equals("mysql"), "MySQL accepts stale writes");
+        int before = stored();
+        services.repeatableRead(steps(() -> read(UNRELATED), () -> add(2), this::add));
+        assertThat(stored()).isEqualTo(before + 1);
+    }
+
+    @Test
+    void connectionReturnsToThePoolWithItsSettings() {
+        Assumptions.assumeTrue(DATABASE.equals("mariadb"), "only for MariaDB");
+        String setting = "SELECT @@innodb_snapshot_isolation = @@global.innodb_snapshot_isolation";
+        services.transaction(steps(() -> read(UNRELATED), this::add));
+        assertThat(jdbc.queryForObject(setting, Boolean.class)).isTrue();
+    }
+
+    @Test
+    void readCommittedOfTheConnectionIsExempt() {
+        services.transaction(() -> {
+            int before = jdbc.execute(Connection::getTransactionIsolation);
+            Assumptions.assumeTrue(before == Connection.TRANSACTION_REPEATABLE_READ, "it is the default");
+            jdbc.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
+            read(UNRELATED);
+            add();
+            jdbc.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ");
+        });
+    }
+
+    @Test
+    void cartsInOppositeOrderEndWithOneDeadlock() {
+        for (boolean isAnew : List.of(false, true)) {
+            Phaser both = new Phaser(2);
+            Queue<RuntimeException> errors = new ConcurrentLinkedQueue<>();
+            Consumer<Integer> take = row -> {
+                if (isAnew) {
+                    services.fencedAnew(key + row, NOTHING);
+                } else {
+                    add(row);
+                }
+            };
+            inThreads(2, cart -> {
+                try {
+                    services.readCommitted(steps(
+                            () -> take.accept(2 + cart), both::arriveAndAwaitAdvance, () -> take.accept(3 - cart)));
+                } catch (RuntimeException failed) {
+                    errors.add(failed);
+                }
+            });
+            assertThat(errors).singleElement().isInstanceOf(LockException.Deadlock.class);
+        }
+    }
+
+    @Test
+    void suspendedTransactionKeepsItsLockWhenAnInnerOneEnds() {
+        services.readCommitted(() -> {
+            locks().lock(key).run(NOTHING);
+            services.fencedAnew(key, () -> locks().lock(key + 2).run(NOTHING));
+            assertThat(isLocked(key + 2)).isFalse();
+            inAnotherThread(() -> assertThat(locks().lock(key).runIfFree(NOTHING)).isFalse());
+        });
+        assertThat(isLocked(key)).isFalse();
+    }
+
+    private static void assertOutcome(Outcome outcome, List<String> errors, CapturedOutput log) {
+        if (outcome == Outcome.FINISHED) {
+            assertThat(errors).hasSize(CALLERS * ROUNDS).allMatch(error -> error.contains("REQUIRES_NEW"));
+        } else if (outcome == Outcome.SNAPSHOT && DATABASE.equals("mysql")) {
+            assertThat(errors).hasSize(CALLERS * ROUNDS).allMatch(error -> error.contains("already used a table"));
+        } else if (outcome == Outcome.SNAPSHOT) {
+            assertThat(errors)
+                    .allMatch(error -> error.matches("(?s).*(has changed since|serialize access|Deadlock detected).*"));
+            assertThat(log).contains("a check can still see old data");
+        } else {
+            assertThat(errors).isEmpty();
+        }
+        if (outcome == Outcome.STALE_ENTITY) {
+            assertThat(log).containsPattern("loaded entities before the lock.*Tally");
+        }
+    }
+
+    private void add() {
+        add(SHARED);
+    }
+
+    private void add(int row) {
+        services.fenced(key + row, () -> increment(row));
+    }
+
+    private void addAnew() {
+        services.fencedAnew(key + SHARED, () -> increment(SHARED));
+    }
+
+    private void increment(int row) {
+        write(row, read(row) + 1);
+    }
+
+    private int stored() {
+        return jdbc.queryForObject("SELECT amount FROM tally WHERE id = " + SHARED, Integer.class);
+    }
+
+    private LockTemplate locks() {
+        return context.getBean(LockTemplate.class);
+    }
+
+    private void inListener(Runnable work) {
+        rethrowing(work, caught -> services.transaction(() -> context.publishEvent(new Committed(caught))));
+    }
+
+    private void afterRollback(Runnable work) {
+        rethrowing(work, caught -> assertThatThrownBy(() -> services.transaction(() -> {
+            context.publishEvent(new RolledBack(caught));
+            throw new ArithmeticException();
+        })).isInstanceOf(ArithmeticException.class));
+    }
+
+    private void afterCommit(Runnable work) {
+        services.transaction(() -> TransactionSynchronizationManager.registerSynchronization(
+                new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                        work.run();
+                    }
+                }));
+    }
+
+    /** Spring only logs the exception of a listener. */
+    private static void rethrowing(Runnable work, Consumer<Runnable> caller) {
+        RuntimeException[] error = {new IllegalStateException("the listener has not run")};
+        caller.accept(() -> {
+            try {
+                work.run();
+                error[0] = null;
+            } catch (RuntimeException failed) {
+                error[0] = failed;
+            }
+        });
+        if (error[0] != null) {
+            throw error[0];
+        }
+    }
+
+    private static Runnable steps(Runnable... steps) {
+        return () -> Stream.of(steps).forEach(Runnable::run);
+    }
+}
