@@ -8,9 +8,8 @@ use super::advice::{NO_MAJORITY, explain};
 use super::arguments::Servers;
 use super::connection::{Connection, Failure, Request};
 use super::console;
-use super::identity::{self, Identity, OwnCluster};
+use super::identity::{Identity, OwnCluster};
 use super::outcome::{Exit, Outcome};
-use super::status::text;
 use super::system::{Uptime, now, sleep_until};
 use crate::limits::{CLI_LIST_TIMEOUT, CLI_SURVEY_TIME};
 use crate::net::tls::Connector;
@@ -144,7 +143,7 @@ impl Client {
     }
 
     /// Asks all addresses at once, and fails if two share no locks. After the first answer, the others have the time
-    /// `patience`. The next request goes to the leader, or else to the address that has answered first.
+    /// `patience`. The next request goes to the leader, or else to the first address of the list that has answered.
     pub(super) async fn compare_addresses(&mut self, patience: Duration) -> Result<(), Outcome> {
         let mut questions = JoinSet::new();
         for index in (0..self.addresses.len()).filter(|_| self.cluster.is_some()) {
@@ -156,13 +155,14 @@ impl Client {
             match ended.expect("a question does not panic") {
                 (index, Ok((_, identity))) => {
                     end = end.min(now() + patience);
-                    answers.push((index, identity.is_leader));
+                    answers.push((!identity.is_leader, index));
                 }
                 (_, Err(Failure::Separate(why))) => return Err(Exit::Usage.because(why)),
                 (_, Err(_)) => {}
             }
         }
-        self.next = answers.into_iter().min_by_key(|(_, is_leader)| !is_leader).map_or(0, |(index, _)| index);
+        // The order of the answers must not decide: if the servers are separate, each process would use another one.
+        self.next = answers.into_iter().min().map_or(0, |(_, index)| index);
         Ok(())
     }
 
@@ -264,10 +264,7 @@ impl Client {
         async move {
             let mut connection = Connection::open(&address, tls.as_ref(), name).await?;
             let Some(cluster) = cluster else { return Ok((connection, Identity::default())) };
-            let identity = match connection.call(&identity::QUESTION.map(Vec::from)).await {
-                Err(Failure::Refused(error)) if !is_temporary(&error) => Identity::default(),
-                reply => Identity::from_info(&text(&reply?)),
-            };
+            let identity = Identity::ask(&mut connection).await?;
             cluster.lock().admit(&address, &identity).map_err(Failure::Separate)?;
             Ok((connection, identity))
         }

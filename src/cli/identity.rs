@@ -1,11 +1,13 @@
-//! Tells whether the addresses of a client lead to the same locks. A server that does not say who it is, as to a user
-//! without the right `+info`, matches every other one.
+//! Tells whether the addresses of a client lead to the same locks. A server that does not say who it is matches every
+//! other one. Before version 0.4, a server says that only to a user with the permission `+info`.
 
 use super::address::Address;
+use super::client::is_temporary;
+use super::connection::{Connection, Failure};
+use super::entry::Entry;
+use super::status::text;
 use crate::status::{ClusterStatus, info_field};
-
-/// The request whose reply [`Identity::from_info`] reads.
-pub(super) const QUESTION: [&str; 4] = ["INFO", "server", "replication", "nodes"];
+use redis_protocol::resp2::types::OwnedFrame;
 
 #[derive(Default)]
 pub(super) struct Identity {
@@ -15,13 +17,30 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub(super) fn from_info(info: &str) -> Self {
+    pub(super) async fn ask(connection: &mut Connection) -> Result<Self, Failure> {
+        if let Some(hello) = try_call(connection, &["HELLO", "2", "WITHIDS"]).await?.as_ref().and_then(Entry::of) {
+            let ids = hello.text("ids").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+            return Ok(Self { ids, is_leader: hello.bytes("role") == Some(b"master") });
+        }
+        let info = try_call(connection, &["INFO", "server", "replication", "nodes"]).await?;
+        Ok(info.map_or_else(Self::default, |info| Self::from_info(&text(&info))))
+    }
+
+    fn from_info(info: &str) -> Self {
         let nodes = ClusterStatus::from_info(info).into_iter().flat_map(|status| status.nodes);
         let mut ids: Vec<_> = nodes.filter_map(|node| node.id).collect();
         if ids.is_empty() {
             ids.extend(info_field(info, "run_id").map(str::to_owned));
         }
         Self { ids, is_leader: info_field(info, "role") == Some("master") }
+    }
+}
+
+/// `None` if the server does not know the request, or does not allow it.
+async fn try_call(connection: &mut Connection, words: &[&str]) -> Result<Option<OwnedFrame>, Failure> {
+    match connection.call(&words.iter().copied().map(Vec::from).collect::<Vec<_>>()).await {
+        Err(Failure::Refused(error)) if !is_temporary(&error) => Ok(None),
+        reply => reply.map(Some),
     }
 }
 

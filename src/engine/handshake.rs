@@ -25,12 +25,14 @@ pub(crate) struct Handshake<'a> {
     name: Option<&'a [u8]>,
     /// Whether the request fails unless the client is logged in afterwards, as HELLO does.
     needs_login: bool,
+    /// WITHIDS: the client asks which servers share the locks of this one.
+    pub(crate) wants_ids: bool,
 }
 
 impl<'a> Handshake<'a> {
     /// Parses the arguments of HELLO.
     pub(crate) fn parse_hello(argv: Argv<'a>) -> Result<Self, CommandError> {
-        let mut handshake = Self { resp3: None, auth: None, name: None, needs_login: true };
+        let mut handshake = Self { resp3: None, auth: None, name: None, needs_login: true, wants_ids: false };
         if let Some(arg) = argv.get(1) {
             let version = number::parse_int(arg)
                 .ok_or(CommandError::Text("ERR Protocol version is not an integer or out of range"))?;
@@ -49,6 +51,10 @@ impl<'a> Handshake<'a> {
                 [name, more @ ..] if word.eq_ignore_ascii_case(b"SETNAME") => {
                     check_name(name, "Client names")?;
                     handshake.name = Some(name);
+                    more
+                }
+                _ if word.eq_ignore_ascii_case(b"WITHIDS") => {
+                    handshake.wants_ids = true;
                     more
                 }
                 _ => return Err(CommandError::quoting(&[b"ERR Syntax error in HELLO option '", word, b"'"])),
@@ -70,7 +76,7 @@ impl<'a> Handshake<'a> {
             [user, password] => (user, password),
             _ => return Err(CommandError::Syntax),
         };
-        Ok(Self { resp3: None, auth: Some(auth), name: None, needs_login: false })
+        Ok(Self { resp3: None, auth: Some(auth), name: None, needs_login: false, wants_ids: false })
     }
 
     /// The user that logs in, if the request contains a login.
@@ -108,10 +114,16 @@ impl<'a> Handshake<'a> {
     }
 
     /// Writes the reply of HELLO in the protocol version that HELLO has set. On the Sentinel port the server has no
-    /// role.
-    pub(crate) fn write_hello_reply(client: &Client, mode: &str, role: Option<&str>, out: &mut dyn Sink) {
+    /// role. `ids` is the answer to WITHIDS.
+    pub(crate) fn write_hello_reply(
+        client: &Client,
+        mode: &str,
+        role: Option<&str>,
+        ids: Option<&str>,
+        out: &mut dyn Sink,
+    ) {
         out.speak_resp3(client.resp3);
-        out.map(if role.is_none() { 6 } else { 7 });
+        out.map(6 + usize::from(role.is_some()) + usize::from(ids.is_some()));
         out.bulk(b"server");
         out.bulk(b"redis");
         out.bulk(b"version");
@@ -128,6 +140,10 @@ impl<'a> Handshake<'a> {
         }
         out.bulk(b"modules");
         out.array(0);
+        if let Some(ids) = ids {
+            out.bulk(b"ids");
+            out.bulk(ids.as_bytes());
+        }
     }
 }
 

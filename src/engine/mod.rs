@@ -87,6 +87,7 @@ mod tests;
 pub use busy_handler::BusyHandler;
 pub use commands::{Context, Flow, ServerCommand, ServerContext, ServerFunction, ServerResult};
 pub use connection_command::ConnectionContext;
+pub(crate) use connection_command::Runner;
 pub use environment::{Environment, ListenError, MigrateBatch, MigrateError, MigrateReply, NoEnvironment};
 pub use persistence::{DirectoryGuard, DirectoryLocks, EarlierData, open_journal, open_member_log, unfinished_image};
 pub use shared_atomics::SharedAtomics;

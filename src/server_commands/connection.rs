@@ -1,7 +1,8 @@
 //! The connection's own commands: PING, ECHO, HELLO, AUTH, SELECT, QUIT, RESET.
 
+use super::cluster::status;
 use crate::command::{CommandError, Flags, Group, Spec, args};
-use crate::engine::{ConnectionContext, Engine, Flow, Handshake, ServerCommand, ServerContext, ServerResult};
+use crate::engine::{ConnectionContext, Engine, Flow, Handshake, Runner, ServerCommand, ServerContext, ServerResult};
 use crate::reply::Sink;
 
 pub(super) const COMMANDS: &[ServerCommand] = &[PING, ECHO, HELLO, AUTH, SELECT, QUIT, RESET];
@@ -69,10 +70,24 @@ const HELLO: ServerCommand = ServerCommand::connection(
 );
 
 fn hello(cx: &mut ConnectionContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.authenticate(Handshake::parse_hello(cx.args)?)?;
+    let handshake = Handshake::parse_hello(cx.args)?;
+    let wants_ids = handshake.wants_ids;
+    cx.authenticate(handshake)?;
+    let ids = match &mut cx.runner {
+        _ if !wants_ids => None,
+        Runner::Engine(engine) => Some(ids(engine)),
+        Runner::BusyHandler(..) => return Err(cx.busy()),
+    };
     let (mode, role) = cx.shown_mode_and_role();
-    Handshake::write_hello_reply(cx.client, mode, Some(role), out);
+    Handshake::write_hello_reply(cx.client, mode, Some(role), ids.as_deref(), out);
     Ok(Flow::Next)
+}
+
+/// The ids of the nodes of the cluster, or the run id of a single server, separated by spaces. They are those of INFO,
+/// so that a client can compare them with the answer of an older node.
+fn ids(engine: &mut Engine) -> String {
+    let ids: Vec<_> = status(engine).nodes.into_iter().filter_map(|node| node.id).collect();
+    if ids.is_empty() { engine.local.identity.run_id.clone() } else { ids.join(" ") }
 }
 
 const AUTH: ServerCommand = ServerCommand::connection(
@@ -131,4 +146,27 @@ fn db_index(engine: &Engine, arg: &[u8]) -> Result<usize, CommandError> {
         .ok()
         .filter(|index| *index < engine.replica.state.databases())
         .ok_or(CommandError::Text("ERR DB index is out of range"))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::transcript::check;
+
+    #[test]
+    fn hello_gives_the_ids_on_request_and_only_after_a_login() {
+        check(
+            r#"
+            A: ACL SETUSER app on >secret
+            A= +OK
+            A: CONFIG SET requirepass other
+            A= +OK
+            B: HELLO 2 WITHIDS
+            B~ -NOAUTH .*
+            B: HELLO 2 WITHIDS AUTH app secret
+            B~ .*"modules", [], "ids", ".*"]
+            B: HELLO 2
+            B~ .*"modules", []]
+            "#,
+        );
+    }
 }

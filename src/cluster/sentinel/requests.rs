@@ -94,7 +94,7 @@ impl Subscriber {
             (b"HELLO", _) => {
                 let hello = Handshake::parse_hello(argv)?;
                 self.authenticate(if self.is_lookup_open { hello.without_required_login() } else { hello }, handler)?;
-                Handshake::write_hello_reply(&self.client, "sentinel", None, out);
+                Handshake::write_hello_reply(&self.client, "sentinel", None, None, out);
             }
             (b"CLIENT", [word, ..]) => match &*word.to_ascii_uppercase() {
                 b"SETINFO" | b"SETNAME" | b"TRACKING" => out.status("OK"),

@@ -146,6 +146,8 @@ fn commands_flagged_allow_busy_run_during_a_slow_script() {
         | B= +RESET
         | B: HELLO 4
         | B= -NOPROTO unsupported protocol version
+        | B: HELLO 2 WITHIDS
+        | B~ -BUSY .*
         | B: REPLCONF listening-port 1
         | B= +OK
         | B: REPLCONF ack 1
