@@ -46,6 +46,15 @@ def test_greenlets_exclude_each_other(run_program, order):
     assert "internal error" not in run_program(*(STEPS[step] for step in order.split()))
 
 
+def test_greenlets_exclude_each_other_if_threads_are_not_patched(run_program):
+    program = """
+        def order():
+            with locks.lock("order", wait=30):
+                gevent.sleep(0.05)
+        gevent.joinall([gevent.spawn(order) for _ in range(3)], raise_error=True)"""
+    assert run_program("import gevent.monkey; gevent.monkey.patch_all(thread=False)", STEPS["import"], program) == ""
+
+
 def test_interrupt_in_the_greenlet_of_the_library_leaves_no_lock(run_program):
     program = """
         import contextlib, signal

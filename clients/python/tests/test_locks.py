@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import pickle
 import signal
 import threading
 import time
@@ -34,6 +35,7 @@ class LocksTest(unittest.TestCase):
                 status = 1
                 try:
                     self.assertRaises(LockLost, lock.check)
+                    self.assertTrue(lock.lost.is_set())
                     lock.release()
                     self.assertRaises(holdfast_lock.LockBusy, self.locks.lock(self.key, wait=0).acquire)
                     with self.locks.lock("child") as own:
@@ -80,6 +82,28 @@ class LocksTest(unittest.TestCase):
             self.assertGreater(await task, lock.token)
 
         asyncio.run(parent())
+
+    def test_blocking_wait_for_a_task_of_the_same_loop_fails(self):
+        async def holder(entered):
+            async with self.locks.lock(self.key):
+                entered.set()
+                await asyncio.sleep(LIMIT_S)
+
+        async def main():
+            task = asyncio.create_task(holder(entered := asyncio.Event()))
+            await entered.wait()
+            self.assertRaises(holdfast_lock.Deadlock, self.locks.lock(self.key, wait=LIMIT_S).acquire)
+            self.locks.lock("another key").acquire().release()
+            in_thread = asyncio.create_task(asyncio.to_thread(self.locks.lock(self.key).acquire))
+            await asyncio.sleep(0.1)
+            task.cancel()
+            (await in_thread).release()
+
+        asyncio.run(main())
+
+    def test_used_client_can_be_pickled(self):
+        with self.locks.lock(self.key), pickle.loads(pickle.dumps(self.locks)) as copy:
+            self.assertRaises(holdfast_lock.LockBusy, copy.lock(self.key, wait=0).acquire)
 
     def test_close_ends_waits_and_releases_nothing(self):
         lock = self.locks.lock(self.key).acquire()

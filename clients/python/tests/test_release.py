@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import itertools
+import socket
 import sys
 
 import pytest
@@ -63,6 +64,37 @@ def test_closed_event_loop_leaves_no_lock_and_no_wait(locks, admin):
     assert admin.dbsize() == 0
 
 
+def test_grant_in_a_stopped_event_loop_ends_with_its_lease(locks, admin):
+    async def hold():
+        async with locks.lock("job", ttl=2) as lock:
+            return lock.token
+
+    other = locks.lock("job").acquire()
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        task = loop.create_task(hold())
+        loop.run_until_complete(asyncio.sleep(0))
+        other.release()
+        wait_until(lambda: admin.exists("job"))
+        with locks.lock("job", wait=LIMIT_S / 2) as between:
+            pass
+        assert loop.run_until_complete(task) > between.token
+
+
+def test_block_in_a_stopped_event_loop_stays_and_gets_a_warning(locks, admin, caplog):
+    async def hold():
+        async with locks.lock("job", ttl=3):
+            entered.set()
+            await proceed.wait()
+
+    entered, proceed = asyncio.Event(), asyncio.Event()
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        task = loop.create_task(hold())
+        loop.run_until_complete(entered.wait())
+        wait_until(lambda: "event loop has stopped" in caplog.text)
+        proceed.set()
+        loop.run_until_complete(task)
+
+
 def test_locks_that_guard_a_process_stay_and_get_a_warning(locks, admin, caplog):
     locks.lock("plain").acquire()
     locks.lock("entered").__enter__()
@@ -116,3 +148,17 @@ def test_open_generator_does_not_hang_the_exit(run_program):
                 yield
         next(generator := rows())""")
     assert errors == ""
+
+
+def test_server_for_tests_ends_with_a_process_that_skips_its_cleanup(run_program):
+    url = run_program("""
+        import os, holdfast_lock.testing
+        with holdfast_lock.testing.Server() as server:
+            os.write(2, server.url.encode())
+            os._exit(0)""")
+
+    def has_ended():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", int(url.rpartition(":")[2]))) != 0
+
+    wait_until(has_ended)

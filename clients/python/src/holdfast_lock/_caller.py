@@ -5,11 +5,14 @@ closed event loop never continues. No `finally` covers these cases, so the dispa
 """
 
 import asyncio
+import math
 import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeAlias, TypeVar, cast
+
+from ._dispatcher import now
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -24,14 +27,25 @@ def current_task() -> object:
         return threading.current_thread()
 
 
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
 class Caller:
-    """The caller's thread writes the attributes, and the dispatcher reads them. It keeps no handle or task alive."""
+    """The caller's thread writes the public attributes, and the dispatcher reads them. Handle and task are weak."""
 
     def __init__(self, statement: "Statement | None", loop: asyncio.AbstractEventLoop | None) -> None:
+        """`loop` is `None` for a wait that blocks its thread."""
         self.task = weakref.ref(current_task())
+        self.blocked_loop = None if loop else _running_loop()
+        self.is_in_block = False
         self.handle: weakref.ref[Any] | None = None  # once the caller has seen the grant
         self.has_left = False  # it has asked for the release, or has given up its wait
         self._statement, self._loop = statement, loop
+        self._stopped_since, self._was_warned = math.inf, False
 
     @property
     def is_gone(self) -> bool:
@@ -41,9 +55,24 @@ class Caller:
         # A plain handle may outlive its event loop.
         return bool(self._loop and self._loop.is_closed() and (self._statement or not self.handle))
 
-    @property
-    def has_dropped_handle(self) -> bool:
-        return self.handle is not None and self.handle() is None
+    def needs_loop(self, loop: asyncio.AbstractEventLoop) -> bool:
+        """Whether its block can end only while `loop` runs."""
+        return self.is_in_block and not self.is_gone and loop is (self._loop or self.blocked_loop)
+
+    def take_warning(self, lease: float) -> str | None:
+        """Says once why the caller may never release its lock."""
+        is_stopped = self.is_in_block and self._loop and not self._loop.is_running()
+        self._stopped_since = min(self._stopped_since, now()) if is_stopped else math.inf
+        if self._was_warned:
+            return None
+        if self.handle and self.handle() is None and not self.has_left:
+            warning = "the handle was dropped without a release"
+        elif now() > self._stopped_since + lease:
+            warning = "the event loop has stopped inside the block"
+        else:
+            return None
+        self._was_warned = True
+        return warning
 
 
 class Scope:

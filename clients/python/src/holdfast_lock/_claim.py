@@ -11,6 +11,7 @@ Key: TypeAlias = str | bytes
 # The server reads an owner OUTER~~INNER as a lock inside that of OUTER, up to this length.
 _NESTING_SEPARATOR = "~~"
 _MAX_NESTED_OWNER = 1024
+_MAX_NAME_BYTES = 64
 
 
 class Claim(NamedTuple):
@@ -20,6 +21,7 @@ class Claim(NamedTuple):
     hold_at_most: float = math.inf
     hold_at_least: float = 0
     candidate: str | None = None  # its name in an election
+    name: str = ""  # of the code that asks
     owner: str = ""
 
     def __str__(self) -> str:
@@ -31,11 +33,12 @@ class Claim(NamedTuple):
         return self.keys, self.mode
 
     def with_new_owner(self, enclosing: str | None) -> "Claim":
-        unique = secrets.token_hex(12)
+        name = self.name.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
+        unique = f"{secrets.token_hex(12)} {name}" if name else secrets.token_hex(12)
         owner = f"{socket.gethostname()}:{os.getpid()}:{unique}"
         if self.candidate is not None:
             owner = f"{self.candidate}/{owner}"
-        elif enclosing and len(nested := enclosing + _NESTING_SEPARATOR + unique) <= _MAX_NESTED_OWNER:
+        elif enclosing and len((nested := enclosing + _NESTING_SEPARATOR + unique).encode()) <= _MAX_NESTED_OWNER:
             owner = nested
         return self._replace(owner=owner)
 

@@ -1,5 +1,6 @@
 """Runs each call of a function inside a lock whose key comes from the arguments."""
 
+import asyncio
 import functools
 import inspect
 import re
@@ -13,37 +14,76 @@ from ._request import LockRequest
 Function = TypeVar("Function", bound=Callable[..., Any])
 KeyFunction: TypeAlias = Callable[..., Key | Iterable[Key]]
 
+_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")
+_GENERATOR = "a generator runs after its call has returned: use a `with` block inside it"
+_COROUTINE = "the coroutine would run outside the lock: put the decorator directly on the `async def`"
+
 
 def synchronize(
-    function: Function, key: str | KeyFunction, lock: Callable[[Key | Iterable[Key]], LockRequest]
+    function: Function, key: str | KeyFunction, lock: Callable[[Key | Iterable[Key], str], LockRequest]
 ) -> Function:
+    """`lock` gets the keys of a call, and the name of the function."""
     if not callable(function):
         raise TypeError('the decorator needs a key, and applies to a function: write @locks.synchronized("KEY")')
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError("a generator runs after its call has returned: use a `with` block inside it")
+    if _wraps(function, inspect.isgeneratorfunction) or _wraps(function, inspect.isasyncgenfunction):
+        raise TypeError(_GENERATOR)
     keys_of = _compile(key, inspect.signature(function)) if isinstance(key, str) else key
+    name = getattr(function, "__qualname__", "").rpartition("<locals>.")[2]
+    wraps_coroutine = _wraps(function, inspect.iscoroutinefunction)
 
     def call(*args: Any, **kwargs: Any) -> Any:
-        with lock(keys_of(*args, **kwargs)):
+        with lock(keys_of(*args, **kwargs), name):
             result = function(*args, **kwargs)
-        if inspect.iscoroutine(result):
-            result.close()
-            raise TypeError("the coroutine would run outside the lock: put the decorator directly on the `async def`")
-        return result
+        if wraps_coroutine and asyncio.isfuture(result):
+            result.cancel()
+            raise TypeError(_COROUTINE)
+        return _finished(result)
 
     async def call_async(*args: Any, **kwargs: Any) -> Any:
-        async with lock(keys_of(*args, **kwargs)):
-            return await function(*args, **kwargs)
+        async with lock(keys_of(*args, **kwargs), name):
+            return _finished(await function(*args, **kwargs))
 
     return cast("Function", functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
 
 
+def _wraps(function: Callable[..., Any], is_kind: Callable[[Any], bool]) -> bool:
+    """Tests the function, and those below its decorators."""
+    return is_kind(inspect.unwrap(function, stop=is_kind))
+
+
+def _finished(result: Any) -> Any:
+    """Refuses a result whose code would run after the release."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError(_COROUTINE)
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(_GENERATOR)
+    return result
+
+
 class _KeyFormatter(string.Formatter):
+    """Refuses a value whose text differs between processes, because each would lock another key."""
+
     def convert_field(self, value: Any, conversion: str | None) -> Any:
-        if all(getattr(type(value), name) is getattr(object, name) for name in ("__repr__", "__str__", "__format__")):
-            # Each process would lock another key.
-            raise TypeError(f"the text of a {type(value).__name__} is its address: put an attribute in the key")
-        return super().convert_field(value, conversion)
+        if _has_set(value):
+            raise TypeError("the order of a set differs between processes: give a function that returns the keys")
+        converted = super().convert_field(value, conversion)
+        return _without_address(value, converted) if conversion else converted
+
+    def format_field(self, value: Any, format_spec: str) -> str:
+        return _without_address(value, super().format_field(value, format_spec))
+
+
+def _has_set(value: object) -> bool:
+    if isinstance(value, dict):
+        value = tuple(value.items())
+    return any(map(_has_set, value)) if isinstance(value, list | tuple) else isinstance(value, set | frozenset)
+
+
+def _without_address(value: object, text: str) -> str:
+    if not isinstance(value, str | bytes) and _ADDRESS.search(text):
+        raise TypeError(f"the text of this {type(value).__name__} has a memory address: put an attribute in the key")
+    return text
 
 
 def _compile(template: str, signature: inspect.Signature) -> KeyFunction:

@@ -34,7 +34,7 @@ class LockError(Exception):
 
 
 class LockBusy(LockError):
-    """Another owner held the lock until the end of the wait."""
+    """Another owner held the lock until the end of the wait. The text names it, if the user may see that."""
 
 
 class LockLost(LockError):
@@ -49,7 +49,7 @@ class LockLost(LockError):
 
 
 class Deadlock(LockError):
-    """The thread or task would wait for a lock that it holds."""
+    """The thread or task would wait for a lock that it holds, or would block the event loop of the holder."""
 
 
 class WaitCancelled(LockError):

@@ -4,15 +4,24 @@ import _thread
 import asyncio
 import math
 import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
+from types import BuiltinFunctionType
 from typing import Generic, TypeVar
 
 from ._errors import LockError
 
 _GRACE_S = 10.0
+_MIN_POLL_S, _MAX_POLL_S = 0.0005, 0.02
 
 _T = TypeVar("_T")
+
+
+def _lock_would_block_greenlets() -> bool:
+    """Whether gevent or eventlet has patched `time.sleep`, but not the threads."""
+    is_green = str(getattr(time.sleep, "__module__", "")).startswith(("gevent", "eventlet"))
+    return is_green and isinstance(_thread.allocate_lock, BuiltinFunctionType)
 
 
 class Flag(threading.Event):
@@ -40,10 +49,16 @@ class Flag(threading.Event):
                 return
             wake()
 
+    def set_without_waking(self) -> None:
+        """For a forked child, where the waiters are those of the parent."""
+        self._wakers, self._is_set = {}, True
+
     def clear(self) -> None:
         self._is_set = False
 
     def wait(self, timeout: float | None = None) -> bool:
+        if _lock_would_block_greenlets():
+            return self._poll(math.inf if timeout is None else timeout)
         sleep = _thread.allocate_lock()
         sleep.acquire()
         wake = sleep.release
@@ -54,6 +69,13 @@ class Flag(threading.Event):
             return self._is_set or sleep.acquire(timeout=max(timeout, 0)) or self._is_set
         finally:
             self._wakers.pop(wake, None)
+
+    def _poll(self, timeout: float) -> bool:
+        deadline, pause = time.monotonic() + timeout, _MIN_POLL_S
+        while not self._is_set and (rest := deadline - time.monotonic()) > 0:
+            time.sleep(min(pause, rest))
+            pause = min(2 * pause, _MAX_POLL_S)
+        return self._is_set
 
     def expect(self, limit: float) -> None:
         """Waits for what the dispatcher does within `limit` seconds, and does not hang if it fails to."""

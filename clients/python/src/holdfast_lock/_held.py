@@ -20,7 +20,7 @@ class _Held:
     tokens: tuple[int, ...]
     """The fencing token of each key, in the order of the keys."""
     lost: threading.Event
-    """Set when the lock is lost. Stop the work then, within a tenth of the lease."""
+    """Set when the lock is lost, and in a forked child. Stop the work then, within a tenth of the lease."""
 
     def __init__(self, session: Session, hold: Hold) -> None:
         self.key, self.owner, self.lost = hold.claim.keys[0], hold.claim.owner, hold.lost

@@ -23,13 +23,13 @@ class Hold:
     def __init__(self, session: "Session", claim: Claim, caller: Caller, grant: Reply) -> None:
         self.claim, self.caller, self.tokens = claim, caller, grant.tokens
         self.is_active = True  # neither lost nor released
-        self.is_reported_as_dropped = False
         self.lost = Flag()
         self.reason: LossReason | None = None
         self.released: Outcome[LockError | None] = Outcome()
         self._session, self._granted = session, now()
         self._lease = claim.ttl  # of the latest request
-        self._reaches_end = claim.hold_at_most <= claim.ttl  # whether that lease lasts to the longest hold
+        # Whether that lease lasts to the longest hold. After a BLOCK it does not, because it counts from the request.
+        self._reaches_end = self._granted + claim.hold_at_most <= grant.sent + claim.ttl + claim.ttl / 50
         self._renewal: Request | None = None
         self._confirmation: Flag | None = None
         self._renewal_timer, self._limit = Timer(session.dispatcher), Timer(session.dispatcher)
@@ -101,6 +101,10 @@ class Hold:
         return now() > self._confirmed + 2 * self.claim.ttl / 3
 
     def _renew(self) -> None:
+        if not self.caller.handle and not (self._confirmation and not self._confirmation.is_set()):
+            # The caller has not seen the grant, and may never run again. Unless it comes, the lease ends the lock.
+            self._renewal_timer.set(now() + min(_RENEWAL_PAUSE_S, self.claim.ttl / 30), self._renew)
+            return
         self._began_in_time |= not self._is_late()
         self._renewal = Request(self._renewal_words, self._on_renewal)
         self._session.urgent.send(self._renewal)

@@ -12,7 +12,7 @@ class Holder:
     """One holder of a lock, at the moment of the reply."""
 
     owner: str
-    """Its name on the server. That of a library has the host name and the process id."""
+    """Its name on the server. That of a library has the host name, the process id and the name of the request."""
     token: int | None
     """Its fencing token, if this kind of lock has one."""
     held: float

@@ -81,6 +81,7 @@ class Locks:
         limit: int | None = None,
         hold_at_most: float | None = None,
         hold_at_least: float = 0,
+        name: str = "",
     ) -> LockRequest:
         """Returns a request for a lock, for `with` or `async with`. Each request has a new owner.
 
@@ -92,8 +93,9 @@ class Locks:
             limit: Takes the lock as a semaphore with at most so many holders.
             hold_at_most: The seconds after which the lock is free, also if the work hangs. It is lost shortly before.
             hold_at_least: The seconds for which the lock stays taken, also after an earlier release.
+            name: Says which code asks. Its first 64 bytes become the end of the owner, which the dashboard shows.
         """
-        claim = _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least)
+        claim = _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least, name)
         return LockRequest(self._session, claim, _seconds("wait", wait))
 
     def try_lock(
@@ -105,9 +107,11 @@ class Locks:
         limit: int | None = None,
         hold_at_most: float | None = None,
         hold_at_least: float = 0,
+        name: str = "",
     ) -> LockAttempt:
         """Like `lock` with `wait=0`, but a busy lock gives `None`. The block runs in both cases, so test the result."""
-        return LockAttempt(self._session, _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least), 0)
+        claim = _terms(self._keys(keys), ttl, shared, limit, hold_at_most, hold_at_least, name)
+        return LockAttempt(self._session, claim, 0)
 
     def synchronized(
         self,
@@ -119,18 +123,20 @@ class Locks:
         limit: int | None = None,
         hold_at_most: float | None = None,
         hold_at_least: float = 0,
+        name: str | None = None,
     ) -> Callable[[Function], Function]:
         """Returns a decorator that runs each call of a `def` or `async def` inside `lock`. See also `current_lock`.
 
         `key` is a format string with the names of parameters, such as `"orders:{order.id}"`. Or it is a function that
-        gets the same arguments, and returns one key or several.
+        gets the same arguments, and returns one key or several. The default `name` is that of the function.
         """
         if not isinstance(key, str) and not callable(key):
             raise TypeError("the key of synchronized() must be a format string or a function")
-        terms, wait_s = _terms((), ttl, shared, limit, hold_at_most, hold_at_least), _seconds("wait", wait)
+        terms, wait_s = _terms((), ttl, shared, limit, hold_at_most, hold_at_least, name or ""), _seconds("wait", wait)
 
-        def lock(keys: Key | Iterable[Key]) -> LockRequest:
-            return LockRequest(self._session, terms._replace(keys=self._keys(keys)), wait_s)
+        def lock(keys: Key | Iterable[Key], function_name: str) -> LockRequest:
+            claim = terms._replace(keys=self._keys(keys), name=function_name if name is None else name)
+            return LockRequest(self._session, claim, wait_s)
 
         return lambda function: synchronize(function, key, lock)
 
@@ -154,6 +160,7 @@ class Locks:
     def drain(self, limit: float | None) -> bool:
         """Ends all waits, refuses new requests, waits up to `limit` seconds for the open holds, and closes the client.
 
+        Code inside an open block may still wait for further locks, so that its work can finish.
         Returns whether all holds have ended. The others are lost, as after `close`.
         """
         return False not in [outcome.result() for outcome in self._begin_drain(limit)]
@@ -170,6 +177,10 @@ class Locks:
         """
         for session in self._own_sessions():
             session.dispatcher.post(session.close)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A copy, such as that of a spawned process, has the same settings and its own connections."""
+        return type(self), (self._addresses, self._timeout, self._key_prefix, self._listener)
 
     def __enter__(self) -> "Self":
         return self
@@ -227,6 +238,7 @@ def _terms(
     limit: int | None = None,
     hold_at_most: float | None = None,
     hold_at_least: float = 0,
+    name: str = "",
 ) -> Claim:
     """Checks the options of a request."""
     mode: tuple[str | int, ...] = ("SHARED",) if shared else ()
@@ -239,7 +251,9 @@ def _terms(
     longest = _seconds("hold_at_most", hold_at_most, _MIN_TTL_S)
     if not 0 <= hold_at_least <= longest or math.isinf(1000 * hold_at_least):
         raise ValueError(f"hold_at_least must be finite and from 0 to hold_at_most, not {hold_at_least}")
-    return Claim(keys, mode, min(float(ttl), longest), longest, float(hold_at_least))
+    if not isinstance(name, str):
+        raise TypeError("name must be str")
+    return Claim(keys, mode, min(float(ttl), longest), longest, float(hold_at_least), name=name)
 
 
 def _seconds(name: str, limit: float | None, least: float = 0) -> float:

@@ -11,6 +11,7 @@ _blocks: ContextVar[tuple[Hold, ...]] = ContextVar("holdfast_lock.blocks", defau
 
 
 def enter(hold: Hold) -> None:
+    hold.caller.is_in_block = True
     _blocks.set((*[outer for outer in _blocks.get() if not outer.caller.is_gone], hold))
 
 

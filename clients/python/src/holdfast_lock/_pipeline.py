@@ -26,8 +26,9 @@ class Reply(NamedTuple):
 
     @property
     def tokens(self) -> tuple[int, ...]:
-        """Those that LOCK or MLOCK has granted."""
-        return (self.value,) if isinstance(self.value, int) else tuple(self.value or ())
+        """Those that LOCK or MLOCK has granted; none unless the reply consists of integers."""
+        values = self.value if isinstance(self.value, list) else [self.value]
+        return tuple(values) if all(isinstance(value, int) for value in values) else ()
 
 
 @dataclass(slots=True)

@@ -25,23 +25,24 @@ class Answer(NamedTuple):
 
 
 def probe(address: Address, timeout: float, asks_info: bool) -> Answer:
-    """Blocks. A follower forwards both requests, so a node without a leader gives no answer."""
+    """Blocks. A follower forwards each request, so a node without a leader gives no answer."""
     node = address.resolve(timeout)
-    connection = node.connection(timeout)
+    connection, info = node.connection(timeout), None
     try:
-        connection.send_command("HELLO")
-        if asks_info:
-            connection.send_command("INFO", "server", "nodes")
-        hello, info = _read(connection), _read(connection) if asks_info else None
+        if not isinstance(hello := _call(connection, "HELLO", "2", "WITHIDS"), list):  # a server before version 0.4
+            hello = _call(connection, "HELLO")
+            info = _call(connection, "INFO", "server", "nodes") if asks_info else None
     finally:
         connection.disconnect()
-    follows = isinstance(hello, list) and fields(hello).get(b"role") == b"replica"
-    text = info if isinstance(info, bytes) else b""
-    ids = re.findall(rb"(?m)^node\d+:id=(\w+)", text) or re.findall(rb"(?m)^run_id:(\w+)", text)
-    return Answer(node, not follows, frozenset(ids), isinstance(info, exceptions.NoPermissionError))
+    told = fields(hello) if isinstance(hello, list) else {}
+    ids = told.get(b"ids", b"").split()
+    if isinstance(info, bytes):
+        ids = re.findall(rb"(?m)^node\d+:id=(\w+)", info) or re.findall(rb"(?m)^run_id:(\w+)", info)
+    return Answer(node, told.get(b"role") != b"replica", frozenset(ids), isinstance(info, exceptions.NoPermissionError))
 
 
-def _read(connection: AbstractConnection) -> Any:
+def _call(connection: AbstractConnection, *words: str) -> Any:
+    connection.send_command(*words)
     try:
         return connection.read_response()
     except exceptions.ResponseError as error:

@@ -27,7 +27,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
 
     def __init__(self, session: Session, claim: Claim, wait: float) -> None:
         super().__init__()
-        for word in (*claim.keys, *claim.mode, claim.candidate or ""):
+        for word in (*claim.keys, *claim.mode, claim.candidate or "", claim.name):
             session.nodes.encode(word)  # raises here, instead of in the dispatcher
         self._session, self._claim, self._wait = session, claim, wait
         self._waiter: Waiter | None = None
@@ -134,7 +134,7 @@ class _Request(Scope, Generic[_Sync, _Async]):
         conflicts = [hold for hold in enclosing if hold.claim.excludes(claim)]
         # A task that has only inherited a block may outlive it. So its wait is no deadlock, also not for the server.
         claim = claim.with_new_owner(enclosing[-1].claim.owner if enclosing and not conflicts else None)
-        self._waiter = waiter = Waiter(session.dispatcher, claim, wait, caller, conflicts)
+        self._waiter = waiter = Waiter(session.dispatcher, claim, wait, caller, enclosing)
         if wait and self._refuses_deadlock and any(hold.caller.task() is caller.task() for hold in conflicts):
             error = Deadlock(f"{claim}: this thread or task already holds the lock")
             session.dispatcher.post(session.refuse, waiter, error)
@@ -145,8 +145,17 @@ class _Request(Scope, Generic[_Sync, _Async]):
     def _begin(self, waiter: Waiter) -> None:
         if self._is_cancelled:
             self._session.refuse(waiter, WaitCancelled(str(waiter.claim)))
+        elif waiter.wait and self._refuses_deadlock and self._blocks_its_holder(waiter):
+            message = "a task of this event loop holds the lock, and cannot run during this wait: use `async with`"
+            self._session.refuse(waiter, Deadlock(f"{waiter.claim}: {message}"))
         else:
             self._session.begin(waiter)
+
+    def _blocks_its_holder(self, waiter: Waiter) -> bool:
+        loop = waiter.caller.blocked_loop
+        return loop is not None and any(
+            hold.caller.needs_loop(loop) and hold.claim.excludes(waiter.claim) for hold in self._session.holds
+        )
 
     def _result(self, new_handle: Callable[[Session, Hold], _Handle]) -> _Handle | None:
         assert self._waiter

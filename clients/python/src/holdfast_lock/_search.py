@@ -73,8 +73,10 @@ class Search:
             if not self._answers:
                 self._decision.set(now() + self._nodes.patience, self._decide)
             self._answers[index] = answer
-            # The first search also waits for the others, to find separate servers before any lock is granted.
-            if (answer.leads and self._nodes.current) or self._has_heard_all():
+            # The first search also waits for the others, to find separate servers before any lock is granted. So does
+            # a later one for a leader without ids, which may be such a server.
+            current = self._nodes.current
+            if (answer.leads and current and (answer.ids or answer.node == current)) or self._has_heard_all():
                 self._decide()
 
     def _on_failure(self, index: int, error: Exception) -> None:
@@ -107,7 +109,8 @@ class Search:
             if not current and (conflict := answers[first].conflict(answers[second])):
                 self.end(ValueError(conflict))
                 return
-        best = max(answers, key=lambda index: (answers[index].leads, answers[index].node == current))
+        # The order of the list breaks a tie, so that all processes choose the same of several separate servers.
+        best = max(sorted(answers), key=lambda index: (answers[index].leads, answers[index].node == current))
         self._nodes.membership.trust(best, answers[best])
         for index, answer in answers.items():
             self._nodes.membership.admits(index, answer)

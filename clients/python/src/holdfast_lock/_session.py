@@ -1,6 +1,7 @@
 """The connections, waits and holds of one client in one process."""
 
 import atexit
+import os
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -46,7 +47,7 @@ class Session:
 
     def begin(self, waiter: Waiter) -> None:
         self._keep_sweeping()
-        if self._accepts_requests:
+        if self._accepts_requests or waiter.is_inside_hold:
             self.waits.add(waiter)
         else:
             self.refuse(waiter, WaitCancelled(f"{waiter.claim}: the client is closed"))
@@ -101,7 +102,7 @@ class Session:
             self.clean_up(partial(outcome.resolve, not self._has_closed_holds))
 
         self._accepts_requests = False
-        self.waits.close()
+        self.waits.cancel_all(spares_nested=True)
         self._when(lambda: not self.holds, now() + limit, finish)
 
     def close(self) -> None:
@@ -152,9 +153,8 @@ class Session:
                 if not hold.caller.has_left:
                     self.warn("%s: released, because its block was interrupted or its event loop is closed", hold.claim)
                 hold.release()
-            elif hold.caller.has_dropped_handle and not hold.caller.has_left and not hold.is_reported_as_dropped:
-                hold.is_reported_as_dropped = True
-                self.warn("%s: the handle was dropped without a release; the lock is still renewed", hold.claim)
+            elif warning := hold.caller.take_warning(hold.claim.ttl):
+                self.warn("%s: %s; the lock is still renewed", hold.claim, warning)
 
     def _recover(self, cause: BaseException) -> None:
         """Fails the waits, which their callers then abandon. Holds continue."""
@@ -175,3 +175,14 @@ def _clean_up_at_exit() -> None:
             done = Flag()
             session.dispatcher.post(session.clean_up, done.set)
             done.wait(deadline - now())
+
+
+def _lose_inherited_holds() -> None:
+    """A forked child renews no lock of its parent."""
+    for session in _busy:
+        for hold in session.holds:
+            hold.lost.set_without_waking()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_lose_inherited_holds)

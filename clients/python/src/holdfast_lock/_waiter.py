@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from ._caller import Caller
 from ._claim import Claim
 from ._dispatcher import Dispatcher, Timer, now
-from ._errors import LockError
+from ._errors import LockBusy, LockError
 from ._flag import Outcome
 from ._hold import Hold
 from ._pipeline import Pipeline, Request
+from ._sightings import Sighting
 
 _GUESSED_DEADLOCK_S = 1.0
 _LONG_WAIT_S = 60.0
@@ -25,10 +26,10 @@ class Method(enum.Enum):
 
 
 class Waiter:
-    """Has at most one request under way. `conflicts` are the enclosing holds that exclude it."""
+    """Has at most one request under way. `enclosing` are the holds of the blocks around its caller."""
 
     def __init__(
-        self, dispatcher: Dispatcher, claim: Claim, wait: float, caller: Caller, conflicts: Sequence[Hold]
+        self, dispatcher: Dispatcher, claim: Claim, wait: float, caller: Caller, enclosing: Sequence[Hold]
     ) -> None:
         self.claim, self.wait, self.caller, self.since = claim, wait, caller, now()
         self.outcome: Outcome[Hold | LockError] = Outcome()
@@ -38,12 +39,21 @@ class Waiter:
         self.via: Pipeline | None = None  # of the last request
         self.again: Pipeline | None = None  # where to ask once more, because a hint has overtaken the reply
         self.was_refused = self.has_blocked = self.was_extended = False
+        self.sightings: list[Sighting] = []
         self.repetition, self.limit = Timer(dispatcher), Timer(dispatcher)
-        self._conflicts, self._may_wait_long = conflicts, claim.candidate is not None
+        self._enclosing, self._may_wait_long = enclosing, claim.candidate is not None
+        self._conflicts: Sequence[Hold] = [hold for hold in enclosing if hold.claim.excludes(claim)]
 
     @property
     def time_left(self) -> float:
         return self.since + self.wait - now()
+
+    @property
+    def is_inside_hold(self) -> bool:
+        return any(hold.is_active for hold in self._enclosing)
+
+    def busy(self) -> LockBusy:
+        return LockBusy(str(next((each for each in self.sightings if each.holders), self.claim)))
 
     def take_warning(self) -> str | None:
         """Returns each warning once, when it is due."""

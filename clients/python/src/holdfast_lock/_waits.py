@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING
 
 from ._claim import Claim
 from ._dispatcher import now
-from ._errors import LockBusy, LockError, WaitCancelled, refuses_queue, translate
+from ._errors import LockError, WaitCancelled, refuses_queue, translate
 from ._pipeline import Pipeline, Reply, Request
+from ._sightings import SIGHTING_S, Sightings
 from ._subscriber import Subscriber
 from ._waiter import Method, Waiter
 
@@ -47,22 +48,30 @@ class Waits:
         self._spare = [Pipeline(self._nodes) for _ in range(_MAX_BLOCKED)]
         self._lines: dict[object, OrderedDict[Waiter, None]] = {}
         self._fallback_until = -math.inf
+        self._sightings = Sightings(session.dispatcher, self._ordinary)
         self._subscriber = Subscriber(self._nodes, self._needs_hints, self._on_hint, self._fall_back)
 
     def add(self, waiter: Waiter) -> None:
         self.by_owner[waiter.claim.owner] = waiter
         self._lines.setdefault(waiter.claim.line, OrderedDict())[waiter] = None
-        if waiter.wait < math.inf:
-            self._set_limit(waiter, waiter.since + (waiter.wait or ATTEMPT_S))
+        if waiter.wait == 0:
+            self._set_limit(waiter, waiter.since + ATTEMPT_S)
+        elif waiter.wait < math.inf:
+            early = waiter.since + waiter.wait - min(SIGHTING_S, waiter.wait / 2)
+            waiter.limit.set(early, partial(self._approach_limit, waiter))
         self._ask(waiter, self._ordinary)
 
     def cancel(self, waiter: Waiter) -> None:
         if waiter.claim.owner in self.by_owner:
             self._fail(waiter, WaitCancelled(str(waiter.claim)))
 
-    def close(self) -> None:
+    def cancel_all(self, spares_nested: bool) -> None:
         for waiter in reversed(list(self.by_owner.values())):
-            self._fail(waiter, WaitCancelled(f"{waiter.claim}: the client is closed"))
+            if not (spares_nested and waiter.is_inside_hold):
+                self._fail(waiter, WaitCancelled(f"{waiter.claim}: the client is closed"))
+
+    def close(self) -> None:
+        self.cancel_all(spares_nested=False)
         self._subscriber.close()
 
     def anticipate_turn(self, released: Claim) -> None:
@@ -115,8 +124,10 @@ class Waits:
             self._ask(waiter, self._ordinary)
         elif reply.error:
             self._fail(waiter, translate(reply.error, str(claim)))
-        elif not reply.tokens:
+        elif reply.value is None:
             self._on_refusal(waiter, again)
+        elif len(reply.tokens) != len(claim.keys):
+            self._fail(waiter, LockError(f"{claim}: unexpected reply {reply.value!r}"))
         elif now() - reply.sent < claim.ttl / 3:
             self._session.grant(waiter, reply)
             self._remove(waiter)
@@ -127,9 +138,9 @@ class Waits:
         waiter.was_refused = True
         if waiter.method is Method.TRY:
             self._remove(waiter)
-            self._session.refuse(waiter, LockBusy(str(waiter.claim)))
+            self._session.refuse(waiter, waiter.busy())
         elif waiter.time_left <= 0:
-            self._fail(waiter, LockBusy(str(waiter.claim)))
+            self._fail(waiter, waiter.busy())
         elif block_ms := self._short_block_ms(waiter):
             self._block(waiter, block_ms)
         elif again or waiter.method is Method.BLOCK:
@@ -138,12 +149,17 @@ class Waits:
             self._repeat_after(waiter, _POLL_S if waiter.method is Method.POLL else self._repeat_pause())
         self._subscriber.start()
 
+    def _approach_limit(self, waiter: Waiter) -> None:
+        if waiter.was_refused:
+            waiter.sightings = self._sightings.of(waiter.claim)
+        self._set_limit(waiter, waiter.since + waiter.wait)
+
     def _set_limit(self, waiter: Waiter, deadline: float) -> None:
         waiter.limit.set(deadline, partial(self._on_limit, waiter, deadline))
 
     def _on_limit(self, waiter: Waiter, deadline: float) -> None:
         if self._nodes.failure is None and (waiter.was_refused or (waiter.wait and self._is_falling_back())):
-            self._fail(waiter, LockBusy(str(waiter.claim)))
+            self._fail(waiter, waiter.busy())
         elif not waiter.was_refused and now() < waiter.since + _FIRST_REPLY_S:
             self._set_limit(waiter, waiter.since + _FIRST_REPLY_S)
         elif not waiter.was_refused and not waiter.was_extended and now() > deadline + _LATE_TIMER_S:

@@ -45,6 +45,9 @@ class Server:
                 log = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="holdfast-"))) / "log"
                 process = resources.enter_context(self._spawn(program, log))
                 resources.callback(process.kill)
+                # Its input ends with this process, also after `os._exit` or SIGKILL.
+                watchdog = ["/bin/sh", "-c", f"read line; kill -9 {process.pid}"]
+                resources.callback(resources.enter_context(subprocess.Popen(watchdog, stdin=subprocess.PIPE)).kill)
                 if self._answers(process):
                     self._resources = resources.pop_all()
                     return self
