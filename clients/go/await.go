@@ -24,7 +24,8 @@ type grant struct {
 }
 
 // await waits for the grant of claim in the goroutine of the caller. After an error, the owner leaves the queue.
-func (ws *waits) await(claim *claim) (grant, error) {
+// The end of open ends the wait.
+func (ws *waits) await(open context.Context, claim *claim) (grant, error) {
 	if claim.awaited != nil {
 		defer time.AfterFunc(deadlockWarning, func() {
 			if claim.awaited.isOpen() {
@@ -33,7 +34,7 @@ func (ws *waits) await(claim *claim) (grant, error) {
 		}).Stop()
 	}
 	w := ws.add(claim)
-	grant, err := ws.awaitGrant(w)
+	grant, err := ws.awaitGrant(open, w)
 	if err == nil {
 		ws.admit(w)
 		return grant, nil
@@ -46,9 +47,9 @@ func (ws *waits) await(claim *claim) (grant, error) {
 	return grant, err
 }
 
-func (ws *waits) awaitGrant(w *waiter) (grant, error) {
+func (ws *waits) awaitGrant(open context.Context, w *waiter) (grant, error) {
 	claim := w.claim
-	var limit, deadlock, repeat, warning <-chan time.Time // a free lock needs no timer
+	var limit, deadlock, repeat, warning, lastLook <-chan time.Time // a free lock needs no timer
 	if claim.waitLimit != unlimited {
 		limit = time.After(cmp.Or(claim.waitLimit, attemptLimit))
 	}
@@ -59,7 +60,7 @@ func (ws *waits) awaitGrant(w *waiter) (grant, error) {
 		select {
 		case r := <-w.replies:
 			// After a late reply, little of the lease may be left. The next request renews it.
-			if tokens := r.tokens(); tokens != nil && elapsed(r.sent) < claim.ttl/3 {
+			if tokens := r.tokens(claim); tokens != nil && elapsed(r.sent) < claim.ttl/3 {
 				return grant{tokens, r.sent, time.Now(), w.line}, nil
 			}
 			pause, err := ws.keepWaiting(w, r)
@@ -68,9 +69,14 @@ func (ws *waits) awaitGrant(w *waiter) (grant, error) {
 			} else if isOverdue && ws.isBusy(w) {
 				return grant{}, ws.explainLimit(w)
 			}
+			if left := claim.timeLeft(); lastLook == nil && left > 0 && left < unlimited/2 {
+				lastLook = time.After(left - min(sightingTime, left/2))
+			}
 			if repeat = time.After(pause); warning == nil && !claim.isCampaign {
 				warning = time.After(longWait - time.Since(claim.began))
 			}
+		case <-lastLook:
+			w.sightings = ws.sightings.of(claim)
 		case <-repeat:
 			ws.repeat(w)
 		case <-warning:
@@ -86,7 +92,7 @@ func (ws *waits) awaitGrant(w *waiter) (grant, error) {
 				return grant{}, ws.explainLimit(w)
 			}
 			isOverdue, limit = true, time.After(firstReplyLimit-claim.waitLimit)
-		case <-ws.open.Done():
+		case <-open.Done():
 			return grant{}, ErrClosed
 		case <-claim.ctx.Done():
 			err := claim.ctx.Err()
@@ -104,7 +110,7 @@ func (ws *waits) explainLimit(w *waiter) error {
 	case w.claim.seemsDeadlocked():
 		return ErrDeadlock
 	case ws.isBusy(w):
-		return cmp.Or(ws.nodes.outage(), ErrBusy)
+		return cmp.Or(ws.nodes.outage(), busy(w.sightings))
 	}
 	return cmp.Or(ws.nodes.outage(), ErrUnavailable)
 }

@@ -14,13 +14,16 @@ const (
 	defaultTTL = 30 * time.Second
 	minTTL     = 100 * time.Millisecond
 	unlimited  = time.Duration(1 << 62)
+
+	maxNameBytes = 64
 )
 
 // claim is what one owner asks for.
 type claim struct {
 	keys  []string
 	owner string
-	mode  []any // further arguments of LOCK
+	label string // the end of the owner; see Name
+	mode  []any  // further arguments of LOCK
 	began time.Time
 
 	ttl, waitLimit, shortestHold, longestHold time.Duration
@@ -38,7 +41,7 @@ var processName = sync.OnceValue(func() string {
 
 func newClaim(prefix string, keys []string, options []Option) *claim {
 	c := &claim{
-		keys: make([]string, len(keys)), owner: processName() + ":" + rand.Text(), began: time.Now(),
+		keys: make([]string, len(keys)), began: time.Now(),
 		ttl: defaultTTL, waitLimit: unlimited, longestHold: unlimited,
 	}
 	for i, key := range keys {
@@ -47,7 +50,7 @@ func newClaim(prefix string, keys []string, options []Option) *claim {
 	for _, apply := range options {
 		apply(c)
 	}
-	c.ttl = min(c.ttl, c.longestHold)
+	c.ttl, c.owner = min(c.ttl, c.longestHold), processName()+":"+rand.Text()+c.label
 	return c
 }
 

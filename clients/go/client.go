@@ -19,7 +19,6 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -61,10 +60,8 @@ type Client struct {
 	waits    *waits
 	leases   leases
 
-	mu       sync.Mutex // orders the start of a call and Close
-	calls    sync.WaitGroup
-	open     context.Context
-	shutDown context.CancelFunc
+	// Drain ends only the outer calls. The inner ones come from the work of an open hold.
+	outer, inner gate
 }
 
 // Connect returns a client for the nodes in urls, which commas separate. A URL is
@@ -101,8 +98,9 @@ func newClient(addresses []*redis.Options, rdb redis.UniversalClient, config *Co
 	c := &Client{prefix: config.KeyPrefix, reporter: &reporter{config.Logger, config.Listener}}
 	c.nodes = newNodes(addresses, rdb, config.Timeout, c.reporter)
 	c.urgent, c.renewals = newPipeline(c.nodes, batchesInFlight), newPipeline(c.nodes, 1)
-	c.open, c.shutDown = context.WithCancel(context.Background())
-	c.waits = newWaits(c.open, c.nodes, c.urgent)
+	c.inner.open, c.inner.shutDown = context.WithCancel(context.Background())
+	c.outer.open, c.outer.shutDown = context.WithCancel(c.inner.open)
+	c.waits = newWaits(c.inner.open, c.nodes, c.urgent)
 	return c, nil
 }
 
@@ -131,8 +129,10 @@ func (c *Client) LockAll(ctx context.Context, keys []string, options ...Option) 
 
 // Drain ends all waits and refuses new ones, renews the held locks until their release, and then closes the client. If
 // ctx ends first, it closes the client at once, and returns the error of ctx.
+//
+// A request whose context derives from an open lock is still served, so that the work of that lock can finish.
 func (c *Client) Drain(ctx context.Context) error {
-	c.endWaits()
+	c.outer.close()
 	err := waitUntil(ctx, c.leases.isEmpty)
 	return cmp.Or(err, c.Close())
 }
@@ -140,7 +140,8 @@ func (c *Client) Drain(ctx context.Context) error {
 // Close ends all waits and observers. Locks that are still held are lost: their work may still run, so they stay on the
 // server until their release, or until their leases end. Close does not close the client that was given to [New].
 func (c *Client) Close() error {
-	c.endWaits()
+	c.outer.close()
+	c.inner.close()
 	for _, hold := range c.leases.all() {
 		hold.end(LossClosed)
 	}
@@ -150,13 +151,6 @@ func (c *Client) Close() error {
 		_ = waitUntil(ctx, p.isIdle) // what is left on the server ends with its lease
 	}
 	return c.nodes.close()
-}
-
-func (c *Client) endWaits() {
-	c.mu.Lock()
-	c.shutDown()
-	c.mu.Unlock()
-	c.calls.Wait()
 }
 
 func waitUntil(ctx context.Context, isDone func() bool) error {
@@ -177,24 +171,18 @@ func (c *Client) acquire(ctx context.Context, claim *claim) (_ *Lock, err error)
 	if err := cmp.Or(claim.nestIn(ctx, c), ctx.Err()); err != nil {
 		return nil, err
 	}
-	if !c.beginCall() {
+	gate := &c.outer
+	if claim.isInsideHold(c) {
+		gate = &c.inner
+	}
+	if !gate.enter() {
 		return nil, ErrClosed
 	}
-	defer c.calls.Done()
+	defer gate.calls.Done()
 
-	grant, err := c.waits.await(claim)
+	grant, err := c.waits.await(gate.open, claim)
 	if err != nil {
 		return nil, err
 	}
 	return newLock(c, claim, grant), nil
-}
-
-func (c *Client) beginCall() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.open.Err() != nil {
-		return false
-	}
-	c.calls.Add(1)
-	return true
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,19 +45,22 @@ func (c *cluster) probe(ctx context.Context, address *redis.Options, timeout tim
 	defer v.cancel()
 	context.AfterFunc(v.ctx, func() { _ = v.end() })
 
-	batch := []*request{{args: []any{"HELLO", 2}}}
-	if !c.isInfoDenied.Load() {
-		batch = append(batch, &request{args: []any{"INFO", "server", "nodes"}})
+	ask := func(args ...any) reply { return v.exchange([]*request{{args: args}}, maxTimeoutFactor*timeout)[0] }
+	hello := ask("HELLO", 2, "WITHIDS")
+	isOld := isReply(hello.err, "ERR Syntax error") // a server before version 0.4
+	if isOld {
+		hello = ask("HELLO", 2)
 	}
-	replies := v.exchange(batch, maxTimeoutFactor*timeout)
-	a := answer{address: address, err: replies[0].err}
-	a.role, _ = fields(replies[0].value)["role"].(string)
-	if a.err == nil && len(replies) > 1 {
-		info, _ := replies[1].value.(string)
-		a.ids = parseIDs(info)
-		if err := replies[1].err; isTemporary(err) {
-			a.err = err
-		} else if isReply(err, "NOPERM") {
+	a, told := answer{address: address, err: hello.err}, fields(hello.value)
+	a.role, _ = told["role"].(string)
+	if ids, _ := told["ids"].(string); ids != "" {
+		a.ids = strings.Fields(ids)
+	} else if isOld && a.err == nil && !c.isInfoDenied.Load() {
+		r := ask("INFO", "server", "nodes")
+		info, _ := r.value.(string)
+		if a.ids = parseIDs(info); isTemporary(r.err) {
+			a.err = r.err
+		} else if isReply(r.err, "NOPERM") {
 			c.isInfoDenied.Store(true)
 		}
 	}

@@ -30,6 +30,27 @@ func TestTheLossOfAnOuterLockEndsTheInnerContext(t *testing.T) {
 	}
 }
 
+func TestTheValuesOfAContextAreNeverPrinted(t *testing.T) {
+	type dueKey struct{}
+	locks, rdb := connect(t)
+	outer, err := locks.Lock(t.Context(), t.Name(), holdfast.TTL(3*time.Second))
+	expect(t, err, nil)
+	ctx, cancel := context.WithTimeout(context.WithValue(outer.Context(), dueKey{}, (*time.Time)(nil)), time.Hour)
+	defer cancel()
+	expect(t, locks.Do(ctx, t.Name(), nothing), holdfast.ErrDeadlock)
+	inner, err := locks.Lock(ctx, t.Name()+"-inner")
+	expect(t, err, nil)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Hour)
+	defer cancel()
+	detached, err := locks.Lock(cleanup, t.Name()+"-detached")
+	expect(t, err, nil)
+
+	rdb.Del(t.Context(), t.Name())
+	<-inner.Context().Done()
+	expect(t, errors.Join(inner.Release(), detached.Err(), detached.Release()), nil)
+	expect(t, outer.Release(), holdfast.ErrLost)
+}
+
 func TestAnInnerLockOutlivesTheReleaseOfTheOuterOne(t *testing.T) {
 	locks, _ := connect(t)
 	outer, err := locks.Lock(t.Context(), t.Name())

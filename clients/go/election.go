@@ -19,7 +19,7 @@ type Leader struct {
 // name, for example the address of the caller.
 func (c *Client) Campaign(ctx context.Context, key, name string, options ...Option) (*Lock, error) {
 	claim := newClaim(c.prefix, []string{key}, options)
-	claim.owner, claim.isCampaign = name+"/"+claim.owner, true
+	claim.owner, claim.isCampaign = name+"/"+strings.TrimSuffix(claim.owner, claim.label), true
 	if err := claim.check(); err != nil {
 		return nil, err
 	}

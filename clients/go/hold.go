@@ -109,7 +109,7 @@ func (h *hold) warnIfOpen() {
 }
 
 func (h *hold) finishRenewal(r reply) {
-	isConfirmed := slices.Equal(r.tokens(), h.tokens)
+	isConfirmed := slices.Equal(r.tokens(h.claim), h.tokens)
 	isLost := h.checkDeadline() != ""
 	h.mu.Lock()
 	age := elapsed(h.renewal.confirmed)
@@ -149,9 +149,10 @@ func (h *hold) untilLoss() time.Duration {
 	return left - h.claim.ttl/10
 }
 
-// isLastLease reports whether the confirmed lease reaches the end of the longest hold. It needs the mutex.
+// isLastLease reports whether the confirmed lease reaches the end of the longest hold. After a BLOCK the first lease
+// does not, because it counts from the request. It needs the mutex.
 func (h *hold) isLastLease() bool {
-	return max(h.renewal.confirmed.Sub(h.granted), 0) >= h.claim.longestHold-h.claim.ttl
+	return h.renewal.confirmed.Sub(h.granted)+h.claim.ttl/50 >= h.claim.longestHold-h.claim.ttl
 }
 
 // checkDeadline signals the loss if it is due. It returns the reason of this or an earlier loss.

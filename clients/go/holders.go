@@ -20,17 +20,25 @@ type Holder struct {
 }
 
 // Holders returns the holders of key, at most 1,000; none if the lock is free. The user needs the right +locks|get.
-func (c *Client) Holders(ctx context.Context, key string) (holders []Holder, _ error) {
+func (c *Client) Holders(ctx context.Context, key string) ([]Holder, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, attemptLimit, ErrUnavailable)
 	defer cancel()
 	key = c.prefix + key
-	r := c.waits.ordinary.call(ctx, &request{args: []any{"LOCKS", "GET", key}, keyIndex: 2})
+	r := c.waits.ordinary.call(ctx, askForHolders(key))
 	if errors.Is(r.err, ErrUnavailable) {
 		r.err = cmp.Or(c.nodes.outage(), r.err)
 	}
 	if r.err != nil {
 		return nil, fmt.Errorf("holders of %s: %w", key, classify(r.err))
 	}
+	return readHolders(r), nil
+}
+
+func askForHolders(key string) *request {
+	return &request{args: []any{"LOCKS", "GET", key}, keyIndex: 2}
+}
+
+func readHolders(r reply) (holders []Holder) {
 	lock := fields(r.value)
 	entries, _ := lock["holders"].([]any)
 	for _, entry := range entries {
@@ -40,7 +48,7 @@ func (c *Client) Holders(ctx context.Context, key string) (holders []Holder, _ e
 		holder.Token, _ = entry["token"].(int64)
 		holders = append(holders, holder)
 	}
-	return holders, nil
+	return holders
 }
 
 func millis(value any) time.Duration {

@@ -1,11 +1,11 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
+	"reflect"
 	"slices"
-	"strings"
 )
 
 const (
@@ -30,10 +30,6 @@ func (c *holdContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-const holdContextName = "holdfast.Lock"
-
-func (*holdContext) String() string { return holdContextName }
-
 // nesting is the relation of a claim to the holds in its context.
 type nesting struct {
 	ctx       context.Context // of the request
@@ -50,20 +46,32 @@ const (
 	detached
 )
 
-// attachment reads the name of the context, which lists its derivation. Nothing else shows a context.WithoutCancel below
-// a timeout. A context type of another package hides the derivation.
+var withoutCancelType = reflect.TypeOf(context.WithoutCancel(context.Background()))
+
+// attachment follows the parents of the context, because nothing else shows a context.WithoutCancel below a timeout. It
+// reads only their types, and no value of the program. A context type of another package hides the derivation.
 func (n *nesting) attachment() attachment {
-	var name string
-	if named, ok := n.ctx.(fmt.Stringer); ok {
-		name = named.String()
-	}
-	switch {
-	case n.ctx.Done() == nil || strings.Contains(name, ".WithoutCancel"):
+	if n.ctx.Done() == nil {
 		return detached
-	case strings.HasPrefix(name, holdContextName):
-		return attached
+	}
+	for ctx := n.ctx; ctx != nil; ctx = parentOf(ctx) {
+		if _, ok := ctx.(*holdContext); ok {
+			return attached
+		} else if reflect.TypeOf(ctx) == withoutCancelType {
+			return detached
+		}
 	}
 	return unknown
+}
+
+// parentOf returns nil unless ctx belongs to the standard library, and embeds its parent.
+func parentOf(ctx context.Context) (parent context.Context) {
+	if v := reflect.Indirect(reflect.ValueOf(ctx)); v.Kind() == reflect.Struct && v.Type().PkgPath() == "context" {
+		if field := v.FieldByName("Context"); field.IsValid() && field.CanInterface() {
+			parent, _ = field.Interface().(context.Context)
+		}
+	}
+	return parent
 }
 
 // nestIn makes the owner a part of the work of the holds in ctx. It returns ErrDeadlock if the request certainly waits
@@ -83,16 +91,23 @@ func (c *claim) nestIn(ctx context.Context, client *Client) error {
 			}
 			return nil // with a nested owner, the server would report a deadlock
 		}
-		if innermost == nil {
-			innermost = outer
-		}
+		innermost = cmp.Or(innermost, outer)
 	}
 	if innermost != nil {
-		if owner := innermost.claim.owner + nestingSeparator + rand.Text(); len(owner) <= maxNestedOwner {
+		if owner := innermost.claim.owner + nestingSeparator + rand.Text() + c.label; len(owner) <= maxNestedOwner {
 			c.owner = owner
 		}
 	}
 	return nil
+}
+
+// isInsideHold reports whether the request is a part of the work of an open hold of client.
+func (c *claim) isInsideHold(client *Client) bool {
+	outer := c.enclosing
+	for outer != nil && (outer.client != client || !outer.isOpen()) {
+		outer = outer.claim.enclosing
+	}
+	return outer != nil && !c.isCampaign
 }
 
 func (c *claim) excludes(other *claim) bool {

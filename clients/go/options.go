@@ -1,6 +1,9 @@
 package holdfast
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // An Option changes how a lock is taken.
 type Option func(*claim)
@@ -46,6 +49,15 @@ func HoldAtMost(limit time.Duration) Option {
 // With [Client.TryDo], a job that several machines start at about the same time runs once.
 func HoldAtLeast(duration time.Duration) Option {
 	return func(c *claim) { c.shortestHold = duration }
+}
+
+// Name says which code asks for the lock. Its first 64 bytes become the end of the owner, which the dashboard shows.
+// [Client.Campaign] ignores it, because a candidate has a name of its own.
+func Name(name string) Option {
+	if name = strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], ""); name != "" {
+		name = " " + name
+	}
+	return func(c *claim) { c.label = name }
 }
 
 // Independent says that the lock in the context does not enclose this one: its holder does not wait for this work.

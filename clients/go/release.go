@@ -54,7 +54,7 @@ func (h *hold) leaveToExpire() (wasHeld bool, _ error) {
 	if isReply(r.err, "ERR syntax error") { // a server of version 0.1
 		r = h.awaitRelease(h.sendRelease(h.client.renewals, h.claim.renew(h.restOfShortestHold)))
 	}
-	wasHeld = slices.Equal(r.tokens(), h.tokens) || r.isRepeated && h.restOfShortestHold() <= 0
+	wasHeld = slices.Equal(r.tokens(h.claim), h.tokens) || r.isRepeated && h.restOfShortestHold() <= 0
 	if !wasHeld && (r.err == nil || isReply(r.err, "WRONGTYPE")) {
 		h.awaitRelease(h.sendRelease(h.client.urgent, h.claim.unlock())) // other keys may still be held
 	}

@@ -49,8 +49,8 @@ type reply struct {
 	isRepeated bool      // the request may have run before
 }
 
-// tokens returns the fencing tokens in a reply to LOCK or MLOCK, or nil if it grants nothing.
-func (r reply) tokens() (tokens []int64) {
+// tokens returns the fencing tokens in a reply to the LOCK or MLOCK of c, or nil unless it has one for each key.
+func (r reply) tokens(c *claim) (tokens []int64) {
 	values, ok := r.value.([]any)
 	if !ok {
 		values = []any{r.value}
@@ -59,6 +59,9 @@ func (r reply) tokens() (tokens []int64) {
 		if token, ok := value.(int64); ok {
 			tokens = append(tokens, token)
 		}
+	}
+	if len(tokens) != len(values) || len(tokens) != len(c.keys) {
+		return nil
 	}
 	return tokens
 }

@@ -78,12 +78,17 @@ func (s *search) keepProbing(ctx context.Context, address *redis.Options, answer
 
 func (s *search) isDecided() bool {
 	switch {
-	case s.from != nil && slices.ContainsFunc(s.usable, answer.isLeader):
+	case s.from != nil && slices.ContainsFunc(s.usable, s.isOwnLeader):
 		return true
 	case s.usable != nil || s.refusal != nil:
 		return s.hasProbedAll(1)
 	}
 	return !s.nodes.hasContact.Load() && s.hasProbedAll(2)
+}
+
+// isOwnLeader is false for another address without ids, which may be a separate server.
+func (s *search) isOwnLeader(a answer) bool {
+	return a.isLeader() && (a.ids != nil || a.address == s.from.address)
 }
 
 func (s *search) hasProbedAll(times int) bool {
@@ -94,17 +99,24 @@ func (s *search) result() (*redis.Options, error) {
 	if s.usable == nil {
 		return nil, cmp.Or(s.refusal, s.fail())
 	}
-	best := slices.IndexFunc(s.usable, answer.isLeader)
+	// The order of the list breaks a tie, so that all processes choose the same of several separate servers.
+	slices.SortFunc(s.usable, func(a, b answer) int { return s.rank(a.address) - s.rank(b.address) })
 	if s.from == nil {
 		if err := s.nodes.cluster.learn(s.usable); err != nil {
 			return nil, err
 		}
-	} else if best < 0 {
-		best = slices.IndexFunc(s.usable, func(a answer) bool { return a.address == s.from.address })
 	}
-	chosen := s.usable[max(best, 0)].address
+	chosen := s.usable[max(slices.IndexFunc(s.usable, answer.isLeader), 0)].address
 	s.nodes.cluster.trust(chosen)
 	return chosen, nil
+}
+
+// rank is lowest for the address in use.
+func (s *search) rank(address *redis.Options) int {
+	if s.from != nil && s.from.address == address {
+		return -1
+	}
+	return slices.Index(s.nodes.addresses, address)
 }
 
 // fail returns an error if no server has ever replied, although each address was tried twice.

@@ -40,6 +40,7 @@ type waits struct {
 	spares           [maxBlocked]*pipeline // for BLOCK
 	channel          string
 	queueArgs        []any
+	sightings        sightings
 
 	mu            sync.Mutex
 	byOwner       map[string]*waiter
@@ -78,6 +79,8 @@ type waiter struct {
 	place   *list.Element
 	replies chan reply
 
+	sightings []*sighting // only the goroutine of the caller uses them
+
 	pending    *request
 	method     method    // of the last request
 	via        *pipeline // of the last request; nil if the server cannot know the owner
@@ -94,6 +97,7 @@ func newWaits(open context.Context, nodes *nodes, urgent *pipeline) *waits {
 		channel: "holdfast_queue:" + rand.Text(),
 		byOwner: map[string]*waiter{}, lines: map[target]*line{},
 	}
+	ws.sightings.via, ws.sightings.recent = ws.ordinary, map[string]*sighting{}
 	ws.queueArgs = []any{"QUEUE", placeTTL.Milliseconds(), ws.channel}
 	for i := range ws.spares {
 		ws.spares[i] = newPipeline(nodes, 1)
@@ -131,7 +135,7 @@ func (ws *waits) keepWaiting(w *waiter, r reply) (time.Duration, error) {
 		w.again = ws.ordinary
 	case r.err != nil:
 		return 0, r.err
-	case r.tokens() != nil:
+	case r.tokens(w.claim) != nil:
 		w.again = ws.urgent
 	case r.value != nil:
 		return 0, fmt.Errorf("%w: unexpected reply %v", ErrNotHoldfast, r.value)
