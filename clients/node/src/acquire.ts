@@ -1,9 +1,10 @@
-import { Claim, DEFAULT_TTL_MS, newOwner } from './claim.js';
+import { Claim, DEFAULT_TTL_MS } from './claim.js';
 import { type RedisClient, endpointOf } from './endpoints.js';
 import { LockError, LockLost } from './errors.js';
 import { Handle, type Lock, watchForDrop } from './handle.js';
 import { Nodes } from './nodes.js';
 import { warnOfKeyPrefix, warnOfUnknown } from './options.js';
+import { newOwner } from './owner.js';
 import { Reporter } from './reporter.js';
 import { Session } from './session.js';
 

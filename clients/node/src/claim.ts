@@ -1,16 +1,6 @@
-import { randomUUID } from 'node:crypto';
-import { hostname } from 'node:os';
 import type { Words } from './connection.js';
 
 export const DEFAULT_TTL_MS = 30_000;
-// The server reads an owner OUTER~~INNER as a lock inside that of OUTER, up to this length.
-const NESTING_SEPARATOR = '~~';
-const MAX_NESTED_OWNER = 1024;
-
-export function newOwner(enclosing?: string): string {
-    const nested = enclosing && enclosing + NESTING_SEPARATOR + randomUUID();
-    return nested && nested.length <= MAX_NESTED_OWNER ? nested : `${hostname()}:${process.pid}:${randomUUID()}`;
-}
 
 /** What one owner asks for. */
 export class Claim {

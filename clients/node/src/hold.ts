@@ -2,7 +2,7 @@ import type { Claim } from './claim.js';
 import type { Words } from './connection.js';
 import { LockLost, type LossReason, isWrongType, lacksRight, lossOf, refusesLogin, translate } from './errors.js';
 import type { Parent } from './nesting.js';
-import { type Reply, type Request, tokensOf } from './request.js';
+import { type Reply, type Request, errorOf, tokensOf } from './request.js';
 import type { Session } from './session.js';
 import { Moment, later, within } from './time.js';
 
@@ -45,8 +45,10 @@ export class Hold {
         grant: Reply,
         public parent: Parent | undefined,
     ) {
-        this.tokens = Object.freeze(tokensOf(grant));
-        this.#lease = { sent: grant.sent, lengthMs: claim.ttlMs, isLast: claim.holdAtMostMs <= claim.ttlMs };
+        this.tokens = Object.freeze(tokensOf(grant, claim));
+        // After a BLOCK the lease ends well before the longest hold, because it counts from the request.
+        const isLast = grant.sent.elapsedMs() + claim.holdAtMostMs <= claim.ttlMs + claim.ttlMs / 50;
+        this.#lease = { sent: grant.sent, lengthMs: claim.ttlMs, isLast };
     }
 
     get signal(): AbortSignal {
@@ -126,17 +128,16 @@ export class Hold {
                 );
             }
             this.#lease = { sent: reply.sent, lengthMs, isLast: lengthMs < ttlMs };
-            this.tend();
-        } else if (!reply.error || isWrongType(reply.error)) {
-            this.lose('deleted');
-        } else {
-            this.#lease.error = reply.error;
-            later(RENEWAL_PAUSE_MS, () => this.tend());
+            return this.tend();
         }
+        const error = tokensOf(reply, this.claim).length > 0 ? undefined : errorOf(reply, this.claim);
+        if (!error || isWrongType(error)) return this.lose('deleted');
+        this.#lease.error = error;
+        later(RENEWAL_PAUSE_MS, () => this.tend());
     }
 
     #hasSameTokens(reply: Reply): boolean {
-        return tokensOf(reply).join() === this.tokens.join();
+        return tokensOf(reply, this.claim).join() === this.tokens.join();
     }
 
     #stop(): void {

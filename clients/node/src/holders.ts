@@ -6,7 +6,7 @@ import { within } from './time.js';
 
 /** An owner that holds a lock. */
 export interface Holder {
-    /** That of a library has the host and the process: `HOST:PID:RANDOM`. */
+    /** That of a library has the host and the process: `HOST:PID:RANDOM NAME`. */
     readonly owner: string;
     /** The fencing token, or `null` for a kind of lock that has none. */
     readonly token: number | null;
@@ -21,7 +21,12 @@ export async function holders(session: Session, key: string): Promise<Holder[]> 
     const reply = await within(ATTEMPT_MS, session.urgent.call(['LOCKS', 'GET', key], { lifetimeMs: ATTEMPT_MS }));
     if (!reply) throw session.nodes.unavailable(key);
     if (reply.error) throw translate(reply.error, key);
-    const lock = fieldsOf(reply.value);
+    return readHolders(reply.value);
+}
+
+/** Reads the reply of LOCKS GET. */
+export function readHolders(value: unknown): Holder[] {
+    const lock = fieldsOf(value);
     return ((lock.holders ?? []) as unknown[]).map(fieldsOf).map(({ owner, token, 'left-ms': leftMs }) => ({
         owner: String(owner),
         token: token === null ? null : Number(token),

@@ -1,5 +1,4 @@
 import { parseAddresses } from './addresses.js';
-import { newOwner } from './claim.js';
 import { type Leader, observe } from './election.js';
 import { type RedisClient, endpointAt, endpointOf } from './endpoints.js';
 import { LockBusy, LockLost, Unavailable, asError } from './errors.js';
@@ -11,6 +10,7 @@ import { Nodes } from './nodes.js';
 import type { AttemptOptions, ConnectOptions, LockOptions, WaitOptions } from './options.js';
 import { ATTEMPT_OPTIONS, CLIENT_OPTIONS, LOCK_OPTIONS, URL_OPTIONS, WAIT_OPTIONS } from './options.js';
 import { checkAtLeast, claimOf, modeOf, waitMsOf, warnOfKeyPrefix, warnOfUnknown } from './options.js';
+import { newOwner } from './owner.js';
 import { Reporter } from './reporter.js';
 import { Session } from './session.js';
 
@@ -107,7 +107,8 @@ export class Locks implements AsyncDisposable {
 
     /**
      * Ends all waits and refuses new requests with `ClientClosed`, but renews the held locks. It closes the client when
-     * they have ended, or after `limitMs`. Returns whether all had ended.
+     * they have ended, or after `limitMs`. Returns whether all had ended. A request inside an open lock is still served,
+     * so that the work of that lock can finish.
      */
     async drain(limitMs: number): Promise<boolean> {
         checkAtLeast('limitMs', limitMs, 0);
@@ -143,9 +144,9 @@ export class Locks implements AsyncDisposable {
     #acquire(keys: Keys, options: AttemptOptions, waitMs: number): Promise<Hold> {
         const parent = parentOf(this.#session, options.parent);
         const claimFor = (owner: string) => claimOf(this.#fullKeys(keys), modeOf(options), owner, options);
-        const nested = claimFor(newOwner(parent?.hold.claim.owner));
+        const nested = claimFor(newOwner(options.name, parent?.hold.claim.owner));
         // For a nested owner, the server would report a deadlock that is only a guess.
-        const claim = conflictOf(nested, parent) ? claimFor(newOwner()) : nested;
+        const claim = conflictOf(nested, parent) ? claimFor(newOwner(options.name)) : nested;
         return this.#session.acquire(claim, { waitMs, signal: options.signal, parent });
     }
 

@@ -25,8 +25,18 @@ export class Membership {
 
     async probe(endpoint: Endpoint, connection: Connection): Promise<Answer> {
         await connection.ready;
-        const [hello, ids] = await Promise.all([connection.send(['HELLO']), this.#askForIds(connection)]);
-        return { endpoint, isLeader: fieldsOf(hello).role === 'master', ids };
+        const { role, ids } = fieldsOf(
+            await connection.send(['HELLO', '2', 'WITHIDS']).catch((error) => {
+                if (!asError(error).message.startsWith('ERR Syntax error')) throw error;
+                return connection.send(['HELLO']); // a server before version 0.4
+            }),
+        );
+        const isLeader = role === 'master';
+        return {
+            endpoint,
+            isLeader,
+            ids: typeof ids === 'string' ? ids.split(' ') : await this.#askForIds(connection),
+        };
     }
 
     /** Takes the answers of the first search. Throws if they come from separate servers. */

@@ -46,6 +46,8 @@ export interface LockOptions extends WaitOptions {
      * only after `waitMs` or one lease.
      */
     parent?: Lock | null;
+    /** Says which code asks. Its first 64 bytes become the end of the owner, which the dashboard shows. */
+    name?: string;
 }
 
 /** The options of a single attempt. */
@@ -53,7 +55,7 @@ export type AttemptOptions = Omit<LockOptions, 'waitMs'>;
 
 const TIMES = ['ttlMs', 'signal', 'holdAtMostMs', 'holdAtLeastMs'] as const;
 export const WAIT_OPTIONS: (keyof WaitOptions)[] = ['waitMs', ...TIMES];
-export const ATTEMPT_OPTIONS: (keyof AttemptOptions)[] = [...TIMES, 'shared', 'limit', 'parent'];
+export const ATTEMPT_OPTIONS: (keyof AttemptOptions)[] = [...TIMES, 'shared', 'limit', 'parent', 'name'];
 export const LOCK_OPTIONS: (keyof LockOptions)[] = ['waitMs', ...ATTEMPT_OPTIONS];
 export const CLIENT_OPTIONS: (keyof ConnectOptions)[] = ['timeoutMs', 'keyPrefix', 'logger', 'listener'];
 export const URL_OPTIONS: (keyof ConnectOptions)[] = [...CLIENT_OPTIONS, 'username', 'password', 'tls'];

@@ -1,4 +1,6 @@
+import type { Claim } from './claim.js';
 import type { Words } from './connection.js';
+import { LockError } from './errors.js';
 import type { Moment } from './time.js';
 
 /** The longest BLOCK. */
@@ -60,8 +62,18 @@ export class Request {
     }
 }
 
-/** The tokens that LOCK or MLOCK has granted. */
-export function tokensOf({ value }: Reply): number[] {
-    if (value === null || value === undefined) return [];
-    return Array.isArray(value) ? value.map(Number) : [Number(value)];
+/** The tokens that LOCK or MLOCK has granted; none unless the reply has an integer for each key. */
+export function tokensOf({ value }: Reply, { keys }: Claim): number[] {
+    const values: unknown[] = Array.isArray(value) ? value : [value];
+    // A client of the user may return integers as strings or as BigInts.
+    const isInteger = (each: unknown) =>
+        typeof each === 'string' ? /^\d+$/.test(each) : typeof each === 'bigint' || Number.isInteger(each);
+    return values.length === keys.length && values.every(isInteger) ? values.map(Number) : [];
+}
+
+/** The error of a reply to LOCK or MLOCK that has no tokens. Only null says that the owner lacks the lock. */
+export function errorOf({ value, error }: Reply, { subject }: Claim): Error | undefined {
+    if (error || value === null) return error;
+    const cause = value === 'QUEUED' ? 'other code has begun MULTI on the Redis client' : 'it has no fencing token';
+    return new LockError(`${subject}: unexpected reply: ${cause}`);
 }

@@ -32,6 +32,9 @@ export class Session {
     readonly #closing = new AbortController();
     /** Aborts when `drain` or `close` begins. */
     readonly closed: AbortSignal = this.#closing.signal;
+    /** The parent of each wait that has one. `drain` spares these waits. */
+    readonly #parents = new Map<Claim, Parent>();
+    #isClosed = false;
     #hasAbandonedHolds = false;
 
     constructor(
@@ -49,9 +52,10 @@ export class Session {
         const cancel = () => this.waits.cancel(claim, signal?.reason);
         signal?.addEventListener('abort', cancel);
         const timer = this.#watchLongWait(claim, wait);
+        if (parent) this.#parents.set(claim, parent);
         try {
             signal?.throwIfAborted();
-            this.closed.throwIfAborted();
+            if (!this.#isSpared(claim)) this.closed.throwIfAborted();
             const conflict = waitMs > 0 && conflictOf(claim, parent);
             if (conflict === 'certain') throw deadlockOf(claim);
             const granted = this.waits.add(claim, waitMs, since);
@@ -66,6 +70,7 @@ export class Session {
             throw error;
         } finally {
             clearInterval(timer);
+            this.#parents.delete(claim);
             signal?.removeEventListener('abort', cancel);
         }
     }
@@ -79,6 +84,7 @@ export class Session {
     }
 
     async close(): Promise<void> {
+        this.#isClosed = true;
         this.#refuseRequests();
         const start = new Moment();
         await this.waits.cleanUps();
@@ -94,7 +100,12 @@ export class Session {
     #refuseRequests(): void {
         const reason = new ClientClosed('the client is closed');
         this.#closing.abort(reason);
-        this.waits.cancelAll(reason);
+        this.waits.cancelAll(reason, (claim) => this.#isSpared(claim));
+    }
+
+    /** During `drain`, the work of an open hold may still take further locks. */
+    #isSpared(claim: Claim): boolean {
+        return !this.#isClosed && this.#parents.get(claim)?.hold.isActive === true;
     }
 
     /** Warns once. The timer also keeps the process alive during the wait. */

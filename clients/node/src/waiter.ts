@@ -1,6 +1,7 @@
 import type { Claim } from './claim.js';
 import type { Pipeline } from './pipeline.js';
 import { ATTEMPT_MS, BLOCK_MS, type Reply, type Request } from './request.js';
+import { SIGHTING_MS, type Sighting, type Sightings } from './sightings.js';
 import { type Moment, clearImmediate, countDown, later } from './time.js';
 
 /** A shorter wait is extended until its first reply, so that it gets a free lock. */
@@ -23,7 +24,9 @@ export class Waiter {
     delivery: NodeJS.Immediate | undefined;
     hasBlocked = false;
     wasRefused = false;
+    sightings: Sighting[] = [];
     #limit: NodeJS.Timeout | undefined;
+    #lastLook: NodeJS.Timeout | undefined;
 
     constructor(
         readonly claim: Claim,
@@ -42,8 +45,13 @@ export class Waiter {
     }
 
     /** The lock is busy, so the limit applies from now on. */
-    markRefused(): void {
-        if (!this.wasRefused && this.#limit) this.#watchLimit();
+    markRefused(sightings: Sightings): void {
+        if (!this.wasRefused && this.#limit) {
+            const restMs = this.#restMs();
+            const look = () => (this.sightings = sightings.of(this.claim));
+            if (restMs > 0) this.#lastLook = later(restMs - Math.min(SIGHTING_MS, restMs / 2), look);
+            this.#watchLimit();
+        }
         this.wasRefused = true;
     }
 
@@ -58,6 +66,7 @@ export class Waiter {
     end(): void {
         this.withdraw();
         clearTimeout(this.#limit);
+        clearTimeout(this.#lastLook);
     }
 
     #watchLimit(): void {

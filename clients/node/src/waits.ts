@@ -3,7 +3,8 @@ import { type ClientClosed, LockBusy, refusesQueue, translate } from './errors.j
 import type { Holds } from './holds.js';
 import type { Nodes } from './nodes.js';
 import { Pipeline } from './pipeline.js';
-import { BLOCK_MS, POLL_MS, type Reply, tokensOf } from './request.js';
+import { BLOCK_MS, POLL_MS, type Reply, errorOf, tokensOf } from './request.js';
+import { Sightings, busy } from './sightings.js';
 import { type Audience, Subscriber } from './subscriber.js';
 import { type Moment, later, setImmediate, within } from './time.js';
 import { type Method, Waiter } from './waiter.js';
@@ -36,6 +37,7 @@ export class Waits implements Audience {
     readonly #polls: Pipeline;
     readonly #spares: Pipeline[];
     readonly #subscriber: Subscriber;
+    readonly #sightings: Sightings;
     /** Oldest first, as is each line. */
     readonly #byOwner = new Map<string, Waiter>();
     readonly #lines = new Map<string, Set<Waiter>>();
@@ -50,6 +52,7 @@ export class Waits implements Audience {
         this.#polls = new Pipeline(nodes, 'blocking', MAX_IN_FLIGHT);
         this.#spares = Array.from({ length: MAX_BLOCKED }, () => new Pipeline(nodes, 'blocking'));
         this.#subscriber = new Subscriber(nodes, this);
+        this.#sightings = new Sightings(this.#ordinary);
     }
 
     /** Returns the reply that grants the claim. If it rejects, the owner leaves the queue in the background. */
@@ -67,8 +70,9 @@ export class Waits implements Audience {
         if (waiter) this.#fail(waiter, reason);
     }
 
-    cancelAll(reason: ClientClosed): void {
-        for (const waiter of [...this.#byOwner.values()].reverse()) this.#fail(waiter, reason);
+    cancelAll(reason: ClientClosed, isSpared: (claim: Claim) => boolean): void {
+        for (const waiter of [...this.#byOwner.values()].reverse())
+            if (!isSpared(waiter.claim)) this.#fail(waiter, reason);
     }
 
     /** Returns when the owners that have given up have left their queues, or after `CLEAN_UP_MS`. */
@@ -116,7 +120,7 @@ export class Waits implements Audience {
 
     #askWithoutHints(waiter: Waiter, via: Pipeline): void {
         if (waiter !== this.#first(waiter.claim)) {
-            waiter.markRefused();
+            waiter.markRefused(this.#sightings);
             this.#repeatAfter(waiter, REPEAT_MS);
         } else if (this.#nodes.kind === 'shared') {
             // Without a subscriber, a place of QUEUE lasts for a second.
@@ -150,18 +154,21 @@ export class Waits implements Audience {
     #onReply(waiter: Waiter, method: Method, reply: Reply): void {
         const { claim, again } = waiter;
         waiter.withdraw();
-        if (tokensOf(reply).length > 0) {
+        if (tokensOf(reply, claim).length > 0) {
             // Each caller continues in a task of its own, or the work of one could outlast the grant of the next.
             waiter.delivery = setImmediate(() => this.#deliver(waiter, method, reply));
-        } else if (method === 'head') {
+            return;
+        }
+        const error = errorOf(reply, claim);
+        if (method === 'head') {
             this.#ask(waiter, this.#urgent); // the place lasts only for a second now
-        } else if (!reply.error) {
+        } else if (!error) {
             this.#onRefusal(waiter, method, again);
-        } else if (method === 'queue' && refusesQueue(reply.error)) {
+        } else if (method === 'queue' && refusesQueue(error)) {
             this.#fallbackUntil = performance.now() + FALLBACK_MS;
             this.#ask(waiter, this.#ordinary);
         } else {
-            this.#fail(waiter, translate(reply.error, claim.subject));
+            this.#fail(waiter, translate(error, claim.subject));
         }
     }
 
@@ -183,7 +190,7 @@ export class Waits implements Audience {
             return waiter.reject(new LockBusy(waiter.claim.subject));
         }
         const canBlockNow = method === 'block' || (method === 'poll' && !waiter.wasRefused);
-        waiter.markRefused();
+        waiter.markRefused(this.#sightings);
         if (again || canBlockNow) this.#ask(waiter, again ?? this.#ordinary);
         else if (method !== 'queue' || !this.#usesHints()) this.#repeatAfter(waiter, POLL_MS);
         else if (!this.#blockAtHead(waiter)) this.#repeatAfter(waiter, this.#repeatPauseMs());
@@ -191,9 +198,9 @@ export class Waits implements Audience {
     }
 
     readonly #onLimit = (waiter: Waiter): void => {
-        const { subject } = waiter.claim;
+        const { claim, sightings } = waiter;
         const isBusy = waiter.wasRefused && !this.#nodes.failure;
-        this.#fail(waiter, isBusy ? new LockBusy(subject) : this.#nodes.unavailable(subject));
+        this.#fail(waiter, isBusy ? busy(claim, sightings) : this.#nodes.unavailable(claim.subject));
     };
 
     /** Gives the error to the waiter. Its place, or the lock that was granted meanwhile, ends in the background. */

@@ -41,6 +41,25 @@ test('withLock passes on the result or the error, and releases', async ({ name }
     assert.equal(await locks.withLock(name, { waitMs: 0 }, () => 7), 7);
 });
 
+test('a transaction of other code on the same client grants no lock, and leaves none', async (t) => {
+    const client = await newClient(t);
+    await client.sendCommand(['MULTI']);
+    await assert.rejects(connect(client).withLock(t.name, assert.fail), /MULTI/);
+    await sleep(100);
+    await client.sendCommand(['EXEC']);
+    await until(async () => (await client.exists(t.name)) === 0);
+});
+
+test('a transaction of other code only delays a renewal', async (t) => {
+    const client = await newClient(t);
+    const lock = await connect(client).lock(t.name, { ttlMs: 9000 });
+    await client.sendCommand(['MULTI']);
+    await sleep(3300);
+    await client.sendCommand(['DISCARD']);
+    await until(async () => (await client.pTTL(t.name)) > 7000);
+    await lock.release();
+});
+
 test('a suspension of the machine aborts the work', async (t) => {
     const work = ({ signal }) => {
         const now = Date.now;
