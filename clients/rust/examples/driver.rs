@@ -115,6 +115,7 @@ fn with_times(request: Acquire, ttl: &str, wait: &str, holds: &[&str]) -> Result
     holds.iter().try_fold(request, |request, word| match word.split_once('=') {
         Some(("most", time)) => Ok(request.hold_at_most(millis(time)?)),
         Some(("least", time)) => Ok(request.hold_at_least(millis(time)?)),
+        Some(("name", name)) => Ok(request.name(name)),
         _ => Err(format!("unknown option: {word}").into()),
     })
 }

@@ -24,12 +24,13 @@ pub struct Acquire {
     enclosing: Weak<Scope>,
     belongs_to_task: bool,
     candidate: Option<String>,
+    name: String,
 }
 
 impl Acquire {
     pub(crate) fn new(locks: Locks, keys: Vec<String>, candidate: Option<String>) -> Self {
         let claim = Claim::new(Target { keys, mode: Vec::new() }, DEFAULT_TTL, locks.listener.clone());
-        Self { locks, claim, enclosing: Weak::new(), belongs_to_task: true, candidate }
+        Self { locks, claim, enclosing: Weak::new(), belongs_to_task: true, candidate, name: String::new() }
     }
 
     /// Sets the lease: how long the lock outlives a holder that has crashed. The default is 30 seconds.
@@ -57,6 +58,12 @@ impl Acquire {
     pub fn hold_at_least(mut self, duration: Duration) -> Self {
         self.claim.shortest_hold = duration;
         self
+    }
+
+    /// Says which code asks for the lock. The first 64 bytes of `name` become the end of the owner, which the dashboard
+    /// shows. A candidate ignores it, because it has a name of its own.
+    pub fn name(self, name: impl Into<String>) -> Self {
+        Self { name: name.into(), ..self }
     }
 
     /// Takes the lock as a reader, together with other readers.
@@ -107,16 +114,24 @@ impl Acquire {
 
     fn choose_owner(&self) -> (String, Option<Warning>) {
         let (owner, awaited) = match (&self.candidate, self.enclosing.upgrade()) {
-            (Some(name), _) => return (format!("{name}/{}", new_owner()), None),
-            (None, Some(scope)) => (owner_inside(Some(&scope.claim)), None),
-            (None, None) if self.belongs_to_task => enter(&self.locks.shared.task_holds).nest(&self.claim.target),
-            (None, None) => (new_owner(), None),
+            (Some(name), _) => return (format!("{name}/{}", new_owner("")), None),
+            (None, Some(scope)) => (owner_inside(Some(&scope.claim), &self.name), None),
+            (None, None) if self.belongs_to_task => {
+                enter(&self.locks.shared.task_holds).nest(&self.claim.target, &self.name)
+            }
+            (None, None) => (new_owner(&self.name), None),
         };
         (owner, Some(awaited.map_or(Warning::LongWait, Warning::Deadlock)))
     }
 
+    fn is_nested(&self) -> bool {
+        let task_holds_lock = || self.belongs_to_task && enter(&self.locks.shared.task_holds).has_current_task();
+        self.candidate.is_none() && (self.enclosing.strong_count() > 0 || task_holds_lock())
+    }
+
     async fn acquire(mut self) -> Result<LockGuard, Error> {
         self.claim.ttl = self.claim.ttl.min(self.claim.longest_hold.unwrap_or(Duration::MAX));
+        self.claim.is_nested = self.is_nested();
         let (checked, (owner, warning)) = (self.check(), self.choose_owner());
         let (client, claim) = (self.locks.shared, Arc::new(Claim { owner, began: Instant::now(), ..self.claim }));
         let outcome = match checked {

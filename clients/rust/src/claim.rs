@@ -4,10 +4,11 @@ use crate::clock::Moment;
 use crate::events::Listener;
 use crate::pipeline::Command;
 use redis::{Cmd, ToRedisArgs};
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use std::{env, fs, process};
+
+const NAME_BYTES_MAX: usize = 64;
 
 /// Keys, and the mode in which they are wanted.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -31,6 +32,8 @@ impl Target {
 pub(crate) struct Claim {
     pub(crate) target: Target,
     pub(crate) owner: String,
+    /// The request comes from the work of an open hold, so `drain` lets it continue.
+    pub(crate) is_nested: bool,
     pub(crate) ttl: Duration,
     pub(crate) began: Instant,
     /// Zero makes one attempt.
@@ -55,6 +58,7 @@ impl Claim {
         Self {
             target,
             owner,
+            is_nested: false,
             ttl,
             began,
             wait: Duration::MAX,
@@ -110,21 +114,21 @@ impl Claim {
     }
 }
 
-/// `HOST:PID:RANDOM`. Host and process id are only for people who read it.
-pub(crate) fn new_owner() -> String {
+/// `HOST:PID:RANDOM NAME`. Host, process id and name are only for people who read it.
+pub(crate) fn new_owner(name: &str) -> String {
     static HOST: LazyLock<String> = LazyLock::new(|| {
         let from_environment = |_| env::var("HOSTNAME").or_else(|_| env::var("COMPUTERNAME"));
         fs::read_to_string("/proc/sys/kernel/hostname").or_else(from_environment).unwrap_or_else(|_| "host".into())
     });
-    let pid = process::id();
-    format!("{}:{pid}:{:016x}{:016x}", HOST.trim(), random_bits(pid), random_bits(pid))
+    format!("{}:{}:{}", HOST.trim(), process::id(), unique_part(name))
 }
 
-/// 64 random bits.
-pub(crate) fn random_word() -> String {
-    format!("{:016x}", random_bits(process::id()))
-}
-
-fn random_bits(pid: u32) -> u64 {
-    RandomState::new().hash_one(pid)
+/// `RANDOM NAME`, or only `RANDOM` for an empty name.
+pub(crate) fn unique_part(name: &str) -> String {
+    // A generator in memory would give the same bytes in all copies of a snapshot.
+    let mut bytes = [0; 16];
+    getrandom::getrandom(&mut bytes[4..]).expect("the system has a source of randomness");
+    let random = u128::from_be_bytes(bytes);
+    let end = (0..=NAME_BYTES_MAX).rfind(|end| name.is_char_boundary(*end)).unwrap_or(0);
+    if end == 0 { format!("{random:024x}") } else { format!("{random:024x} {}", &name[..end]) }
 }

@@ -9,7 +9,7 @@ use crate::nesting::TaskHolds;
 use crate::node::Node;
 use crate::nodes::Nodes;
 use crate::pipeline::{Pipeline, Reply};
-use crate::waits::Waits;
+use crate::waits::{Admission, Waits};
 use crate::{Acquire, Error, Event, Observer, enter, urls};
 use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -126,10 +126,13 @@ impl Locks {
 
     /// Ends all waits and refuses new ones, renews the held locks until their release, and then closes the client.
     /// Returns `false` if locks were still held at `limit`.
+    ///
+    /// A request [inside](Acquire::inside) an open lock is still served, so that the work of that lock can finish.
     pub async fn drain(&self, limit: Duration) -> bool {
         let client = &self.shared;
-        client.waits().close(client);
+        client.waits().restrict(client, Admission::Nested);
         let is_drained = wait_until(limit, || client.waits().is_unused()).await;
+        client.waits().restrict(client, Admission::Nothing);
         client.has_ended.send_replace(true);
         client.wake_sleepers.notify_waiters();
         wait_until(CLEANUP_LIMIT, || client.cleanups.are_done()).await;
@@ -142,10 +145,10 @@ impl Locks {
         self.drain(Duration::ZERO).await;
     }
 
-    /// Whether [`Locks::drain`] or [`Locks::close`] has begun. Requests for locks then fail with [`Error::Invalid`].
+    /// Whether [`Locks::drain`] or [`Locks::close`] has begun. New work then fails with [`Error::Invalid`].
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.shared.waits().is_closed
+        self.shared.waits().admission != Admission::All
     }
 
     pub(crate) fn full_key(&self, key: impl Into<String>) -> String {

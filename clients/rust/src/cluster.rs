@@ -1,7 +1,7 @@
 //! [`Cluster`]: which addresses share their locks, as their answers to probes show.
 
-use crate::error::{is_temporary, permanent};
-use crate::node::Node;
+use crate::error::{is_syntax_error, is_temporary, permanent};
+use crate::node::{Connection, Node};
 use redis::{RedisResult, Value};
 use std::collections::{HashMap, HashSet};
 
@@ -11,27 +11,36 @@ pub(crate) struct Answer {
     pub(crate) is_leader: bool,
     pub(crate) is_info_denied: bool,
     /// Empty if unknown.
-    ids: HashSet<String>,
+    pub(crate) ids: HashSet<String>,
 }
 
 /// Uses a new connection.
 pub(crate) async fn probe(node: &Node, index: usize, asks_info: bool) -> RedisResult<Answer> {
-    let mut commands = redis::pipe();
-    commands.cmd("HELLO");
-    if asks_info {
-        commands.cmd("INFO").arg("server").arg("nodes");
-    }
-    let mut results = node.connect().await?.exchange(commands).await?.into_iter();
-    let hello: HashMap<String, Value> = redis::from_redis_value(results.next().transpose()?.unwrap_or(Value::Nil))?;
+    let connection = node.connect().await?;
+    let hello = match ask(&connection, &["HELLO", "2", "WITHIDS"]).await {
+        // A server before version 0.4.
+        Err(error) if is_syntax_error(&error) => ask(&connection, &["HELLO"]).await,
+        reply => reply,
+    };
+    let hello: HashMap<String, Value> = redis::from_redis_value(hello?)?;
     let is_leader = matches!(hello.get("role"), Some(Value::BulkString(role)) if role == b"master");
     let mut answer = Answer { index, is_leader, is_info_denied: false, ids: HashSet::new() };
-    match results.next() {
-        Some(Ok(info)) => answer.ids = ids_in(&redis::from_redis_value::<String>(info)?),
-        Some(Err(error)) if is_temporary(&error) => return Err(error),
-        Some(Err(error)) => answer.is_info_denied = error.code() == Some("NOPERM"),
-        None => {}
+    if let Some(Value::BulkString(ids)) = hello.get("ids") {
+        answer.ids = String::from_utf8_lossy(ids).split(' ').map(str::to_owned).collect();
+    } else if asks_info {
+        match ask(&connection, &["INFO", "server", "nodes"]).await {
+            Ok(info) => answer.ids = ids_in(&redis::from_redis_value::<String>(info)?),
+            Err(error) if is_temporary(&error) => return Err(error),
+            Err(error) => answer.is_info_denied = error.code() == Some("NOPERM"),
+        }
     }
     Ok(answer)
+}
+
+async fn ask(connection: &Connection, words: &[&str]) -> RedisResult<Value> {
+    let mut commands = redis::pipe();
+    commands.cmd(words[0]).arg(&words[1..]);
+    connection.clone().exchange(commands).await?.pop().unwrap_or(Ok(Value::Nil))
 }
 
 /// Those of the members of a cluster, or else that of a single server.

@@ -9,7 +9,7 @@ use std::panic::AssertUnwindSafe;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Error {
-    /// Another owner held the lock until the end of the wait.
+    /// Another owner held the lock until the end of the wait. [`Locks::holders`](crate::Locks::holders) says who.
     Busy,
     /// The lock was lost before its release, so another owner may have worked at the same time.
     /// [`LockGuard::loss_reason`](crate::LockGuard::loss_reason), the log and the listener have the reason.
@@ -87,7 +87,7 @@ pub(crate) fn refuses_login(error: &RedisError) -> bool {
 }
 
 pub(crate) fn is_syntax_error(error: &RedisError) -> bool {
-    matches!(reply_of(error), ("ERR", text) if text.starts_with("syntax error"))
+    matches!(reply_of(error), ("ERR", text) if text.to_ascii_lowercase().starts_with("syntax error"))
 }
 
 /// Whether the server is too old for `QUEUE`, or the user may not use its channel.

@@ -38,7 +38,9 @@ struct Lease {
 
 impl Lease {
     fn new(claim: &Claim, granted: Moment, confirmed: Moment) -> Self {
-        let is_last = claim.longest_hold.is_some_and(|most| confirmed.since(granted) >= most.saturating_sub(claim.ttl));
+        // After a BLOCK the first lease ends well before the longest hold, because it counts from the request.
+        let reach = claim.ttl.saturating_add(confirmed.since(granted) + claim.ttl / 50);
+        let is_last = claim.longest_hold.is_some_and(|most| reach.saturating_sub(granted.since(confirmed)) >= most);
         Self { confirmed, is_last, renewal_began_in_time: false, renewal_error: None }
     }
 }
@@ -152,7 +154,7 @@ impl Hold {
     async fn renew(&self) {
         while let Some(reply) = self.next_renewal().await {
             let sent = reply.sent;
-            match reply.tokens().map_err(Error::from) {
+            match reply.tokens(&self.claim).map_err(Error::from) {
                 _ if self.until_loss().is_zero() => {}
                 Ok(Some(tokens)) if tokens == self.tokens => {
                     let next = Lease::new(&self.claim, self.granted, sent);

@@ -1,7 +1,7 @@
 //! Names an owner after the lock that encloses it, so that the server can report a deadlock. A wrong guess cannot make
 //! two holders.
 
-use crate::claim::{Claim, Target, new_owner, random_word};
+use crate::claim::{Claim, Target, new_owner, unique_part};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
@@ -12,9 +12,9 @@ const OWNER_BYTES_MAX: usize = 1024;
 /// One task can hold thousands of locks. A request is compared only with the newest ones.
 const COMPARED_MAX: usize = 32;
 
-pub(crate) fn owner_inside(enclosing: Option<&Claim>) -> String {
-    let nested = enclosing.map(|claim| format!("{}~~{}", claim.owner, random_word()));
-    nested.filter(|owner| owner.len() <= OWNER_BYTES_MAX).unwrap_or_else(new_owner)
+pub(crate) fn owner_inside(enclosing: Option<&Claim>, name: &str) -> String {
+    let nested = enclosing.map(|claim| format!("{}~~{}", claim.owner, unique_part(name)));
+    nested.filter(|owner| owner.len() <= OWNER_BYTES_MAX).unwrap_or_else(|| new_owner(name))
 }
 
 /// A held lock, and the one that the user has named as enclosing it. It ends with its guard.
@@ -56,13 +56,17 @@ pub(crate) struct Entry(Task, u64);
 impl TaskHolds {
     /// Names an owner inside the newest lock of the current task. If `target` must wait for a lock of the task, it
     /// returns that lock, and an owner for which the server reports no deadlock.
-    pub(crate) fn nest(&self, target: &Target) -> (String, Option<Entry>) {
+    pub(crate) fn nest(&self, target: &Target, name: &str) -> (String, Option<Entry>) {
         let task = Task::current();
         let newest = || self.by_task.get(&task).into_iter().flatten().rev();
         match newest().take(COMPARED_MAX).find(|(_, claim)| claim.target.excludes(target)) {
-            Some((number, _)) => (new_owner(), Some(Entry(task, *number))),
-            None => (owner_inside(newest().next().map(|(_, claim)| &**claim)), None),
+            Some((number, _)) => (new_owner(name), Some(Entry(task, *number))),
+            None => (owner_inside(newest().next().map(|(_, claim)| &**claim), name), None),
         }
+    }
+
+    pub(crate) fn has_current_task(&self) -> bool {
+        self.by_task.contains_key(&Task::current())
     }
 
     pub(crate) fn contains(&self, Entry(task, number): Entry) -> bool {

@@ -1,7 +1,8 @@
 //! [`Pipeline`]: one connection, which sends requests in their order and repeats them until a node replies.
 
+use crate::claim::Claim;
 use crate::clock::Moment;
-use crate::error::{runtime_ended, timed_out};
+use crate::error::{permanent, runtime_ended, timed_out};
 use crate::node::{Connection, Results};
 use crate::nodes::{Nodes, Visit};
 use futures_util::FutureExt;
@@ -32,12 +33,17 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// The tokens in a reply to `LOCK` or `MLOCK`; `None` if it grants nothing.
-    pub(crate) fn tokens(self) -> RedisResult<Option<Vec<u64>>> {
-        Ok(match self.result? {
-            token @ Value::Int(_) => Some(vec![redis::from_redis_value(token)?]),
-            other => redis::from_redis_value(other)?,
-        })
+    /// The tokens in a reply to `LOCK` or `MLOCK`; `None` if it grants nothing. Any other reply is an error.
+    pub(crate) fn tokens(self, claim: &Claim) -> RedisResult<Option<Vec<u64>>> {
+        let values = match self.result? {
+            Value::Nil => return Ok(None),
+            Value::Array(values) => values,
+            value => vec![value],
+        };
+        let token = |value: &Value| if let Value::Int(token) = value { u64::try_from(*token).ok() } else { None };
+        let tokens = values.iter().map(token).collect::<Option<Vec<_>>>();
+        let tokens = tokens.filter(|tokens| tokens.len() == claim.target.keys.len());
+        tokens.map(Some).ok_or_else(|| permanent("the reply of the server has no fencing token"))
     }
 }
 

@@ -53,7 +53,7 @@ async fn check_last_renewal(hold: &Hold, mut reply: Reply) -> Result<(), Error> 
         reply = hold.client.urgent.call(last_renewal(hold, None), Duration::ZERO).await;
     }
     let may_have_expired = reply.is_repeated && hold.granted.elapsed() >= hold.claim.shortest_hold;
-    match reply.tokens().map_err(Error::from) {
+    match reply.tokens(&hold.claim).map_err(Error::from) {
         Ok(tokens) if tokens.as_ref() == Some(&hold.tokens) || may_have_expired => Ok(()),
         Ok(_) | Err(Error::WrongType) => {
             // Other keys may still be held.

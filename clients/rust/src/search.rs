@@ -88,7 +88,10 @@ impl Search<'_> {
         if self.usable.is_empty() && self.refusal.is_none() {
             !self.nodes.has_contact() && self.has_probed_all(2)
         } else {
-            self.has_probed_all(1) || self.from.is_some() && self.usable.iter().any(|answer| answer.is_leader)
+            // Another address without ids may be a separate server.
+            let is_own =
+                |answer: &Answer| self.from.is_some_and(|from| from.index == answer.index || !answer.ids.is_empty());
+            self.has_probed_all(1) || self.usable.iter().any(|answer| answer.is_leader && is_own(answer))
         }
     }
 
@@ -98,7 +101,9 @@ impl Search<'_> {
 
     fn finish(self) -> RedisResult<Option<usize>> {
         let current = self.from.map(|from| from.index);
-        if let Some(best) = self.usable.iter().min_by_key(|answer| (!answer.is_leader, Some(answer.index) != current)) {
+        // The order of the list breaks a tie, so that all processes choose the same of several separate servers.
+        let rank = |answer: &&Answer| (!answer.is_leader, Some(answer.index) != current, answer.index);
+        if let Some(best) = self.usable.iter().min_by_key(rank) {
             if current.is_none() {
                 self.cluster.learn(&self.nodes.all, &self.usable)?;
             }

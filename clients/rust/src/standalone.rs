@@ -55,12 +55,12 @@ impl Lock {
         // The connection has its own.
         client.nodes.set_timeout(Duration::MAX);
         let target = Target { keys: vec![key.into()], mode: options.iter().map(ToString::to_string).collect() };
-        let claim = Arc::new(Claim { owner: new_owner(), ..Claim::new(target, ttl, None) });
+        let claim = Arc::new(Claim { owner: new_owner(""), ..Claim::new(target, ttl, None) });
         let leave = LeaveOnDrop(&client, &claim);
         loop {
             let reply = client.urgent.call(claim.lock(("BLOCK", BLOCK_TIME.as_millis())), BLOCK_TIME).await;
             let asked = reply.sent;
-            match reply.tokens() {
+            match reply.tokens(&claim) {
                 Ok(Some(tokens)) if !claim.until_renewal(asked).is_zero() => {
                     std::mem::forget(leave);
                     let scope = Scope { claim, enclosing: Weak::new() };

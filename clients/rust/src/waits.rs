@@ -6,7 +6,7 @@
 //! That hand-over costs two commits, and one with `BLOCK` only one. So the first waiter for a target asks once with
 //! `BLOCK`. If the server refuses `QUEUE`, it always does, and the others do not ask.
 
-use crate::claim::{Claim, Grant, Target, random_word};
+use crate::claim::{Claim, Grant, Target, unique_part};
 use crate::client::Shared;
 use crate::clock::Moment;
 use crate::error::{Error, refuses_queue};
@@ -39,6 +39,21 @@ struct Line {
     holds: usize,
 }
 
+/// Which requests a client serves. It only becomes stricter.
+#[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Admission {
+    #[default]
+    All,
+    Nested,
+    Nothing,
+}
+
+impl Admission {
+    fn allows(self, claim: &Claim) -> bool {
+        self == Self::All || self == Self::Nested && claim.is_nested
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Waits {
     pub(crate) channel: Arc<String>,
@@ -53,13 +68,13 @@ pub(crate) struct Waits {
     fallback_end: Option<Instant>,
     is_listening: bool,
     pub(crate) is_subscribed: bool,
-    pub(crate) is_closed: bool,
+    pub(crate) admission: Admission,
     last_id: WaiterId,
 }
 
 impl Waits {
     pub(crate) fn new() -> Self {
-        Self { channel: format!("holdfast_queue:{}{}", random_word(), random_word()).into(), ..Self::default() }
+        Self { channel: format!("holdfast_queue:{}", unique_part("")).into(), ..Self::default() }
     }
 
     /// The caller must end the wait with [`Waits::admit`] or [`Waits::leave`], also after its outcome. The new waiter
@@ -71,7 +86,7 @@ impl Waits {
         outcome: oneshot::Sender<Outcome>,
         aged: Option<WaiterId>,
     ) -> Result<WaiterId, Error> {
-        if self.is_closed {
+        if !self.admission.allows(&claim) {
             return Err(Error::closed());
         }
         let has_asked = aged.is_some();
@@ -122,10 +137,11 @@ impl Waits {
         self.send_backlog(client);
     }
 
-    /// Ends all waits, and refuses new ones.
-    pub(crate) fn close(&mut self, client: &Arc<Shared>) {
-        self.is_closed = true;
-        while let Some((&id, _)) = self.waiters.last_key_value() {
+    /// Ends the waits that `admission` does not allow, and refuses new ones of that kind.
+    pub(crate) fn restrict(&mut self, client: &Arc<Shared>, admission: Admission) {
+        self.admission = self.admission.max(admission);
+        let refused = self.waiters.iter().rev().filter(|(_, waiter)| !self.admission.allows(&waiter.claim));
+        for id in refused.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.leave(client, id);
         }
     }
@@ -268,7 +284,7 @@ impl Waits {
             unreachable!("a waiter asks until the reply")
         };
         let (sent, is_late) = (reply.sent, waiter.claim.until_renewal(reply.sent).is_zero());
-        let tokens = reply.tokens();
+        let tokens = reply.tokens(&waiter.claim);
         waiter.was_refused = matches!(tokens, Ok(None));
         self.request_ended(method, via);
         match (tokens, method) {
