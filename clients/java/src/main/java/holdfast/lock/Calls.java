@@ -68,7 +68,7 @@ final class Calls {
         Owner owner = options.companion == null ? null : options.companion.lease.request.owner();
         boolean mayShare = candidate == null && style != Request.Style.ASYNC && position.conflict() == null;
         if (owner == null || !mayShare || !owner.admit(session.nodes, target.keys())) {
-            String id = candidate == null ? position.newOwner() : candidate + "/" + Claim.newOwner();
+            String id = candidate == null ? position.newOwner(options.name) : candidate + "/" + OwnerIds.create("");
             owner = new Owner(id, session.nodes, mayShare ? Thread.currentThread() : null, target.keys());
         }
         Thread thread = style == Request.Style.SCOPED ? Thread.currentThread() : null;
@@ -79,7 +79,7 @@ final class Calls {
             session.reports.event(LockEvent.Kind.REFUSED, request, began, deadlock);
             throw deadlock;
         }
-        Waiter waiter = new Waiter(session, request, position.conflict());
+        Waiter waiter = new Waiter(session, request, position);
         session.loop.execute(() -> session.waits.add(waiter));
         return waiter;
     }

@@ -31,7 +31,9 @@ final class Lease {
         this.request = request;
         this.claim = request.claim();
         this.tokens = List.of(grant.values().toArray(Long[]::new));
-        this.term = new Term(grant.sent(), claim.ttlMillis(), !request.options().renews());
+        // After a BLOCK the lease ends well before the longest hold, because it counts from the request.
+        long reachMillis = claim.ttlMillis() - Math.max(0, grant.sent().elapsedMillis() - claim.ttlMillis() / 50);
+        this.term = new Term(grant.sent(), claim.ttlMillis(), request.options().atMostMillis <= reachMillis);
     }
 
     boolean isHeld() {

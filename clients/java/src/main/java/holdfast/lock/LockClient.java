@@ -223,7 +223,8 @@ public final class LockClient implements AutoCloseable {
 
     /**
      * Shuts down gracefully. Waits and new requests fail with {@link LockException.Closed}, while the open holds are
-     * renewed until they end. Then, at the limit, or at an interrupt, this {@linkplain #close closes} the client.
+     * renewed until they end. Then, at the limit, or at an interrupt, this {@linkplain #close closes} the client. A
+     * request inside an open hold is still served, so that the work of that hold can finish.
      *
      * @return whether all holds had ended
      */

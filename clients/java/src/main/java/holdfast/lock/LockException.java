@@ -12,13 +12,17 @@ public sealed class LockException extends RuntimeException {
         super(message, cause);
     }
 
-    /** Another owner held the lock until the end of the wait. */
+    /** Another owner held the lock until the end of the wait. The message names it, if the user may see that. */
     public static final class Busy extends LockException {
         private static final long serialVersionUID = 1;
 
         /** For a request for {@code keys}. */
         public Busy(List<String> keys) {
             super("the lock " + keys + " is busy", null);
+        }
+
+        Busy(List<String> keys, String holder) {
+            super("the lock " + keys + " is busy: " + holder, null);
         }
     }
 

@@ -92,7 +92,10 @@ public final class LockOptions {
         return with(draft -> draft.atLeastMillis = millis("the shortest hold", shortest, 0));
     }
 
-    /** Sets a name for {@link LockEvent#name}. Unlike a key, it can be the tag of a metric. */
+    /**
+     * Says which code asks for the lock. The first 64 bytes become the end of the owner, which the dashboard shows,
+     * except in an election. The name is also {@link LockEvent#name}: unlike a key, it can be the tag of a metric.
+     */
     public LockOptions named(String label) {
         return with(draft -> draft.name = Objects.requireNonNull(label));
     }

@@ -17,9 +17,10 @@ final class Nesting {
      * @param isCertain no other thread will release {@code conflict}
      */
     record Position(Lease innermost, Lease conflict, boolean isCertain) {
-        /** The name lets the server report a deadlock between processes. A guess must not cause such a report. */
-        String newOwner() {
-            return innermost == null || conflict != null ? Claim.newOwner() : innermost.claim.nestedOwner();
+        /** A nested owner lets the server report a deadlock between processes. A guess must not cause that. */
+        String newOwner(String name) {
+            boolean isNested = innermost != null && conflict == null;
+            return isNested ? OwnerIds.inside(innermost.claim.owner(), name) : OwnerIds.create(name);
         }
     }
 

@@ -1,5 +1,6 @@
 package holdfast.lock;
 
+import io.lettuce.core.api.StatefulConnection;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -24,7 +25,7 @@ final class Probes {
     private Answer home;
     private boolean mayReadInfo = true;
 
-    /** A leader serves through this node. {@code ids} is empty if the user may not read them. */
+    /** A leader serves through this node. {@code ids} is empty if they are unknown. */
     record Answer(Node node, boolean leads, Set<String> ids) {
         boolean contradicts(Answer other) {
             return !ids.isEmpty() && !other.ids.isEmpty() && Collections.disjoint(ids, other.ids);
@@ -47,17 +48,44 @@ final class Probes {
                 action.accept(null, failure);
                 return;
             }
-            var hello = Commands.of(List.of("HELLO"));
-            var info = Commands.of(List.of("INFO", "server", "nodes"));
-            var replied = Commands.dispatch(connection, mayReadInfo ? List.of(hello, info) : List.of(hello));
-            loop.within(timeoutMillis, replied, (unused, error) -> {
-                boolean hasFailed = Errors.isTemporary(error) || Errors.refusesLogin(error);
-                mayReadInfo &= !Errors.isReply(Commands.errorOf(info), "NOPERM");
-                Answer answer = hasFailed ? null : new Answer(node, !valuesOf(hello).contains("replica"), ids(info));
+            BiConsumer<Answer, Throwable> finish = (answer, error) -> {
                 connections.close(connection);
-                action.accept(answer, hasFailed ? error : null);
+                action.accept(answer, error);
+            };
+            var hello = Commands.of(List.of("HELLO", 2, "WITHIDS"));
+            loop.within(timeoutMillis, Commands.dispatch(connection, List.of(hello)), (unused, error) -> {
+                if (error == null) {
+                    List<Object> values = valuesOf(hello);
+                    int at = values.indexOf("ids");
+                    List<String> ids = at < 0 ? List.of() : List.of(String.valueOf(values.get(at + 1)).split(" "));
+                    finish.accept(new Answer(node, !values.contains("replica"), Set.copyOf(ids)), null);
+                } else if (hasFailed(error)) {
+                    finish.accept(null, error);
+                } else {
+                    askOldServer(node, connection, timeoutMillis, finish);
+                }
             });
         });
+    }
+
+    /** Before version 0.4, only INFO has the ids. */
+    private void askOldServer(Node node, StatefulConnection<String, String> connection, long timeoutMillis,
+            BiConsumer<Answer, Throwable> action) {
+        var hello = Commands.of(List.of("HELLO"));
+        var info = Commands.of(List.of("INFO", "server", "nodes"));
+        var replied = Commands.dispatch(connection, mayReadInfo ? List.of(hello, info) : List.of(hello));
+        loop.within(timeoutMillis, replied, (unused, error) -> {
+            mayReadInfo &= !Errors.isReply(Commands.errorOf(info), "NOPERM");
+            if (hasFailed(error)) {
+                action.accept(null, error);
+            } else {
+                action.accept(new Answer(node, !valuesOf(hello).contains("replica"), ids(info)), null);
+            }
+        });
+    }
+
+    private static boolean hasFailed(Throwable error) {
+        return Errors.isTemporary(error) || Errors.refusesLogin(error);
     }
 
     void trust(Answer answer) {

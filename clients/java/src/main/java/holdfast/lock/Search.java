@@ -20,7 +20,7 @@ final class Search {
     private final List<Node> all;
     /** Null in the first search. */
     private final Node current;
-    /** Of usable nodes, the fastest first. */
+    /** Of usable nodes. */
     private final List<Probes.Answer> answers = new ArrayList<>();
     /** For each node that has answered or failed, how often it has failed. */
     private final Map<Node, Integer> failures = new HashMap<>();
@@ -67,7 +67,8 @@ final class Search {
         answers.add(answer);
         if (current == null && other.isPresent()) {
             nodes.giveUp(new LockException(other.get().describeContradiction(answer), null));
-        } else if (current != null && answer.leads()) {
+        } else if (current != null && answer.leads() && (answer.node() == current || !answer.ids().isEmpty())) {
+            // Another address without ids may be a separate server.
             decide();
         } else if (answers.size() == 1) {
             loop.after(nodes.timeouts.patienceMillis(), this::decide);
@@ -92,8 +93,10 @@ final class Search {
             return;
         }
         if (!answers.isEmpty()) {
-            Probes.Answer best = Collections.max(answers,
-                    Comparator.comparing(Probes.Answer::leads).thenComparing(answer -> answer.node() == current));
+            // The order of the list breaks a tie, so that all processes choose the same of several separate servers.
+            Probes.Answer best = Collections.max(answers, Comparator.comparing(Probes.Answer::leads)
+                    .thenComparing(answer -> answer.node() == current)
+                    .thenComparing(answer -> -all.indexOf(answer.node())));
             probes.trust(best);
             answers.forEach(probes::admit);
             nodes.choose(best.node());

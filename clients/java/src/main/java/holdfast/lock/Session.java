@@ -69,7 +69,7 @@ final class Session {
     boolean drain(long limitMillis) {
         try {
             loop.call(() -> {
-                waits.close();
+                waits.drain();
                 return leases.awaitEnd().copy().completeOnTimeout(null, limitMillis, TimeUnit.MILLISECONDS);
             }).get();
         } catch (InterruptedException interrupted) {

@@ -12,7 +12,7 @@ final class Subscriber implements Nodes.User {
     /** The subscription outlasts the waits, so that a key that is often busy does not cost a connection each time. */
     private static final long LINGER_MILLIS = 10_000;
 
-    final String channel = "holdfast_queue:" + Claim.randomWord();
+    final String channel = "holdfast_queue:" + OwnerIds.randomWord();
 
     private final Loop loop;
     private final Nodes nodes;

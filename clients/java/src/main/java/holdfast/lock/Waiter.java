@@ -28,6 +28,9 @@ final class Waiter {
     private final Waits waits;
     /** A hold of the same key that may enclose this request, or null. */
     private final Lease guessed;
+    /** The innermost hold that encloses this request, or null. */
+    private final Lease enclosing;
+    private List<Sightings.Sighting> sightings = List.of();
     private Future<?> limit;
     private Future<?> repetition;
     private Future<?> suspicion;
@@ -48,12 +51,14 @@ final class Waiter {
     /** How a request waits. POLL is the shortest BLOCK, which keeps the place. */
     private enum Method { TRY, QUEUE, BLOCK, POLL }
 
-    Waiter(Session session, Request request, Lease guessed) {
+    Waiter(Session session, Request request, Nesting.Position position) {
         this.session = session;
         this.loop = session.loop;
         this.waits = session.waits;
         this.request = request;
-        this.guessed = guessed;
+        this.guessed = position.conflict();
+        Hold companion = request.options().companion;
+        this.enclosing = position.innermost() == null && companion != null ? companion.lease : position.innermost();
         this.claim = request.claim();
         this.refusesDeadlock = request.refusesDeadlock();
     }
@@ -64,7 +69,10 @@ final class Waiter {
             limit = loop.after(ATTEMPT_MILLIS, () -> fail(session.nodes.unavailable()));
         } else if (waitMillis != LockOptions.UNLIMITED) {
             long graceMillis = GRACE_MILLIS - (session.nodes.areStarting() ? 0 : waitMillis);
-            limit = loop.after(request.millisUntilLimit(), () -> timeOut(graceMillis));
+            limit = loop.after(request.millisUntilLimit() - Math.min(Sightings.LEAD_MILLIS, waitMillis / 2), () -> {
+                sightings = wasRefused ? waits.sightings.of(claim) : sightings;
+                limit = loop.after(request.millisUntilLimit(), () -> timeOut(graceMillis));
+            });
         }
         if (guessed != null) {
             suspicion = loop.after(Math.min(GUESS_WARNING_MILLIS, claim.ttlMillis()), this::suspectDeadlock);
@@ -104,6 +112,10 @@ final class Waiter {
     /** Whether no message and no reply will announce its turn. */
     boolean lacksPlace() {
         return pending == null && (waits.isFallingBack() || !wasRefused);
+    }
+
+    boolean isInsideHold() {
+        return enclosing != null && enclosing.isHeld() && request.style() != Request.Style.CAMPAIGN;
     }
 
     boolean hasWaitedLong() {
@@ -155,9 +167,7 @@ final class Waiter {
         if (hasBlocked || !waits.isFirst(this) || session.leases.holds(claim.target())) {
             return false;
         }
-        // The lease counts from the start of the BLOCK, and no renewal makes up for that in a fixed one.
-        long ofLease = claim.ttlMillis() / (request.options().renews() ? 4 : 20);
-        long millis = Math.min(Math.min(Waits.BLOCK_MILLIS, ofLease), request.millisUntilLimit() / 2);
+        long millis = Math.min(Math.min(Waits.BLOCK_MILLIS, claim.ttlMillis() / 4), request.millisUntilLimit() / 2);
         Pipeline spare = waits.spare();
         if (spare == null || millis < MIN_BLOCK_MILLIS) {
             return false;
@@ -191,6 +201,8 @@ final class Waiter {
             fail(Errors.classify(reply.error()));
         } else if (wasRefused) {
             waitAgain();
+        } else if (!claim.isGrantedBy(reply.values())) {
+            fail(new LockException("the reply of the server has no fencing token: " + reply.values(), null));
         } else if (claim.millisUntilRenewal(reply.sent()) <= 0) {
             // Little of the lease may be left. The next request renews it.
             ask(waits.urgent);
@@ -229,7 +241,7 @@ final class Waiter {
         if (isEnclosed()) {
             failIfEnclosed();
         } else if (wasRefused || waits.isFallingBack()) {
-            fail(nodes.areFailing() ? nodes.unavailable() : new LockException.Busy(claim.keys()));
+            fail(nodes.areFailing() ? nodes.unavailable() : Sightings.busy(claim, sightings));
         } else if (graceMillis > 0 && request.began().monotonicMillis() < ATTEMPT_MILLIS) {
             long rest = graceMillis - (nodes.areStarting() ? 0 : GRACE_STEP_MILLIS);
             limit = loop.after(GRACE_STEP_MILLIS, () -> timeOut(rest));

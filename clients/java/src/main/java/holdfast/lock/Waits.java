@@ -34,6 +34,7 @@ final class Waits {
     final Pipeline urgent;
     final Pipeline ordinary;
     final Subscriber subscriber;
+    final Sightings sightings;
 
     private final Loop loop;
     private final List<Pipeline> spares;
@@ -48,6 +49,7 @@ final class Waits {
     private int asking;
     private Moment fellBack;
     private boolean isSweeping;
+    private boolean isDraining;
     private boolean isClosed;
 
     Waits(Loop loop, Nodes nodes) {
@@ -55,12 +57,13 @@ final class Waits {
         this.urgent = new Pipeline(loop, nodes);
         this.ordinary = new Pipeline(loop, nodes);
         this.subscriber = new Subscriber(loop, nodes, this);
+        this.sightings = new Sightings(loop, ordinary);
         this.spares = Stream.generate(() -> new Pipeline(loop, nodes)).limit(MAX_BLOCKED).toList();
     }
 
     void add(Waiter waiter) {
         byOwner.put(waiter.claim.owner(), waiter);
-        if (isClosed) {
+        if (isClosed || isDraining && !waiter.isInsideHold()) {
             waiter.fail(new LockException.Closed());
             return;
         }
@@ -181,6 +184,15 @@ final class Waits {
 
     void failAll(Supplier<LockException> error) {
         List.copyOf(byOwner.values()).forEach(waiter -> waiter.fail(error.get()));
+    }
+
+    /** Ends and refuses all waits, except those of the work of an open hold. */
+    void drain() {
+        isDraining = true;
+        List<Waiter> refused = byOwner.values().stream().filter(waiter -> !waiter.isInsideHold()).toList();
+        // So that the end of one does not send the request of the next.
+        refused.forEach(backlog::remove);
+        refused.forEach(waiter -> waiter.fail(new LockException.Closed()));
     }
 
     void close() {
