@@ -26,8 +26,9 @@ def milliseconds(seconds):
     return -1 if seconds is None else round(1000 * seconds)
 
 
-def hold_options(most_s=None, least_s=None):
-    return [f"{name}={milliseconds(value)}" for name, value in (("most", most_s), ("least", least_s)) if value]
+def hold_options(most_s=None, least_s=None, name=None):
+    options = {"most": most_s and milliseconds(most_s), "least": least_s and milliseconds(least_s), "name": name}
+    return [f"{option}={value}" for option, value in options.items() if value]
 
 
 class Task:
@@ -51,7 +52,8 @@ class Task:
         return words[len(start):]
 
     def held(self):
-        tokens, self.owner = self.expect("held")
+        tokens, *owner = self.expect("held")
+        self.owner = " ".join(owner)
         self.tokens = [int(token) for token in tokens.split(",")]
         self.token = self.tokens[0]
         return self

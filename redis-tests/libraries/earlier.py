@@ -1,12 +1,21 @@
-"""What a user of the first release with libraries has: its sources, its README programs, and its ACL line."""
+"""What users of earlier releases have: the sources and README programs of the last one, and the first ACL line."""
 
 import re
 import subprocess
 
 from lib import ROOT, releases
 
-RELEASE = "0.2.0"
+RELEASE = "0.3.0"
+# The libraries need nothing that these servers lack.
+SERVERS = ("0.2.0", RELEASE)
+# The ACL line in the manual of 0.2.0.
 RIGHTS = ["&holdfast_queue:*", "+lock", "+unlock", "+mlock", "+munlock", "+lockwatch", "+subscribe", "+ping", "+select"]
+LOGIN = "app:secret@"
+
+
+def add_user(server, keys="*"):
+    """Creates the user of LOGIN, with RIGHTS."""
+    server.ask("ACL", "SETUSER", "app", "on", ">secret", f"~{keys}", *RIGHTS)
 
 
 def sources(home):

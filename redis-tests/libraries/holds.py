@@ -1,5 +1,6 @@
 """The life of a hold, and what a library tells about it. Each scenario gets a `Stage`."""
 
+import re
 import signal
 import time
 
@@ -57,6 +58,46 @@ def longest_hold_ends_the_renewals(stage):
     (hold,) = map(fields, stage.ask("LOCKS", "HISTORY", "MATCH", key))
     assert hold["held-ms"] < 1000 * (most_s + 0.9), hold
     task.loses("longest_hold")
+
+
+def longest_hold_lasts_as_long_after_a_wait(stage):
+    """The grant comes near the end of the short BLOCK. The signal is due a tenth of the lease before the end."""
+    key = stage.key()
+    for wait_s in (0.1, 0.8):  # the first one also opens the connection for BLOCK
+        stage.take(key)
+        task = stage.enqueue(key, most_s=4)
+        time.sleep(wait_s)
+        released_at = time.monotonic()
+        stage.ask("UNLOCK", key, "other")
+        task.held().loses("longest_hold")
+        assert task.lost_at - released_at > 3.5, f"lost after {task.lost_at - released_at:.2f} s"
+
+
+def owner_ends_with_the_name_of_the_request(stage):
+    key, inner_key, driver = stage.key(), stage.key(), stage.driver
+    stage.take(key)
+    outer = stage.enqueue(key, name="Checkout.pay")
+    stage.ask("UNLOCK", key, "other")
+    assert re.fullmatch(rf"\S+:{driver.process.pid}:\w+ Checkout\.pay", outer.held().owner), outer.owner
+    assert stage.state(key)["owner"].decode() == outer.owner
+    # The limit of 64 bytes falls inside a character.
+    inner = driver.lock(inner_key, inside=outer, name="x" + 40 * "é").held()
+    owner = stage.state(inner_key)["owner"].decode()
+    assert re.fullmatch(rf"{re.escape(outer.owner)}~~\w+ xé{{31}}", owner), owner
+    inner.release()
+    outer.release()
+
+
+def busy_error_names_the_holder_after_a_wait(stage):
+    free, key, driver = stage.key(), stage.key(), stage.driver
+    holder = driver.lock(key, name="restock").held()
+    assert "held by" not in driver.lock(key, wait_s=0).fails("busy")
+    pattern = re.compile(rf"{re.escape(key)} is held by {re.escape(holder.owner)}, for (\d+\.\d) s")
+    # On a busy machine, the answer can come after the limit.
+    found = wait_until("the error names the holder",
+                       lambda: pattern.search(driver.lock(free, key, wait_s=1).fails("busy")))
+    assert 0.9 <= float(found[1]) < 2 * LIMIT_S
+    holder.release()
 
 
 def scoped_call_releases_after_work_that_fails(stage):
@@ -119,6 +160,30 @@ def drain_renews_the_holds_and_refuses_requests(stage):
     holder.release()
     drain.expect("drained", "true")
     stage.take(key)
+
+
+def drain_serves_requests_from_inside_a_hold(stage):
+    order, stock, driver = stage.key(), stage.key(), stage.start()
+    job = driver.lock(order).held()
+    stage.take(stock)
+    waiting, unrelated = stage.enqueue(stock, driver, inside=job), stage.enqueue(stock, driver)
+    drain = driver.begin("drain", 600_000)
+    unrelated.expect("error")
+    stage.ask("UNLOCK", stock, "other")
+    waiting.held().release()
+    driver.lock(stage.key(), inside=job).held().release()
+    assert drain.is_quiet()
+    job.release()
+    drain.expect("drained", "true")
+
+
+def close_ends_a_wait_inside_a_hold(stage):
+    key, driver = stage.key(), stage.start()
+    stage.take(key)
+    waiting = stage.enqueue(key, driver, inside=driver.lock(stage.key()).held())
+    driver.begin("drain", 100).expect("drained", "false")
+    waiting.expect("error")
+    stage.wait_for_waiters(key, 0)
 
 
 def release_after_the_end_of_the_client_reaches_the_server(stage):
@@ -207,7 +272,9 @@ QUICK = [shortest_hold_outlasts_the_release, shortest_hold_does_not_take_a_lost_
          scoped_call_releases_after_work_that_fails, scoped_call_reports_a_loss, lists_the_holders]
 SHORT = [*QUICK, longest_hold_shortens_the_lease, guessed_deadlock_waits_for_the_release,
          drain_renews_the_holds_and_refuses_requests, listener_and_log_tell_what_happens,
-         first_waiter_gets_the_lock_with_the_release]
+         first_waiter_gets_the_lock_with_the_release, drain_serves_requests_from_inside_a_hold,
+         owner_ends_with_the_name_of_the_request, busy_error_names_the_holder_after_a_wait]
 ALL = [*SHORT, shortest_hold_ends_as_a_release, longest_hold_ends_the_renewals, prefix_applies_to_each_key,
        guessed_deadlock_fails_at_its_limit_or_after_a_lease, release_after_the_end_of_the_client_reaches_the_server,
-       frozen_process_learns_that_it_was_blocked, first_waiter_keeps_its_place_after_the_block]
+       frozen_process_learns_that_it_was_blocked, first_waiter_keeps_its_place_after_the_block,
+       longest_hold_lasts_as_long_after_a_wait, close_ends_a_wait_inside_a_hold]

@@ -38,7 +38,7 @@ class Suite:
 
     GROUPS = ("contract", "holds", "urls", "nodes", "faults", "short_leases", "together", "own_tests", "stock",
               "setups", "clients", "agent", "old_server", "old_programs", "old_libraries", "installs", "versions")
-    SHORT_GROUPS = ("contract", "holds", "urls", "faults", "own_tests")
+    SHORT_GROUPS = ("contract", "holds", "urls", "nodes", "faults", "own_tests", "setups")
 
     def __init__(self, client, arguments):
         self.client, self.is_short, self.word = client, arguments.short, arguments.scenario
@@ -114,7 +114,7 @@ class Suite:
             self.client.side_by_side(lambda library: table.play(library, self.client.check), self.libraries, 8)
 
     def nodes(self):
-        self.play_alone(choice.ALL, at_once=2)
+        self.play_alone([choice.refuses_servers_that_share_no_locks] if self.is_short else choice.ALL, at_once=2)
 
     def short_leases(self):
         for fault in faults.MINORITIES:
@@ -127,7 +127,7 @@ class Suite:
                 self.strike(fault, fault.line_up(cluster), "URLs")
 
     def setups(self):
-        self.play_alone(setups.ALL, at_once=8)
+        self.play_alone([setups.only_tokens_grant_a_lock] if self.is_short else setups.ALL, at_once=8)
 
     def clients(self):
         """With a Redis client of the user, in its default settings."""
@@ -147,12 +147,14 @@ class Suite:
                 self.strike(fault, fault.line_up(cluster), "agent", "client", entrances=[agent])
 
     def old_server(self):
-        with started(binaries=3 * [releases.program(earlier.RELEASE)]) as cluster:
-            nodes, title = faults.FROZEN_LEADER.line_up(cluster), f"nodes and rights of {earlier.RELEASE}"
-            nodes[0].ask("ACL", "SETUSER", "app", "on", ">secret", "~*", *earlier.RIGHTS)
-            scenarios = [each for each in contract.QUICK + holds.QUICK if each is not holds.lists_the_holders]
-            self.play_all(scenarios, nodes, title, login="app:secret@")
-            self.strike(faults.FROZEN_LEADER, nodes, title, login="app:secret@")
+        self.play_alone(choice.WITH_OLD_SERVERS, at_once=2)
+        for release in earlier.SERVERS:
+            with started(binaries=3 * [releases.program(release)]) as cluster:
+                nodes, title = faults.FROZEN_LEADER.line_up(cluster), f"nodes of {release}, the first ACL line"
+                earlier.add_user(nodes[0])
+                scenarios = [each for each in contract.QUICK + holds.QUICK if each is not holds.lists_the_holders]
+                self.play_all(scenarios, nodes, title, login=earlier.LOGIN)
+                self.strike(faults.FROZEN_LEADER, nodes, title, login=earlier.LOGIN)
         with Server(binary=releases.program("0.1.2")) as server:
             self.play_all([*contract.BASIC, holds.shortest_hold_outlasts_the_release], [server], "server 0.1.2")
         with Server("--cluster-feature-level-max", 2) as server:
@@ -167,10 +169,15 @@ class Suite:
     def old_libraries(self):
         old = self.build_old("old_libraries")
         self.share_one_key(f"the libraries of {earlier.RELEASE} and of this version", [*self.libraries, *old])
+        with started() as cluster:
+            self.using(old).play_all(contract.QUICK + holds.QUICK, cluster.nodes, f"library of {earlier.RELEASE}")
 
     def old_programs(self):
+        old, scenarios = self.using(self.build_old("old_drivers")), contract.SHORT + holds.QUICK
+        with Server(binary=releases.program(earlier.RELEASE)) as server:
+            old.play_all(scenarios, [server], f"driver and server of {earlier.RELEASE}")
         with Server() as server:
-            self.using(self.build_old("old_drivers")).play_all(contract.SHORT, [server], f"driver of {earlier.RELEASE}")
+            old.play_all(scenarios, [server], f"driver of {earlier.RELEASE}")
             for name, language in self.packages.items():
                 with self.client.check(f"{name}: the program in the README of {earlier.RELEASE}"):
                     code = earlier.readme_program(earlier.sources(self.client.home), name, urls([server]))

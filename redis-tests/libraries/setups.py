@@ -9,8 +9,8 @@ import earlier
 from lib import ROOT
 from lib.processes import free_port
 from lib.server import Server
-from lib.waiting import LIMIT_S
-from stage import Stage, urls
+from lib.waiting import LIMIT_S, wait_until
+from stage import Stage, fields, urls
 
 
 def logs_in_with_tls_and_selects_the_database(library):
@@ -56,6 +56,30 @@ def reports_a_wrong_or_missing_server(library):
         driver.finish()
 
 
+def only_tokens_grant_a_lock(library):
+    """On this server, LOCK replies with OK, and MLOCK with an array of strings and nils."""
+    renames = [word for names in (("LOCK", "L"), ("MLOCK", "ML"), ("MSET", "LOCK"), ("MGET", "MLOCK"))
+               for word in ("--rename-command", *names)]
+    with Server(*renames) as server, Stage(library, [server]) as stage:
+        for keys in (["job"], ["job", "another"]):
+            kind, *_ = stage.driver.lock(*keys, wait_s=0).expect("error")
+            assert kind != "busy"
+            assert server.ask("TYPE", "job") == b"string"
+
+
+def asks_only_once_for_holders_that_it_may_not_see(library):
+    with Server() as server, Stage(library, [server], login=earlier.LOGIN) as stage:
+        def denials():
+            return sum(row["count"] for row in map(fields, server.ask("ACL", "LOG")) if row["object"] == b"locks|get")
+
+        earlier.add_user(server)
+        stage.take("job")
+        wait_until("it has asked",
+                   lambda: "held by" not in stage.driver.lock("job", wait_s=1).fails("busy") and denials())
+        stage.driver.lock("job", wait_s=1).fails("busy")
+        assert denials() == 1 and not stage.driver.log, stage.driver.log
+
+
 def signals_a_frozen_server_before_the_lease_ends(library):
     with Server() as server, Stage(library, [server]) as stage:
         task = stage.driver.lock("job", ttl_s=20).held()
@@ -70,7 +94,7 @@ def signals_a_frozen_server_before_the_lease_ends(library):
 
 def names_a_missing_right_as_the_reason(library):
     with Server() as server, Stage(library, [server], login="app:secret@") as stage:
-        server.ask("ACL", "SETUSER", "app", "on", ">secret", "~job", *earlier.RIGHTS)
+        earlier.add_user(server, "job")
         task = stage.driver.lock("job", ttl_s=contract.TTL_S).held()
         stage.driver.begin("holders", "job").fails("denied")
         server.ask("ACL", "SETUSER", "app", "+locks|get", "-lock")
@@ -121,4 +145,5 @@ def reports_a_failed_release_and_repeats_it(library):
 ALL = [logs_in_with_tls_and_selects_the_database, reports_missing_rights, waits_without_the_right_to_subscribe,
        reports_a_wrong_or_missing_server, signals_a_frozen_server_before_the_lease_ends,
        reports_a_failed_release_and_repeats_it, names_a_missing_right_as_the_reason, is_silent_while_all_is_well,
-       returns_at_its_limit_from_a_frozen_server, scoped_call_returns_its_result_after_a_failed_release]
+       returns_at_its_limit_from_a_frozen_server, scoped_call_returns_its_result_after_a_failed_release,
+       only_tokens_grant_a_lock, asks_only_once_for_holders_that_it_may_not_see]

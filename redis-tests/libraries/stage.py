@@ -18,11 +18,14 @@ class Library:
         self.url_forms = getattr(language, "URL_FORMS", {"unix"})
         self.guesses = getattr(language, "GUESSES", "scoped")
         self.scenarios = getattr(language, "SCENARIOS", None)
+        self.omitted = getattr(language, "OMITTED", ())
         self.no_failover = getattr(language, "NO_FAILOVER", {})
 
     def plays(self, scenario):
         if self.scenarios:
             return scenario.__name__ in self.scenarios
+        if scenario.__name__ in self.omitted:
+            return False
         return bool(self.guesses) or not scenario.__name__.startswith("guessed_")
 
 

@@ -8,7 +8,8 @@ from lib.packages import SOURCES, packages
 
 DRIVER = Path("redis-tests/libraries/drivers/node/driver.mjs")
 PEERS = {"redis": "6.4.0", "ioredis": "6.2.0"}
-OLDEST = "5.0.0"
+# The range of the peers in package.json.
+OLDEST, NEWEST = "5.0.0", "6"
 NO_FAILOVER = {
     (f"node (redis {OLDEST})", "sentinel"): "this client has no duplicates, so only the first waiter has a place",
     (f"node (redis {OLDEST})", "cluster"): "this client looks for a new leader only after MOVED",
@@ -40,7 +41,7 @@ def installs(folder, _git_url):
 
 def versions(_folder):
     for peer in PEERS:
-        for version in (OLDEST, "latest"):
+        for version in (OLDEST, NEWEST):
             yield f"{peer} {version}", command(packages.node_project(f"{peer}@{version}"), peer)
 
 

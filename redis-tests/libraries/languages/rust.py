@@ -11,6 +11,8 @@ HOWS = ("urls", "client", "sentinel")
 URL_FORMS = {"unix", "unix?db", "valkey"}
 # A guard can move to another task, so a request without `inside` only gets a warning.
 GUESSES = None
+# `Error::Busy` has no fields.
+OMITTED = {"busy_error_names_the_holder_after_a_wait", "asks_only_once_for_holders_that_it_may_not_see"}
 # The newest one is that of Cargo.lock.
 OLDEST_CLIENT = "=1.0.0"
 CRATE = SOURCES / "rust"

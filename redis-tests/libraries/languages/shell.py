@@ -12,7 +12,8 @@ SCENARIOS = {
     "shortest_hold_outlasts_the_release", "shortest_hold_ends_as_a_release",
     "first_waiter_gets_the_lock_with_the_release", "logs_in_with_tls_and_selects_the_database",
     "keeps_its_login_at_the_next_node", "moves_on_after_a_refused_login", "refuses_servers_that_share_no_locks",
-    "never_moves_to_a_separate_server", "keeps_short_leases",
+    "never_moves_to_a_separate_server", "keeps_short_leases", "only_tokens_grant_a_lock",
+    "takes_the_first_of_servers_that_it_cannot_compare",
 }
 
 

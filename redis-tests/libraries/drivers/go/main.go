@@ -145,10 +145,13 @@ func options(ttl, wait, mode string, holds ...string) []holdfast.Option {
 		options = append(options, holdfast.Limit(must(strconv.Atoi(mode))))
 	}
 	for _, word := range holds {
-		if name, value, _ := strings.Cut(word, "="); name == "most" {
+		switch option, value, _ := strings.Cut(word, "="); option {
+		case "most":
 			options = append(options, holdfast.HoldAtMost(millis(value)))
-		} else {
+		case "least":
 			options = append(options, holdfast.HoldAtLeast(millis(value)))
+		case "name":
+			options = append(options, holdfast.Name(value))
 		}
 	}
 	return options

@@ -13,6 +13,7 @@ import io.lettuce.core.cluster.RedisClusterClient;
 import java.io.BufferedReader;
 import java.io.File;
 import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -55,7 +56,7 @@ final class Driver {
         });
         Driver driver = new Driver(arguments[0], arguments[1]);
         System.out.println("- ready");
-        new BufferedReader(new InputStreamReader(System.in)).lines().forEach(driver::run);
+        new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8)).lines().forEach(driver::run);
     }
 
     private LockClient connect(String addresses) {
@@ -123,6 +124,7 @@ final class Driver {
         for (String word : words) {
             options = word.startsWith("most=") ? options.holdAtMost(millis(word.split("=")[1])) : options;
             options = word.startsWith("least=") ? options.holdAtLeast(millis(word.split("=")[1])) : options;
+            options = word.startsWith("name=") ? options.named(word.split("=")[1]) : options;
         }
         options = words[4].matches("-1|skip") ? options : options.waitAtMost(millis(words[4]));
         return (parent.equals("-") ? options : options.inside(holds.get(parent))).ttl(millis(words[3]));

@@ -40,11 +40,11 @@ function newLocks(servers) {
 /** Registers a task, and returns the options of its request. */
 function begin(id, ttlMs, waitMs = '-1', named = []) {
     const wait = new AbortController();
-    const { most, least } = Object.fromEntries(named.map((word) => word.split('=')));
+    const { most, least, name } = Object.fromEntries(named.map((word) => word.split('=')));
     tasks.set(id, { wait });
     return {
         ttlMs: +ttlMs, waitMs: waitMs >= 0 ? +waitMs : undefined, signal: wait.signal,
-        holdAtMostMs: most && +most, holdAtLeastMs: least && +least,
+        holdAtMostMs: most && +most, holdAtLeastMs: least && +least, name,
     };
 }
 

@@ -82,8 +82,8 @@ def request_of(command, _name, keys, ttl_ms, *rest):
     options = {"ttl": int(ttl_ms) / 1000}
     if command == "campaign":
         return locks.campaign(keys, rest[0], **options)
-    for bound, time_ms in (word.split("=") for word in rest if "=" in word):
-        options[f"hold_at_{bound}"] = int(time_ms) / 1000
+    for option, value in (word.split("=") for word in rest if "=" in word):
+        options.update({"name": value} if option == "name" else {f"hold_at_{option}": int(value) / 1000})
     if command == "lock":
         options.update(shared=rest[1] == "shared", limit=int(rest[1]) if rest[1].isdigit() else None)
     if rest[0] == "skip":
