@@ -40,7 +40,7 @@ pub(super) enum Subcommand {
     /// List the locks of a server, or show one with its holders, queue and earlier holds
     #[command(after_help = OPERATOR_CODES)]
     Locks(LocksArguments),
-    /// Show the holder of a lock, ask, and release its hold by force
+    /// Show the holder of a lock, ask, and revoke its hold or release it by force
     #[command(after_help = OPERATOR_CODES)]
     Unlock(UnlockArguments),
     /// List, add or remove the nodes of a cluster
@@ -154,9 +154,12 @@ pub(super) struct UnlockArguments {
     /// The lock, in the database of the URL
     #[arg(value_name = "KEY")]
     pub(super) lock: OsString,
-    /// Release only the hold of this owner [default: the only holder]
+    /// End only the hold of this owner [default: the only holder]
     #[arg(long)]
     pub(super) owner: Option<OsString>,
+    /// Tell the holder first: its renewals fail, and the next owner enters when the lease has ended
+    #[arg(long)]
+    pub(super) revoke: bool,
     /// Do not ask
     #[arg(short, long)]
     pub(super) yes: bool,

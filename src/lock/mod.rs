@@ -36,6 +36,7 @@
 //!    through nested owners (`nesting.rs`).
 //! 5. **A session** (`sessions.rs`) keeps its holds from expiring. A hold is released when its last session has ended.
 //!    Without its sessions, as after a crash, it lasts for one more lease, in which its owner can take it again.
+//! 6. **A revoked hold** (`revocation.rs`) ends at once for its owner. For all others, it lasts until its deadline.
 //!
 //! # Invariants
 //!
@@ -64,6 +65,7 @@ mod names;
 pub(crate) mod nesting;
 pub(crate) mod queue;
 pub(crate) mod request;
+pub(crate) mod revocation;
 pub(crate) mod sessions;
 pub(crate) mod shared;
 pub(crate) mod tokens;
@@ -76,6 +78,7 @@ pub use names::LockNames;
 pub(crate) use format::{Holder, fields, is_valid_owner};
 pub(crate) use format::{kind_of, quoted, sole_owner};
 pub(crate) use names::{Origin, has_default_name};
+pub(crate) use revocation::is_revoked;
 pub(crate) use sessions::HoldId;
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.

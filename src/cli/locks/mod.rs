@@ -1,14 +1,15 @@
-//! `holdfast locks`: asks for the list, one lock, the history or the deadlocks. `tables` formats the replies, and
-//! `unlock` is `holdfast unlock`.
+//! `holdfast locks`: asks for the list, one lock, the history or the deadlocks. `lookup` finds one key, `tables`
+//! formats the replies, and `unlock` is `holdfast unlock`.
 
+mod lookup;
 mod tables;
 pub(super) mod unlock;
 
 use super::arguments::{LocksArguments, Order};
 use super::client::{Client, ClientError, Timing};
 use super::connection::Request;
-use super::entry::{Entry, json_text, shown};
-use super::outcome::{Exit, Outcome};
+use super::entry::{Entry, json_text};
+use super::outcome::Outcome;
 use super::survey::checked_client;
 use crate::limits::LOCKS_COUNT_MAX;
 use redis_protocol::resp2::types::OwnedFrame;
@@ -53,16 +54,6 @@ fn order_words(order: Order) -> (&'static str, &'static str) {
         Order::Age => ("AGE", "held-ms"),
         Order::Waiters => ("WAITERS", "waiters"),
     }
-}
-
-/// The reply of LOCKS GET.
-async fn read_lock(client: &mut Client, key: &[u8]) -> Result<OwnedFrame, ClientError> {
-    Ok(client.ask(|| vec![b"LOCKS".into(), b"GET".into(), key.into()], Timing::of_operator()).await?.reply)
-}
-
-fn not_held(client: &Client, key: &[u8]) -> Outcome {
-    let (key, db) = (shown(key), client.db());
-    Exit::NOT_DONE.because(format_args!("{key} is not held in database {db}. `holdfast locks` lists all databases"))
 }
 
 struct Query<'a> {
@@ -121,9 +112,11 @@ impl Query<'_> {
 
     /// The holders, the queue and the earlier holds of one lock.
     async fn show_lock(&mut self, key: &[u8]) -> Result<Outcome, Outcome> {
-        let (reply, db) = (read_lock(&mut self.client, key).await?, i64::from(self.client.db()));
-        let lock = Entry::of(&reply);
-        let mut outcome = if lock.is_some() { Outcome::default() } else { not_held(&self.client, key) };
+        let (found, db) = (lookup::find(&mut self.client, key).await?, i64::from(self.client.db()));
+        let (lock, mut outcome) = match found.lock(key, self.client.db()) {
+            Ok(lock) => (Some(lock), Outcome::default()),
+            Err(why) => (None, why),
+        };
         let history = match self.rows(&["HISTORY"], LOCKS_COUNT_MAX).await {
             Err(ClientError::Refused(why)) => {
                 outcome = outcome.with_message(format_args!("cannot show earlier holds: {why}"));
@@ -136,7 +129,8 @@ impl Query<'_> {
         history.truncate(self.arguments.count.unwrap_or(EARLIER_HOLDS) as usize);
         outcome.output = if self.arguments.json {
             let history: Vec<_> = history.into_iter().map(Entry::to_json).collect();
-            format!("{:#}\n", json!({ "key": json_text(key), "lock": lock.map(Entry::to_json), "history": history }))
+            let (key, lock) = (json_text(key), lock.map(Entry::to_json));
+            format!("{:#}\n", json!({ "key": key, "lock": lock, "type": found.other_type(), "history": history }))
         } else {
             tables::details(lock, &history)
         };

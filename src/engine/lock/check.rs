@@ -11,7 +11,7 @@ use crate::engine::{Engine, rights};
 use crate::keyspace::DbHandle;
 use crate::lock::libraries::redisson::{WRITER_SUFFIX, token_counter};
 use crate::lock::shared::{as_shared, hold_key, owners};
-use crate::lock::{Holder, LockKind, is_valid_owner, kind_of};
+use crate::lock::{Holder, LockKind, is_revoked, is_valid_owner, kind_of};
 use crate::reply::{Reply, Sink};
 use crate::request::{Argv, Owned};
 use crate::session::Client;
@@ -157,6 +157,8 @@ fn reply_if_changed(cx: &mut DataContext<'_>, key: &[u8], out: &mut dyn Sink) ->
     Ok(true)
 }
 
+/// A revoked owner no longer leads an election.
 fn exclusive_owner<'a>(value: &Value, hash: &'a Hash) -> Option<&'a [u8]> {
-    owners(hash).next().map(|(owner, _)| owner).filter(|owner| Holder::of(value, owner) == Some(Holder::Owner))
+    let (owner, _) = owners(hash).next()?;
+    (Holder::of(value, owner) == Some(Holder::Owner) && !is_revoked(owner)).then_some(owner)
 }

@@ -1,7 +1,7 @@
 //! LOCK, UNLOCK and their forms for several keys. [`lock`](crate::lock) has their rules; `driver.rs` passes events to
 //! it and carries out its decisions, and `wakeups.rs` sends its messages to the clients of other libraries.
 //! `deadlocks.rs` runs the search for deadlocks, `places.rs` logs long waits, `invitations.rs` serves the channels of
-//! QUEUE, and `check.rs` has the commands that only read.
+//! QUEUE, `revoke.rs` has LOCKREVOKE, and `check.rs` has the commands that only read.
 
 mod check;
 mod deadlocks;
@@ -11,6 +11,7 @@ pub(super) mod invariants;
 mod invitations;
 mod parse;
 mod places;
+mod revoke;
 #[cfg(test)]
 mod tests;
 mod wakeups;
@@ -28,7 +29,8 @@ use crate::reply::Sink;
 use crate::session::SessionFlags;
 use parse::Form;
 
-pub(crate) const COMMANDS: &[ServerCommand] = &[LOCK, UNLOCK, MLOCK, MUNLOCK, check::LOCKCHECK, check::LOCKWATCH];
+pub(crate) const COMMANDS: &[ServerCommand] =
+    &[LOCK, UNLOCK, MLOCK, MUNLOCK, revoke::LOCKREVOKE, check::LOCKCHECK, check::LOCKWATCH];
 /// UNLOCK and MUNLOCK have the default cost.
 pub(super) const COSTS: &[DeclaredCost] =
     &[LOCK.costs(|cx| lock_cost(cx, Form::OneKey)), MLOCK.costs(|cx| lock_cost(cx, Form::CountedKeys))];

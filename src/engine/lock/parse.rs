@@ -43,7 +43,7 @@ fn key_count(arg: &[u8]) -> Result<usize, CommandError> {
     count.ok_or_else(|| CommandError::Owned(format!("ERR numkeys must be between 1 and {MLOCK_KEYS_MAX}")))
 }
 
-/// The keys and the owner of UNLOCK or MUNLOCK.
+/// The keys and the owner of UNLOCK, MUNLOCK or LOCKREVOKE.
 #[inline]
 pub(super) fn release(form: Form, argv: Argv<'_>) -> Result<(Argv<'_>, &[u8]), CommandError> {
     match form.split(argv)? {

@@ -6,6 +6,7 @@ mod fencing;
 mod final_leases;
 #[cfg(test)]
 mod invariants;
+mod leases;
 mod lifecycle;
 mod origin;
 mod scan;

@@ -8,6 +8,7 @@ mod places;
 mod queued;
 mod redisson;
 mod registry;
+mod revoke;
 mod session;
 mod several_keys;
 mod shared;
