@@ -38,8 +38,8 @@ def install(client):
     """Returns a directory with all recipes, and that of the programs of their Python environment."""
     folder = client.folder("shop")
     shutil.copytree(Path(__file__).with_name("shop"), folder, dirs_exist_ok=True)
-    for language in ("python", "node"):
-        page = (ROOT / "docs" / "libraries" / f"{language}.md").read_text()
+    for path in ("locks/recipes.md", "libraries/python.md", "libraries/node.md"):
+        page = (ROOT / "docs" / path).read_text()
         for name, code in re.findall(r'(?ms)^```\w+ title="(.+?)"\n(.*?)^```$', page):
             (folder / name).write_text(code)
     client.fetch(["npm", "install", "--prefix", folder, "--prefer-offline", "--no-audit", "--no-fund", "express@5.3.0",
@@ -54,6 +54,7 @@ class Deployment(contextlib.ExitStack):
         super().__init__()
         self.folder, self.cluster, self.processes = folder, cluster, {}
         self.environment = {**os.environ, "PATH": f"{scripts}:{os.environ['PATH']}", "PYTHONPATH": "", "HOME": folder,
+                            "REDIS_URL": f"redis://{cluster.nodes[0].address}",
                             "HOLDFAST_URL": ",".join(f"redis://{node.address}" for node in cluster.nodes)}
         (folder / "journal").write_text("")
 
@@ -114,13 +115,13 @@ class Deployment(contextlib.ExitStack):
         assert tokens == sorted(set(tokens)), "the tokens do not grow"
         return [entry.program for entry in journal[::2]]
 
-    def lock(self):
+    def lock(self, key=KEY):
         """The reply of LOCKS GET; empty if the key has neither a holder nor a waiter."""
-        reply = wait_until("the leader replies", lambda: [self.cluster.leader().ask("LOCKS", "GET", KEY)])[0] or []
+        reply = wait_until("the leader replies", lambda: [self.cluster.leader().ask("LOCKS", "GET", key)])[0] or []
         return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
 
-    def wait_for_waiters(self, count):
-        wait_until(f"{count} owners wait", lambda: self.lock().get("waiters") == count, pause_s=0.1)
+    def wait_for_waiters(self, count, key=KEY):
+        wait_until(f"{count} owners wait", lambda: self.lock(key).get("waiters") == count, pause_s=0.1)
 
     def assert_no_lock(self):
         # Much less than a lease, which would end a forgotten lock too.

@@ -5,6 +5,8 @@ import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
+import patterns
+import revocation
 from deployment import WEB_SERVERS, Deployment, install
 from lib import harness
 from lib.nodes import Cluster
@@ -128,7 +130,7 @@ def strike(cluster, fault, meanwhile):
 SCENARIOS = [fastapi_serves_60_requests_at_once_for_one_key, soft_time_limit_of_celery_releases_the_lock,
              scheduled_job_runs_once, shutdown_of_a_worker_finishes_its_sale,
              shutdown_of_a_web_server_finishes_its_sale, listener_gets_the_events, pytest_gets_a_server,
-             all_share_one_key_through_faults_of_the_leader]
+             all_share_one_key_through_faults_of_the_leader, *patterns.SCENARIOS, *revocation.SCENARIOS]
 
 
 def body(client):
