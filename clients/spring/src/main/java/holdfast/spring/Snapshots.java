@@ -11,7 +11,6 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 
 /** Finds out whether the transaction that a call joins can have a snapshot from before the lock. */
 final class Snapshots {
-    private static final int TRANSACTION_IN_PROGRESS = 1568;
     private static final int UNKNOWN_VARIABLE = 1193;
 
     private Snapshots() {}
@@ -48,8 +47,10 @@ final class Snapshots {
 
     /** Under SERIALIZABLE, InnoDB locks what it reads and uses no snapshot. */
     private static void checkInnoDb(Connection connection, Dialect dialect, CallSite site) throws SQLException {
-        if (!hasUsedTable(connection, dialect)
-                || connection.getTransactionIsolation() != Connection.TRANSACTION_REPEATABLE_READ) {
+        boolean hasUsedTable = dialect == Dialect.MARIADB
+                ? isOn(connection, "in_transaction")
+                : MySqlTransactions.hasUsedTable(connection);
+        if (!hasUsedTable || connection.getTransactionIsolation() != Connection.TRANSACTION_REPEATABLE_READ) {
             return;
         }
         if (dialect == Dialect.MARIADB && rejectStaleWrites(connection, site.isStrict)) {
@@ -62,22 +63,6 @@ final class Snapshots {
     /** Any other call would make a LazyConnectionDataSourceProxy choose its database before the method does. */
     private static boolean isUnopened(Connection connection) {
         return connection.toString().startsWith("Lazy Connection proxy");
-    }
-
-    private static boolean hasUsedTable(Connection connection, Dialect dialect) throws SQLException {
-        if (dialect == Dialect.MARIADB) {
-            return isOn(connection, "in_transaction");
-        }
-        try {
-            // MySQL has no such variable. This statement changes nothing, and its failure keeps the transaction.
-            execute(connection, "SET TRANSACTION READ WRITE");
-            return false;
-        } catch (SQLException failed) {
-            if (failed.getErrorCode() != TRANSACTION_IN_PROGRESS) {
-                throw failed;
-            }
-            return true;
-        }
     }
 
     /** Returns whether MariaDB rejects them. With {@code mayEnable}, it does until the end of this transaction. */

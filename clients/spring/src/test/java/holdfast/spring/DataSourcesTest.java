@@ -4,6 +4,7 @@ import static holdfast.spring.PatternsContract.DATABASE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.alibaba.druid.pool.DruidDataSource;
 import com.baomidou.dynamic.datasource.tx.LocalTxUtil;
 import holdfast.lock.LockException;
 import java.sql.Connection;
@@ -106,6 +107,33 @@ class DataSourcesTest extends WithServer {
         });
         with(schemas()).withPropertyValues("holdfast.strict-fencing=false")
                 .run(context -> assertThat(context).hasNotFailed());
+    }
+
+    @Test
+    void checksPassTheWallFilterOfDruid() throws SQLException {
+        Assumptions.assumeFalse(DATABASE.equals("h2"), "needs a database server");
+        createFence(server(), DATABASE);
+        try (DruidDataSource druid = new DruidDataSource()) {
+            druid.setUrl(System.getenv("SPRING_DATASOURCE_URL"));
+            druid.setFilters("wall");
+            with(druid).run(context -> {
+                TransactionContract.Methods methods = context.getBean(TransactionContract.Methods.class);
+                methods.transaction(() -> methods.fenced(key, NOTHING));
+                assertThatThrownBy(() -> methods.fenced(key, () -> {
+                    expire(key);
+                    inAnotherThread(() -> methods.transaction(() -> methods.fenced(key, NOTHING)));
+                })).isInstanceOf(LockException.Lost.class);
+                Runnable afterRead = () -> methods.transaction(() -> {
+                    new JdbcTemplate(druid).queryForList("SELECT token FROM holdfast_fence");
+                    methods.fenced(key, NOTHING);
+                });
+                if (DATABASE.equals("mysql")) {
+                    assertThatThrownBy(afterRead::run).hasMessageContaining("already used a table");
+                } else {
+                    afterRead.run();
+                }
+            });
+        }
     }
 
     @Test

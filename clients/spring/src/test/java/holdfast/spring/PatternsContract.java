@@ -205,6 +205,16 @@ abstract class PatternsContract extends WithServer {
     }
 
     @Test
+    void failedReadCountsAsARead() {
+        Assumptions.assumeTrue(DATABASE.equals("mysql"), "only for MySQL");
+        assertThatThrownBy(() -> services.transaction(() -> {
+            assertThatThrownBy(() -> jdbc.execute("SELECT (SELECT amount FROM tally)"))
+                    .hasStackTraceContaining("more than 1 row");
+            add();
+        })).hasMessageContaining("already used a table");
+    }
+
+    @Test
     void connectionReturnsToThePoolWithItsSettings() {
         Assumptions.assumeTrue(DATABASE.equals("mariadb"), "only for MariaDB");
         String setting = "SELECT @@innodb_snapshot_isolation = @@global.innodb_snapshot_isolation";
