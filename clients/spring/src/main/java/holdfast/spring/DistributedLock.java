@@ -27,7 +27,7 @@ public @interface DistributedLock {
      */
     String[] key();
 
-    /** The tag of the meters. By default {@code Class.method}. */
+    /** The tag of the meters, and the end of the owner on the server. By default {@code Class.method}. */
     String name() default "";
 
     /** Makes the call a reader, which holds the lock together with other readers. */

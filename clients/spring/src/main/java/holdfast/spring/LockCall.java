@@ -21,7 +21,7 @@ public final class LockCall {
         this.policy = runner.policy("template");
     }
 
-    /** Sets the tag of the meters, which is {@code template} by default. */
+    /** See {@link DistributedLock#name}. It is {@code template} by default. */
     public LockCall name(String name) {
         policy.name = Objects.requireNonNull(name);
         return this;

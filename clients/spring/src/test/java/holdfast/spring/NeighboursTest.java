@@ -152,6 +152,17 @@ class NeighboursTest extends WithServer {
     }
 
     @Test
+    void ownerEndsWithTheNameOfTheOutermostCall() {
+        starter().withUserConfiguration(Methods.class).run(context -> {
+            Runnable ofMethod = () -> assertThat(CurrentLock.hold().owner()).endsWith(" Methods.retried");
+            LockTemplate locks = context.getBean(LockTemplate.class);
+            context.getBean(Methods.class).retried(key, ofMethod);
+            context.getBean(Methods.class).retried(key, () -> locks.lock(key + 2).run(ofMethod));
+            assertThat(locks.lock(key).name("given").call(() -> CurrentLock.hold().owner())).endsWith(" given");
+        });
+    }
+
+    @Test
     void defaultWaitAppliesUnlessTheCallHasItsOwn() {
         starter().withPropertyValues("holdfast.wait-for=10ms").run(context -> {
             LockTemplate locks = context.getBean(LockTemplate.class);
