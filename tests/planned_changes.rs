@@ -124,7 +124,8 @@ fn state_of_a_connection_carries_over() {
         user.ask("HELLO 3 AUTH app secret SETNAME worker");
         let [id, ..] = ["CLIENT ID", "SELECT 3", "MULTI", "INCR app:count"].map(|request| user.ask(request));
         user.send_raw(b"*1\r\n$4\r\nEX");
-        watcher.ask("WATCH key");
+        let mut outdated = Connection::to(port);
+        drop([watcher.ask("WATCH key"), outdated.ask("WATCH key")]);
         drop(["HELLO 3", "CLIENT TRACKING ON", "GET key"].map(|request| cache.ask(request)));
         assert!(holder.ask(&format!("LOCK job{round} a SESSION")).starts_with(':'));
         waiter.send(&format!("LOCK job{round} b PX 1000 BLOCK 0"));
@@ -138,10 +139,11 @@ fn state_of_a_connection_carries_over() {
         let shown = user.ask("CLIENT INFO");
         assert!(["name=worker", "db=3", "user=app", "resp=3"].iter().all(|field| shown.contains(field)), "{shown}");
         assert!(user.ask("GET key").starts_with("-NOPERM"));
-        assert_eq!([watcher.ask("MULTI"), watcher.ask("EXEC")], ["+OK", "*nil"]);
+        assert_eq!([watcher.ask("MULTI"), watcher.ask("EXEC")], ["+OK", "[]"]);
         assert_eq!(cache.reply(), ">[\"invalidate\", nil]");
         cache.ask("GET key");
         other.ask("SET key value");
+        assert_eq!([outdated.ask("MULTI"), outdated.ask("EXEC")], ["+OK", "*nil"]);
         assert_eq!(cache.reply(), ">[\"invalidate\", [\"key\"]]");
         while !monitor.reply().ends_with("\"SET\" \"key\" \"value\"") {}
         assert_eq!(info(&mut other, "blocked_clients"), "1");

@@ -46,14 +46,23 @@ def a_login_whose_password_is_removed(connect, ask, name):
 
 
 def transactions(connect, ask, name):
-    queued, aborted, watching = connect(), connect(), connect()
+    queued, aborted = connect(), connect()
     queued.ask_all([["MULTI"], ["INCR", name]])
     aborted.ask_all([["MULTI"], ["NOSUCH"]])
-    watching.ask("WATCH", name)
     yield
     assert queued.ask_all([["INCR", name], ["EXEC"]]) == [b"QUEUED", [1, 2]]
     assert str(aborted.ask_all([["EXEC"]])[0]).startswith("EXECABORT")
-    assert watching.ask_all([["MULTI"], ["DEL", name], ["EXEC"]])[2] is None and ask("GET", name) == b"2"
+
+
+def watches(connect, ask, name):
+    connections = [connect() for _ in range(3)]
+    for number, connection in enumerate(connections):
+        ask("SET", f"{name}{number}", "mine")
+        connection.ask_all([["WATCH", name, f"{name}{number}"], ["MULTI"], ["DEL", f"{name}{number}"]])
+    ask("SET", f"{name}1", "other")
+    yield
+    ask("SET", f"{name}2", "other")
+    assert [connection.ask("EXEC") for connection in connections] == [[1], None, None]
 
 
 def muted_replies(connect, ask, name):
@@ -150,7 +159,7 @@ def scans(connect, _, name):
         assert names <= set(found), f"{command[0]} has missed {len(names - set(found))}"
 
 
-TABLE = [id_database_protocol_and_names, a_login_whose_password_is_removed, transactions, muted_replies,
+TABLE = [id_database_protocol_and_names, a_login_whose_password_is_removed, transactions, watches, muted_replies,
          the_order_of_waiters, a_position_in_a_stream, session_locks_beside_released_ones, subscriptions, tracking,
          a_monitor, scans]
 

@@ -30,6 +30,7 @@ impl Engine {
 
     /// Removes all state of a closed connection.
     pub fn disconnect(&mut self, client: &mut Client) {
+        client.watched.extend(client.session.take_kept_watches());
         self.local.clients.unwatch(client);
         if client.session.is_link() {
             self.local.links.remove(&client.session);

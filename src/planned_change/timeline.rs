@@ -37,6 +37,8 @@ limits! {
         const HANDOVER_MS_MAX: i64 = 30_000;
         /// The same for blocked clients. If their node has failed, they would take locks that no client gets.
         const HANDOVER_BLOCKED_MS_MAX: i64 = 2000;
+        /// The memory for the keys that one connection watches. With more, its next `EXEC` fails after the change.
+        const HANDOVER_WATCH_BYTES_MAX: usize = 64 * 1024;
         /// The old leader delays requests from the addresses of clients that poll the Sentinel port for up to this
         /// time, so that they switch first. After three seconds Redisson would repeat a request.
         const SENTINEL_SWITCH_MS_MAX: i64 = 2300;

@@ -72,6 +72,12 @@ pub(crate) enum Mistake {
     CountAllEntries,
     /// A handover names a position in the journal of the old leader, which the successor compares with its own.
     CompareOwnPositions,
+    /// A handover contains the remaining watches of a client, although one of them is broken.
+    HandOverBrokenWatch,
+    /// A new leader deletes expired keys before it takes over the watches.
+    ExpireBeforeWatch,
+    /// A change breaks only the watches of the sessions whose connection has arrived.
+    MissChangeWhileDetached,
     /// A node that stops does not wait for the replies to the requests that it has forwarded.
     ExitBeforeLastReply,
     /// A node that stops closes its connections without telling the leader why.

@@ -152,8 +152,7 @@ impl Client {
         if let Some(transaction) = &mut self.transaction {
             transaction.aborted |= flags.contains(ReplyFlags::ABORTED);
         }
-        // The keys may have changed between the links.
-        self.session.assign_flags(SessionFlags::WATCH_BROKEN, flags.contains(ReplyFlags::WATCHES));
+        self.break_lost_watches(flags.contains(ReplyFlags::WATCHES));
         self.muted.set(Muted::ALL, flags.contains(ReplyFlags::MUTED));
         self.muted.set(Muted::THIS, flags.contains(ReplyFlags::SKIPS));
     }

@@ -4,7 +4,7 @@
 //! its own way, with a [`Resumption`]. The engine and the thread of the connection both change the [`Attachment`], so
 //! each step is one function that holds its lock.
 
-use super::{Client, Muted, Registry, Session, SessionFlags, Transaction};
+use super::{Client, Muted, Registry, Session, SessionFlags, Transaction, WatchedKeys};
 use crate::request::{ClientId, Owned};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::sync::Arc;
@@ -59,6 +59,17 @@ impl Session {
         matches!(self.attachment(), Attachment::Detached(_) | Attachment::PassedOn(_))
     }
 
+    /// Keeps the watched keys of a detached session until its connection arrives. The engine must watch all of them, or
+    /// have set [`SessionFlags::WATCH_BROKEN`].
+    pub(crate) fn keep_watches(&self, watched: WatchedKeys) {
+        *self.kept_watches.lock() = Some(Box::new(watched));
+    }
+
+    /// Removes and returns the keys of [`Session::keep_watches`].
+    pub(crate) fn take_kept_watches(&self) -> WatchedKeys {
+        self.kept_watches.lock().take().map_or_else(WatchedKeys::default, |watched| *watched)
+    }
+
     /// Keeps the session out of all handovers. False if it is part of one already.
     pub(crate) fn try_fix(&self) -> bool {
         self.change_attachment(|it| if it == Attachment::Movable { Attachment::Fixed } else { it }) == Attachment::Fixed
@@ -73,6 +84,7 @@ pub(crate) struct Resumption {
     db: usize,
     muted: u8,
     transaction: Option<QueuedRequests>,
+    /// The client has sent WATCH. The keys are in the handover, if at all.
     watches: bool,
     /// The connection has ended during the change. The new leader must only remove its session.
     pub(crate) has_ended: bool,
@@ -122,31 +134,40 @@ impl Resumption {
     /// Attaches the connection to its session on the new leader. This succeeds at most once.
     pub(crate) fn resume(&self, sessions: &Registry) -> Result<Client, ResumeError> {
         let session = sessions.get(&self.id).map(|session| Arc::clone(&session)).ok_or(ResumeError::Unknown)?;
-        match &mut *session.attachment.lock() {
-            attachment if *attachment == Attachment::Detached(self.handover) => *attachment = Attachment::Movable,
+        let watched = match &mut *session.attachment.lock() {
+            attachment if *attachment == Attachment::Detached(self.handover) => {
+                *attachment = Attachment::Movable;
+                session.take_kept_watches()
+            }
             Attachment::PassedOn(_) => return Err(ResumeError::Later),
             _ => return Err(ResumeError::Unknown),
+        };
+        let client = Client::watching(session, watched);
+        if client.session.is_link() {
+            return Ok(client);
         }
-        if session.is_link() {
-            return Ok(Client::of(session));
-        }
-        // The keys may have changed while the session was detached.
-        session.assign_flags(SessionFlags::WATCH_BROKEN, self.watches);
+        client.break_lost_watches(self.watches);
         let transaction = self.transaction.clone().map(|QueuedRequests { queue, selected_db, aborted }| {
             Box::new(Transaction { bytes: queue.iter().map(Owned::memory_usage).sum(), queue, selected_db, aborted })
         });
-        Ok(Client { db: self.db, muted: Muted::from_bits_truncate(self.muted), transaction, ..Client::of(session) })
+        Ok(Client { db: self.db, muted: Muted::from_bits_truncate(self.muted), transaction, ..client })
     }
 }
 
 impl Client {
-    /// A client with the user, the protocol and the options that `session` shows. That of a link also has its
-    /// database and its flags.
+    /// A client with the user, the protocol, the options and the watches of a detached session. That of a link also has
+    /// its database and its flags.
     pub(crate) fn of(session: Arc<Session>) -> Self {
+        let watched = session.kept_watches.lock().as_deref().cloned().unwrap_or_default();
+        Self::watching(session, watched)
+    }
+
+    fn watching(session: Arc<Session>, watched: WatchedKeys) -> Self {
         let (flags, user) = (session.flags(), session.info.lock().user.clone());
         let link = session.is_link().then(|| session.link()).map(|link| (link.db, link.flags));
         let mut client = Self {
             user,
+            watched,
             resp3: flags.contains(SessionFlags::RESP3),
             no_touch: flags.contains(SessionFlags::NO_TOUCH),
             ..Self::new(session, !flags.contains(SessionFlags::NOT_LOGGED_IN))
@@ -156,5 +177,14 @@ impl Client {
             client.restore_flags(flags);
         }
         client
+    }
+
+    /// Makes EXEC fail if the client has sent WATCH, but its session has not kept the keys: they may have changed.
+    ///
+    /// It never clears the flag, which the engine can set at any time.
+    pub(super) fn break_lost_watches(&self, has_sent_watch: bool) {
+        if has_sent_watch && self.watched.is_empty() {
+            self.session.set_flags(SessionFlags::WATCH_BROKEN);
+        }
     }
 }

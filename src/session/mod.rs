@@ -121,6 +121,8 @@ pub struct Session {
     pub info: Mutex<ClientInfo>,
     flags: AtomicU32,
     attachment: Mutex<Attachment>,
+    /// See [`Session::keep_watches`].
+    kept_watches: Mutex<Option<Box<WatchedKeys>>>,
     agent_link: OnceLock<Box<Mutex<AgentLink>>>,
     /// The bytes of requests that were read and have not run.
     query_buffer_bytes: AtomicUsize,
@@ -143,6 +145,7 @@ impl Session {
             info: Mutex::new(info),
             flags: AtomicU32::new(0),
             attachment: Mutex::default(),
+            kept_watches: Mutex::default(),
             agent_link: OnceLock::new(),
             query_buffer_bytes: AtomicUsize::new(0),
             blocked_request_bytes: AtomicUsize::new(0),

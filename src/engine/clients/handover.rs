@@ -150,7 +150,7 @@ impl Clients {
             return false;
         }
         if session.link().flags.contains(ReplyFlags::WATCHES) {
-            self.forget_watches(session.id);
+            self.detach_watches(session);
         }
         session.end_link(Some(id), false);
         self.await_connection(session, now);
@@ -231,8 +231,9 @@ impl Clients {
     }
 
     /// Forgets a killed session at once, if no connection will do that.
-    pub(in crate::engine) fn drop_if_detached(&self, session: &Session) {
+    pub(in crate::engine) fn drop_if_detached(&mut self, session: &Session) {
         if give_up(session) {
+            self.drop_kept_watches(session);
             self.sessions.remove(&session.id);
             session.unaccount(&self.atomics.client_bytes);
         }

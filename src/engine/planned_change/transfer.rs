@@ -9,8 +9,9 @@
 //!    runs them.
 //!
 //! The *handover* of step 2 is all that a leader knows about its clients. The new leader takes it over before it runs
-//! its first command. So no message is lost, and no client overtakes a waiter, in whatever order the connections
-//! arrive. A handover is not part of the log. Without it, the connections close, as after a crash.
+//! its first command. So no message is lost, no change of a watched key is missed, and no client overtakes a waiter, in
+//! whatever order the connections arrive. A handover is not part of the log. Without it, the connections close, as
+//! after a crash.
 
 use crate::engine::Engine;
 use crate::engine::clients::HandedSession;
@@ -22,7 +23,7 @@ use crate::lock::view::clients::HandedHolds;
 use crate::replication::FeatureLevel;
 use crate::replication::mistake::{Mistake, is_made};
 use crate::request::{Argv, ClientId};
-use crate::session::{Client, HandedLink, Muted, Session, SessionFlags};
+use crate::session::{Client, HandedLink, Muted, Session, SessionFlags, WatchedKey};
 use crate::time::Millis;
 use borsh::{BorshDeserialize, BorshSerialize};
 use rand::Rng;
@@ -55,14 +56,17 @@ struct Additions {
     holds: Vec<HandedHolds>,
     /// From feature level 4 on: what the sessions of links have in addition.
     links: Vec<(ClientId, HandedLink)>,
+    /// From feature level 5 on: the keys of the clients whose watches are all unbroken.
+    watches: Vec<(ClientId, Vec<WatchedKey>)>,
 }
 
 impl BorshSerialize for Additions {
     fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
-        match (&self.places[..], &self.holds[..], &self.links[..]) {
-            ([], [], []) => Ok(()),
-            (places, [], []) => places.serialize(writer),
-            (places, holds, []) => (places, holds).serialize(writer),
+        match (&self.places[..], &self.holds[..], &self.links[..], &self.watches[..]) {
+            ([], [], [], []) => Ok(()),
+            (places, [], [], []) => places.serialize(writer),
+            (places, holds, [], []) => (places, holds).serialize(writer),
+            (places, holds, links, []) => (places, holds, links).serialize(writer),
             all => all.serialize(writer),
         }
     }
@@ -74,6 +78,7 @@ impl BorshDeserialize for Additions {
             places: read_unless_missing(reader)?,
             holds: read_unless_missing(reader)?,
             links: read_unless_missing(reader)?,
+            watches: read_unless_missing(reader)?,
         })
     }
 }
@@ -191,6 +196,7 @@ impl Engine {
         self.local.handovers.is_exported = true;
         let (id, waiters) = (self.local.random.random(), &self.local.waiters);
         let has_claims = self.replica.state.feature_level >= FeatureLevel::TWO;
+        let has_watches = self.replica.state.feature_level >= FeatureLevel::FIVE;
         let holds = self.local.observers.iter().flat_map(|observer| observer.export_holds(self));
         Some(Handover {
             term: self.replica.term(),
@@ -207,6 +213,7 @@ impl Engine {
                     Vec::new()
                 },
                 links: self.open_sessions().iter().filter_map(|it| Some((it.id, it.export_link()?))).collect(),
+                watches: if has_watches { self.local.clients.export_watches() } else { Vec::new() },
             },
         })
     }
@@ -264,11 +271,12 @@ impl Engine {
         self.local.handovers.dropped
     }
 
-    /// Takes over the clients of the leader before this one. No request may have run yet.
+    /// Takes over the clients of the leader before this one. No request may have run yet, and no key may have expired.
     pub(in crate::engine) fn import_clients(&mut self, handover: Handover) {
+        let prepared = self.prepare_sessions(handover.sessions, handover.additions.watches);
         let mut links: BTreeMap<_, _> = handover.additions.links.into_iter().collect();
         let imported =
-            handover.sessions.into_iter().filter_map(|handed| self.import_session(links.remove(&handed.id()), handed));
+            prepared.into_iter().filter_map(|(it, handed)| self.import_session(it, links.remove(&handed.id()), handed));
         let sessions: BTreeMap<ClientId, _> = imported.map(|session| (session.id, session)).collect();
         // This server does not know which keys the clients cache.
         self.local.clients.invalidate_all();
@@ -310,12 +318,42 @@ impl Engine {
         }
     }
 
-    fn import_session(&mut self, link: Option<HandedLink>, handed: HandedSession) -> Option<Arc<Session>> {
-        let local = &self.local;
-        let session = local.clients.prepare_import(&handed, &local.rights.users, local.config.io_threads)?;
+    /// Creates the sessions with their watches. This comes first, because each later step can change a key.
+    ///
+    /// Unlike WATCH, it does not delete the keys whose deadline has passed: their expiry must break the watch.
+    fn prepare_sessions(
+        &mut self,
+        sessions: Vec<HandedSession>,
+        watches: Vec<(ClientId, Vec<WatchedKey>)>,
+    ) -> Vec<(Arc<Session>, HandedSession)> {
+        if is_made(Mistake::ExpireBeforeWatch) {
+            self.expire_due(self.replica.clock.now_us(), i64::MAX);
+        }
+        let (local, mut watches) = (&mut self.local, BTreeMap::from_iter(watches));
+        let prepare = |handed: HandedSession| {
+            let session = local.clients.prepare_import(&handed, &local.rights.users, local.config.io_threads)?;
+            if let Some(keys) = watches.remove(&session.id) {
+                local.clients.import_watches(&session, keys);
+            }
+            Some((session, handed))
+        };
+        let prepared = sessions.into_iter().filter_map(prepare).collect();
+        self.replica.recorder.has_listeners = self.local.has_listeners();
+        prepared
+    }
+
+    fn import_session(
+        &mut self,
+        session: Arc<Session>,
+        link: Option<HandedLink>,
+        handed: HandedSession,
+    ) -> Option<Arc<Session>> {
         if handed.monitors() {
             self.run_again(Client::of(Arc::clone(&session)), true, &[b"MONITOR"]);
-            session.has(SessionFlags::MONITOR).then_some(())?;
+            if !session.has(SessionFlags::MONITOR) {
+                self.local.clients.drop_kept_watches(&session);
+                return None;
+            }
         }
         if let Some(link) = link {
             session.import_link(link);

@@ -1,10 +1,12 @@
-//! Mistakes in the protocol of the agent. For each there is a schedule that passes, and that fails if it is made.
+//! Mistakes in the protocol of the agent, and in the handover of watches. For each there is a schedule that passes,
+//! and that fails if it is made.
 //!
 //! `engine/agent/tests.rs` has [`Mistake::ReceiptInLaterEntry`], which needs a journal that splits a batch.
 
 use super::{forget_receipts, upgrade};
 use crate::agent_protocol::frame::STAMP_FRAME_BYTES;
 use crate::journal::NodeId;
+use crate::planned_change::timeline::HANDOVER_WATCH_BYTES_MAX;
 use crate::replication::mistake::{Mistake, make};
 use crate::simulation::World;
 use crate::transcript::{AgentClient, Link, request_bytes};
@@ -61,6 +63,35 @@ impl Schedule {
         self.client.cut();
         self.node = self.world.wait_for_leader(Some(self.node));
         self
+    }
+
+    /// The client of the agent and a direct one each watch their lock, and prepare its release.
+    fn watch(&mut self) {
+        self.ask_directly("SET k mine PX 5000");
+        self.ask_directly("SET direct mine PX 5000");
+        self.ask("WATCH other k; MULTI; DEL k");
+        for request in ["WATCH other direct", "MULTI", "DEL direct"] {
+            self.world.ask(self.node, "watcher", request);
+        }
+    }
+
+    /// A planned change. The connections of [`Schedule::watch`] have not arrived when it returns.
+    fn fail_over(&mut self) -> &mut Self {
+        self.world.move_us = 1_000_000..1_000_001;
+        self.world.transfer_leadership(self.node, self.node % 3 + 1);
+        self.world.pass(300);
+        self.world.on_node(self.node, |stage| self.client.link.iter_mut().for_each(|link| link.serve(stage)));
+        self.client.read(usize::MAX);
+        self.node = self.node % 3 + 1;
+        self
+    }
+
+    /// Sends EXEC for both clients of [`Schedule::watch`], and returns the replies.
+    fn release(&mut self) -> String {
+        self.replies();
+        self.world.pass(1000);
+        let direct = self.world.ask(self.node, "watcher", "EXEC").expect("a reply");
+        format!("{direct}; {}", self.ask("EXEC"))
     }
 
     fn serve(&mut self, link: &mut Link) {
@@ -188,4 +219,48 @@ fn a_reply_that_no_receipt_has_closes_the_connection() {
         it.ask_directly("SETRANGE long 70000 x");
         it.lose("GET long; INCR k").crash_leader().replies()
     });
+}
+
+#[test]
+fn a_watch_outlasts_two_planned_changes() {
+    let mut schedule = Schedule::new();
+    schedule.watch();
+    assert_eq!(schedule.fail_over().fail_over().release(), "[:1]; [:1]");
+}
+
+#[test]
+fn a_broken_watch_stays_broken() {
+    reveals(Mistake::HandOverBrokenWatch, ["*nil; *nil", "[:1]; [:1]"], |it| {
+        it.watch();
+        it.ask_directly("MSET k theirs direct theirs");
+        it.fail_over().release()
+    });
+}
+
+#[test]
+fn a_change_breaks_the_watch_of_a_connection_that_has_not_arrived() {
+    reveals(Mistake::MissChangeWhileDetached, ["*nil; *nil", "[:1]; [:1]"], |it| {
+        it.watch();
+        it.fail_over();
+        it.world.ask(it.node, "new", "MSET k theirs direct theirs");
+        it.release()
+    });
+}
+
+#[test]
+fn an_expiry_that_the_old_leader_has_left_breaks_a_watch() {
+    reveals(Mistake::ExpireBeforeWatch, ["*nil; *nil", "[:0]; [:0]"], |it| {
+        it.watch();
+        it.world.on_node(it.node, |stage| stage.engine.local.debug.active_expire = false);
+        it.world.pass(6000);
+        it.fail_over().release()
+    });
+}
+
+#[test]
+fn too_many_watched_keys_make_exec_fail() {
+    let mut schedule = Schedule::new();
+    schedule.ask(&format!("WATCH {}", "k".repeat(HANDOVER_WATCH_BYTES_MAX)));
+    schedule.watch();
+    assert_eq!(schedule.fail_over().release(), "[:1]; *nil");
 }

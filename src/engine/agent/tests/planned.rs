@@ -39,11 +39,39 @@ fn messages_and_replies_between_two_links_arrive() {
 }
 
 #[test]
-fn a_transaction_moves_and_a_watch_breaks_only_once() {
+fn a_transaction_moves_with_its_watches() {
     let mut setup = Setup::new(&[]);
     setup.ask("WATCH k");
-    assert_eq!(setup.stop_node().ask("MULTI; EXEC; INCR k; MULTI; INCR k"), "+OK; *nil; :1; +OK; +QUEUED");
+    assert_eq!(setup.stop_node().ask("MULTI; INCR k"), "+OK; +QUEUED");
+    assert_eq!(setup.stop_node().ask("EXEC"), "[:1]");
+    assert!(setup.stage.engine.local.clients.watched_keys().next().is_none());
+}
+
+#[test]
+fn a_change_between_two_links_breaks_a_watch_once() {
+    let mut setup = Setup::new(&[]);
+    setup.ask("WATCH k other; MULTI");
+    setup.stop_node().stage.play("A: INCR k\nA= :1");
+    setup.replies();
+    assert_eq!(setup.stop_node().ask("EXEC; MULTI; INCR k"), "*nil; +OK; +QUEUED");
     assert_eq!(setup.stop_node().ask("EXEC"), "[:2]");
+    assert!(setup.stage.engine.local.clients.watched_keys().next().is_none());
+}
+
+#[test]
+fn a_session_that_ends_between_two_links_loses_its_watches() {
+    for is_killed in [false, true] {
+        let mut setup = Setup::new(&[]);
+        setup.ask("WATCH k");
+        setup.stop_node();
+        if is_killed {
+            setup.stage.play("A: CLIENT KILL TYPE normal\nA= :1");
+        } else {
+            setup.pass(HANDOVER_MS_MAX + 2000);
+        }
+        assert_eq!(setup.ask("MULTI; EXEC"), if is_killed { "" } else { "+OK; *nil" });
+        assert!(setup.stage.engine.local.clients.watched_keys().next().is_none());
+    }
 }
 
 #[test]
