@@ -4,9 +4,11 @@
 
 mod sections;
 mod stats;
+mod version;
 
 pub(in crate::server_commands) use stats::{client_buffers, each_row};
 
+use crate::REDIS_VERSION;
 use crate::command::{self, Flags, Spec};
 use crate::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
 use crate::reply::Sink;
@@ -29,13 +31,14 @@ const INFO: ServerCommand = ServerCommand::engine(
 );
 
 fn info(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    out.verbatim(b"txt", &page(cx.engine, &cx.args[1..]).0);
+    let redis_version = version::version_for(cx.engine, cx.client);
+    out.verbatim(b"txt", &page(cx.engine, &cx.args[1..], redis_version).text);
     Ok(Flow::Next)
 }
 
-fn page(engine: &mut Engine, sections: Argv<'_>) -> Page {
+fn page(engine: &mut Engine, sections: Argv<'_>, redis_version: &'static str) -> Page {
     let selection = Selection::parse(sections);
-    let mut text = Page::default();
+    let mut text = Page { text: Vec::new(), redis_version };
     for section in SECTIONS.iter().filter(|section| selection.includes(section)) {
         text.begin(section.title);
         (section.write)(engine, &mut text);
@@ -45,7 +48,7 @@ fn page(engine: &mut Engine, sections: Argv<'_>) -> Page {
 
 /// All sections of INFO and a line for each connection. The server logs it when it crashes.
 pub fn report(engine: &mut Engine) -> String {
-    let mut text = String::from_utf8_lossy(&page(engine, &[b"everything"]).0).replace('\r', "");
+    let mut text = String::from_utf8_lossy(&page(engine, &[b"everything"], REDIS_VERSION).text).replace('\r', "");
     for session in engine.open_sessions() {
         text.push_str(&String::from_utf8_lossy(&engine.describe_session(&session, None)));
     }
@@ -116,20 +119,23 @@ impl Selection {
 }
 
 /// The text of a reply.
-#[derive(Default)]
-pub(super) struct Page(Vec<u8>);
+pub(super) struct Page {
+    text: Vec<u8>,
+    /// It depends on the client that asks.
+    redis_version: &'static str,
+}
 
 impl Page {
     fn begin(&mut self, title: &str) {
-        if !self.0.is_empty() {
-            self.0.extend_from_slice(b"\r\n");
+        if !self.text.is_empty() {
+            self.text.extend_from_slice(b"\r\n");
         }
         self.put(format_args!("# {title}\r\n"));
     }
 
     /// Adds `name:value`.
     pub(super) fn line(&mut self, name: &(impl AsRef<[u8]> + ?Sized), value: impl Display) {
-        self.0.extend_from_slice(name.as_ref());
+        self.text.extend_from_slice(name.as_ref());
         self.put(format_args!(":{value}\r\n"));
     }
 
@@ -148,7 +154,7 @@ impl Page {
 
     fn put(&mut self, text: std::fmt::Arguments<'_>) {
         // Writing into a Vec cannot fail.
-        let _ = self.0.write_fmt(text);
+        let _ = self.text.write_fmt(text);
     }
 }
 

@@ -1,7 +1,6 @@
 //! The sections server, clients, memory, persistence, replication, cpu, keyspace and nodes of INFO.
 
 use super::{Page, client_buffers, human};
-use crate::REDIS_VERSION;
 use crate::config::Config;
 use crate::config::SentinelPort;
 use crate::engine::{Engine, Purpose, ScriptMemory};
@@ -19,7 +18,7 @@ use std::sync::OnceLock;
 pub(super) fn server(engine: &mut Engine, page: &mut Page) {
     let (local, now) = (&engine.local, engine.replica.clock.now());
     let uptime_s = now.since(local.identity.started) / 1000;
-    page.line("redis_version", REDIS_VERSION);
+    page.line("redis_version", page.redis_version);
     page.constants(&[
         ("redis_git_sha1", "00000000"),
         ("redis_git_dirty", "0"),
