@@ -56,7 +56,8 @@ pub(super) fn resends_after_close(session: &Session) -> bool {
 /// had forwarded them, they would run twice.
 #[derive(Clone, Copy)]
 pub(crate) enum Discovery {
-    /// It has last asked at this time.
+    /// It has last asked at this time. Redisson closes its first connection, on which it also lists the replicas.
+    /// Ruby's redis-client lists only the Sentinels, and never polls.
     Polling(Millis),
     Subscription,
 }

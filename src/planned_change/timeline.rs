@@ -50,7 +50,7 @@ limits! {
         /// A client polls if it has asked for the leader within this time, and stays connected. Redisson asks a random
         /// node each time.
         const SENTINEL_POLL_MS_MAX: i64 = 10_000;
-        /// A client also polls if it has asked for the leader and the other nodes within this time, and then left.
+        /// A client also polls if it has asked for the leader and the replicas within this time, and then left.
         /// Redisson does that at its start.
         const SENTINEL_FIRST_POLL_MS_MAX: i64 = 3000;
     }

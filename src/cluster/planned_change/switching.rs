@@ -5,7 +5,7 @@
 //! use a Sentinel port.
 
 use crate::cluster::forwarding::{read_more, write_start};
-use crate::cluster::sentinel::lists_nodes;
+use crate::cluster::sentinel::lists_replicas;
 use crate::planned_change::libraries::{Discovery, awaits_last_replies, repeatable_bytes};
 use crate::planned_change::timeline::{SENTINEL_FIRST_POLL_MS_MAX, SENTINEL_QUIT_MS, SENTINEL_SWITCH_MS_MAX, duration};
 use crate::request::ClientId;
@@ -42,8 +42,8 @@ pub(in crate::cluster) struct Watcher<'a> {
     clients: &'a SwitchingClients,
     id: ClientId,
     ip: Option<IpAddr>,
-    /// A health check or an administrator asks only for the leader.
-    has_listed_nodes: bool,
+    /// Without that, a client that leaves has made a single lookup, and will not poll.
+    has_listed_replicas: bool,
 }
 
 impl SwitchingClients {
@@ -52,7 +52,7 @@ impl SwitchingClients {
     }
 
     pub(in crate::cluster) fn watcher(&self, id: ClientId, addr: &str) -> Watcher<'_> {
-        Watcher { clients: self, id, ip: ip_of(addr), has_listed_nodes: false }
+        Watcher { clients: self, id, ip: ip_of(addr), has_listed_replicas: false }
     }
 
     /// The clients of the Sentinel port of this node that would switch.
@@ -86,7 +86,7 @@ impl SwitchingClients {
 impl Watcher<'_> {
     /// Notes a request of a client that has logged in.
     pub(in crate::cluster) fn note_request(&mut self, argv: &[&[u8]]) {
-        self.has_listed_nodes |= lists_nodes(argv);
+        self.has_listed_replicas |= lists_replicas(argv);
         let Some(discovery) = Discovery::of(argv, self.clients.clock.now()) else { return };
         self.clients.watchers.lock().extend(self.ip.map(|ip| (self.id, (ip, discovery))));
     }
@@ -95,7 +95,7 @@ impl Watcher<'_> {
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
         let watcher = self.clients.watchers.lock().remove(&self.id);
-        let Some((ip, Discovery::Polling(at))) = watcher.filter(|_| self.has_listed_nodes) else { return };
+        let Some((ip, Discovery::Polling(at))) = watcher.filter(|_| self.has_listed_replicas) else { return };
         let (now, mut former) = (self.clients.clock.now(), self.clients.former_askers.lock());
         if former.len() == former.capacity() {
             former.retain(|_, at| now.since(*at) <= SENTINEL_FIRST_POLL_MS_MAX);
@@ -151,10 +151,10 @@ mod tests {
     #[test]
     fn only_clients_that_switch_are_delayed() {
         let clients = SwitchingClients::new(Clock::manual(Millis(1)));
-        let [mut polling, mut subscribed, mut both, mut started, mut checks, mut other] =
-            [(1, 1), (2, 2), (3, 1), (4, 3), (5, 4), (6, 4)]
+        let [mut polling, mut subscribed, mut both, mut started, mut checks, mut other, mut ruby] =
+            [(1, 1), (2, 2), (3, 1), (4, 3), (5, 4), (6, 4), (7, 4)]
                 .map(|(id, host)| clients.watcher(id, &format!("10.0.0.{host}:1")));
-        for watcher in [&mut polling, &mut subscribed, &mut started, &mut checks] {
+        for watcher in [&mut polling, &mut subscribed, &mut started, &mut checks, &mut ruby] {
             watcher.note_request(&[b"sentinel", b"get-master-addr-by-name", b"mymaster"]);
         }
         for watcher in [&mut subscribed, &mut both] {
@@ -162,7 +162,8 @@ mod tests {
         }
         started.note_request(&[b"SENTINEL", b"SLAVES", b"mymaster"]);
         other.note_request(&[b"FAILOVER"]);
-        drop((started, checks));
+        ruby.note_request(&[b"SENTINEL", b"sentinels", b"mymaster"]);
+        drop((started, checks, ruby));
         let delays = || [1, 2, 3, 4].map(|host| Some(clients.delay_of(&format!("10.0.0.{host}:2"))?.as_millis()));
         clients.set_delays(&clients.switch_times());
         assert_eq!(delays(), [Some(2300), Some(200), Some(2300), None]);

@@ -8,8 +8,12 @@ pub(super) fn asks_for_leader(argv: &[&[u8]]) -> bool {
 }
 
 /// Whether the reply says which nodes are down.
-pub(in crate::cluster) fn lists_nodes(argv: &[&[u8]]) -> bool {
-    is_subcommand(argv, &["SENTINELS", "REPLICAS", "SLAVES"])
+pub(super) fn lists_nodes(argv: &[&[u8]]) -> bool {
+    is_subcommand(argv, &["SENTINELS"]) || lists_replicas(argv)
+}
+
+pub(in crate::cluster) fn lists_replicas(argv: &[&[u8]]) -> bool {
+    is_subcommand(argv, &["REPLICAS", "SLAVES"])
 }
 
 /// Whether the request is one of these subcommands of SENTINEL.

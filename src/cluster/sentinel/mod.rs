@@ -9,7 +9,7 @@ mod health;
 mod requests;
 mod view;
 
-pub(super) use access::lists_nodes;
+pub(super) use access::lists_replicas;
 pub(super) use health::silent_nodes;
 pub(super) use requests::NO_SUCH_MASTER;
 pub(super) use view::NamedLeader;
@@ -181,7 +181,7 @@ async fn answer(
     if client.may_send(argv) && asks_for_leader(argv) {
         cluster.wait_for_leader().await;
     }
-    let needs_health = client.may_send(argv) && lists_nodes(argv);
+    let needs_health = client.may_send(argv) && access::lists_nodes(argv);
     let down = if needs_health { cluster.down_nodes(shared).await } else { DownNodes::new() };
     client.execute(argv, || View { down: down.clone(), ..cluster.view() }, &shared.busy_handler, reply)
 }
