@@ -71,7 +71,7 @@ pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn Stream>, is_remote: bool
         request_ms: agent.options.request_timeout.as_millis() as i64,
         connection_ms: agent.options.connection_timeout.as_millis() as i64,
     };
-    let mut relay = Relay::new(id, timeouts, agent.clock.now());
+    let mut relay = Relay::new(id, timeouts, crate::server::may_write, agent.clock.now());
     relay.restores_subscriptions = agent.options.restores_subscriptions;
     let connection = Box::new(Connection {
         agent: Arc::clone(agent),

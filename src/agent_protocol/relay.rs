@@ -20,14 +20,25 @@ use super::frame::{CloseReason, Leader, Member, Moved, ReplyFlags, Stamp};
 use crate::limits::{AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX};
 use crate::replication::mistake::{Mistake, is_made};
 use crate::reply::Sink;
+use crate::request::Argv;
 use crate::resp::Encoder;
 use crate::time::Millis;
 use requests::Requests;
 use saved_state::SavedState;
 
-/// Clients recognize its beginning, which is the error of Redis, and connect again.
-const NO_LEADER: &[u8] =
-    b"-READONLY You can't write against a read only replica. (no leader in time: the request has not run)\r\n";
+/// The errors for requests that have certainly not run. Each includes its line end.
+#[derive(Clone, Copy)]
+struct Errors {
+    write: &'static [u8],
+    other: &'static [u8],
+}
+
+/// Clients recognize READONLY, and connect again. Like Redis, the agent sends it only for writes: if CONFIG GET or INFO
+/// gets it, StackExchange.Redis takes the server for a replica, and stops writing.
+const NO_LEADER: Errors = Errors {
+    write: b"-READONLY You can't write against a read only replica. (no leader in time: the request has not run)\r\n",
+    other: b"-LOADING The agent waits for a server (no leader in time: the request has not run)\r\n",
+};
 
 /// How long a connection waits for a leader.
 #[derive(Debug, Clone, Copy)]
@@ -73,6 +84,8 @@ pub(crate) struct Relay {
     /// See [`LinkOptions`].
     pub(crate) restores_subscriptions: bool,
     timeouts: Timeouts,
+    /// Whether a request is a write or a script. Only the server has the table of commands.
+    may_write: fn(Argv<'_>) -> bool,
     phase: Phase,
     requests: Requests,
     saved: SavedState,
@@ -119,7 +132,7 @@ struct LinkState {
 
 /// Events.
 impl Relay {
-    pub(crate) fn new(id: ConnectionId, timeouts: Timeouts, now: Millis) -> Self {
+    pub(crate) fn new(id: ConnectionId, timeouts: Timeouts, may_write: fn(Argv<'_>) -> bool, now: Millis) -> Self {
         let mut saved = SavedState::default();
         saved.flags = ReplyFlags::MUST_LOG_IN;
         Self {
@@ -128,6 +141,7 @@ impl Relay {
             report: Report::default(),
             id,
             timeouts,
+            may_write,
             phase: Phase::Detached,
             requests: Requests::default(),
             saved,
@@ -391,10 +405,11 @@ impl Relay {
         }
     }
 
-    /// Closes the connection. Requests that have certainly not run get the error.
-    fn give_up(&mut self, error: &[u8], reason: CloseReason) {
+    /// Closes the connection. Requests that have certainly not run get an error.
+    fn give_up(&mut self, errors: Errors, reason: CloseReason) {
         if self.sent == self.answered && !self.saved.flags.intersects(ReplyFlags::MUTED | ReplyFlags::SKIPS) {
-            (0..self.requests.len()).for_each(|_| self.to_client.push(error));
+            let error = |argv: Argv<'_>| if (self.may_write)(argv) { errors.write } else { errors.other };
+            self.requests.for_each(|argv| self.to_client.push(error(argv)));
         }
         self.phase = Phase::Closed(reason);
     }

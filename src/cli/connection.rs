@@ -184,5 +184,7 @@ fn check_login(reply: Result<OwnedFrame, Failure>) -> Result<(), Failure> {
 
 /// Whether the server sends this error to a new connection, whatever its request, and then closes it.
 fn refuses_connection(error: &str) -> bool {
-    ["DENIED", "ERR max number of clients", "READONLY", "CLUSTERDOWN"].iter().any(|start| error.starts_with(start))
+    ["DENIED", "ERR max number of clients", "READONLY", "LOADING", "CLUSTERDOWN"]
+        .iter()
+        .any(|start| error.starts_with(start))
 }

@@ -83,7 +83,7 @@ pub(super) fn explain(failures: &[(Address, Failure)]) -> Outcome {
 }
 
 fn has_no_leader(error: &str) -> bool {
-    error.starts_with("READONLY") || error.starts_with("CLUSTERDOWN")
+    error.starts_with("READONLY") || error.starts_with("CLUSTERDOWN") || error.contains("(no leader")
 }
 
 /// Asks again while the node is busy or closes the connection, as it does when the leader changes.

@@ -95,9 +95,7 @@ pub use shutdown::ShutdownResult;
 
 pub(crate) use admission::refuse_http;
 pub(crate) use clients::redirection;
-#[cfg(test)]
-pub(crate) use commands::Commands;
-pub(crate) use commands::Row;
+pub(crate) use commands::{Commands, Row};
 pub(crate) use config_check::{config_errors, password_warning};
 pub(crate) use following::{LinkId, Stored};
 pub(crate) use handshake::{Handshake, check_name};

@@ -24,6 +24,7 @@ mod signals;
 pub(crate) mod supervisor;
 mod title;
 
+pub(crate) use crate::server_commands::may_write;
 pub(crate) use acceptor::pause_after;
 pub use config_check::{check_config, config_warnings, read_command_line};
 pub use export::export_aof;

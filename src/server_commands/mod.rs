@@ -29,7 +29,9 @@ pub use info::report;
 pub(crate) use locks::{DeadlockCounts, PAGE_CLIENT_NAME, deadlock_counts};
 pub use locks::{LockMetrics, lock_metrics};
 
-use crate::engine::{self, Family};
+use crate::command::Flags;
+use crate::engine::{self, Commands, Family};
+use crate::request::Argv;
 
 /// All families. The engine gets them when it starts.
 pub const FAMILIES: &[Family] = &[
@@ -64,8 +66,14 @@ pub const FAMILIES: &[Family] = &[
     Family::observing(sync_stream::COMMANDS, || Box::new(sync_stream::SyncStreams::default())),
 ];
 
+/// Whether the request is a write or a script, unless `rename-command` has changed its meaning.
+pub(crate) fn may_write(argv: Argv<'_>) -> bool {
+    let row = Commands::standard(Family::commands(FAMILIES)).resolve(argv);
+    row.is_some_and(|row| row.is(Flags::WRITE | Flags::MAY_REPLICATE))
+}
+
 /// The commands and categories that ACL rules can name.
 #[cfg(test)]
 pub(crate) fn catalog_of_commands() -> crate::acl::Catalog {
-    crate::engine::catalog(crate::engine::Commands::standard(Family::commands(FAMILIES)))
+    crate::engine::catalog(Commands::standard(Family::commands(FAMILIES)))
 }

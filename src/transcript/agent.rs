@@ -5,6 +5,7 @@ use crate::agent_protocol::control::{ConnectionId, write_request};
 use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
 use crate::engine::Flow;
 use crate::resp::{Limits, Parsed, Parser};
+use crate::server_commands::may_write;
 use crate::session::{Attachment, Client, Outbox, Registry, Resumption, SessionFlags};
 use crate::time::Millis;
 use std::sync::Arc;
@@ -122,7 +123,7 @@ pub(crate) struct AgentClient {
 impl AgentClient {
     pub(crate) fn new(id: u128) -> Self {
         let (timeouts, now) = (Timeouts { request_ms: 2500, connection_ms: 10_000 }, Millis(0));
-        Self { relay: Relay::new(ConnectionId(id.to_le_bytes()), timeouts, now), link: None, now }
+        Self { relay: Relay::new(ConnectionId(id.to_le_bytes()), timeouts, may_write, now), link: None, now }
     }
 
     /// Sends requests that `; ` separates, in one write.

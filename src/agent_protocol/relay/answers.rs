@@ -1,6 +1,6 @@
 //! What a [`Relay`] does with the bytes from its link.
 
-use super::{NO_LEADER, Phase, Relay};
+use super::{Errors, NO_LEADER, Phase, Relay};
 use crate::agent_protocol::frame::{
     CloseReason, HEADER_BYTES, Header, Kind, Leader, Moved, Received, Refusal, ReplyFlags,
 };
@@ -97,7 +97,7 @@ impl Relay {
             Kind::Members => self.report.members = Some(borsh::from_slice(note).ok()?),
             Kind::Close if header.flags.contains(ReplyFlags::REFUSES) => {
                 self.sent = self.answered;
-                self.give_up(AGENT_STOPS, CloseReason::Stop);
+                self.give_up(Errors { write: AGENT_STOPS, other: AGENT_STOPS }, CloseReason::Stop);
             }
             Kind::Close => self.phase = Phase::Closed(borsh::from_slice(note).ok()?),
         }

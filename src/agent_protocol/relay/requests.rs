@@ -2,6 +2,7 @@
 
 use crate::agent_protocol::{Buffer, control};
 use crate::limits::{AGENT_OPEN_REQUEST_BYTES_MAX, AGENT_OPEN_REQUESTS_MAX};
+use crate::request::Argv;
 use crate::resp::{Limits, Parsed, Parser, ProtocolError};
 use crate::time::Millis;
 use std::collections::VecDeque;
@@ -48,6 +49,20 @@ impl Requests {
     /// The open requests, without the `skipped` oldest ones.
     pub(super) fn after(&self, skipped: usize) -> impl Iterator<Item = &[u8]> {
         self.open.range(skipped..).map(|request| &*request.bytes)
+    }
+
+    /// Calls `visit` with the arguments of each open request, oldest first. They are empty if it cannot be parsed.
+    pub(super) fn for_each(&self, mut visit: impl FnMut(Argv<'_>)) {
+        for request in self.after(0) {
+            let mut parser = Parser::new();
+            let argv: Vec<_> = match parser.parse(request, &Limits::default()) {
+                Ok(Parsed::Request { .. }) => {
+                    parser.args().iter().map(|at| &parser.source(request)[at.clone()]).collect()
+                }
+                _ => Vec::new(),
+            };
+            visit(&argv);
+        }
     }
 
     /// Opens the complete requests in `unparsed`, up to the limits. It counts them with the parser of the server.

@@ -84,6 +84,16 @@ fn receipts_outlast_a_replay_and_a_snapshot_and_hide_id_and_password() {
 }
 
 #[test]
+fn without_a_leader_only_writes_get_readonly() {
+    let mut setup = Setup::new(&[]);
+    let client = &mut setup.cut().client;
+    client.send("CONFIG GET databases; set k v; INFO; GET k; EVALSHA 0 0; LOCK k a; FUNCTION FLUSH; NOSUCH");
+    client.relay.check_time(client.relay.deadline().expect("it waits"));
+    let codes: Vec<String> = client.replies().iter().map(|reply| reply.split(' ').take(1).collect()).collect();
+    assert_eq!(codes.join(" "), "-LOADING -READONLY -LOADING -LOADING -READONLY -READONLY -READONLY -LOADING");
+}
+
+#[test]
 fn reads_cost_no_entry() {
     let mut setup = Setup::new(&[]);
     let before = setup.stage.engine.journal_offset();
