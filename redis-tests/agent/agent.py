@@ -8,6 +8,7 @@ import applications
 import counting
 import operation
 import planned
+import replays
 import service
 import transparency
 from lib import harness
@@ -21,6 +22,7 @@ def short(client):
     service.service(client)
     operation.operation(client)
     planned.table(client)
+    replays.replays(client)
     counting.cluster(client, 6)
     counting.single(client, 3)
     applications.redisson(client, 2, ["4.7.0"])
@@ -30,6 +32,8 @@ PARTS = {
     "service": service.service,
     "operation": operation.operation,
     "planned": planned.table,
+    "replays": replays.replays,
+    "watch-versions": replays.older_versions,
     "stalls": operation.stalls,
     "versions": operation.versions,
     "counting": lambda client: counting.cluster(client, faults(100)),
