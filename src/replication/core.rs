@@ -13,7 +13,7 @@ use bytes::Bytes;
 use election::Election;
 use raft::eraftpb::{self, Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, StateRole};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 mod catch_up;
@@ -45,6 +45,10 @@ const RESEND_TICKS: u64 = 100;
 /// [`RaftOptions::stall_ticks_max`] and [`RESEND_TICKS`] grow by one tick for this many bytes of waiting entries.
 const BYTES_PER_TICK: u64 = 100_000;
 
+/// The node lacks entries that it had on disk, so its files are an older copy. It may also have forgotten a vote.
+#[derive(Debug)]
+pub(super) struct LostEntries;
+
 /// A Raft node without I/O, clock or threads.
 pub(super) struct Core {
     node: RawNode<Store>,
@@ -58,6 +62,9 @@ pub(super) struct Core {
     answered: BTreeMap<NodeId, u32>,
     /// The members since each of these entries, oldest first. Never empty.
     members: Vec<(u64, Members)>,
+    /// The changes of the members among the applied entries that have no effect yet, oldest first. For the crate, the
+    /// applied entries end before the first one, so it neither stands for election nor proposes another change.
+    pending_changes: VecDeque<(u64, Members)>,
     ticks: u32,
     /// The last entry at the last multiple of [`LEARNER_LAG_TICKS`]. A learner that has it may vote.
     earlier_last: u64,
@@ -127,6 +134,7 @@ impl Core {
             offered: commit,
             answered: BTreeMap::new(),
             members: vec![(0, members)],
+            pending_changes: VecDeque::new(),
             ticks: 0,
             earlier_last: u64::MAX,
             space: BTreeMap::new(),
@@ -224,13 +232,13 @@ impl Core {
     /// With `refuses_entries`, ignores new entries, because they would fill the memory. The leader sends them again.
     ///
     /// # Errors
-    /// This node lacks entries that it had on disk. It must stop, because others count on them.
+    /// The caller must give this node no further message or tick, because others count on the lost entries.
     pub(super) fn receive(
         &mut self,
         from: NodeId,
         bytes: Bytes,
         refuses_entries: bool,
-    ) -> Result<Option<SnapshotMessage>, &'static str> {
+    ) -> Result<Option<SnapshotMessage>, LostEntries> {
         // The sender may be a member of which this node does not know yet.
         let is_valid = |message: &Message| message.from == from && message.to == self.options.node;
         let Some(message) = decode(bytes).filter(is_valid) else { return Ok(None) };
@@ -243,7 +251,7 @@ impl Core {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
         // A heartbeat names only entries that this node has confirmed.
         if is_heartbeat && message.commit > self.node.raft.raft_log.last_index() {
-            return Err("entries are missing that this node had stored. Were its files restored from an older copy?");
+            return Err(LostEntries);
         }
         if let Some(space) = Space::of(&message) {
             self.space.insert(from, (space, self.ticks));
@@ -322,7 +330,7 @@ impl Core {
         *self = Self::new(self.options.clone(), Saved { hard_state, snapshot: last, members, ..Saved::default() });
     }
 
-    /// The members as of the last committed entry.
+    /// The members whose majority this node counts. A pending change is not included.
     pub(super) fn members(&self) -> &Members {
         &self.members.last().expect("never empty").1
     }
@@ -365,8 +373,19 @@ impl Core {
         }
     }
 
-    /// The committed entry `number` changes the members.
-    pub(super) fn change_members(&mut self, number: u64, members: Members) {
+    /// The committed entry `number` changes the members. Must be called before that entry counts as applied.
+    pub(super) fn add_pending_change(&mut self, number: u64, members: Members) {
+        self.pending_changes.push_back((number, members));
+    }
+
+    /// The entry of the oldest change of the members that is committed, but has no effect yet.
+    pub(super) fn pending_change(&self) -> Option<u64> {
+        self.pending_changes.front().map(|(number, _)| *number)
+    }
+
+    /// Lets that change take effect.
+    pub(super) fn apply_pending_change(&mut self) {
+        let Some((number, members)) = self.pending_changes.pop_front() else { return };
         let (_, before) = self.members.last().expect("never empty");
         for step in before.steps_to(&members) {
             self.node.apply_conf_change(&step).expect("the change of one voter is valid");
@@ -378,6 +397,7 @@ impl Core {
             raft.become_follower(raft.term, 0);
         }
         self.members.push((number, members));
+        self.set_applied(self.applied);
     }
 
     /// Appends an entry and returns its number. Only a node whose [`Status::accepts`] is true may call this: the crate
@@ -480,7 +500,8 @@ impl Core {
     /// The caller has taken the committed entries up to `number`.
     pub(super) fn set_applied(&mut self, number: u64) {
         self.applied = number;
-        self.node.advance_apply_to(number.min(self.offered));
+        let effective = self.pending_change().map_or(number, |change| change - 1);
+        self.node.advance_apply_to(effective.min(self.offered));
     }
 
     pub(super) fn last_applied(&self) -> u64 {

@@ -196,8 +196,8 @@ impl DiskWorker {
 fn fail_if_deleted(deleted_file: Option<String>) -> io::Result<()> {
     let Some(file) = deleted_file else { return Ok(()) };
     Err(io::Error::other(format!(
-        "{file} was deleted or replaced. If this node does not start again, empty its `dir`, start it, and send the \
-         command CLUSTER MEET that it logs"
+        "{file} was deleted or replaced. If this node does not start again, empty its `dir`, start it, and run the \
+         command `holdfast members add` that it logs"
     )))
 }
 

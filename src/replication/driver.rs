@@ -3,7 +3,7 @@
 //! It gives term, vote and entries to the log's thread as jobs, and continues. Messages that promise something leave
 //! when that is durable (`driver/promises.rs`). All others leave at once.
 
-use super::core::{Core, Saved};
+use super::core::{Core, LostEntries, Saved};
 use super::inbox::Inbox;
 use super::jobs::{Batch, Job, JobQueue, Outcome};
 use super::members::{MemberChange, Members};
@@ -87,7 +87,7 @@ impl Driver {
         let saved = Saved { hard_state, snapshot: found.base.id(), index: found.index, entries, members };
         let (mut core, state) = (Core::new(options, saved), NodeState::new(0, committed));
         core.hurry_election();
-        state.set_members(core.members());
+        state.set_members(committed.number, core.members());
         Ok(Arc::new_cyclic(|driver| {
             Mutex::new(Self {
                 core,
@@ -158,9 +158,11 @@ impl Driver {
             self.tick(now_us);
         }
         let (refuses_entries, mut about_snapshots) = (!messages.is_empty() && self.refuses_entries(now_us), Vec::new());
-        for (from, bytes) in messages.into_iter().filter(|_| !self.is_closing) {
-            let about_snapshot = self.core.receive(from, bytes, refuses_entries).map_err(io::Error::other)?;
-            about_snapshots.extend(about_snapshot.map(|message| (from, message)));
+        for (from, bytes) in messages.into_iter().filter(|_| !self.is_closing && !self.node.state.has_lost_entries()) {
+            match self.core.receive(from, bytes, refuses_entries) {
+                Ok(about_snapshot) => about_snapshots.extend(about_snapshot.map(|message| (from, message))),
+                Err(LostEntries) => self.node.state.note_lost_entries(),
+            }
         }
         ended.into_iter().for_each(|node| self.core.note_ended(node));
         if due_ticks > 0 {
@@ -205,7 +207,8 @@ impl Driver {
         if is_disk_stuck && self.core.step_down() {
             tracing::warn!("This node ends its leadership, because its disk is full or does not answer");
         }
-        self.core.tick(is_disk_stuck || self.node.state.is_behind() && !is_made(Mistake::ProposeLater));
+        let is_behind = self.node.state.is_behind() && !is_made(Mistake::ProposeLater);
+        self.core.tick(is_disk_stuck || is_behind || self.node.state.has_lost_entries());
         self.node.state.set_peers(self.core.peers());
         self.offer_snapshots();
     }
@@ -259,8 +262,11 @@ impl Driver {
     /// Replaces entries by the snapshot that the engine has taken, once all of its State is committed and on disk.
     fn compact(&mut self) {
         let Some(snapshot) = self.taken.take() else { return };
+        // The snapshot lists the members as of its last entry.
+        let is_settled =
+            |number| number <= self.core.last_durable() && self.core.pending_change().is_none_or(|it| number < it);
         match self.node.state.snapshot() {
-            Some(Snapshot::Committed(last)) if last.number <= self.core.last_durable() && !self.installs_snapshot() => {
+            Some(Snapshot::Committed(last)) if is_settled(last.number) && !self.installs_snapshot() => {
                 let members = self.core.changed_members(last.number).map(Members::to_body);
                 self.jobs.push(Job::Publish { snapshot, last: last.id(), members });
             }
@@ -279,7 +285,8 @@ impl Driver {
             while let Some(work) = self.core.poll() {
                 self.take_work(work)?;
             }
-            if !self.apply_committed()? {
+            self.apply_committed()?;
+            if !self.change_members() {
                 break;
             }
         }
@@ -338,26 +345,28 @@ impl Driver {
         self.send_all(promise.messages);
     }
 
-    /// Passes committed entries to the engine, also those that only other disks have. Returns true after a change of
-    /// the members, because the core then has new work.
-    fn apply_committed(&mut self) -> io::Result<bool> {
+    /// Passes committed entries to the engine, also those that only other disks have. A change of the members delays
+    /// no later entry, because leases would run while their renewals get no reply.
+    fn apply_committed(&mut self) -> io::Result<()> {
         while let Some(entry) = self.core.next_committed() {
-            let is_change = changes_members(&entry.body);
-            if is_change {
-                if !self.save_commit(entry.number) {
-                    break;
-                }
+            if changes_members(&entry.body) {
                 let members = Members::from_body(&entry.body).ok_or(io::ErrorKind::InvalidData)?;
-                self.core.change_members(entry.number, members);
-                self.node.state.set_members(self.core.members());
+                self.core.add_pending_change(entry.number, members);
             }
             self.core.set_applied(entry.number);
             self.node.state.commit(entry, self.last_records.pop_front().expect("a committed entry is in the log"));
-            if is_change {
-                return Ok(true);
-            }
         }
-        Ok(false)
+        Ok(())
+    }
+
+    /// Lets the next change of the members take effect once its commit is durable. Until then this node counts the
+    /// majority of the earlier members, which overlaps each majority of the new ones. Returns true after a change,
+    /// because the core then has new work.
+    fn change_members(&mut self) -> bool {
+        let Some(number) = self.core.pending_change().filter(|number| self.save_commit(*number)) else { return false };
+        self.core.apply_pending_change();
+        self.node.state.set_members(number, self.core.members());
+        true
     }
 
     /// Stores that the change of the members with this `number` is committed, and returns whether that is durable. If

@@ -51,9 +51,21 @@ impl NodeHandle {
         self.node.state.leader()
     }
 
-    /// The members of the cluster as of the last committed entry. Returns the same `Arc` until they change.
+    /// The members of the cluster, as of the last change whose commit this node has stored. Returns the same `Arc`
+    /// until they change.
     pub fn members(&self) -> Arc<Members> {
+        self.node.state.members().1
+    }
+
+    /// The same, with the number of a committed entry as of which these are the members.
+    pub(crate) fn dated_members(&self) -> (u64, Arc<Members>) {
         self.node.state.members()
+    }
+
+    /// Whether the leader has shown that the files of this node lack entries that it had confirmed. The node then takes
+    /// no further part in the cluster, and the caller must keep it from starting with these files again.
+    pub(crate) fn has_lost_entries(&self) -> bool {
+        self.node.state.has_lost_entries()
     }
 
     /// The other nodes, if this one leads.

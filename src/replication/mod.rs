@@ -43,7 +43,8 @@
 //! 4. A reply that wrote nothing waits until a majority has confirmed the leadership after the command ran. No clock
 //!    decides who leads.
 //! 5. A snapshot replaces entries only when all of its State is committed and durable.
-//! 6. The members change by one voter at a time. The node stores that such a change is committed before it continues.
+//! 6. The members change by one voter at a time. Such a change takes effect on a node when that has stored its commit.
+//!    Later entries and their replies do not wait for this.
 //! 7. A node that has lost its vote or a durable entry stops, because others count on what it has confirmed.
 //! 8. A committed entry may be missing on the disk of the leader. The engine reads only durable entries from the files.
 

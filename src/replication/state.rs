@@ -103,6 +103,8 @@ struct Inner {
     confirmed: u64,
     peers: Vec<PeerStatus>,
     members: Arc<Members>,
+    /// A committed entry as of which these are the members.
+    members_entry: u64,
     /// See [`NodeState::take_progress`].
     has_progressed: bool,
 }
@@ -136,6 +138,8 @@ pub(super) struct NodeState {
     is_reading: AtomicBool,
     /// See [`NodeState::note_pause`].
     has_paused: AtomicBool,
+    /// See [`NodeState::note_lost_entries`].
+    has_lost_entries: AtomicBool,
 }
 
 impl NodeState {
@@ -212,9 +216,19 @@ impl NodeState {
         }));
     }
 
-    /// These are the members from now on.
-    pub(super) fn set_members(&self, members: &Members) {
-        self.state.lock().members = Arc::new(members.clone());
+    /// These are the members as of the committed entry `number`, and from now on.
+    pub(super) fn set_members(&self, number: u64, members: &Members) {
+        let mut state = self.state.lock();
+        (state.members_entry, state.members, state.has_progressed) = (number, Arc::new(members.clone()), true);
+    }
+
+    /// The files of this node lack entries that it had confirmed. It takes no message and does not stand for election.
+    pub(super) fn note_lost_entries(&self) {
+        self.has_lost_entries.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_lost_entries(&self) -> bool {
+        self.has_lost_entries.load(Ordering::Relaxed)
     }
 
     /// An entry is committed; `index` is that of its last record.
@@ -364,9 +378,10 @@ impl NodeState {
         entry.map_or(0, |entry| peers.iter().filter(|peer| peer.is_online() && peer.stored >= entry.number).count())
     }
 
-    /// The members as of the last committed entry.
-    pub(super) fn members(&self) -> Arc<Members> {
-        Arc::clone(&self.state.lock().members)
+    /// A committed entry, and the members as of that entry.
+    pub(super) fn members(&self) -> (u64, Arc<Members>) {
+        let state = self.state.lock();
+        (state.members_entry, Arc::clone(&state.members))
     }
 
     /// The number of the last committed entry.

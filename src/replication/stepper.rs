@@ -71,12 +71,6 @@ impl Stepper {
         self.handle.node.state.status()
     }
 
-    /// Whether the engine leads, or can begin to: a change of the members can delay that.
-    pub(crate) fn lets_engine_lead(&self) -> bool {
-        let (state, status) = (&self.handle.node.state, self.status());
-        status.accepts && (state.leads_in().is_some() || state.last_committed() == status.committed)
-    }
-
     /// The entries that were committed since the last call.
     pub(crate) fn take_ledger(&self) -> Vec<Ledger> {
         self.handle.node.state.take_ledger()

@@ -324,6 +324,13 @@ impl Workload {
             self.world.add_node(new);
             self.next_node += 1;
         }
+        // Nodes apply the change at different times, and the leader may be the last one.
+        for id in self.world.ids() {
+            if self.world.random.random_ratio(1, 3) {
+                let ms = self.world.random.random_range(1..600);
+                self.world.stall_disk(id, ms);
+            }
+        }
         self.change = Some((change, 0));
     }
 

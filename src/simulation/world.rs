@@ -155,6 +155,8 @@ pub(super) struct World {
     pub(super) sync_us_max: i64,
     /// Nodes whose syncs take 50 ms.
     pub(super) slow_disks: BTreeSet<NodeId>,
+    /// Nodes that have started with an older copy of their disk.
+    older_copies: BTreeSet<NodeId>,
     /// Bytes of the log after which a node compacts it, and bytes of entries that it keeps in memory.
     pub(super) compaction: (u64, usize),
     /// The time that a connection takes to the next leader.
@@ -199,6 +201,7 @@ impl World {
             election_timeout: Duration::from_millis(300),
             sync_us_max: 2_000,
             slow_disks: BTreeSet::new(),
+            older_copies: BTreeSet::new(),
             compaction: (i64::MAX as u64, 0),
             move_us: 100..20_000,
             routes: BTreeMap::new(),
@@ -502,6 +505,10 @@ impl World {
         let status = server.stepper.status();
         let stored = self.nodes[&id].stored_term;
         assert!(status.term == 0 || status.term >= stored, "node {id} has forgotten term {stored}");
+        let log = server.stepper.handle();
+        assert!(!log.has_lost_entries() || self.older_copies.contains(&id), "node {id} has lost entries");
+        // Only the commit position keeps leases from running while their renewals get no reply.
+        assert!(log.committed() >= status.committed, "node {id} holds committed entries back");
         if status.leads {
             let leader = *self.leaders.entry(status.term).or_insert(id);
             assert_eq!(leader, id, "two nodes lead in term {}", status.term);

@@ -146,7 +146,7 @@ impl Driver {
         self.ballot.committed = last.number;
         let hard_state = HardState { term: self.ballot.term, vote: self.ballot.vote, committed: last.number };
         self.core.install_snapshot(hard_state, last, members);
-        self.node.state.set_members(self.core.members());
+        self.node.state.set_members(last.number, self.core.members());
         self.last_record = index;
         self.last_records.clear();
         self.promises.forget();

@@ -9,7 +9,7 @@ use rand::Rng;
 impl World {
     /// The leader, once all nodes that run can know it.
     pub(in crate::simulation) fn leader(&self) -> Option<NodeId> {
-        let leads = |node: &Node| node.server.as_ref().is_some_and(|server| server.stepper.lets_engine_lead());
+        let leads = |node: &Node| node.server.as_ref().is_some_and(|server| server.stepper.status().accepts);
         let newest =
             |(_, node): &(&NodeId, &Node)| node.server.as_ref().map_or(0, |server| server.stepper.status().term);
         self.nodes.iter().filter(|(_, node)| leads(node)).max_by_key(newest).map(|(id, _)| *id)
@@ -179,6 +179,19 @@ impl World {
         self.node(id).disk = disk;
     }
 
+    /// A copy of what the disk of a node has synced.
+    pub(in crate::simulation) fn copy_disk(&mut self, id: NodeId) -> Simulated {
+        self.nodes[&id].disk.after_power_failure(&mut self.random, 0.0)
+    }
+
+    /// Starts a node again, with an older copy of its disk.
+    pub(in crate::simulation) fn restore_disk(&mut self, id: NodeId, copy: Simulated) {
+        self.crash(id, 1.0);
+        self.set_disk(id, copy);
+        self.older_copies.insert(id);
+        self.restart_after(id, 0);
+    }
+
     /// The disk of a node has space for so many more bytes; `None` for any number.
     pub(in crate::simulation) fn set_free_bytes(&mut self, id: NodeId, bytes: Option<usize>) {
         let disk = &self.node(id).disk;
@@ -225,6 +238,11 @@ impl World {
     pub(in crate::simulation) fn members(&self) -> Option<Members> {
         let server = self.nodes[&self.leader()?].server.as_ref()?;
         Some(Members::clone(&server.stepper.members()))
+    }
+
+    /// The voters that a node counts.
+    pub(in crate::simulation) fn voters_of(&mut self, id: NodeId) -> Vec<NodeId> {
+        self.server(id).stepper.members().voters.keys().copied().collect()
     }
 
     /// Whether all voters run and know that they are the members.
