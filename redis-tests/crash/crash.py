@@ -1,5 +1,5 @@
 """Checks that acknowledged data exist after a crash. It kills the real server and uses disks that fail. Needs only the
-standard library and strace; see `run`.
+standard library, strace and cc; see `run`.
 
 Each client has its own keys. It knows their values at its last reply, and the possible effect of the request that got
 no reply. After the restart, each key must have one of the two values. A reader watches the counters of other clients: a
@@ -20,6 +20,8 @@ import time
 from lib.resp import Connection, ErrorReply
 from lib.server import Server, StartFailed
 from lib.waiting import wait_until
+from member_changes import member_changes
+from power_cuts import power_cuts
 
 SECONDS = float(os.environ.get("CRASH_SECONDS", "240"))
 SEED = int(os.environ.get("CRASH_SEED", str(random.randrange(1 << 32))))
@@ -436,6 +438,8 @@ PARTS = {
     "full-disk": full_disk,
     "filled-disk": filled_disk,
     "flipped-bits": flipped_bits,
+    "power-cuts": lambda directory: power_cuts(directory, SEED, SECONDS / 2),
+    "member-changes": lambda directory: member_changes(directory, SEED),
 }
 
 
