@@ -399,6 +399,8 @@ limits! {
         const MEMBER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
         /// A node waits this long for the leader's reply to one of these commands. Then the command gets an error.
         const CLUSTER_OPERATION_TIMEOUT: Duration = FAILOVER_TIMEOUT_MAX.saturating_mul(2);
+        /// How long `CLUSTER BOOTSTRAP` allows a new cluster. `holdfast members bootstrap` repeats it while it waits.
+        const BOOTSTRAP_PERMISSION_TIME: Duration = Duration::from_secs(20);
         /// A connection between nodes closes if its handshake takes longer, so that strangers cannot keep it open.
         const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
         /// A node counts as unreachable, and a disk as hung, if it has not answered for this time, or for twice
@@ -486,6 +488,8 @@ limits! {
         const CLI_SURVEY_TIME: Duration = Duration::from_secs(2);
         /// `holdfast backup` fails if the server is silent for this time, and `members add` if the new node is.
         const CLI_STALL_TIMEOUT: Duration = Duration::from_secs(300);
+        /// `holdfast members add` tries to reach the new node for this time, which outlasts the usual DNS caches.
+        const CLI_NEW_NODE_TIMEOUT: Duration = Duration::from_secs(60);
         /// A shorter `--ttl` gets an error, because the lease could end before the command has started.
         const CLI_TTL_MIN: Duration = Duration::from_millis(100);
         /// After the command has ended by itself, its other processes have this time to finish. Then they get SIGTERM.

@@ -20,7 +20,7 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
        holdfast lock [OPTIONS] KEY [KEY ...] -- COMMAND [ARG ...]
        holdfast locks [OPTIONS] [KEY]
        holdfast unlock [OPTIONS] KEY
-       holdfast members [OPTIONS] [add ADDRESS | remove ADDRESS-OR-ID | reset]
+       holdfast members [OPTIONS] [set ADDRESS,... | add ADDRESS | remove ADDRESS-OR-ID | bootstrap | reset]
        holdfast failover [OPTIONS] [ADDRESS-OR-ID]
        holdfast backup [OPTIONS] FILE
        holdfast status [OPTIONS]

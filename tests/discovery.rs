@@ -162,7 +162,7 @@ fn open_lookup_needs_no_login_and_allows_nothing_else() {
     (0..100).for_each(|_| assert_eq!(client.ask("SENTINEL REPLICAS mymaster").matches("master-host").count(), 2));
     let management = "FAILOVER,SENTINEL FAILOVER mymaster,SENTINEL CKQUORUM mymaster,SENTINEL MYID,CLUSTER INFO,\
                       CLUSTER NODES,CLUSTER MEET 127.0.0.1 1,MEET 127.0.0.1 1,CLUSTER FORGET 1,CLUSTER RESET,INFO,\
-                      INFO nodes,DEBUG DIGEST,SHUTDOWN,GET k";
+                      INFO nodes,DEBUG DIGEST,SHUTDOWN,CLUSTER BOOTSTRAP,GET k";
     for request in management.split(',') {
         assert_eq!(client.ask(request), "-NOAUTH Authentication required.", "{request}");
     }

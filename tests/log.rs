@@ -60,7 +60,7 @@ fn cluster_without_a_secret_logs_how_to_admit_a_node_with_a_new_address() {
     node.bind(&SocketAddr::from(([127, 0, 0, 2], 0)).into()).expect("a local address");
     node.connect(&SocketAddr::from(([127, 0, 0, 1], ports[1])).into()).expect("it listens");
     let log = log_with(&dir, "Refused a connection from 127.0.0.2");
-    assert!(log.contains("send CLUSTER MEET"), "{log}");
+    assert!(log.contains("run `holdfast members add`"), "{log}");
 }
 
 #[test]

@@ -96,10 +96,10 @@ def name_decides_replacement(kind):
         leader = cluster.leader()
         cluster.update_dns()
         moved.start(cluster.nodes)
-        command = f"CLUSTER MEET {moved.name} {moved.port}"
+        command = f"holdfast members add {moved.address}"
         wait_until("the node logs the command", lambda: command in moved.log())
         administrator = leader.connect_to_sentinel()
-        administrator.ask(*command.split())
+        administrator.ask("CLUSTER", "MEET", moved.name, moved.port)
         wait_until("the new node votes", lambda: b"learner" not in administrator.ask("CLUSTER", "NODES"))
         assert b"cluster_size:3" in administrator.ask("CLUSTER", "INFO"), "the lost node still votes"
         cluster.wait_for_followers()

@@ -67,7 +67,7 @@ launch_machines() {
 lose_files() {
     stop "node-$1"
     launch_node "$1" "$(mktemp -d node.XXXXXX)" --cluster-nodes $MACHINES
-    await "node-$1" grep "CLUSTER MEET" "node-$1.log"
+    await "node-$1" grep "holdfast members add" "node-$1.log"
 }
 
 start_agent() {

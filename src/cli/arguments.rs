@@ -183,6 +183,11 @@ pub(super) struct MembersArguments {
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum MemberAction {
+    /// Add and remove nodes, one at a time, until exactly the listed ones are members
+    ///
+    /// It adds before it removes, and waits for nodes that have not started, for DNS, and for a leader. You can
+    /// interrupt it and run it again.
+    Set(SetArguments),
     /// Add a node that runs with an empty directory, or replace the one at its address, and wait until it votes
     Add {
         #[arg(help = "HOST[:PORT][@CLUSTER-PORT], as in cluster-nodes. The default port is that of the leader")]
@@ -194,6 +199,15 @@ pub(super) enum MemberAction {
         #[arg(value_name = "ADDRESS-OR-ID")]
         node: String,
     },
+    /// Let nodes with `cluster-bootstrap no` form a new cluster, and wait until it has a leader
+    ///
+    /// If the cluster exists, nothing changes. A new cluster knows no lock of an earlier one, so stop the clients of
+    /// that one first, and start them when their leases have ended.
+    Bootstrap {
+        /// Give up after this time, such as 90s or 5m
+        #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "10m")]
+        timeout: Duration,
+    },
     /// Continue with the node at the URL alone, after the loss of a majority
     ///
     /// The node may lack the newest locks. Stop the clients first, and start them when their leases have ended.
@@ -204,6 +218,21 @@ pub(super) enum MemberAction {
         #[arg(short, long)]
         yes: bool,
     },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SetArguments {
+    #[arg(
+        help = "All nodes as HOST[:PORT][@CLUSTER-PORT], separated by commas. The default port is that of the leader"
+    )]
+    #[arg(value_name = "ADDRESS", value_delimiter = ',', required = true)]
+    pub(super) addresses: Vec<String>,
+    /// Give up after this time, such as 90s or 5m
+    #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "10m")]
+    pub(super) timeout: Duration,
+    /// Add no node, and succeed at once if none must be removed
+    #[arg(long)]
+    pub(super) remove_only: bool,
 }
 
 #[derive(Debug, Args)]

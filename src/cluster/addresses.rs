@@ -199,6 +199,7 @@ impl Cluster {
             // After CLUSTER RESET the file belongs to another cluster.
             if file.node == cluster.node && membership.as_ref().is_some_and(|it| it.nodes.contains_key(&cluster.node)) {
                 file.membership = membership;
+                file.member_at = cluster.member_at.get().copied();
                 file.lagging_names = cluster.lagging_names.lock().clone();
                 if let Err(error) = file.save() {
                     tracing::warn!("{error}");

@@ -112,8 +112,8 @@ impl Cluster {
 
     async fn admit(&self, stream: TcpStream, ip: IpAddr, is_node: bool) -> io::Result<(PeerStream, NodeId, Purpose)> {
         if self.secrets.iter().any(Vec::is_empty) && !self.lists(ip).await {
-            let why = "no node has its address. If one has moved there, send CLUSTER MEET with its new host and port. \
-                       With the same `masterauth` on all nodes, this is not necessary";
+            let why = "no node has its address. If one has moved there, run `holdfast members add` with its new \
+                       address. With the same `masterauth` on all nodes, this is not necessary";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         let identity = self.identity();
@@ -185,8 +185,7 @@ impl Cluster {
                 ended
             }
             Purpose::Founding => {
-                let statement = self.statement.lock().encode();
-                let written = write_frame(&mut stream, statement.as_bytes()).await;
+                let written = write_frame(&mut stream, self.answer().as_bytes()).await;
                 written.and(stream.shutdown().await)
             }
             Purpose::Client(origin) => forwarding::accept(stream, node, origin, false, dispatcher, self).await,

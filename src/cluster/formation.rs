@@ -1,14 +1,16 @@
 //! Asks the other nodes until this one belongs to a cluster, and opens its log then.
 
 use super::PeerStream;
+use super::bootstrap::{explain_refusal, has_cluster};
 use super::connecting::is_own;
-use super::founding::{Announced, Answer, Decision, Membership, Statement, decide, found};
+use super::founding::{Announced, Answer, Decision, Membership, Statement, decide, found, member_at};
 use super::node_file::NodeFile;
 use super::peers::read_frame;
 use super::{Cluster, Purpose, list};
 use crate::config::{Config, ConfigError, NodeAddress};
 use crate::engine::EarlierData;
 use crate::net::Shared;
+use crate::replication::NodeHandle;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -34,6 +36,9 @@ pub(super) fn first_statement(config: &Config, file: &NodeFile) -> Statement {
         announced: Announced { host, port, cluster_port },
         found: Default::default(),
         membership: file.membership.clone(),
+        committed_members: None,
+        rejoins: config.rejoins_cluster(),
+        allows_bootstrap: false,
     }
 }
 
@@ -60,7 +65,8 @@ pub(super) fn explain(error: &io::Error, port: u16) -> String {
 impl Cluster {
     /// Founds or joins a cluster, unless this node belongs to one. The server continues without one until then.
     pub(crate) fn form(self: &Arc<Self>, shared: &Arc<Shared>) {
-        self.watch_removal(shared);
+        self.runtime.spawn(Arc::clone(self).watch_retirement(Arc::clone(shared)));
+        self.operations_runtime.spawn(Arc::clone(self).replace_emptied_members());
         self.runtime.spawn(Arc::clone(self).forget_removed_nodes());
         self.runtime.spawn(Arc::clone(self).follow_reports());
         self.runtime.spawn(Arc::clone(self).log_missing_leader());
@@ -110,14 +116,22 @@ impl Cluster {
             for question in questions {
                 answers.extend(question.await);
             }
+            let may_bootstrap = self.may_bootstrap(&answers);
             let statement = {
                 let mut statement = self.statement.lock();
-                statement.found = found(self.node, &answers).unwrap_or_default();
+                statement.found = found(self.node, &answers).filter(|_| may_bootstrap).unwrap_or_default();
                 statement.clone()
             };
             match decide(&statement, &answers) {
-                Decision::Join(membership) => return membership,
+                Decision::Join(membership) => {
+                    if let Some(number) = member_at(self.node, &answers) {
+                        self.member_at.get_or_init(|| number);
+                    }
+                    return membership;
+                }
                 Decision::Wait(why) => {
+                    let why = if may_bootstrap || has_cluster(&answers) { why } else { explain_refusal(&answers) };
+                    self.bootstrap.lock().obstacle.clone_from(&why);
                     if rounds >= ROUNDS_PER_NOTE {
                         (noted, rounds) = (BTreeSet::new(), 0);
                     }
@@ -130,6 +144,13 @@ impl Cluster {
             rounds += 1;
             sleep(ROUND).await;
         }
+    }
+
+    /// What this node answers to [`Cluster::ask`].
+    pub(super) fn answer(&self) -> String {
+        let dated = self.log.get().map(NodeHandle::dated_members);
+        let committed_members = dated.map(|(number, members)| (number, members.iter().map(|(node, _)| node).collect()));
+        Statement { committed_members, ..self.statement.lock().clone() }.encode()
     }
 
     pub(super) async fn ask(&self, address: &NodeAddress) -> Answer {
@@ -153,6 +174,7 @@ impl Cluster {
             let mut file = self.file.lock();
             file.membership = Some(membership.clone());
             file.listed = list(&self.listed);
+            file.member_at = self.member_at.get().copied();
             file.save()?;
         }
         self.statement.lock().membership = Some(membership);

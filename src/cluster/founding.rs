@@ -39,9 +39,15 @@ pub(super) struct Statement {
     /// The ports on which the node listens: for clients, and for other nodes. 0 if an earlier version does not say so.
     pub(super) ports: [u16; 2],
     pub(super) announced: Announced,
-    /// The nodes at the addresses of its list; empty until all have answered.
+    /// The nodes at the addresses of its list; empty until all have answered, and while it may not bootstrap.
     pub(super) found: BTreeSet<NodeId>,
     pub(super) membership: Option<Membership>,
+    /// A committed entry of its log, and the members as of that entry. Earlier versions do not say so.
+    pub(super) committed_members: Option<(u64, BTreeSet<NodeId>)>,
+    /// Whether it offers to replace the member at its address (`rejoining.rs`).
+    pub(super) rejoins: bool,
+    /// Whether an administrator has just allowed a bootstrap (`bootstrap.rs`).
+    pub(super) allows_bootstrap: bool,
 }
 
 /// The settings `cluster-announce-..`. Empty and 0 mean that others know the address.
@@ -114,6 +120,17 @@ pub(super) fn found(own: NodeId, answers: &[(NodeAddress, Answer)]) -> Option<BT
     answers.iter().map(node).collect()
 }
 
+/// A committed entry as of which node `own` is a member, if one of the answers has one.
+pub(super) fn member_at(own: NodeId, answers: &[(NodeAddress, Answer)]) -> Option<u64> {
+    let entry = |(_, answer): &(_, Answer)| match answer {
+        Answer::Other(Statement { committed_members: Some((number, members)), .. }) => {
+            members.contains(&own).then_some(*number)
+        }
+        _ => None,
+    };
+    answers.iter().filter_map(entry).max()
+}
+
 /// Decides what node `own` does after it has asked all addresses of its list.
 pub(super) fn decide(own: &Statement, answers: &[(NodeAddress, Answer)]) -> Decision {
     let mut nodes: BTreeMap<NodeId, (NodeAddress, &Statement)> = BTreeMap::new();
@@ -166,7 +183,8 @@ fn join(own: &Statement, membership: &Membership, reached: &BTreeMap<NodeId, (No
             }
             Some((address, _)) => {
                 let answering = membership.nodes.keys().filter(|member| reached.contains_key(member)).count();
-                how_to_join(address, answering, membership.nodes.len())
+                let replaces = own.rejoins && membership.nodes.values().any(|member| member == address);
+                how_to_join(address, replaces, answering, membership.nodes.len())
             }
         });
     }
@@ -179,29 +197,22 @@ fn join(own: &Statement, membership: &Membership, reached: &BTreeMap<NodeId, (No
     Decision::Join(membership)
 }
 
-/// What an administrator must do so that the node at `address` becomes a member.
-fn how_to_join(address: &NodeAddress, answering: usize, members: usize) -> String {
-    let mut text = format!(
-        "this node is no member yet. To add it, run `holdfast members add {address}` with the --url of a member, or \
-         send `{}` to the Sentinel port of any member",
-        meet_command(address)
-    );
+/// What must happen so that the node at `address` becomes a member. If it `replaces` one, the leader does that.
+fn how_to_join(address: &NodeAddress, replaces: bool, answering: usize, members: usize) -> String {
+    let mut text = if replaces {
+        "this node is empty, and waits until the leader replaces the member at its address".to_owned()
+    } else {
+        format!(
+            "this node is no member yet. To add it, run `holdfast members add {address}` with the --url of a member"
+        )
+    };
     if answering <= members / 2 {
         text += &format!(
             ". That needs a majority, but this node finds only {answering} of {members} members. If the others or \
-             their files are lost for good, see `holdfast help members reset` (CLUSTER RESET)"
+             their files are lost for good, see `holdfast help members reset`"
         );
     }
     text
-}
-
-/// The command that adds the node at `address` to a cluster.
-pub(super) fn meet_command(address: &NodeAddress) -> String {
-    let NodeAddress { host, port, cluster_port } = address;
-    let is_default =
-        NodeAddress::parse(&format!("host:{port}"), 0, None).is_some_and(|it| it.cluster_port == *cluster_port);
-    let cluster_port = if is_default { String::new() } else { format!(" {cluster_port}") };
-    format!("CLUSTER MEET {host} {port}{cluster_port}")
 }
 
 const NOT_LISTED: &str = "no address in `cluster-nodes` leads to this node. Add its own address: host:port, or \
@@ -247,7 +258,7 @@ fn obstacle(
                 "{address} has {other} databases, and this node has {own}. Set `databases` to the same number"
             ))
         } else if node.found.is_empty() {
-            Some(format!("{address} has not reached all nodes yet. Its log says why"))
+            Some(format!("{address} has not reached all nodes yet, or may not bootstrap. Its log says why"))
         } else if node.found != ids {
             Some(format!("{address} has other nodes in `cluster-nodes`. Give all nodes the same list"))
         } else {
@@ -293,7 +304,8 @@ impl Membership {
 
 impl Statement {
     pub(super) fn encode(&self) -> String {
-        let Self { node, databases, data, ports: [own_port, own_cluster_port], announced, found, membership } = self;
+        let Self { node, databases, data, ports: [own_port, own_cluster_port], announced, found, membership, .. } =
+            self;
         let Announced { host, port, cluster_port } = announced;
         let data = DATA.iter().find_map(|(name, kind)| (kind == data).then_some(name)).expect("all kinds are listed");
         let mut text = format!("node {node:016x}\nhas-databases {databases}\ndata {data}\n");
@@ -304,6 +316,12 @@ impl Statement {
         if let Some(membership) = membership {
             membership.write(&mut text);
         }
+        if let Some((number, members)) = &self.committed_members {
+            let _ = writeln!(text, "committed {number}");
+            text.extend(members.iter().map(|node| format!("committed-member {node:016x}\n")));
+        }
+        text.extend(self.rejoins.then_some("rejoins yes\n"));
+        text.extend(self.allows_bootstrap.then_some("allows-bootstrap yes\n"));
         text
     }
 
@@ -311,6 +329,7 @@ impl Statement {
         let mut announced = value(text, "announced")?.splitn(3, ' ');
         let ports = value(text, "listens").and_then(|ports| ports.split_once(' ')).unwrap_or(("0", "0"));
         let membership = if value(text, "seed").is_some() { Some(Membership::read(text)?) } else { None };
+        let committed = value(text, "committed").map(str::parse).transpose().ok()?;
         Some(Self {
             node: read_id(value(text, "node")?)?,
             databases: value(text, "has-databases")?.parse().ok()?,
@@ -323,6 +342,9 @@ impl Statement {
             },
             found: values(text, "found").map(read_id).collect::<Option<_>>()?,
             membership,
+            committed_members: committed.zip(values(text, "committed-member").map(read_id).collect()),
+            rejoins: value(text, "rejoins").is_some(),
+            allows_bootstrap: value(text, "allows-bootstrap").is_some(),
         })
     }
 }
@@ -356,7 +378,18 @@ mod tests {
     fn statement(node: NodeId) -> Statement {
         let announced = Announced::default();
         let (data, ports) = (EarlierData::Absent, [6379, 16379]);
-        Statement { node, databases: 16, data, ports, announced, found: NODES.into(), membership: None }
+        Statement {
+            node,
+            databases: 16,
+            data,
+            ports,
+            announced,
+            found: NODES.into(),
+            membership: None,
+            committed_members: None,
+            rejoins: false,
+            allows_bootstrap: false,
+        }
     }
 
     /// What node `own` decides after these answers.
@@ -434,7 +467,7 @@ mod tests {
         assert_eq!((joined.id(), &joined.nodes[&3], &joined.nodes[&9]), (founded().id(), &local, &address(9)));
         let wiped = statement(4);
         let why = reason(decision(&wiped, &[founder.clone()]));
-        assert!(why.contains("send `CLUSTER MEET 10.0.0.4 6379` to the Sentinel port"), "{why}");
+        assert!(why.contains("run `holdfast members add 10.0.0.4:6379@16379`"), "{why}");
         assert!(why.contains("only 1 of 3 members") && why.contains("members reset"), "{why}");
         let mut later = Statement { node: 9, ..founder.clone() };
         later.membership.as_mut().expect("a member").nodes.insert(4, address(4));
@@ -442,6 +475,15 @@ mod tests {
         assert_eq!(joined.id(), founded().id());
         let other_databases = Statement { databases: 4, ..statement(3) };
         assert!(reason(decision(&other_databases, &[founder])).contains("the cluster has 16 databases"));
+    }
+
+    #[test]
+    fn new_node_learns_an_entry_as_of_which_it_is_a_member() {
+        let answer = |node, committed_members| {
+            (address(node), Answer::Other(Statement { committed_members, ..statement(node) }))
+        };
+        let answers = [answer(3, None), answer(5, Some((8, NODES.into()))), answer(9, Some((12, [3, 4, 5, 9].into())))];
+        assert_eq!((member_at(4, &answers[..2]), member_at(4, &answers)), (None, Some(12)));
     }
 
     #[test]
@@ -470,6 +512,7 @@ mod tests {
         sent.data = EarlierData::Log;
         assert_eq!(Statement::decode(&sent.encode()).as_ref(), Some(&sent));
         sent.membership = Some(founded());
+        (sent.committed_members, sent.rejoins, sent.allows_bootstrap) = (Some((7, NODES.into())), true, true);
         let text = sent.encode();
         assert_eq!(Statement::decode(&text).as_ref(), Some(&sent));
         assert_eq!(Statement::decode(""), None);

@@ -1,4 +1,4 @@
-//! CLUSTER NODES, MEET, FORGET and RESET: an administrator looks at the members of the cluster, and changes them.
+//! CLUSTER NODES, MEET, FORGET, BOOTSTRAP and RESET: an administrator looks at the members, and changes them.
 
 use super::founding::{Answer, Statement, read_id};
 use super::members::REPLY_TIME;
@@ -67,19 +67,11 @@ pub(super) fn meet(request: Request<'_>) -> Running<'_> {
     Box::pin(async move {
         let cluster = request.cluster;
         let (node, address) = cluster.find_new_node(&parse_address(request.args)?).await?;
-        if cluster.listed.len() == 1 && cluster.address(node).is_none() {
+        if cluster.listed.len() == 1 && cluster.bootstraps && cluster.address(node).is_none() {
             return Err(ONLY_OWN_ADDRESS);
         }
         let replaces = cluster.find_replaced(&address).await.filter(|member| *member != node);
-        // If it is a member already, it has another address now.
-        cluster.set_address(node, address.clone());
-        let change = MemberChange::Add { node, address: address.to_string(), replaces };
-        cluster.change_members(&change).await?;
-        let name = cluster.name(node);
-        match replaces {
-            None => tracing::info!("Node {name} is a member now"),
-            Some(old) => tracing::info!("Node {name} is a member now, instead of node {old:016x} at the same address"),
-        }
+        cluster.add_member(node, address, replaces).await?;
         Ok(OK.to_vec())
     })
 }
@@ -107,6 +99,16 @@ pub(super) fn forget(request: Request<'_>) -> Running<'_> {
         cluster.change_members(&change).await?;
         tracing::info!("Node {name} was removed from the cluster");
         Ok(OK.to_vec())
+    })
+}
+
+/// CLUSTER BOOTSTRAP. Replies with the reason why the node has been waiting.
+pub(super) fn bootstrap(request: Request<'_>) -> Running<'_> {
+    Box::pin(async move {
+        const EXISTS: CommandError = CommandError::Text("EXISTS The cluster exists already");
+        let mut reply = Vec::new();
+        Encoder::new(&mut reply, false).bulk(request.cluster.allow_bootstrap().ok_or(EXISTS)?.as_bytes());
+        Ok(reply)
     })
 }
 
@@ -150,7 +152,7 @@ fn parse_address(words: &[&[u8]]) -> Result<NodeAddress, CommandError> {
 
 impl Cluster {
     /// The id of the node at `address`, and where others reach it, if it can become a member.
-    async fn find_new_node(&self, address: &NodeAddress) -> Result<(NodeId, NodeAddress), CommandError> {
+    pub(super) async fn find_new_node(&self, address: &NodeAddress) -> Result<(NodeId, NodeAddress), CommandError> {
         let refuse = |why: &str| Err(CommandError::Owned(format!("ERR {address} {why}")));
         // The name may have changed just now. If DNS is slow, the last known addresses are used.
         let _ = timeout(ANSWER_TIME, refresh(&address.host)).await;
@@ -184,6 +186,24 @@ impl Cluster {
         }
     }
 
+    /// Makes `node` a member, and removes the member that it `replaces` in the same step.
+    pub(super) async fn add_member(
+        self: &Arc<Self>,
+        node: NodeId,
+        address: NodeAddress,
+        replaces: Option<NodeId>,
+    ) -> Result<(), CommandError> {
+        // If it is a member already, it has another address now.
+        self.set_address(node, address.clone());
+        self.change_members(&MemberChange::Add { node, address: address.to_string(), replaces }).await?;
+        let name = self.name(node);
+        match replaces {
+            None => tracing::info!("Node {name} is a member now"),
+            Some(old) => tracing::info!("Node {name} is a member now, instead of node {old:016x} at the same address"),
+        }
+        Ok(())
+    }
+
     /// Proposes a change of the members, and waits until it is committed.
     async fn change_members(&self, change: &MemberChange) -> Result<(), CommandError> {
         let log = self.log.get().ok_or(CommandError::Text("ERR No node leads the cluster"))?;
@@ -201,7 +221,9 @@ impl Cluster {
         if made.await.is_ok() && is_made() {
             return Ok(());
         }
-        Err(CommandError::Text("ERR No majority has confirmed the change yet. CLUSTER NODES shows whether it happens"))
+        Err(CommandError::Text(
+            "ERR No majority has confirmed the change yet. `holdfast members` shows whether it happens",
+        ))
     }
 
     /// Refuses a change after which less than a majority of the voting nodes would answer.

@@ -4,15 +4,10 @@ use super::founding::{Answer, Statement};
 use super::{Cluster, Leadership};
 use crate::config::NodeAddress;
 use crate::journal::NodeId;
-use crate::net::Shared;
 use crate::replication::Members;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
-
-/// For the log of a node that was removed.
-pub(super) const REMOVED: &str = "This node was removed from its cluster. To add it again, stop it, empty its `dir`, \
-                                  start it, and send the command CLUSTER MEET that it logs";
 
 /// How long a node continues to run after it was removed or reset.
 pub(super) const REPLY_TIME: Duration = Duration::from_secs(1);
@@ -25,17 +20,14 @@ impl Cluster {
     /// have not changed.
     pub(crate) fn follow_members(self: &Arc<Self>) {
         let Some(node) = self.log.get() else { return };
-        let members = node.members();
+        let (number, members) = node.dated_members();
         let before = std::mem::replace(&mut *self.members.lock(), Arc::clone(&members));
         if Arc::ptr_eq(&before, &members) {
             return;
         }
-        if before.contains(self.node) && !members.contains(self.node) {
-            self.removal.notify_one();
-        }
         // The file of this node has the members of the time when it joined.
         let is_start = before.voters.is_empty() && members.contains(self.node);
-        let mut has_moved = false;
+        let mut must_save = members.contains(self.node) && self.member_at.set(number).is_ok();
         if let Some(membership) = &mut self.statement.lock().membership {
             // Others stay: a node that has not caught up may know newer members than its log.
             membership.nodes.retain(|node, _| members.contains(*node) || !is_start && !before.contains(*node));
@@ -47,13 +39,13 @@ impl Cluster {
                 }
                 // This node may reach a member at another address than the leader does.
                 if is_news && !self.queues.is_connected(node) {
-                    has_moved |= membership.nodes.insert(node, address.clone()) != Some(address);
+                    must_save |= membership.nodes.insert(node, address.clone()) != Some(address);
                 } else {
                     membership.nodes.entry(node).or_insert(address);
                 }
             }
         }
-        if has_moved {
+        if must_save {
             self.save_members();
         }
         self.update_queues();
@@ -95,29 +87,6 @@ impl Cluster {
         }
     }
 
-    /// If `node` is no member, the number of a committed entry as of which this is so.
-    pub(super) fn find_removal(&self, node: NodeId) -> Option<u64> {
-        let log = self.log.get()?;
-        // Read first, so that the members are not older.
-        let committed = log.committed();
-        (!log.members().contains(node)).then_some(committed)
-    }
-
-    /// Whether the cluster has removed this node, after another one has said that it is no member as of the committed
-    /// entry `number`. The other one may know only earlier members than this node.
-    pub(super) async fn confirm_removal(&self, number: u64) -> bool {
-        let Some(log) = self.log.get() else { return false };
-        let members = log.members();
-        if members.contains(self.node) {
-            return number > log.committed();
-        }
-        // This log ends before the entry that has added this node, or after the one that has removed it.
-        let others = self.ask_voters(&members).await;
-        let others = others.iter().filter_map(|(_, statement)| statement.membership.as_ref());
-        let agreeing = others.filter(|other| !other.nodes.contains_key(&self.node)).count();
-        log.leader().node == 0 && 2 * agreeing >= members.voters.len()
-    }
-
     /// What the other voting nodes that answer state. Another node may have the address of one.
     pub(super) async fn ask_voters(&self, members: &Members) -> Vec<(NodeId, Statement)> {
         let mut statements = Vec::new();
@@ -147,28 +116,6 @@ impl Cluster {
         alone.save()?;
         *file = alone;
         Ok(())
-    }
-
-    /// Ends the server once this node is removed from the cluster.
-    pub(super) fn watch_removal(self: &Arc<Self>, shared: &Arc<Shared>) {
-        let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
-        self.runtime.spawn(async move {
-            cluster.removal.notified().await;
-            // The administrator may wait for a reply on this node.
-            sleep(REPLY_TIME).await;
-            // On another thread, because the disk may be slow.
-            let stopped = tokio::task::spawn_blocking(move || {
-                let mut file = cluster.file.lock();
-                file.is_removed = true;
-                if let Err(error) = file.save() {
-                    tracing::error!("{error}");
-                }
-                tracing::error!("{REMOVED}");
-                shared.with_engine(|engine| engine.shut_down(1));
-            });
-            // A panic has ended the process.
-            let _ = stopped.await;
-        });
     }
 
     /// The members at the beginning, for the log.

@@ -2,14 +2,14 @@
 //! of `replication`, and makes no Raft decision.
 //!
 //! - `founding.rs` decides when separate nodes become a cluster; `formation.rs` asks the other nodes for that.
-//! - `backup.rs` loads the backup from which a new cluster starts.
+//!   `bootstrap.rs` knows whether that is allowed. `backup.rs` loads the backup from which a new cluster starts.
 //! - `node_file.rs` keeps the id of this node and the members of its cluster on disk.
 //! - `authentication.rs` lets two nodes prove that they know the shared secret; `connecting.rs` does this on a socket.
 //! - `cluster_port.rs` accepts the connections of other nodes.
 //! - `peers.rs` sends and receives Raft messages. `addresses.rs` finds nodes that have moved. `names.rs` keeps
 //!   their host names while DNS lags.
 //! - `members.rs` follows the members of the cluster, which can change while it runs. `member_operations.rs` changes
-//!   them for an administrator.
+//!   them for an administrator. `retirement.rs` stops a node for good, and `rejoining.rs` brings it back as a new one.
 //! - `forwarding.rs` forwards clients of a follower to the leader. `sentinel/` helps clients to find it themselves.
 //!   `loading.rs` keeps forwarding while the engine loads. `silence.rs` ends the connections of a follower that hangs.
 //! - `leadership.rs` knows which node serves clients. `processes.rs` notices that the process of a node has ended.
@@ -28,6 +28,7 @@
 mod addresses;
 mod authentication;
 mod backup;
+mod bootstrap;
 mod catching_up;
 mod cluster_port;
 mod connecting;
@@ -46,8 +47,10 @@ mod operations;
 mod peers;
 mod planned_change;
 mod processes;
+mod rejoining;
 mod reports;
 mod restored_users;
+mod retirement;
 pub(crate) mod sentinel;
 mod shard;
 mod silence;
@@ -86,6 +89,7 @@ use peers::Queues;
 use planned_change::PlannedChanges;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
+use retirement::HOW_TO_REPLACE;
 use sentinel::{NamedLeader, Sentinel};
 use std::io;
 use std::sync::atomic::AtomicBool;
@@ -165,6 +169,11 @@ pub(crate) struct Cluster {
     listed: Vec<NodeAddress>,
     /// `--restore-users`.
     restores_users: bool,
+    /// The setting `cluster-rejoin`.
+    rejoins: bool,
+    /// Whether this node takes part in a new cluster without the permission of an administrator.
+    bootstraps: bool,
+    bootstrap: Mutex<bootstrap::Bootstrap>,
     /// What this node tells others that ask.
     statement: Mutex<Statement>,
     file: Mutex<NodeFile>,
@@ -174,8 +183,10 @@ pub(crate) struct Cluster {
     queues: Queues,
     /// The members that this node has found in its log.
     members: Mutex<Arc<Members>>,
-    /// Notified when the cluster has removed this node.
-    removal: Notify,
+    /// A committed entry as of which this node is a member, once it knows one.
+    member_at: OnceLock<u64>,
+    /// Notified when this node must stop for good.
+    retirement: Notify,
     leadership: watch::Sender<Leadership>,
     /// See [`Cluster::election_wait`].
     leader_lost_at: Mutex<Millis>,
@@ -218,14 +229,16 @@ impl Cluster {
     /// The file `cluster-config-file` cannot be used. The text is complete.
     pub(crate) fn new(config: &mut Config) -> Result<Arc<Self>, String> {
         let file = NodeFile::open(config)?;
-        if file.is_removed {
-            return Err(members::REMOVED.to_owned());
-        }
+        let file = match file.retirement {
+            Some(_) if config.rejoins_cluster() => rejoining::set_files_aside(config, &file)?,
+            Some(retirement) => return Err(retirement.explain(false)),
+            None => file,
+        };
         if let Some(membership) = &file.membership {
             config.set_databases(membership.databases);
             if file.listed != list(&config.cluster_nodes()) {
                 tracing::warn!(
-                    "`cluster-nodes` has changed. This adds and removes no node: CLUSTER MEET and CLUSTER FORGET do"
+                    "`cluster-nodes` has changed. This adds and removes no node: `holdfast members set` does"
                 );
             }
         }
@@ -243,13 +256,17 @@ impl Cluster {
             tls: Mutex::new(PeerTls::new(config)?),
             listed: config.cluster_nodes(),
             restores_users: config.restore_users,
+            rejoins: config.rejoins_cluster(),
+            bootstraps: config.bootstraps_cluster() && !file.was_member,
+            bootstrap: Mutex::default(),
+            member_at: file.member_at.map(OnceLock::from).unwrap_or_default(),
             statement: Mutex::new(formation::first_statement(config, &file)),
             lagging_names: Mutex::new(file.lagging_names.clone()),
             file: Mutex::new(file),
             log: OnceLock::new(),
             queues: Queues::default(),
             members: Mutex::default(),
-            removal: Notify::new(),
+            retirement: Notify::new(),
             leadership: watch::Sender::default(),
             leader_lost_at: Mutex::default(),
             named_leader: watch::Sender::default(),
@@ -333,8 +350,8 @@ impl Cluster {
         if self.statement.lock().membership.is_none() {
             if node_file::has_node_log(config) {
                 return Err(format!(
-                    "The log in {} belongs to a node, but {} is not the file of that node. Restore the file. Or empty \
-                     `dir`, start the node, and send the command CLUSTER MEET that it logs",
+                    "The log in {} belongs to a node, but {} is not the file of that node. Restore the file. Or \
+                     replace the node: {HOW_TO_REPLACE}",
                     config.log_dir().display(),
                     config.dir.join(&config.cluster.config_file).display()
                 ));
@@ -360,7 +377,7 @@ impl Cluster {
             let dir = config.log_dir();
             return Err(format!(
                 "The log of this node is missing in {}. Restore it: without it, the node may have forgotten its vote. Or \
-                 empty `dir`, start the node, and send the command CLUSTER MEET that it logs",
+                 replace the node: {HOW_TO_REPLACE}",
                 dir.display()
             ));
         }
@@ -380,6 +397,9 @@ impl Cluster {
             file.has_log = true;
             file.save()?;
         }
+        if self.founders().contains(self.node) {
+            self.member_at.get_or_init(|| 0);
+        }
         let node = log.node().expect("it is the log of a node");
         node.expect_loading();
         assert!(self.log.set(node).is_ok(), "the log is opened once");
@@ -395,6 +415,9 @@ impl Cluster {
         self.signs_of_life.note(from);
         if let Some(log) = self.log.get() {
             log.receive(from, message);
+            if log.has_lost_entries() {
+                self.retirement.notify_one();
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::founding::{Membership, read_id, value};
 use super::names::LaggingNames;
+use super::retirement::{HOW_TO_REPLACE, Retirement};
 use crate::config::{Config, NodeAddress, replace_file};
 use crate::journal::{NodeId, Wal, WalReader};
 use rand::TryRngCore;
@@ -22,8 +23,12 @@ pub(super) struct NodeFile {
     pub(super) membership: Option<Membership>,
     /// Whether the log of the node exists. Without it, the node may have forgotten its vote.
     pub(super) has_log: bool,
-    /// Whether the cluster has removed this node. It must not return under its id.
-    pub(super) is_removed: bool,
+    /// Why this node must not run under its id any more.
+    pub(super) retirement: Option<Retirement>,
+    /// A committed entry as of which this node is a member; `None` if it knows none yet.
+    pub(super) member_at: Option<u64>,
+    /// Whether this node has set the files of a member aside, and has not joined since.
+    pub(super) was_member: bool,
     /// The id of this node before CLUSTER RESET. Its log may still belong to that.
     pub(super) former: Option<NodeId>,
     /// The value of `cluster-nodes` when the cluster was founded.
@@ -83,7 +88,7 @@ impl NodeFile {
             Ok(text) => Self::read(&text, path.clone()).ok_or_else(|| {
                 format!(
                     "{} is damaged, or belongs to another program, such as Redis. In this case choose another `dir`. \
-                         Or empty `dir`, start the node, and send the command CLUSTER MEET that it logs",
+                     To replace the node, {HOW_TO_REPLACE}",
                     path.display()
                 )
             }),
@@ -101,7 +106,9 @@ impl NodeFile {
             node,
             membership: None,
             has_log: false,
-            is_removed: false,
+            retirement: None,
+            member_at: None,
+            was_member: false,
             former: None,
             listed: String::new(),
             lagging_names: LaggingNames::new(),
@@ -115,7 +122,15 @@ impl NodeFile {
     pub(super) fn alone(&self, address: NodeAddress, databases: usize) -> Result<Self, String> {
         let node = new_id()?;
         let membership = Membership { nodes: [(node, address)].into(), founders: [node].into(), seed: node, databases };
-        Ok(Self { node, membership: Some(membership), former: Some(self.node), ..self.clone() })
+        Ok(Self { node, membership: Some(membership), former: Some(self.node), member_at: None, ..self.clone() })
+    }
+
+    /// The file of a new node in the place of this retired one.
+    ///
+    /// # Errors
+    /// There is no randomness. The text is complete.
+    pub(super) fn successor(&self) -> Result<Self, String> {
+        Ok(Self { was_member: true, ..Self::new(self.path.clone(), new_id()?) })
     }
 
     /// Writes the file. It is durable when this returns.
@@ -132,8 +147,14 @@ impl NodeFile {
         let mut text = format!("{HEAD}node {:016x}\n", self.node);
         if let Some(membership) = &self.membership {
             let _ = writeln!(text, "has-log {}\nlisted {}", self.has_log, self.listed);
-            if self.is_removed {
-                text.push_str("removed yes\n");
+            // Earlier versions also refuse to start, whatever the value is.
+            text.push_str(match self.retirement {
+                Some(Retirement::Removed) => "removed yes\n",
+                Some(Retirement::LostEntries) => "removed lost-entries\n",
+                None => "",
+            });
+            if let Some(number) = self.member_at {
+                let _ = writeln!(text, "member-at {number}");
             }
             if let Some(former) = self.former {
                 let _ = writeln!(text, "former {former:016x}");
@@ -143,6 +164,8 @@ impl NodeFile {
             }
             membership.write(&mut text);
             text.push_str("end\n");
+        } else if self.was_member {
+            text.push_str("was-member yes\n");
         }
         text
     }
@@ -150,16 +173,19 @@ impl NodeFile {
     fn read(text: &str, path: PathBuf) -> Option<Self> {
         let node = read_id(value(text, "node")?)?;
         let Some(has_log) = value(text, "has-log") else {
-            return Some(Self::new(path, node));
+            return Some(Self { was_member: value(text, "was-member").is_some(), ..Self::new(path, node) });
         };
         let membership =
             Membership::read(text).filter(|found| found.nodes.contains_key(&node) && text.ends_with("end\n"))?;
         let (has_log, listed) = (has_log.parse().ok()?, value(text, "listed")?.to_owned());
-        let is_removed = value(text, "removed").is_some();
+        let retirement = value(text, "removed")
+            .map(|why| if why == "lost-entries" { Retirement::LostEntries } else { Retirement::Removed });
+        let member_at = value(text, "member-at").map(str::parse).transpose().ok()?;
         let former = value(text, "former").map(read_id).map_or(Some(None), |former| former.map(Some))?;
         let names = text.lines().filter_map(|line| line.strip_prefix("name ")?.split_once(' '));
         let lagging_names = names.map(|(node, name)| Some((read_id(node)?, name.to_owned()))).collect::<Option<_>>()?;
-        Some(Self { path, node, membership: Some(membership), has_log, is_removed, former, listed, lagging_names })
+        let (membership, was_member) = (Some(membership), false);
+        Some(Self { path, node, membership, has_log, retirement, member_at, was_member, former, listed, lagging_names })
     }
 }
 
@@ -187,9 +213,14 @@ mod tests {
         file.membership = Some(Membership { nodes, founders: [file.node, 7].into(), seed: 7, databases: 4 });
         file.former = Some(9);
         file.lagging_names.insert(8, "node-8".to_owned());
-        (file.has_log, file.is_removed, file.listed) = (true, true, "host:1@10001 host:2@10002".to_owned());
-        file.save().expect("a disk with space");
-        assert_eq!(NodeFile::open(&config(&dir)).as_ref(), Ok(&file));
+        (file.has_log, file.member_at, file.listed) = (true, Some(12), "host:1@10001 host:2@10002".to_owned());
+        let retired = |why| NodeFile { retirement: Some(why), ..file.clone() };
+        let successor = file.successor().expect("randomness");
+        assert!(successor.node != file.node && successor.membership.is_none());
+        for file in [file.clone(), retired(Retirement::Removed), retired(Retirement::LostEntries), successor] {
+            file.save().expect("a disk with space");
+            assert_eq!(NodeFile::open(&config(&dir)).as_ref(), Ok(&file));
+        }
     }
 
     #[test]

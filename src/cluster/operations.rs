@@ -7,7 +7,7 @@
 //! user needs the right to that command.
 
 use super::forwarding::Leader;
-use super::member_operations::{forget, info, meet, nodes, reset};
+use super::member_operations::{bootstrap, forget, info, meet, nodes, reset};
 use super::peers::{read_frame, write_frame};
 use super::planned_change::{drain, failover, note_stop, sentinel_failover};
 use super::restored_users::restore_users;
@@ -48,6 +48,13 @@ const OPERATIONS: &[Operation] = &[
     Operation { name: &["CLUSTER", "FORGET"], args: 1..=1, right: "cluster|forget", place: Place::Leader, run: forget },
     Operation { name: &["FORGET"], args: 1..=1, right: "cluster|forget", place: Place::Leader, run: forget },
     Operation { name: &["CLUSTER", "RESET"], args: 0..=0, right: "cluster|reset", place: Place::Here, run: reset },
+    Operation {
+        name: &["CLUSTER", "BOOTSTRAP"],
+        args: 0..=0,
+        right: "cluster|reset",
+        place: Place::Here,
+        run: bootstrap,
+    },
     Operation { name: &["INFO", "NODES"], args: 0..=0, right: "info", place: Place::Here, run: status },
     Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, right: "debug", place: Place::Here, run: digest },
     Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", place: Place::Here, run: shut_down },
@@ -160,7 +167,7 @@ impl Operation {
             }
             None => encode_error(&CommandError::Text(
                 "ERR No node leads the cluster. Start nodes until a majority of them runs and reaches each other. If \
-                 a majority has lost its files, CLUSTER RESET continues with one node",
+                 a majority has lost its files, `holdfast members reset` continues with one node",
             )),
         }
     }

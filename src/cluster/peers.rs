@@ -11,7 +11,7 @@ use super::founding::Statement;
 use super::{Cluster, Leadership, PeerStream, Purpose};
 use crate::config::ConfigError;
 use crate::journal::NodeId;
-use crate::replication::{LevelSupport, carries_data};
+use crate::replication::{FeatureLevel, LevelSupport, carries_data};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -137,8 +137,8 @@ async fn write_messages(
             written = poll_fn(|cx| queue.poll_write(cx)) => return written,
         }
         if let Some(&[NO_MEMBER, ref number @ ..]) = notice.first_chunk::<9>() {
-            if cluster.confirm_removal(u64::from_le_bytes(*number)).await {
-                cluster.removal.notify_one();
+            if cluster.confirms_removal(u64::from_le_bytes(*number)) {
+                cluster.retirement.notify_one();
                 return Ok(());
             }
             notice.drain(..9);
@@ -147,18 +147,20 @@ async fn write_messages(
 }
 
 /// Hands the messages of `node` to the log, until the connection ends. The first one may be what the node states about
-/// itself. If it is no member, sends it [`NO_MEMBER`]: it may not have received the entry that has removed it.
+/// itself. If it is no member, sends it [`NO_MEMBER`], because a removed node continues until it gets that.
 pub(super) async fn read_messages(
     cluster: &Cluster,
     node: NodeId,
     stream: PeerStream,
     statement: oneshot::Sender<Statement>,
 ) -> io::Result<()> {
+    // An earlier version may take the notice of a follower that lags for its removal.
+    let checks_notices = stream.peer_level() >= FeatureLevel::FIVE;
     let (mut reader, mut statement) = (BufReader::with_capacity(SHORT_MESSAGE_BYTES_MAX, stream), Some(statement));
     for count in 0_u64.. {
-        // A learner only answers, so it sends nothing after its removal.
+        // A node that does not stand for election only answers, so it sends nothing after its removal.
         while timeout(NOTICE_PAUSE, reader.fill_buf()).await.ok().transpose()?.is_none() {
-            if cluster.has_removed(node) {
+            if checks_notices || cluster.has_removed(node) {
                 report_removal(cluster, node, reader.get_mut()).await?;
             }
         }

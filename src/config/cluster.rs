@@ -176,6 +176,16 @@ impl Config {
         ))
     }
 
+    /// The setting `cluster-rejoin`.
+    pub(crate) fn rejoins_cluster(&self) -> bool {
+        self.current("cluster-rejoin").bool()
+    }
+
+    /// The setting `cluster-bootstrap`.
+    pub(crate) fn bootstraps_cluster(&self) -> bool {
+        self.current("cluster-bootstrap").bool()
+    }
+
     /// Sets the number of databases, which a cluster fixes when it is founded.
     pub fn set_databases(&mut self, databases: usize) {
         self.replace("databases", databases.to_string().as_bytes());

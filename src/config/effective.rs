@@ -353,9 +353,18 @@ const JOURNAL: &[Row] = &[
 
 const CLUSTER: &[Row] = &[
     row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)).about(
-        "The addresses of all nodes; the cluster is founded when all of them run. If one file or the command line \
-         repeats the option, the addresses add up. Later changes add and remove no nodes: `CLUSTER MEET` and `CLUSTER \
-         FORGET` do that. Only in holdfast.",
+        "The addresses of all nodes; the cluster bootstraps when all of them run. If one file or the command line \
+         repeats the option, the addresses add up. Later changes add and remove no nodes: `holdfast members set` does \
+         that. Only in holdfast.",
+    ),
+    // `cluster.rs` reads the values of these two.
+    yes_no("cluster-bootstrap", "yes").immutable().effect(|_, _| ()).about(
+        "Nodes that belong to no cluster form a new one by themselves. With `no`, they wait for [`holdfast members \
+         bootstrap`](../operating/members.md#prevent-an-unwanted-bootstrap). Only in holdfast.",
+    ),
+    yes_no("cluster-rejoin", "no").immutable().effect(|_, _| ()).about(
+        "A node that starts empty [replaces the member](../operating/members.md#replace-nodes-automatically) at its \
+         address, and a removed node sets its files aside so that it can be added again. Only in holdfast.",
     ),
     int("cluster-port", "0", 0, 65535)
         .immutable()

@@ -5,11 +5,11 @@ use crate::certificates::Certificates;
 use crate::cluster::Cluster;
 use crate::harness::{Server, wait_for};
 
-fn on(cluster: &Cluster, node: usize, words: &str) -> Ended {
+pub(super) fn on(cluster: &Cluster, node: usize, words: &str) -> Ended {
     run(&mut client(cluster.ports[node].0, words))
 }
 
-fn address(cluster: &Cluster, node: usize) -> String {
+pub(super) fn address(cluster: &Cluster, node: usize) -> String {
     format!("127.0.0.1:{}", cluster.ports[node].0)
 }
 
@@ -17,7 +17,7 @@ fn add(cluster: &Cluster, node: usize) -> String {
     format!("members add {}@{} --json", address(cluster, node), cluster.ports[node].1)
 }
 
-fn start(name: &str, options: Vec<String>) -> Cluster {
+pub(super) fn start(name: &str, options: Vec<String>) -> Cluster {
     let cluster = Cluster::start(name, options);
     wait_for("the cluster is not healthy", || on(&cluster, 0, "status").code == 0);
     cluster

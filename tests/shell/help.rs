@@ -6,7 +6,8 @@ use crate::harness::free_port;
 #[test]
 fn short_flag_is_help_only_when_it_stands_alone() {
     let port = free_port();
-    for name in ["", "lock", "locks", "unlock", "status", "members", "members add", "failover", "backup"] {
+    for name in ["", "lock", "locks", "unlock", "status", "members", "members add", "members set", "failover", "backup"]
+    {
         for words in [format!("help {name}"), format!("{name} -h"), format!("{name} --help")] {
             let help = run(&mut client(port, &words));
             assert!(help.code == 0 && help.output.contains(&format!("Usage: holdfast {name}")), "{words}: {help:?}");

@@ -10,6 +10,7 @@ mod flock;
 mod help;
 mod list;
 mod losses;
+mod member_list;
 mod modes;
 mod nesting;
 mod runs;

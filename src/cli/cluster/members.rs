@@ -1,7 +1,8 @@
 //! `holdfast members`: lists, adds and removes nodes, and continues after the loss of a majority.
 
+use super::retry::{Unfinished, retry};
 use super::sentinel::Sentinel;
-use super::{POLL_PAUSE, address_of, find_member, name_of, parse_address, survey_cluster, survey_with_leader};
+use super::{ListedNode, POLL_PAUSE, bootstrap, find_member, member_list, name_of, survey_cluster, survey_with_leader};
 use crate::cli::arguments::{MemberAction, MembersArguments, Servers};
 use crate::cli::columns::table;
 use crate::cli::console::{self, Progress};
@@ -9,7 +10,7 @@ use crate::cli::outcome::{Exit, Outcome};
 use crate::cli::status::COLUMNS;
 use crate::cli::survey::Survey;
 use crate::cli::system::now;
-use crate::limits::CLI_STALL_TIMEOUT;
+use crate::limits::{CLI_NEW_NODE_TIMEOUT, CLI_STALL_TIMEOUT};
 use crate::status::{ClusterStatus, NodeStatus, Role};
 use crate::time::Clock;
 use serde_json::json;
@@ -20,6 +21,15 @@ pub(in crate::cli) async fn run(arguments: MembersArguments) -> Result<Outcome, 
         None => {
             let status = survey_cluster(&servers).await?.status;
             return Ok(Outcome::done(json, &status.to_json(&Clock::system())["nodes"], list(&status).trim_end()));
+        }
+        Some(MemberAction::Set(arguments)) => {
+            let status = ClusterStatus { nodes: member_list::run(&servers, &arguments).await?, ..Default::default() };
+            return Ok(Outcome::done(json, &status.to_json(&Clock::system())["nodes"], list(&status).trim_end()));
+        }
+        Some(MemberAction::Bootstrap { timeout }) => {
+            let is_new = bootstrap::run(&servers, timeout).await?;
+            let text = if is_new { "The new cluster has a leader." } else { "The cluster exists already." };
+            return Ok(Outcome::done(json, &json!({ "bootstrapped": is_new }), text));
         }
         Some(MemberAction::Add { address }) => {
             (add(&servers, &address).await?, "votes. Make sure that `cluster-nodes` of all nodes has its address.")
@@ -41,20 +51,20 @@ fn list(status: &ClusterStatus) -> String {
 
 async fn add(servers: &Servers, text: &str) -> Result<NodeStatus, Outcome> {
     let before = survey_with_leader(servers).await?;
-    let usual_port = before.status.leader().and_then(address_of).map_or(0, |leader| leader.port);
-    let address = parse_address(text, usual_port).filter(|address| !address.host.contains('/'));
-    let address = address.ok_or_else(|| Exit::Usage.because("write the new node as HOST[:PORT][@CLUSTER-PORT]"))?;
-    let port = address.port.to_string();
-    let mut request = vec!["CLUSTER", "MEET", &address.host, &port];
-    request.extend(text.rsplit_once('@').map(|(_, cluster_port)| cluster_port));
-    Sentinel::connect(&before).await?.run(&request).await?;
+    let listed = ListedNode::parse(text, &before.status)?;
+    // The node may be starting, and DNS may still have an earlier address.
+    let is_early = |outcome: &Outcome| outcome.errors.contains("cannot be reached");
+    retry(CLI_NEW_NODE_TIMEOUT, async || {
+        listed.add(&before).await.map_err(|it| if is_early(&it) { it.into() } else { Unfinished::Failed(it) })
+    })
+    .await?;
 
     let (mut progress, mut seen_at) = (Progress::new(), now());
     while now() < seen_at + CLI_STALL_TIMEOUT {
         let status = Survey::of(servers).await.map(|survey| survey.status).unwrap_or_default();
         // The node may announce another address.
         let new = status.nodes.iter().find(|node| before.status.nodes.iter().all(|old| old.id != node.id));
-        match find_member(&status, &address.to_string()).await.ok().or(new).filter(|node| node.is_reachable) {
+        match find_member(&status, &listed.address.to_string()).await.ok().or(new).filter(|node| node.is_reachable) {
             Some(node) if node.role != Role::Learner && !node.is_loading => return Ok(node.clone()),
             Some(node) => {
                 seen_at = now();

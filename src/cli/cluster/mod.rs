@@ -1,7 +1,10 @@
 //! The subcommands that change a cluster: `members` and `failover`. Both send their request to a `sentinel` port.
 
+mod bootstrap;
 pub(super) mod failover;
+mod member_list;
 pub(super) mod members;
+mod retry;
 mod sentinel;
 
 use super::advice::NO_MAJORITY;
@@ -12,6 +15,7 @@ use super::system::now;
 use crate::config::NodeAddress;
 use crate::limits::CLI_SERVER_TIMEOUT;
 use crate::status::{ClusterStatus, NodeStatus};
+use sentinel::Sentinel;
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::net::lookup_host;
@@ -20,9 +24,12 @@ use tokio::time::{sleep, timeout};
 /// The pause between two looks at the cluster.
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 
-/// Fails for a single server.
 async fn survey_cluster(servers: &Servers) -> Result<Survey, Outcome> {
-    let survey = Survey::of(servers).await?;
+    check_cluster(Survey::of(servers).await?)
+}
+
+/// Fails for a single server.
+fn check_cluster(survey: Survey) -> Result<Survey, Outcome> {
     match (&survey.status.seen_by, survey.status.term) {
         (Some(_), _) => Ok(survey),
         (None, 0) => Err(format!("{} is a single server. A cluster needs the setting `cluster-nodes`", survey.address)),
@@ -40,20 +47,44 @@ async fn survey_with_leader(servers: &Servers) -> Result<Survey, Outcome> {
             return Ok(survey);
         }
         if now() >= give_up_at {
-            let advice = if survey.status.nodes.is_empty() { "Give the URL of a member" } else { NO_MAJORITY };
-            return Err(Exit::Unavailable.because(format_args!(
-                "{}: {}. {advice}",
-                survey.address,
-                survey.status.summary()
-            )));
+            return Err(missing_leader(&survey));
         }
         sleep(POLL_PAUSE).await;
     }
 }
 
+fn missing_leader(survey: &Survey) -> Outcome {
+    let advice = if survey.status.nodes.is_empty() { "Give the URL of a member" } else { NO_MAJORITY };
+    Exit::Unavailable.because(format_args!("{}: {}. {advice}", survey.address, survey.status.summary()))
+}
+
 /// Reads `HOST[:PORT]`. The cluster port of the result has no meaning.
 fn parse_address(text: &str, default_port: u16) -> Option<NodeAddress> {
     NodeAddress::parse(text, default_port, Some(1))
+}
+
+/// A node that the user names as in `cluster-nodes`.
+struct ListedNode<'a> {
+    text: &'a str,
+    address: NodeAddress,
+}
+
+impl<'a> ListedNode<'a> {
+    /// The default port is that of the leader, or else of any member.
+    fn parse(text: &'a str, status: &ClusterStatus) -> Result<Self, Outcome> {
+        let usual_port = status.leader().or(status.nodes.first()).and_then(address_of).map_or(1, |node| node.port);
+        let address = parse_address(text, usual_port).filter(|address| !address.host.contains('/'));
+        let invalid = || Exit::Usage.because(format_args!("'{text}' is no node: write HOST[:PORT][@CLUSTER-PORT]"));
+        Ok(Self { text, address: address.ok_or_else(invalid)? })
+    }
+
+    /// Makes it a member. Returns before it votes.
+    async fn add(&self, survey: &Survey) -> Result<(), Outcome> {
+        let port = self.address.port.to_string();
+        let mut request = vec!["CLUSTER", "MEET", &self.address.host, &port];
+        request.extend(self.text.rsplit_once('@').map(|(_, cluster_port)| cluster_port));
+        Sentinel::connect(survey).await?.run(&request).await
+    }
 }
 
 fn address_of(node: &NodeStatus) -> Option<NodeAddress> {

@@ -1,4 +1,4 @@
-//! Finds a Sentinel port of the cluster, and sends an operation to it. It never repeats an operation.
+//! Finds a Sentinel port of the cluster, and sends an operation to it.
 
 use super::address_of;
 use crate::cli::address::Address;
@@ -40,23 +40,33 @@ impl Sentinel {
         let (connection, reply) = Connection::open_with(address, survey.tls.as_ref(), &request).await?;
         let node = ClusterStatus::from_info(&text(&reply)).and_then(|status| status.seen_by);
         // After a tunnel or a port mapping, the address may lead to another cluster.
-        if !survey.status.nodes.iter().any(|member| member.id == node) {
+        if node != survey.status.seen_by && !survey.status.nodes.iter().any(|member| member.id == node) {
             return Err(Failure::Unreachable("it is no node of this cluster".to_owned()));
         }
         Ok(Self { connection, node })
     }
 
     pub(super) async fn run(&mut self, words: &[&str]) -> Result<(), Outcome> {
+        self.call(words).await.map(drop).map_err(explain_failure)
+    }
+
+    /// Returns the text of the reply.
+    pub(super) async fn call(&mut self, words: &[&str]) -> Result<String, Failure> {
         let request: Vec<_> = words.iter().copied().map(Vec::from).collect();
         let reply = timeout(CLUSTER_OPERATION_TIMEOUT + CLI_SERVER_TIMEOUT, self.connection.call(&request)).await;
-        reply.unwrap_or(Err(Failure::no_reply())).map(drop).map_err(|failure| match failure {
-            Failure::Refused(error) => match error.split_once(' ') {
-                Some(("ERR" | "NOQUORUM", why)) => Exit::NOT_DONE.because(why),
-                _ => ClientError::Refused(error).into(),
-            },
-            _ => Exit::Unavailable
-                .because(format_args!("{}. `holdfast members` shows whether the change was made", failure.text())),
-        })
+        reply.unwrap_or(Err(Failure::no_reply())).map(|reply| text(&reply))
+    }
+}
+
+/// The outcome after an operation has failed.
+pub(super) fn explain_failure(failure: Failure) -> Outcome {
+    match failure {
+        Failure::Refused(error) => match error.split_once(' ') {
+            Some(("ERR" | "NOQUORUM", why)) => Exit::NOT_DONE.because(why),
+            _ => ClientError::Refused(error).into(),
+        },
+        _ => Exit::Unavailable
+            .because(format_args!("{}. `holdfast members` shows whether the change was made", failure.text())),
     }
 }
 
@@ -67,11 +77,13 @@ async fn candidates(survey: &Survey) -> Result<Vec<Address>, Outcome> {
     let info = timeout(CLI_SERVER_TIMEOUT, survey.info("nodes")).await.ok().flatten();
     let info = info.ok_or_else(|| Exit::Unavailable.because(format_args!("{url} no longer answers: try again")))?;
     let node = status.nodes.iter().find(|node| node.id.as_deref() == info_field(&info, "nodes_seen_by"));
-    let node = node.and_then(address_of).ok_or_else(|| Exit::NOT_DONE.because(format_args!("{url} is no member")))?;
+    // Before the bootstrap, the node has no address as a member.
+    let node = node.and_then(address_of);
     // Earlier versions do not describe the port.
     let SentinelPort { port, offset, uses_tls } = info_field(&info, SentinelPort::INFO_FIELD)
         .and_then(SentinelPort::parse)
-        .unwrap_or(SentinelPort::default_for(node.port, url.uses_tls()));
+        .or_else(|| Some(SentinelPort::default_for(node.as_ref()?.port, url.uses_tls())))
+        .ok_or_else(|| Exit::NOT_DONE.because(format_args!("{url} is no member")))?;
     if port == 0 {
         return Err(
             Exit::NOT_DONE.because("the cluster has no port for this command: set `sentinel-port` on all nodes")
@@ -87,7 +99,7 @@ async fn candidates(survey: &Survey) -> Result<Vec<Address>, Outcome> {
         ));
     }
     let at_url = if let Socket::Tcp { host, .. } = &url.socket { Some((host.clone(), port)) } else { None };
-    let at_node = u16::try_from(i32::from(node.port) + offset).ok().map(|port| (node.host, port));
+    let at_node = node.and_then(|node| Some((node.host, u16::try_from(i32::from(node.port) + offset).ok()?)));
     let at_node = at_node.filter(|at_node| Some(at_node) != at_url.as_ref());
     let address = |(host, port)| Address { socket: Socket::Tcp { host, port, uses_tls }, ..url.clone() };
     Ok(at_url.into_iter().chain(at_node).map(address).collect())

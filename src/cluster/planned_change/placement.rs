@@ -108,6 +108,7 @@ impl Cluster {
         // An earlier question may be on its way.
         let limit = duration(READINESS_MS_MAX) + 2 * self.reports.round_trip(node);
         timeout(limit, self.reports.ask_now(node)).await.ok()?.ok()?;
-        self.reported_candidate(node)
+        // A node that stops would lead while its clients cannot renew their leases.
+        self.reported_candidate(node).filter(|_| self.fitness_of(node).is_some_and(|fitness| !fitness.is_stopping))
     }
 }

@@ -52,8 +52,8 @@ pub fn open_journal(config: &Config, guard: &DirectoryGuard) -> Result<(Box<dyn 
 pub fn open_member_log(config: &Config, guard: &DirectoryGuard, membership: Membership) -> Result<Wal, String> {
     let options = WalOptions { repair: config.repair, ..WalOptions::default() };
     let (dir, access) = (config.log_dir(), guard.log.lock_arc());
-    let mut log =
-        Wal::open_member(&dir, &options, membership).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let opened = Wal::open_member(&dir, &options, membership);
+    let mut log = opened.map_err(|error| format!("{}: {}", dir.display(), error.describe_for_node()))?;
     log.keep((access, guard.clone()));
     Ok(log)
 }
@@ -81,6 +81,21 @@ impl EarlierData {
         } else {
             Self::Absent
         }
+    }
+
+    /// All files that count as data.
+    ///
+    /// # Errors
+    /// The directory of the log cannot be read.
+    pub(crate) fn files(config: &Config) -> io::Result<Vec<PathBuf>> {
+        let [aof, _] = aof_files(config);
+        let mut files: Vec<_> =
+            [aof, config.dir.join(&config.dbfilename)].into_iter().filter(|it| it.exists()).collect();
+        if config.log_dir().exists() {
+            let entries: Vec<_> = std::fs::read_dir(config.log_dir())?.collect::<io::Result<_>>()?;
+            files.extend(entries.iter().filter(|file| file.file_name() != LOCK_FILE).map(DirEntry::path));
+        }
+        Ok(files)
     }
 
     /// Whether the only data are an append-only file, or `dump.rdb`. With both, it is unknown which one is current.

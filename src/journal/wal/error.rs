@@ -52,6 +52,19 @@ pub enum WalError {
 }
 
 impl WalError {
+    /// The text for a node of a cluster. It cannot repair its log, because other nodes count on the lost records.
+    pub(crate) fn describe_for_node(&self) -> String {
+        let damage = match self {
+            Self::Corrupt { file, offset, text } => format!("{file} is damaged at byte {offset}: {text}"),
+            Self::Missing { file, text } => format!("{file} {text}"),
+            other => return other.to_string(),
+        };
+        format!(
+            "{damage}. If the other nodes have a leader, replace this node: empty its `dir`, start it, and run the \
+             command `holdfast members add` that it logs"
+        )
+    }
+
     /// A function that adds the name `file` to an error.
     pub(super) fn io(file: &str) -> impl FnOnce(std::io::Error) -> Self + use<> {
         let file = file.to_owned();
