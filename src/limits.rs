@@ -165,7 +165,19 @@ limits! {
         const LONG_HOLD_MS_MIN: i64 = 1000;
         /// The time series of `holdfast_slow_lock_seconds`. Further holds and waits are omitted, because Prometheus
         /// stores each series.
-        const SLOW_LOCK_SERIES_MAX: usize = 20;
+        const SLOW_LOCK_SERIES_MAX: usize = 60;
+        /// The names of `LOCKS STATS`. At the limit, rarely used names of one form merge, such as `user:alice` and
+        /// `user:bob` into `user:*`, so that the statistics need less than 5 MB.
+        const STATS_NAMES_MAX: usize = 100;
+        /// Such a name, and a key in `LOCKS STATS`. The rest of a name becomes `*`, and a key is cut.
+        const STATS_NAME_BYTES_MAX: usize = 128;
+        /// The minutes that `LOCKS STATS` keeps. It forgets older ones, for the same reason.
+        const STATS_MINUTES_MAX: i64 = 60;
+        /// The values of the label `name` in the metrics. Further names count as `other`, because Prometheus stores each
+        /// series. A value is dropped after an hour without use.
+        const STATS_LABELS_MAX: usize = 50;
+        /// A name counts as `other` in the metrics until it has had this many callers, so that random keys get no label.
+        const STATS_LABEL_CALLERS_MIN: u64 = 10;
     }
 
     "Before the login" {

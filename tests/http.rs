@@ -34,7 +34,9 @@ fn the_page_and_the_metrics_name_the_holder_of_a_slow_lock() {
     let mut holder = server.connect();
     assert_eq!(holder.ask("CLIENT SETNAME billing"), "+OK");
     assert_eq!(holder.ask("SET 'lock:<b>\"1' token-a NX PX 60000"), "+OK");
-    assert_eq!(server.connect().ask("SET 'lock:<b>\"1' token-b NX PX 60000"), "nil");
+    for _ in 0..2 {
+        assert_eq!(server.connect().ask("SET 'lock:<b>\"1' token-b NX PX 60000"), "nil");
+    }
     assert!(get(port, "/").contains("<title>Locks"));
     let list = get(port, "/locks?by=waiters&match=lock:*");
     for part in [r#""key":"lock:<b>\"1""#, r#""owner":"token-a""#, r#""client-name":"billing""#, r#""waiters":1"#] {
@@ -53,6 +55,8 @@ fn the_page_and_the_metrics_name_the_holder_of_a_slow_lock() {
         std::thread::sleep(Duration::from_millis(50));
     }
     assert!(get(port, "/slow").contains(r#""state":"lasts""#));
+    let stats = get(port, "/stats?match=lock:*&minutes=5");
+    assert!(stats.contains(r#""found":[{"name":"lock:*","#) && stats.contains(r#""minutes":[{"at":"#), "{stats}");
     assert!(get(port, "/nosuch").starts_with("HTTP/1.1 404"));
     // Some health checks send HEAD.
     assert!(request(port, "HEAD /healthz", "Host: localhost\r\n").starts_with("HTTP/1.1 200"));

@@ -52,7 +52,9 @@ fn describe(metric: &str) -> [String; 4] {
     let mut labels: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let pairs = lines.filter_map(|line| line.split(['{', '}']).nth(1)).flat_map(|pairs| pairs.split(','));
     for (label, value) in pairs.filter_map(|pair| pair.split_once('=')) {
-        labels.entry(label).or_default().push(value.trim_matches('"'));
+        let values = labels.entry(label).or_default();
+        values.push(value.trim_matches('"'));
+        values.dedup();
     }
     // A label with several values in this response has a fixed set of them.
     let labels = labels.iter().map(|(label, values)| match values[..] {

@@ -1,7 +1,7 @@
 //! The command lines of the subcommands.
 
 use super::outcome::Exit;
-use crate::limits::LOCKS_COUNT_MAX;
+use crate::limits::{LOCKS_COUNT_MAX, STATS_MINUTES_MAX};
 use clap::{Args, Parser, ValueEnum, value_parser};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -127,6 +127,12 @@ pub(super) struct LocksArguments {
     /// List the owners that wait for each other
     #[arg(long, conflicts_with_all = ["lock", "owner", "client", "history", "pattern", "with_nx", "order", "all"])]
     pub(super) deadlocks: bool,
+    /// Show the grants, waits and holds of the last hour for each name, such as 'orders:*'
+    #[arg(long, conflicts_with_all = ["lock", "owner", "client", "history", "deadlocks", "with_nx", "order", "all"])]
+    pub(super) stats: bool,
+    /// With --stats: only the last N minutes
+    #[arg(long, value_name = "N", requires = "stats", value_parser = value_parser!(i64).range(1..=STATS_MINUTES_MAX))]
+    pub(super) minutes: Option<i64>,
     /// List all locks, however many
     #[arg(long, conflicts_with = "count")]
     pub(super) all: bool,

@@ -536,7 +536,8 @@ const OBSERVATION: &[Row] = &[
     text("lock-names", "*lock*").replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
         "Patterns, separated by spaces, in any letter case. `LOCKS` shows a small key as a lock if it matches one, \
          and it has a TTL or `SET NX` created it. For collections and a plain `SET`, `*lock*` needs `lock` as a \
-         whole word. It also covers the locks of Laravel. Only in holdfast.",
+         whole word. It also covers the locks of Laravel. A pattern such as `orders:*` is also a name in \
+         `LOCKS STATS`. Only in holdfast.",
     ),
     int("lock-log-slower-than", "10000", -1, i64::MAX)
         .replicated()

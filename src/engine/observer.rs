@@ -80,6 +80,9 @@ pub(crate) trait Observer: Any + Send {
     /// or for a client that had waited.
     fn locks_changed(&mut self, _: &mut Engine, _: &[LockEvent], _call: Option<Call<'_>>) {}
 
+    /// An owner has given up its place in the queue of a lock with UNLOCK.
+    fn queue_left(&mut self, _: &mut Engine, _db: usize, _key: &[u8], _owner: &[u8]) {}
+
     /// The owners that wait for a lock without a place in its queue, for the search for deadlocks.
     fn polling_waits(&self, _: &Engine) -> Vec<Wait> {
         Vec::new()

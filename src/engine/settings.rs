@@ -42,6 +42,7 @@ impl Local {
         replica.recorder.events = published_events(config);
         replica.recorder.level_max = LevelSupport::up_to(config.feature_level_max()).allowed;
         replica.recorder.locks.names = LockNames::new(&config.lock_names);
+        replica.recorder.lock_stats.set_patterns(&config.lock_names);
         replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
         replica.recorder.shares_tokens = setting(config, b"lock-shared-tokens") == "yes";
         replica.recorder.sparse_hyperloglog_bytes_max =

@@ -12,6 +12,7 @@ use crate::limits::{REPORTED_BYTES_MAX, SPARSE_HYPERLOGLOG_BYTES_MAX};
 use crate::lock::libraries::token_sharing::MixedTokens;
 use crate::lock::view::activity::{EndedHolds, Histogram, LockActivity};
 use crate::lock::view::attempts::Refusals;
+use crate::lock::view::stats::LockStats;
 use crate::replication::FeatureLevel;
 use crate::time::Millis;
 use crate::value::stream::BlockLimits;
@@ -174,6 +175,7 @@ pub struct Recorder {
     pub elapsed_ms: i64,
     /// What happened to locks.
     pub locks: LockActivity,
+    pub(crate) lock_stats: LockStats,
     pub(crate) ended_holds: EndedHolds,
     pub(super) refusals: Refusals,
     /// Whether other nodes apply the effects, so that these must fit the feature level of State.
@@ -243,6 +245,7 @@ impl Recorder {
             author: 0,
             elapsed_ms: 0,
             locks: LockActivity::default(),
+            lock_stats: LockStats::default(),
             ended_holds: EndedHolds::default(),
             refusals: Refusals::default(),
             is_replicated: false,

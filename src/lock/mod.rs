@@ -53,7 +53,7 @@
 //! # Other libraries, and the view
 //!
 //! `names.rs` says which strings are locks. `libraries/` has the conventions of other lock libraries, and `view/`
-//! records what LOCKS and the metrics show.
+//! records what LOCKS and the metrics show, including the statistics by name.
 
 pub(crate) mod claim;
 pub(crate) mod deadlock;

@@ -26,7 +26,7 @@ mod sync_stream;
 pub(crate) use cluster::{Shard, ShardNode, describe_nodes_with, describe_shard_with, own_status};
 pub use debug::digest_of_node;
 pub use info::report;
-pub(crate) use locks::{DeadlockCounts, PAGE_CLIENT_NAME, deadlock_counts};
+pub(crate) use locks::{DeadlockCounts, PAGE_CLIENT_NAME, deadlock_counts, lock_totals};
 pub use locks::{LockMetrics, lock_metrics};
 
 use crate::command::Flags;

@@ -45,6 +45,24 @@ fn lock_without_a_lease_and_lock_with_several_holders_are_marked() {
 }
 
 #[test]
+fn statistics_count_a_wait_that_is_given_up() {
+    let server = Server::start(&[]);
+    let mut holder = server.connect();
+    for key in ["orders:1", "orders:2", "stock:7"] {
+        assert!(holder.ask(&format!("LOCK {key} a PX 600000")).starts_with(':'));
+    }
+    assert_eq!(holder.ask("LOCK stock:7 b PX 1000 BLOCK 20"), "nil");
+    assert_eq!(holder.ask("UNLOCK stock:7 b"), ":0");
+    let table = run(&mut client(server.port, "locks --stats --minutes 5")).output;
+    let rows: Vec<String> =
+        table.lines().map(|line| line.split_whitespace().take(3).collect::<Vec<_>>().join(" ")).collect();
+    assert_eq!(rows, ["NAME GRANTED GAVE-UP", "stock:* 1 1", "orders:* 2 0"], "{table}");
+    let json = run(&mut client(server.port, "locks --stats --json --match stock*")).output;
+    let stats: Value = serde_json::from_str(&json).expect("JSON");
+    assert_eq!(stats["found"][0]["minutes"][0]["busiest-key"], "stock:7", "{json}");
+}
+
+#[test]
 fn a_list_that_may_be_incomplete_says_so() {
     let server = Server::start(&[]);
     let script = "for i = 1, 501 do redis.call('SET', 'lock:' .. i, 'a', 'NX', 'PX', 600000) end";

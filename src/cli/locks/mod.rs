@@ -2,6 +2,7 @@
 //! formats the replies, and `unlock` is `holdfast unlock`.
 
 mod lookup;
+mod stats;
 mod tables;
 pub(super) mod unlock;
 
@@ -23,6 +24,9 @@ const EARLIER_HOLDS: i64 = 10;
 
 pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
     let client = checked_client(&arguments.servers).await?;
+    if arguments.stats {
+        return stats::show(client, &arguments).await;
+    }
     let mut query = Query { client, arguments: &arguments };
     let is_search = arguments.history || arguments.owner.is_some() || arguments.client.is_some();
     if let Some(key) = arguments.lock.as_ref().filter(|_| !is_search) {

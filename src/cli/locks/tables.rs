@@ -21,7 +21,9 @@ const CLIENT: Column = ("CLIENT", Left, |row| row.client());
 const HOLDER: Column = ("HELD BY", Left, |row| row.text("holder"));
 const ENDED: Column = ("ENDED", Left, |row| local_date(row.number("ended-at")?));
 const END: Column = ("END", Left, |row| match (row.text("end")?, row.text("by-user"), row.text("by-addr")) {
-    (end, Some(user), Some(address)) if end == "forced" => Some(format!("{end} by {user} from {address}")),
+    (end, Some(user), Some(address)) if end == "forced" || end == "revoked" => {
+        Some(format!("{end} by {user} from {address}"))
+    }
     (end, ..) => Some(end),
 });
 
@@ -36,6 +38,28 @@ pub(super) fn locks(locks: &[Entry<'_>]) -> String {
 
 pub(super) fn history(holds: &[Entry<'_>]) -> String {
     table(&[ENDED, KEY, DB, OWNER, HELD, WAITED, CLIENT, END], holds)
+}
+
+pub(super) fn stats(names: &[Entry<'_>]) -> String {
+    fn number(row: Entry<'_>, name: &str) -> Option<String> {
+        Some(row.number(name)?.to_string())
+    }
+    fn time(row: Entry<'_>, name: &str) -> Option<String> {
+        row.number(name).map(|ms| if ms < 1000 { format!("{ms}ms") } else { duration(ms) })
+    }
+    let columns: [Column; 10] = [
+        ("NAME", Left, |row| row.text("name")),
+        ("GRANTED", Right, |row| number(row, "granted")),
+        ("GAVE-UP", Right, |row| number(row, "gave-up")),
+        ("REFUSED", Right, |row| number(row, "refused")),
+        ("EXPIRED", Right, |row| number(row, "expired")),
+        ("WAITED", Right, |row| time(row, "wait-ms")),
+        WAITERS,
+        ("MEAN-HOLD", Right, |row| time(row, "mean-hold-ms")),
+        ("LONGEST-HOLD", Right, |row| time(row, "longest-hold-ms")),
+        ("BUSIEST-KEY", Left, |row| row.text("busiest-key")),
+    ];
+    table(&columns, names)
 }
 
 pub(super) fn deadlocks(cycles: &[Entry<'_>]) -> String {

@@ -70,7 +70,9 @@ pub(super) fn store(
         // The keyspace counts only the first hold, which creates the lock.
         let joins = !hash.insert(mode, read, limits);
         hash.insert(terms.owner, b"1", limits);
-        keys.recorder.locks.taken += u64::from(joins);
+        if joins {
+            keys.recorder.count_joined_lock(key, keys.now);
+        }
         keys.changed(key, FIELDS_SET);
         keys.log(&[b"HSET", key, mode, read, terms.owner, b"1"]);
         keys.put(&name, Value::String(StringValue::new(key)), NewDeadline::None);

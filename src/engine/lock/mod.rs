@@ -181,6 +181,7 @@ fn unlock(cx: &mut ServerContext<'_>, out: &mut dyn Sink, form: Form) -> ServerR
     for key in keys {
         if let Some(calls) = engine.local.waiters.locks_mut().leave(db, key, owner) {
             calls.into_iter().for_each(|call| engine.end_wait_with(call, |_, out| out.nil()));
+            engine.notify(|observer, engine| observer.queue_left(engine, db, key, owner));
         }
         if let Some(hold) = lock::releasable(&mut engine.replica.db_handle(db), key, owner)? {
             lock::release(&mut engine.begin_release(db, key), key, owner, hold);

@@ -1,6 +1,6 @@
 //! Failed attempts to take a key, and the strings that are locks only because clients wait for them.
 
-use crate::keyspace::{DbHandle, LockEvent, State};
+use crate::keyspace::{DbHandle, LockEvent, Recorder, State};
 use crate::lock::libraries::registry::{is_registry_lock, registry_attempt};
 use crate::lock::libraries::symfony;
 use crate::lock::shared::is_hold_key;
@@ -8,7 +8,7 @@ use crate::lock::view::history::HoldNote;
 use crate::lock::{self, LockKind, LockName, LockNames, Origin};
 use crate::request::Argv;
 use crate::shrink::Shrink;
-use crate::time::Deadline;
+use crate::time::{Deadline, Millis};
 use crate::value::Value;
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +47,14 @@ impl Contention {
 
     pub(super) fn is_promoted(&self, handle: u32) -> bool {
         self.promoted.contains(&handle)
+    }
+}
+
+impl Recorder {
+    /// Counts a further holder of a shared lock.
+    pub(crate) fn count_joined_lock(&mut self, key: &[u8], now: Millis) {
+        self.locks.taken += 1;
+        self.lock_stats.count_grant(key, now);
     }
 }
 

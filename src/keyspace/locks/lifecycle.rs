@@ -77,6 +77,9 @@ impl DbHandle<'_> {
         let key = item.key.as_bytes();
         if is_lock {
             db.lock_count += 1;
+            if self.recorder.mode == RecorderMode::Executing {
+                self.recorder.lock_stats.count_grant(key, self.now);
+            }
             return locks.count_taken(self.db, key);
         }
         let is_nx = item.lease.origin() == Origin::Nx;
@@ -133,7 +136,13 @@ impl DbHandle<'_> {
             && (lease.is_lock() || lease.origin() == Origin::Nx)
             && let Some((owner, _)) = sole
         {
-            return recorder.ended_holds.fast.add(item.key.as_bytes(), owner.bytes(&mut IntBuffer::new()), hold, ());
+            let mut buffer = IntBuffer::new();
+            let (key, owner) = (item.key.as_bytes(), owner.bytes(&mut buffer));
+            if !lease.is_lock() {
+                recorder.lock_stats.count_grant(key, self.now);
+            }
+            recorder.lock_stats.count_hold(key, owner, held_ms, false, self.now);
+            return recorder.ended_holds.fast.add(key, owner, hold, ());
         }
         let details = EndDetails { hold, note, stored: Stored::Hash, source: OwnerSource::Lock, is_by_holder };
         self.report_end(handle, lease, end, details);
@@ -164,6 +173,15 @@ impl DbHandle<'_> {
             details.source = found.as_ref().map_or(OwnerSource::Lock, |found| found.source);
             (key, found.map_or(Vec::new(), |found| found.first_owner().to_vec()), stored)
         };
+        let (stats, names) = (&mut self.recorder.lock_stats, &self.recorder.locks.names);
+        if stored == Stored::UnlistedString || stored == Stored::String && !item.looks_like_lock(names) {
+            // Only a waiter or the release has shown that this string is a lock.
+            stats.count_grant(key, self.now);
+        }
+        // Each holder of a shared lock has a hold of its own.
+        if !matches!(stored, Stored::ReadLock | Stored::SharedLock) {
+            stats.count_hold(key, &owner, details.hold.held_ms, end == HoldEnd::Expired, self.now);
+        }
         if self.recorder.locks.report_end(key, owner, &details.hold, end) {
             self.recorder.ended_holds.details.push(EndDetails { stored, ..details });
         }

@@ -1,8 +1,10 @@
 //! Remembers owners that failed to take a lock, because they probably wait for it. Clients of Redis wait for a lock in
 //! two ways: they try again every few milliseconds, or they subscribe to a channel and try again after each message.
+//! None of them says when it gives up, so this module infers that, too.
 
 use crate::limits::{
-    CONTENDED_REFUSALS_MIN, POLLING_WAITER_MS_MAX, REMEMBERED_CLIENTS_MAX, REMEMBERED_OWNER_BYTES_MAX,
+    CONTENDED_REFUSALS_MIN, LOCK_PLACE_KEPT_MS, POLLING_WAITER_MS_MAX, REMEMBERED_CLIENTS_MAX,
+    REMEMBERED_OWNER_BYTES_MAX,
 };
 use crate::request::ClientId;
 use crate::shrink::Shrink;
@@ -19,6 +21,24 @@ pub(crate) struct Attempts {
     retries: Retries,
     /// Whether the owner is a value that the client tries to store in a string.
     pub(crate) owner_is_value: bool,
+    /// False after a single attempt, after which the caller may have left.
+    pub(crate) is_wait: bool,
+    /// Whether no attempt has followed the first one.
+    is_first: bool,
+    /// The latest time at which the owner seemed to wait.
+    seen: Millis,
+    /// [`Contenders::ended_holds`] at the last attempt.
+    ended_holds: u32,
+}
+
+/// What shows that an owner waits, besides its attempts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sign {
+    None,
+    /// A client subscribes to the channel of the lock. It may do so for another owner.
+    Subscriber,
+    /// The owner has a place in the queue of LOCK, or a channel of its own.
+    Place,
 }
 
 /// When an owner will try again to take a lock.
@@ -34,7 +54,31 @@ pub(crate) enum Retries {
 
 impl Attempts {
     pub(crate) fn new(db: usize, client: ClientId, now: Millis, retries: Retries) -> Self {
-        Self { db, client, first: now, last: now, retries, owner_is_value: true }
+        let is_wait = retries == Retries::Queued;
+        let (first, last, seen) = (now, now, now);
+        Self { db, client, first, last, retries, owner_is_value: true, is_wait, is_first: true, seen, ended_holds: 0 }
+    }
+
+    /// How long the owner has waited, if the server notices at `now` that it has left without a word. `None` if it has
+    /// made a single attempt.
+    pub(crate) fn waited_in_vain_ms(&self, now: Millis) -> Option<i64> {
+        let is_queued = self.retries == Retries::Queued;
+        let end = if is_queued { self.last.max(Millis(now.0 - LOCK_PLACE_KEPT_MS)) } else { self.seen };
+        self.is_wait.then(|| end.since(self.first))
+    }
+
+    /// Whether the `next` attempt of a thread of Redisson belongs to another call, so that the thread has given up this
+    /// one. A call tries twice at its start, and later only after a release, or when the lease should have ended.
+    fn is_given_up_before(&self, next: &Self) -> bool {
+        /// A message can arrive late, and a timer of the client can be early.
+        const SLACK_MS: i64 = 100;
+        let Retries::AfterMessage(left_ms) = self.retries else { return false };
+        let silent_ms = next.last.since(self.last);
+        let is_second = self.is_first && silent_ms <= POLLING_WAITER_MS_MAX;
+        !is_second
+            && self.ended_holds == next.ended_holds
+            && silent_ms < left_ms - SLACK_MS
+            && next.last.since(self.first) >= SLACK_MS
     }
 
     /// Whether the owner still tries to take the lock; false if it waits in the queue of LOCK. `has_subscribers`: a
@@ -54,12 +98,18 @@ impl Attempts {
     }
 }
 
-type Owners = IndexMap<Box<[u8]>, Attempts, ahash::RandomState>;
+/// The owners that have failed to take one lock.
+#[derive(Default)]
+struct Contenders {
+    owners: IndexMap<Box<[u8]>, Attempts, ahash::RandomState>,
+    /// Counts the holds of the lock that have ended, and wraps.
+    ended_holds: u32,
+}
 
 /// The failed attempts by key, and then by owner.
 #[derive(Default)]
 pub(crate) struct FailedAttempts {
-    by_key: IndexMap<Box<[u8]>, Owners, ahash::RandomState>,
+    by_key: IndexMap<Box<[u8]>, Contenders, ahash::RandomState>,
     /// The number of keys at the start of `by_key` that [`FailedAttempts::remove_old`] has yet to visit.
     unvisited: usize,
     len: usize,
@@ -77,28 +127,54 @@ impl FailedAttempts {
         self.len
     }
 
-    /// Adds an attempt. A later attempt of the same owner keeps the time of the first one.
-    pub(crate) fn add(&mut self, key: Box<[u8]>, owner: Box<[u8]>, attempt: Attempts) {
+    /// Adds an attempt. A later attempt of the same wait keeps the time of the first one. `is_subscribed_thread`
+    /// returns whether the owner is a thread of Redisson, and a client listens for releases of the lock.
+    ///
+    /// Returns the attempts of a caller that has left: an earlier call of that thread, or this attempt if there is no
+    /// room to follow it.
+    pub(crate) fn add(
+        &mut self,
+        key: &[u8],
+        owner: &[u8],
+        mut attempt: Attempts,
+        is_subscribed_thread: impl FnOnce() -> bool,
+    ) -> Option<Attempts> {
         let bytes = key.len() + owner.len();
         let full = self.len >= REMEMBERED_CLIENTS_MAX || self.bytes + bytes > REMEMBERED_OWNER_BYTES_MAX;
-        if full && !self.by_key.contains_key(&key) {
-            return;
-        }
-        let owners = self.by_key.entry(key).or_default();
-        match owners.get_mut(&owner) {
-            Some(known) if known.db == attempt.db => *known = Attempts { first: known.first, ..attempt },
-            None if full => {}
-            _ => {
-                if owners.insert(owner, attempt).is_none() {
+        let dropped = Some(attempt).filter(|attempt| !attempt.is_wait);
+        let Contenders { owners, ended_holds } = match self.by_key.get_mut(key) {
+            Some(contenders) => contenders,
+            None if full => return dropped,
+            None => self.by_key.entry(key.into()).or_default(),
+        };
+        attempt.ended_holds = *ended_holds;
+        match owners.get_mut(owner).filter(|known| known.db == attempt.db) {
+            Some(known) if known.is_given_up_before(&attempt) && is_subscribed_thread() => {
+                // If a release has explained the first attempt of the new call, this is its second.
+                attempt.is_wait = attempt.last.since(known.last) <= POLLING_WAITER_MS_MAX;
+                return Some(std::mem::replace(known, attempt));
+            }
+            Some(known) => *known = Attempts { first: known.first, is_wait: true, is_first: false, ..attempt },
+            None if full => return dropped,
+            None => {
+                if owners.insert(owner.into(), attempt).is_none() {
                     (self.len, self.bytes) = (self.len + 1, self.bytes + bytes);
                 }
             }
         }
+        None
     }
 
-    /// Removes and returns the attempts of an owner, which has taken the lock now.
+    /// A hold of `key` has ended, which wakes those that wait for a message.
+    pub(crate) fn hold_ended(&mut self, key: &[u8]) {
+        if let Some(contenders) = self.by_key.get_mut(key) {
+            contenders.ended_holds = contenders.ended_holds.wrapping_add(1);
+        }
+    }
+
+    /// Removes and returns the attempts of an owner, which has taken the lock or left its queue.
     pub(crate) fn remove(&mut self, db: usize, key: &[u8], owner: &[u8]) -> Option<Attempts> {
-        let owners = self.by_key.get_mut(key)?;
+        let owners = &mut self.by_key.get_mut(key)?.owners;
         let found = owners.get(owner).copied().filter(|found| found.db == db)?;
         owners.swap_remove(owner);
         owners.shrink_if_sparse();
@@ -112,39 +188,50 @@ impl FailedAttempts {
 
     /// The owners that tried to take a lock, in no defined order.
     pub(crate) fn of(&self, db: usize, key: &[u8]) -> impl Iterator<Item = (&[u8], &Attempts)> {
-        let owners = self.by_key.get(key).into_iter().flatten();
+        let owners = self.by_key.get(key).into_iter().flat_map(|contenders| &contenders.owners);
         owners.filter(move |(_, attempts)| attempts.db == db).map(|(owner, attempts)| (&**owner, attempts))
     }
 
     /// The attempts of one owner to take a lock.
     pub(crate) fn get(&self, db: usize, key: &[u8], owner: &[u8]) -> Option<&Attempts> {
-        self.by_key.get(key)?.get(owner).filter(|found| found.db == db)
+        self.by_key.get(key)?.owners.get(owner).filter(|found| found.db == db)
     }
 
     /// The keys of all these locks, each with the database of the first owner.
     pub(crate) fn keys(&self) -> impl Iterator<Item = (usize, &[u8])> {
-        self.by_key.iter().filter_map(|(key, owners)| Some((owners.values().next()?.db, &**key)))
+        self.by_key.iter().filter_map(|(key, all)| Some((all.owners.values().next()?.db, &**key)))
     }
 
     /// The key, owner and attempts of all owners.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8], &Attempts)> {
-        self.by_key.iter().flat_map(|(key, owners)| owners.iter().map(|(owner, found)| (&**key, &**owner, found)))
+        self.by_key.iter().flat_map(|(key, all)| all.owners.iter().map(|(owner, found)| (&**key, &**owner, found)))
     }
 
     /// Removes the owners that have given up, from about a thousand at a time. Returns true after the last key; the
-    /// next call begins again. `is_queued` returns whether an owner is in the queue of LOCK.
-    pub(crate) fn remove_old(&mut self, now: Millis, is_queued: impl Fn(usize, &[u8], &[u8]) -> bool) -> bool {
+    /// next call begins again. `sign_of` gets a key, an owner and its attempts, and `removed` a key and the attempts.
+    pub(crate) fn remove_old(
+        &mut self,
+        now: Millis,
+        mut sign_of: impl FnMut(&[u8], &[u8], &Attempts) -> Sign,
+        mut removed: impl FnMut(&[u8], &Attempts),
+    ) -> bool {
         const OWNERS_AT_ONCE: usize = 1000;
         let (key_count, mut visited) = (self.by_key.len(), 0);
         self.unvisited = if self.unvisited == 0 { key_count } else { self.unvisited.min(key_count) };
         // From the end, so that a removal moves no key that was not visited.
         while self.unvisited > 0 && visited < OWNERS_AT_ONCE {
             self.unvisited -= 1;
-            let (key, owners) = self.by_key.get_index_mut(self.unvisited).expect("an index below the length");
+            let (key, Contenders { owners, .. }) =
+                self.by_key.get_index_mut(self.unvisited).expect("an index below the length");
             visited += owners.len();
             owners.retain(|owner, attempts| {
-                let waits = attempts.is_trying(now, true) || is_queued(attempts.db, key, owner);
-                if !waits {
+                let sign = sign_of(key, owner, attempts);
+                let waits = sign == Sign::Place || attempts.is_trying(now, sign == Sign::Subscriber);
+                attempts.is_wait |= sign == Sign::Place;
+                if waits && sign != Sign::None {
+                    attempts.seen = now;
+                } else if !waits {
+                    removed(key, attempts);
                     (self.len, self.bytes) = (self.len - 1, self.bytes - key.len() - owner.len());
                 }
                 waits
@@ -189,7 +276,12 @@ mod tests {
 
     fn try_at(attempts: &mut FailedAttempts, ms: i64, key: &str, owner: &str) {
         let attempt = Attempts::new(0, 1, Millis(ms), Retries::AfterMessage(30_000));
-        attempts.add(key.as_bytes().into(), owner.as_bytes().into(), attempt);
+        attempts.add(key.as_bytes(), owner.as_bytes(), attempt, || false);
+    }
+
+    fn sweep(attempts: &mut FailedAttempts, ms: i64, queued: &str) {
+        let sign_of = |_: &[u8], owner: &[u8], _: &_| if owner == queued.as_bytes() { Sign::Place } else { Sign::None };
+        while !attempts.remove_old(Millis(ms), sign_of, |_, _| {}) {}
     }
 
     #[test]
@@ -199,9 +291,9 @@ mod tests {
         let (_, found) = attempts.of(0, b"k").next().expect("a waits");
         assert_eq!((found.first, found.is_trying(Millis(3000), false)), (Millis(0), true));
         assert_eq!((found.is_trying(Millis(3001), false), found.is_trying(Millis(33_000), true)), (false, true));
-        while !attempts.remove_old(Millis(33_001), |db, key, owner| (db, key, owner) == (0, b"k", b"a")) {}
+        sweep(&mut attempts, 33_001, "a");
         assert!(!attempts.is_empty());
-        while !attempts.remove_old(Millis(33_001), |_, _, _| false) {}
+        sweep(&mut attempts, 33_001, "");
         assert!(attempts.is_empty());
     }
 
@@ -213,8 +305,8 @@ mod tests {
         assert_eq!((attempts.iter().count(), attempts.len), (REMEMBERED_CLIENTS_MAX, REMEMBERED_CLIENTS_MAX));
         assert!(attempts.remove(0, b"k1", b"1").is_some() && attempts.remove(0, b"k1", b"1").is_none());
         assert_eq!(attempts.len, REMEMBERED_CLIENTS_MAX - 1);
-        while !attempts.remove_old(Millis(100_000), |_, _, owner| owner == b"0") {}
-        assert!(attempts.by_key[&b"k0"[..]].capacity() < 100);
+        sweep(&mut attempts, 100_000, "0");
+        assert!(attempts.by_key[&b"k0"[..]].owners.capacity() < 100);
     }
 
     #[test]
@@ -223,7 +315,7 @@ mod tests {
         let long = "k".repeat(REMEMBERED_OWNER_BYTES_MAX / 4);
         (0..9).for_each(|n| try_at(&mut attempts, 0, &format!("{long}{n}"), "a"));
         assert_eq!(attempts.iter().count(), 3);
-        while !attempts.remove_old(Millis(100_000), |_, _, _| false) {}
+        sweep(&mut attempts, 100_000, "");
         assert_eq!(attempts.bytes, 0);
     }
 }

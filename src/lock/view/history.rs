@@ -17,6 +17,8 @@ pub(crate) enum Outcome {
     SessionClosed,
     /// Another program than the holder has ended it.
     Forced,
+    /// LOCKREVOKE has ended it.
+    Revoked,
 }
 
 impl Outcome {
@@ -27,6 +29,7 @@ impl Outcome {
             Self::Expired => "expired",
             Self::SessionClosed => "session-closed",
             Self::Forced => "forced",
+            Self::Revoked => "revoked",
         }
     }
 }

@@ -3,7 +3,9 @@
 pub(crate) mod activity;
 pub(crate) mod attempts;
 pub(crate) mod clients;
+pub(crate) mod fair_order;
 pub(crate) mod history;
 pub(crate) mod lease_info;
 pub(crate) mod shown;
+pub(crate) mod stats;
 pub(crate) mod top_locks;

@@ -1,6 +1,8 @@
 //! Selects the locks with the highest ranks during a scan.
 
+use super::stats::naming::{Name, name_of};
 use crate::lock::{LockName, NAME_BYTES_MAX};
+use indexmap::IndexMap;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -45,6 +47,32 @@ impl TopLocks {
     /// The locks, highest rank first.
     pub(crate) fn into_names(self) -> impl Iterator<Item = LockName> {
         self.into_ranked().map(|(name, _)| name)
+    }
+}
+
+/// The oldest locks so far, and the oldest one of each name.
+pub(crate) struct OldestLocks {
+    of_all: TopLocks,
+    by_name: IndexMap<Name, (i64, LockName), ahash::RandomState>,
+}
+
+impl OldestLocks {
+    pub(crate) fn new(count: usize) -> Self {
+        Self { of_all: TopLocks::new(count), by_name: IndexMap::default() }
+    }
+
+    pub(crate) fn offer(&mut self, age_ms: i64, db: usize, key: &[u8]) {
+        const NAMES_MAX: usize = 1000;
+        self.of_all.offer(age_ms, db, key);
+        let (name, has_room) = (name_of(key), self.by_name.len() < NAMES_MAX);
+        if key.len() <= NAME_BYTES_MAX && self.by_name.get(&name).map_or(has_room, |(known_ms, _)| age_ms > *known_ms) {
+            self.by_name.insert(name, (age_ms, (db, key.into())));
+        }
+    }
+
+    /// A lock can occur twice.
+    pub(crate) fn into_names(self) -> impl Iterator<Item = LockName> {
+        self.of_all.into_names().chain(self.by_name.into_values().map(|(_, lock)| lock))
     }
 }
 

@@ -3,6 +3,8 @@
 use super::client::to_bytes;
 use crate::keyspace::{BOUNDS_MS, Histogram};
 use crate::limits::{SHOWN_NAME_BYTES_MAX, SLOW_LOCK_SERIES_MAX};
+use crate::lock::view::fair_order::fair_order;
+use crate::lock::view::stats::Counts;
 use crate::quota::Levels;
 use crate::server_commands::{DeadlockCounts, LockMetrics};
 use crate::status::{ClusterStatus, NodeStatus, OwnStatus};
@@ -22,6 +24,7 @@ type Labels = [(&'static str, String); 5];
 #[derive(Debug, Default)]
 pub(super) struct Figures {
     pub(super) server: LockMetrics,
+    pub(super) by_name: Vec<(String, Counts)>,
     pub(super) levels: Levels,
     pub(super) deadlocks: DeadlockCounts,
     pub(super) cluster: ClusterStatus,
@@ -51,27 +54,34 @@ pub(super) fn text(figures: Figures, slow: &Value) -> String {
     out
 }
 
-/// Labels and seconds of slow holds and waits. Of each lock only the longest wait is included, and holders that others
-/// wait for come first, so that locks which are held for days on purpose do not hide a stuck one.
+/// Labels and seconds of slow holds and waits: the longest wait of each lock together with its holder, and other holds.
+/// Names take turns, so that locks which are held for days on purpose do not hide a stuck one.
 fn slow_locks(reply: &Value) -> Vec<(Labels, f64)> {
-    let current = || reply.as_array().into_iter().flatten().filter(|slow| slow["state"] == "lasts");
-    let name = |slow: &Value| (slow["db"].as_i64(), slow["key"].as_str().map(str::to_owned));
+    fn key<'a>(slow: &'a &Value) -> &'a [u8] {
+        slow["key"].as_str().unwrap_or_default().as_bytes()
+    }
+    let current = |what: &'static str| {
+        reply.as_array().into_iter().flatten().filter(move |slow| slow["state"] == "lasts" && slow["what"] == what)
+    };
+    let lock = |slow: &Value| (slow["db"].as_i64(), key(&slow).to_vec());
     let mut awaited = HashSet::new();
-    let waits = current().filter(|slow| slow["what"] == "wait" && awaited.insert(name(slow)));
-    let mut chosen: Vec<&Value> = waits.take(SLOW_LOCK_SERIES_MAX / 2).collect();
-    let mut holds: Vec<&Value> = current().filter(|slow| slow["what"] == "hold").collect();
-    holds.sort_by_key(|hold| !awaited.contains(&name(hold)));
-    chosen.extend(holds);
+    let mut chosen = fair_order(current("wait").filter(|wait| awaited.insert(lock(wait))).collect(), key);
+    chosen.truncate(SLOW_LOCK_SERIES_MAX / 3);
+    let awaited: HashSet<_> = chosen.iter().map(|wait| lock(wait)).collect();
+    let (holders, others): (Vec<_>, _) = current("hold").partition(|hold| awaited.contains(&lock(hold)));
+    chosen.extend(holders.into_iter().chain(fair_order(others, key)));
     with_labels(chosen)
+}
+
+/// A name as the value of a label.
+fn visible(name: &[u8]) -> String {
+    let visible = |char: char| if char.is_control() { char::REPLACEMENT_CHARACTER } else { char };
+    String::from_utf8_lossy(name).chars().take(SHOWN_NAME_BYTES_MAX).map(visible).collect()
 }
 
 /// At most [`SLOW_LOCK_SERIES_MAX`] holds and waits with different labels.
 fn with_labels(chosen: Vec<&Value>) -> Vec<(Labels, f64)> {
-    let label = |value: &Value| {
-        let bytes = value.as_str().and_then(to_bytes).unwrap_or_default();
-        let visible = |char: char| if char.is_control() { char::REPLACEMENT_CHARACTER } else { char };
-        String::from_utf8_lossy(&bytes).chars().take(SHOWN_NAME_BYTES_MAX).map(visible).collect::<String>()
-    };
+    let label = |value: &Value| visible(&value.as_str().and_then(to_bytes).unwrap_or_default());
     let mut seen = HashSet::new();
     let all = chosen.into_iter().map(|slow| {
         let client = format!("{} {}", label(&slow["client-addr"]), label(&slow["client-name"]));
@@ -169,6 +179,33 @@ impl Writer<'_> {
         Ok(())
     }
 
+    fn by_name(&mut self, totals: &[(String, Counts)]) -> fmt::Result {
+        let totals: Vec<_> = totals.iter().map(|(name, counts)| (visible(name.as_bytes()), counts)).collect();
+        let help = "Callers that have got a lock, have given up a wait, or have left after a single attempt";
+        let mut family = self.0.encode_descriptor("lock_callers", help, None, MetricType::Counter)?;
+        for (name, Counts { granted, gave_up, refused, .. }) in &totals {
+            for (outcome, count) in [("granted", granted), ("gave_up", gave_up), ("refused", refused)] {
+                ConstCounter::new(*count).encode(family.encode_family(&[("name", &**name), ("outcome", outcome)])?)?;
+            }
+        }
+        let mut family = self.0.encode_descriptor("lock_holds", "Holds that have ended", None, MetricType::Counter)?;
+        for (name, Counts { holds, expired, .. }) in &totals {
+            for (end, count) in [("released", holds - expired), ("expired", *expired)] {
+                ConstCounter::new(count).encode(family.encode_family(&[("name", &**name), ("end", end)])?)?;
+            }
+        }
+        let mut seconds = |metric, help, ms: fn(&Counts) -> u64| {
+            let mut family = self.0.encode_descriptor(metric, help, None, MetricType::Counter)?;
+            totals.iter().try_for_each(|(name, counts)| {
+                ConstCounter::new(ms(counts) as f64 / 1000.0).encode(family.encode_family(&[("name", &**name)])?)
+            })
+        };
+        seconds("lock_held_seconds", "The total time of the holds that have ended", |counts| counts.hold_ms)?;
+        seconds("lock_waited_seconds", "The total time of the waits that have ended, also without the lock", |counts| {
+            counts.wait_ms
+        })
+    }
+
     fn durations(&mut self, name: &str, help: &str, durations: &Histogram) -> fmt::Result {
         let bounds = BOUNDS_MS.iter().map(|bound| *bound as f64 / 1000.0).chain([f64::INFINITY]);
         let buckets: Vec<(f64, u64)> = bounds.zip(durations.counts).collect();
@@ -195,6 +232,7 @@ impl Collector for Metrics {
         out.durations("lock_hold_seconds", "How long locks were held, in steps of 16 ms", &server.holds)?;
         let help = "Leases that ran out, of locks taken by LOCK and by Redisson";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
+        out.by_name(&self.figures.by_name)?;
         let help = "Probable deadlocks that last; 0 on followers";
         out.write("deadlocks", help, &ConstGauge::new(deadlocks.lasting as i64))?;
         let help = "Deadlocks that were found: probable ones, and those that ended with the error DEADLOCK";
@@ -258,7 +296,10 @@ mod tests {
         };
         let cluster = ClusterStatus { nodes: vec![peer], ..ClusterStatus::default() };
         let server = LockMetrics { leader: true, ..LockMetrics::default() };
-        let metrics = super::text(Figures { server, cluster, ..Figures::default() }, &json!([slow("a", "lasts")]));
+        let metrics = super::text(
+            Figures { server, cluster, by_name: vec![Default::default()], ..Figures::default() },
+            &json!([slow("a", "lasts")]),
+        );
         let dashboard = include_str!("../../../docs/deploy/chart/monitoring/grafana-dashboard.json");
         assert!(serde_json::from_str::<Value>(dashboard).is_ok());
         for file in [dashboard, include_str!("../../../docs/deploy/chart/monitoring/prometheus-alerts.yml")] {
@@ -284,5 +325,19 @@ mod tests {
         let named: Vec<[&str; 3]> = chosen.iter().map(|(labels, _)| [0, 1, 3].map(|at| &*labels[at].1)).collect();
         assert_eq!(named[..3], [["wait", "stuck", "0"], ["hold", "stuck", "a"], ["hold", "0", "a"]]);
         assert_eq!(named.len(), SLOW_LOCK_SERIES_MAX);
+    }
+
+    #[test]
+    fn elections_with_standbys_hide_no_stuck_lock() {
+        let elections = (0..60).map(|n| format!("partition:{n}"));
+        let keys = elections.chain(["orders:42".to_owned()]).chain((60..120).map(|n| format!("partition:{n}")));
+        let mut all: Vec<Value> = keys.flat_map(|key| [slow(&key, "lasts"), slow(&key, "lasts")]).collect();
+        all.iter_mut().step_by(2).for_each(|wait| wait["what"] = "wait".into());
+        all.push(slow("backup", "lasts"));
+        let chosen = slow_locks(&all.into());
+        let named: Vec<[&str; 2]> = chosen.iter().map(|(labels, _)| [0, 1].map(|at| &*labels[at].1)).collect();
+        for series in [["wait", "orders:42"], ["hold", "orders:42"], ["hold", "backup"]] {
+            assert!(named.contains(&series), "{series:?} in {named:?}");
+        }
     }
 }

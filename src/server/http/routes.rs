@@ -13,7 +13,7 @@ use crate::net::peer_stream::damaged_connections;
 use crate::platform::process::resident_bytes;
 use crate::server::acceptor::Acceptor;
 use crate::server::certificate_expiry;
-use crate::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics, own_status};
+use crate::server_commands::{PAGE_CLIENT_NAME, deadlock_counts, lock_metrics, lock_totals, own_status};
 use crate::session::Client;
 use crate::status::{ClusterStatus, OwnStatus};
 use base64ct::{Base64, Encoding};
@@ -30,7 +30,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-const PAGE: &str = include_str!("page.html");
+static PAGE: LazyLock<String> =
+    LazyLock::new(|| include_str!("page.html").replacen("<style>", concat!("<style>", include_str!("page.css")), 1));
 
 /// The browser runs only the page's own script and loads nothing from other hosts. So the name of a key cannot become
 /// code, even if the page had a defect.
@@ -145,6 +146,11 @@ async fn route(
         (&Method::GET, "/slow") => {
             with_totals(&mut client, &[b"LOCKS", b"SLOW", b"COUNT", &query.get("count", b"100")], &[], acceptor).await?
         }
+        (&Method::GET, "/stats") => {
+            let (minutes, count) = (query.get("minutes", b"60"), query.get("count", b"100"));
+            let request: &[&[u8]] = &[b"LOCKS", b"STATS", b"WITHMINUTES", b"MINUTES", &minutes, b"COUNT", &count];
+            client.call(&with_search(request, &search[..1])).await?
+        }
         (&Method::GET, "/history") => {
             client.call(&with_search(&[b"LOCKS", b"HISTORY", b"COUNT", &query.get("count", b"100")], &search)).await?
         }
@@ -155,7 +161,7 @@ async fn route(
             client.call(&[b"SELECT", &query.get("db", b"0")]).await?;
             client.call(&[b"LOCKS", b"GET", &query.get("key", b"")]).await?
         }
-        (&Method::POST, "/release") => release(request, &mut client).await?,
+        (&Method::POST, "/release" | "/revoke") => end_hold(request, &mut client).await?,
         _ => return Err(plain(StatusCode::NOT_FOUND, "There is no such page")),
     };
     Ok(typed(StatusCode::OK, "application/json", reply.to_string()))
@@ -173,7 +179,7 @@ async fn page(headers: &HeaderMap, peer: SocketAddr, acceptor: &Arc<Acceptor>) -
         log_in_here(headers, peer, &acceptor.shared)?;
     }
     check_host(headers, user_has_password(headers, &acceptor.shared))?;
-    Ok(typed(StatusCode::OK, "text/html; charset=utf-8", PAGE.to_owned()))
+    Ok(typed(StatusCode::OK, "text/html; charset=utf-8", PAGE.clone()))
 }
 
 /// The cluster as this node sees it. The metrics say as much, so both need the same right.
@@ -237,6 +243,7 @@ async fn metrics(
 fn figures_of_engine(engine: &mut Engine) -> Figures {
     Figures {
         server: lock_metrics(engine),
+        by_name: lock_totals(engine),
         levels: engine.quota_levels(),
         deadlocks: deadlock_counts(engine),
         dropped_handovers: engine.dropped_handovers(),
@@ -386,8 +393,9 @@ fn check_host(headers: &HeaderMap, has_password: bool) -> Result<(), HttpRespons
     ))
 }
 
-/// Releases a lock if the owner that the user has seen still holds it. The reply is 1 or 0.
-async fn release(request: Request<Incoming>, client: &mut CommandClient) -> Result<Value, HttpResponse> {
+/// Releases or revokes a lock if the owner that the user has seen still holds it. Returns the reply of that command.
+async fn end_hold(request: Request<Incoming>, client: &mut CommandClient) -> Result<Value, HttpResponse> {
+    let revokes = request.uri().path() == "/revoke";
     // Browsers let a foreign site send this type only after asking this server, which never agrees.
     let is_json = request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
     let is_own_page = request.headers().get("sec-fetch-site").is_none_or(|site| site == "same-origin");
@@ -402,8 +410,11 @@ async fn release(request: Request<Incoming>, client: &mut CommandClient) -> Resu
     // Unlike CLIENT SETNAME, this needs no right.
     client.call(&[b"HELLO", b"3", b"SETNAME", PAGE_CLIENT_NAME]).await?;
     client.call(&[b"SELECT", db.to_string().as_bytes()]).await?;
-    let is_symfony = body["kind"] == ShownKind::Symfony.name();
-    let command: &[&[u8]] = if is_symfony { &[b"EVAL", symfony::RELEASE_SCRIPT, b"1"] } else { &[b"UNLOCK"] };
+    let command: &[&[u8]] = match body["kind"] == ShownKind::Symfony.name() {
+        _ if revokes => &[b"LOCKREVOKE"],
+        true => &[b"EVAL", symfony::RELEASE_SCRIPT, b"1"],
+        false => &[b"UNLOCK"],
+    };
     Ok(client.call(&[command, &[&field("key")?, &field("owner")?]].concat()).await?)
 }
 

@@ -77,13 +77,17 @@ impl LockMonitor {
         };
         match call.filter(|_| outcome == Outcome::Released && !note.is_some_and(|note| note.is_planned)) {
             None => hold.ended_by = 0,
+            Some(call) if call.row.spec.name == "lockrevoke" && stored != Stored::SharedLock => {
+                outcome = Outcome::Revoked;
+                log_intervention("revoked", &ending, call, &Participants::of(&hold, engine, &self.clients));
+            }
             // The holds of a shared lock end with it, and are examined themselves.
             Some(_) if is_by_holder || stored == Stored::SharedLock => {}
             Some(call) => {
                 let participants = Participants::of(&hold, engine, &self.clients);
                 if ending.is_forced(call, &participants) {
                     outcome = Outcome::Forced;
-                    log_forced(&ending, call, &participants);
+                    log_intervention("released by force", &ending, call, &participants);
                 }
             }
         }
@@ -136,12 +140,12 @@ impl LockMonitor {
 }
 
 /// Unlike other lines about locks, this one is never omitted.
-fn log_forced(ending: &Ending<'_>, call: Call<'_>, Participants { holder, ended_by }: &Participants) {
+fn log_intervention(what: &str, ending: &Ending<'_>, call: Call<'_>, Participants { holder, ended_by }: &Participants) {
     let seconds = ending.details.hold.held_ms as f64 / 1000.0;
     let (key, owner) = (quoted(ending.key), quoted(&ending.owner().redacted()));
     let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
     let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));
-    tracing::warn!("Lock {key} was released by force after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
+    tracing::warn!("Lock {key} was {what} after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
 }
 
 fn culprit(call: Call<'_>, client: &ClientLabel) -> String {

@@ -59,7 +59,7 @@ impl History {
         let NewEntry { key, owner, hold, note, outcome } = entry;
         let waited_ms = note.map_or(0, |note| note.waited_ms);
         let ring = match outcome {
-            Outcome::Forced => &mut self.forced,
+            Outcome::Forced | Outcome::Revoked => &mut self.forced,
             Outcome::Expired | Outcome::SessionClosed => &mut self.abandoned,
             Outcome::Released if hold.held_ms.max(waited_ms) >= LONG_HOLD_MS_MIN => &mut self.long,
             Outcome::Released if note.is_some() => {

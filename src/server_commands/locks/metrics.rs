@@ -7,6 +7,7 @@ use super::waits::LockView;
 use super::with_monitor;
 use crate::engine::Engine;
 use crate::keyspace::Histogram;
+use crate::lock::view::stats::Counts;
 use crate::reply::Reply;
 
 /// Counters since the server started, and current values.
@@ -79,6 +80,11 @@ pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Repl
         ("slow-ms", engine.local.config.lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
         ("found", found),
     ])
+}
+
+/// The counters of each label.
+pub(crate) fn lock_totals(engine: &mut Engine) -> Vec<(String, Counts)> {
+    engine.replica.recorder.lock_stats.totals(engine.replica.now)
 }
 
 pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {

@@ -1,6 +1,7 @@
 //! LOCKS: shows who holds which lock, for how long, and who waits for it. It recognizes the locks of all client
 //! libraries.
 
+mod attempts;
 mod clients;
 mod cursor;
 mod deadlocks;
@@ -17,14 +18,16 @@ mod readable;
 mod report;
 mod search;
 mod slow;
+mod slow_scan;
+mod stats;
 #[cfg(test)]
 mod tests;
 mod waits;
 
 pub(crate) use deadlocks::DeadlockCounts;
 pub(crate) use endings::PAGE_CLIENT_NAME;
-pub(crate) use metrics::deadlock_counts;
 pub use metrics::{LockMetrics, lock_metrics};
+pub(crate) use metrics::{deadlock_counts, lock_totals};
 pub(super) use monitor::LockMonitor;
 
 use crate::command::args::is;
@@ -112,6 +115,18 @@ const LOCKS: ServerCommand = Command {
                 ..Spec::new("deadlocks", -2, Group::Server, ADMIN).needs_level(2)
             },
             deadlocks,
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "7.2.4",
+                summary: "Shows the grants, waits and holds of the last hour for each name, such as orders:*, whose \
+                          keys the user may read. The name with the longest total wait comes first.",
+                complexity: "O(N) where N is the number of owners that wait",
+                syntax: "[MATCH pattern] [MINUTES minutes] [COUNT count] [WITHMINUTES]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("stats", -2, Group::Server, ADMIN).needs_level(5)
+            },
+            stats::stats,
         ),
         ServerCommand::engine(
             Spec {

@@ -73,6 +73,7 @@ impl LockView<'_> {
 
     fn holder(self, held: &Held<'_>, owner: &[u8]) -> Reply {
         let hold = self.hold_of(held.lock, owner);
+        let is_revocable = self.engine.replica.state.revocable_lease(held.lock.db, held.lock.key, owner).is_some();
         let mut pairs = vec![
             ("owner", Reply::Bulk(owner.to_vec())),
             ("token", self.token(held, owner).map_or(Reply::Nil, Reply::Int)),
@@ -81,6 +82,7 @@ impl LockView<'_> {
         // Without hold keys, the server knows only the client of one holder.
         let is_known = hold.key != held.lock.key || held.holders.owners.len() == 1;
         pairs.extend(client_fields(self.client(hold).filter(|_| is_known)));
+        pairs.push(("revocable", Reply::Int(is_revocable.into())));
         map(pairs)
     }
 

@@ -41,6 +41,19 @@ pub(super) struct LockView<'a> {
     pub(super) monitor: &'a LockMonitor,
 }
 
+/// Whether a client subscribes to a channel on which its library reports that the lock is free: a registry if the lock
+/// `is_string`, and otherwise Redisson.
+pub(super) fn has_subscribers(engine: &Engine, key: &[u8], is_string: bool) -> bool {
+    let pubsub = engine.local.clients.pubsub();
+    if is_string {
+        return Awaited::Registry.formats().any(|format| {
+            let kind = if format.is_pattern() { Kind::Pattern } else { Kind::Channel };
+            registries_of(key).any(|registry| pubsub.receiver_count(kind, &format.subscription(registry)) > 0)
+        });
+    }
+    [Awaited::Lock, Awaited::ReadWriteLock].iter().any(|awaited| pubsub.has_receivers(&awaited.redisson_channel(key)))
+}
+
 impl<'a> LockView<'a> {
     pub(super) fn value(self, db: usize, key: &[u8]) -> Option<&'a Value> {
         self.engine.replica.state.value(db, key)
@@ -100,30 +113,27 @@ impl<'a> LockView<'a> {
         }
     }
 
-    /// Whether a client subscribes to a channel on which its library reports that the lock is free. A
-    /// registry stores a string as the `value`, and Redisson does not.
-    pub(super) fn has_subscribers(self, key: &[u8], value: Option<&Value>) -> bool {
-        let pubsub = self.engine.local.clients.pubsub();
-        if let Some(Value::String(_)) = value {
-            return Awaited::Registry.formats().any(|format| {
-                let kind = if format.is_pattern() { Kind::Pattern } else { Kind::Channel };
-                registries_of(key).any(|registry| pubsub.receiver_count(kind, &format.subscription(registry)) > 0)
-            });
-        }
-        [Awaited::Lock, Awaited::ReadWriteLock]
-            .iter()
-            .any(|awaited| pubsub.has_receivers(&awaited.redisson_channel(key)))
-    }
-
-    /// The owners that try to take a lock again and again. If it is free, those that poll have probably given up.
-    fn trying_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
+    /// The owners that have failed to take a lock and may try again. If it is free, those that poll have probably given
+    /// up.
+    fn recent_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
         let mut owners = self.monitor.attempts.of(db, key).peekable();
         let value = owners.peek().and_then(|_| self.value(db, key));
-        let subscribed = owners.peek().is_some() && self.has_subscribers(key, value);
+        let is_string = matches!(value, Some(Value::String(_)));
+        let subscribed = owners.peek().is_some() && has_subscribers(self.engine, key, is_string);
         owners.filter(move |(_, attempts)| {
             attempts.is_trying(self.engine.replica.now, subscribed)
                 && (value.is_some() || subscribed && attempts.awaits_message())
         })
+    }
+
+    /// Those of them that have tried more than once.
+    fn trying_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
+        self.recent_owners(db, key).filter(|(_, attempts)| attempts.is_wait)
+    }
+
+    /// Whether an owner waits for a key, or has just failed to take it.
+    pub(super) fn is_wanted(self, db: usize, key: &[u8]) -> bool {
+        self.recent_owners(db, key).next().is_some() || self.count_named_waiters(db, key) > 0
     }
 
     /// [`LockView::count_waiters`] without the subscribers, which is faster. Does not read the queue of a fair lock,
@@ -191,7 +201,7 @@ impl<'a> LockView<'a> {
         let now = self.engine.replica.now;
         let polling = self.monitor.attempts.iter().filter(|(key, owner, attempts)| {
             let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
-            may_wait && (attempts.is_trying(now, false) || self.has_subscribers(key, None))
+            may_wait && (attempts.is_trying(now, false) || has_subscribers(self.engine, key, false))
         });
         let waits = polling.map(|(key, owner, attempts)| {
             let (keys, owner) = ([key.into()].into(), owner.into());

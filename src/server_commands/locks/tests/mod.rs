@@ -4,6 +4,7 @@ mod clients;
 mod history;
 mod names;
 mod search;
+mod stats;
 mod strings;
 mod waits;
 
@@ -60,6 +61,8 @@ fn locks_of_redisson_and_strings_are_shown() {
         B= +OK
         C: {again}
         C= :28400
+        C: {again}
+        C= :28400
         C: SUBSCRIBE redisson_lock__channel:{{orders:42}}
         C~ .*
         C: SET my-lock token-c NX PX 10000
@@ -71,7 +74,7 @@ fn locks_of_redisson_and_strings_are_shown() {
         D: LOCKS LIST MATCH my* BY AGE
         D~ [["key", "my-lock", .*]]
         D: LOCKS GET orders:42
-        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400, "client-id", :1, .*"billing"]]]
+        D~ .*"waiters", :1, "waiting", [["owner", "{OTHER}", "waited-ms", :0, "client-id", :3, .*]], "holders", [["owner", "{OWNER}", "token", nil, "left-ms", :28400, "client-id", :1, .*"billing", "revocable", :0]]]
         D: LOCKS GET other
         D~ ["key", "other", "db", :0, "kind", "string", "owner", "token-b", .*
         D: LOCKS GET nosuch
@@ -153,9 +156,11 @@ fn locks_of_lock_show_their_token_and_their_queue() {
         C: LOCK orders:42 worker-c PX 60000 BLOCK 1000
         D: LOCK orders:42 worker-d PX 60000
         D= nil
+        D: LOCK orders:42 worker-d PX 60000
+        D= nil
         advance 900
         E: LOCKS GET orders:42
-        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100, .*]]]
+        E~ .*"kind", "lock", "owner", "worker-a", "owners", :1, "holds", :1, "token", :1700000000000000, "held-ms", :9.*, "waiters", :3, "waiting", [["owner", "worker-b", "waited-ms", :900, "client-id", :2, .*"billing"], ["owner", "worker-c", .*], ["owner", "worker-d", .*]], "holders", [["owner", "worker-a", "token", :1700000000000000, "left-ms", :599100, .*"revocable", :1]]]
         E: UNLOCK orders:42 worker-c
         E= :0
         C= nil
@@ -184,6 +189,8 @@ fn only_the_first_owners_of_a_long_fair_queue_are_read() {
         A~ :.*
         A: EVAL "for i = 1, 1500 do redis.call('RPUSH', KEYS[1], 'w' .. i) end" 1 redisson_lock_queue:{l}
         A= nil
+        B: LOCK l b PX 600000
+        B= nil
         B: LOCK l b PX 600000
         B= nil
         A: LOCKS GET l

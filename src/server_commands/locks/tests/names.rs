@@ -114,6 +114,8 @@ fn lock_of_symfony_has_holders_waiters_and_a_history() {
         r#"
         B: EVAL "return false" 1 invoice 1700000000.5 {SECOND} 300000
         B= nil
+        B: EVAL "return false" 1 invoice 1700000000.6 {SECOND} 300000
+        B= nil
         A: LOCKS GET invoice
         A~ .*"kind", "symfony", "owner", "{FIRST}", "owners", :1, .*"waiting", [["owner", "{SECOND}",
         A: LOCKS GET prices-lock

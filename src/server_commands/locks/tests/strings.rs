@@ -71,6 +71,8 @@ fn a_lock_without_a_ttl_never_expires() {
         advance 16000
         B: SETNX lock:job b
         B= :0
+        B: SETNX lock:job b
+        B= :0
         C: LOCKS GET lock:job
         C~ .*"held-ms", :16000, "renewed-ms", :16000, "left-ms", :-1, "client-id", :1, .*"waiters", :1, .*"holders", [["owner", "a", "token", nil, "left-ms", :-1, "client-id", :1,
         C: LOCKS SLOW

@@ -111,7 +111,7 @@ fn polling_owners_keep_their_order_after_a_grant() {
     let mut stage = Stage::new();
     stage.play("H: SET lock h NX\nH= +OK");
     for owner in ["a", "b", "c", "d"] {
-        assert_eq!(ask(&mut stage, "B", &format!("SET lock {owner} NX")), "nil");
+        (0..2).for_each(|_| assert_eq!(ask(&mut stage, "B", &format!("SET lock {owner} NX")), "nil"));
         stage.advance(10);
     }
     stage.play(

@@ -1,0 +1,49 @@
+//! [`LabelTotals`]: the counters that the metrics export by name. Unlike the rows of names, they never decrease.
+
+use super::naming::{ANY, label_of};
+use super::row::{Counts, Row};
+use crate::limits::{STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
+use std::collections::BTreeMap;
+
+const OTHER: &str = "other";
+
+/// The counters of each label, and of all locks without one.
+#[derive(Default)]
+pub(super) struct LabelTotals {
+    /// Each with the number of the minute in which it changed last.
+    by_label: BTreeMap<String, (Counts, i64)>,
+    other: Counts,
+}
+
+impl LabelTotals {
+    /// Adds what has happened to a name since the last call.
+    pub(super) fn add(&mut self, name: &[u8], row: &mut Row, minute: i64) {
+        let counts = row.take_unexported();
+        if counts == Counts::default() {
+            return;
+        }
+        let label = if row.is_pattern { name.into() } else { label_of(name) };
+        let text = String::from_utf8_lossy(&label).into_owned();
+        let deserves_label = || row.is_pattern || row.callers() >= STATS_LABEL_CALLERS_MIN;
+        let has_label = self.by_label.contains_key(&text)
+            || *label != *ANY && text != OTHER && self.by_label.len() < STATS_LABELS_MAX && deserves_label();
+        let totals = if has_label {
+            let (totals, changed) = self.by_label.entry(text).or_default();
+            *changed = minute;
+            totals
+        } else {
+            &mut self.other
+        };
+        *totals = totals.combine(counts, u64::saturating_add);
+    }
+
+    /// Makes room for other labels.
+    pub(super) fn forget_unused(&mut self, minute: i64) {
+        self.by_label.retain(|_, (_, changed)| minute - *changed < STATS_MINUTES_MAX);
+    }
+
+    pub(super) fn to_vec(&self) -> Vec<(String, Counts)> {
+        let labelled = self.by_label.iter().map(|(label, (counts, _))| (label.clone(), *counts));
+        labelled.chain([(OTHER.to_owned(), self.other)]).collect()
+    }
+}

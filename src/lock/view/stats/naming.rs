@@ -1,0 +1,238 @@
+//! The name of a key: the key with `*` in place of its ids. Each name is a pattern that matches its keys.
+//!
+//! A key consists of *segments*, as in `shop:orders/42`, and a segment of *words*, as in `order_42_lock`.
+
+use crate::limits::STATS_NAME_BYTES_MAX;
+use smallvec::SmallVec;
+
+pub(crate) type Name = SmallVec<[u8; STATS_NAME_BYTES_MAX]>;
+
+/// The name of the keys that have no other.
+pub(super) const ANY: &[u8] = b"*";
+const UUID_BYTES: usize = 36;
+
+fn ends_segment(byte: u8) -> bool {
+    matches!(byte, b':' | b'/' | b'|' | b'#' | b'=' | b',' | b' ' | b'{' | b'}')
+}
+
+fn ends_word(byte: u8) -> bool {
+    matches!(byte, b'-' | b'_' | b'.')
+}
+
+/// Each segment with the separator after it, which is empty at the end of the key.
+fn segments(key: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let parts = key.split_inclusive(|byte| ends_segment(*byte));
+    parts.map(|part| part.split_at(part.len() - usize::from(part.last().is_some_and(|byte| ends_segment(*byte)))))
+}
+
+/// The characters of patterns count as ids, so that a name needs no escapes.
+fn is_id(word: &[u8]) -> bool {
+    const HEX_DIGITS_MIN: usize = 8;
+    word.iter().any(|byte| matches!(byte, b'0'..=b'9' | b'*' | b'?' | b'[' | b'\\' | ..b' '))
+        || word.len() >= HEX_DIGITS_MIN && word.iter().all(u8::is_ascii_hexdigit)
+}
+
+/// Splits a key at an id that is not only digits: a UUID, or the end of a very long key. Returns what comes before it,
+/// and what comes after it if there is such an id.
+#[inline]
+fn split_at_long_id(key: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let is_uuid = |id: &[u8; UUID_BYTES]| [id[8], id[13], id[18], id[23]] == [b'-'; 4] && id[14].is_ascii_digit();
+    match key.split_last_chunk() {
+        None => (key, None),
+        Some(_) if key.len() >= STATS_NAME_BYTES_MAX => {
+            let end = key[..STATS_NAME_BYTES_MAX - 1].iter().rposition(|byte| ends_segment(*byte));
+            (&key[..end.map_or(0, |at| at + 1)], Some(&[]))
+        }
+        Some((head, id)) if is_uuid(id) => (head, Some(&[])),
+        Some((head, _)) => {
+            let start = (0..head.len()).find(|at| key[*at..].first_chunk().is_some_and(is_uuid));
+            start.map_or((key, None), |at| (&key[..at], Some(&key[at + UUID_BYTES..])))
+        }
+    }
+}
+
+/// The name of a key, without regard to patterns and to other keys.
+pub(crate) fn name_of(key: &[u8]) -> Name {
+    let (head, tail) = split_at_long_id(key);
+    let (mut key, mut name) = (Name::from_slice(head), Name::new());
+    if let Some(tail) = tail {
+        key.push(b'0');
+        key.extend_from_slice(tail);
+    }
+    for (segment, separator) in segments(&key) {
+        add_segment(&mut name, segment);
+        name.extend_from_slice(separator);
+    }
+    name
+}
+
+/// One `*` replaces all from the first id of a segment to the last, and a whole e-mail address.
+fn add_segment(name: &mut Name, segment: &[u8]) {
+    if segment.contains(&b'@') {
+        return name.push(b'*');
+    }
+    let (mut at, mut ids) = (0, None);
+    for word in segment.split(|byte| ends_word(*byte)) {
+        if is_id(word) {
+            let start = ids.map_or_else(|| at + prefix_len(word, name.len() + at == 0), |(start, _)| start);
+            ids = Some((start, at + word.len()));
+        }
+        at += word.len() + 1;
+    }
+    let Some((start, end)) = ids else { return name.extend_from_slice(segment) };
+    name.extend_from_slice(&segment[..start]);
+    name.push(b'*');
+    name.extend_from_slice(&segment[end..]);
+}
+
+/// The letters to keep of a word such as `order42`. In the middle of a key, they could as well be those of `alice87`.
+fn prefix_len(word: &[u8], begins_key: bool) -> usize {
+    let (letters, rest) = word.split_at(word.iter().take_while(|byte| byte.is_ascii_alphabetic()).count());
+    let is_prefix = rest.iter().all(u8::is_ascii_digit)
+        && !letters.iter().all(u8::is_ascii_hexdigit)
+        && (begins_key || crate::lock::has_default_name(letters));
+    if is_prefix { letters.len() } else { 0 }
+}
+
+/// A hash that ignores the values of digits and of a UUID. Keys with equal hashes have one name.
+#[inline]
+pub(super) fn shape_hash(key: &[u8]) -> u64 {
+    let (head, tail) = split_at_long_id(key);
+    let hash = hash_without_digits(0, head);
+    tail.map_or(hash, |tail| if tail.is_empty() { mix(hash) } else { hash_without_digits(hash, tail) })
+}
+
+/// Each grant and each release needs this, so it reads eight bytes at a time.
+#[inline(always)]
+fn hash_without_digits(seed: u64, text: &[u8]) -> u64 {
+    const BYTES: u64 = u64::MAX / 0xff;
+    let add = |hash: u64, bytes: u64| {
+        // Digits become 0 to 9. The sum then sets the highest bit of all other bytes.
+        let bytes = bytes ^ (BYTES * 0x30);
+        let others = (((bytes & (BYTES * 0x7f)) + BYTES * 0x76) | bytes) & (BYTES * 0x80);
+        mix(hash ^ (bytes & ((others >> 7) * 0xff)))
+    };
+    let hash = mix(seed ^ text.len() as u64);
+    let Some(last) = text.last_chunk() else {
+        return add(hash, text.iter().fold(0, |bytes, byte| bytes << 8 | u64::from(*byte)));
+    };
+    let (chunks, _) = text[..text.len() - 1].as_chunks();
+    add(chunks.iter().fold(hash, |hash, chunk| add(hash, u64::from_le_bytes(*chunk))), u64::from_le_bytes(*last))
+}
+
+#[inline]
+pub(super) fn mix(number: u64) -> u64 {
+    const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+    let product = u128::from(!number) * u128::from(ODD);
+    product as u64 ^ (product >> 64) as u64
+}
+
+/// The *families* of a name, narrowest first: `user:alice:*`, `user:*:*` and `*:*:*` for `user:alice:cart`. Each keeps
+/// the number of segments, so that a family of random words does not cover names of another form.
+pub(super) fn families(name: &[u8]) -> impl Iterator<Item = Name> {
+    const STARS_MAX: usize = 4;
+    let is_boundary = |byte: u8| ends_segment(byte) || ends_word(byte);
+    let starts = (0..name.len()).rev().filter(move |at| *at == 0 || is_boundary(name[at - 1]));
+    starts.filter(|at| !ends_segment(name[*at]) && name[*at] != b'*').map(|at| {
+        let mut family = Name::from_slice(&name[..at]);
+        for (nth, (segment, separator)) in segments(&name[at..]).enumerate() {
+            if nth + 1 == STARS_MAX {
+                family.push(b'*');
+                break;
+            }
+            family.extend((!segment.is_empty()).then_some(b'*'));
+            family.extend_from_slice(separator);
+        }
+        family
+    })
+}
+
+/// The beginning of a name that a programmer has chosen, and that so contains no data: its first segment, and the one
+/// after `lock:` or `shop:lock:`. The last segment never counts, unless an id follows in it, as in `order-*`.
+pub(crate) fn label_of(name: &[u8]) -> Name {
+    let is_lock = |segment: &[u8]| segment.eq_ignore_ascii_case(b"lock") || segment.eq_ignore_ascii_case(b"locks");
+    let (mut at, mut filled) = (0, SmallVec::<[_; 8]>::new());
+    for (segment, separator) in segments(name) {
+        filled.extend((!segment.is_empty()).then_some((at, segment)));
+        at += segment.len() + separator.len();
+    }
+    let kept = filled.iter().take(2).position(|(_, segment)| is_lock(segment)).map_or(1, |nth| nth + 2);
+    let last = filled.iter().rposition(|(_, segment)| !is_lock(segment)).unwrap_or(0);
+    let end = filled.get(kept.min(last)).map_or(0, |(start, _)| *start);
+    let own_end = filled.get(kept).map_or(name.len(), |(start, _)| *start);
+    let mut label = Name::from_slice(&name[..memchr::memchr(b'*', &name[..own_end]).unwrap_or(end)]);
+    label.push(b'*');
+    label
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const UUID: &str = "abcdefab-e29b-41d4-a716-abcdefabcdef";
+
+    fn text(name: Name) -> String {
+        String::from_utf8(name.to_vec()).expect("text")
+    }
+
+    #[test]
+    fn ids_become_stars_and_labels_keep_no_data() {
+        let cases = [
+            ("orders:42", "orders:*", "orders:*"),
+            ("orders:UUID", "orders:*", "orders:*"),
+            ("orders:UUID:lock", "orders:*:lock", "orders:*"),
+            ("UUID", "*", "*"),
+            ("lock:order-UUID", "lock:order-*", "lock:order-*"),
+            ("order_42_lock", "order_*_lock", "order_*"),
+            ("orderLock42", "orderLock*", "orderLock*"),
+            ("{orders}:42", "{orders}:*", "{orders}:*"),
+            ("login:alice.smith@example.com", "login:*", "login:*"),
+            ("host/10.0.0.1/deploy", "host/*/deploy", "host/*"),
+            ("user:alice87", "user:*", "user:*"),
+            ("user:alice", "user:alice", "user:*"),
+            ("cart:alice:7", "cart:alice:*", "cart:*"),
+            ("lock:alice", "lock:alice", "lock:*"),
+            ("alice:lock", "alice:lock", "*"),
+            ("locks:stock:7", "locks:stock:*", "locks:stock:*"),
+            ("shop:lock:stock:berlin:7", "shop:lock:stock:berlin:*", "shop:lock:stock:*"),
+            ("nightly-backup", "nightly-backup", "*"),
+            ("订单:42", "订单:*", "订单:*"),
+            ("a:b[c]?", "a:*", "a:*"),
+            ("", "", "*"),
+        ];
+        for (key, name, label) in cases {
+            let found = name_of(key.replace("UUID", UUID).as_bytes());
+            assert_eq!((text(label_of(&found)), text(found)), (label.to_owned(), name.to_owned()), "{key}");
+        }
+        assert_eq!(text(name_of(format!("files:{}:x", "y".repeat(5000)).as_bytes())), "files:*");
+    }
+
+    #[test]
+    fn families_keep_the_form_of_a_name() {
+        let of = |name: &str| families(name.as_bytes()).map(text).collect::<Vec<_>>();
+        assert_eq!(of("user:alice:cart"), ["user:alice:*", "user:*:*", "*:*:*"]);
+        assert_eq!(of("lock_alice:*"), ["lock_*:*", "*:*"]);
+        assert_eq!(of("{a}:b"), ["{a}:*", "{*}:*"]);
+    }
+
+    proptest! {
+        #[test]
+        fn name_label_and_families_match_the_key(key in "[a-c0-2:/@{}_.*\\[\\\\-]{1,140}") {
+            let name = name_of(key.as_bytes());
+            prop_assert!(name.len() <= STATS_NAME_BYTES_MAX);
+            for pattern in families(&name).chain([label_of(&name), name.clone()]) {
+                prop_assert!(crate::glob::matches(&pattern, key.as_bytes()), "{}", text(pattern));
+            }
+        }
+
+        #[test]
+        fn only_digits_do_not_change_the_hash(key in "[ -~]{1,30}", at in 0..30_usize, byte: u8) {
+            let (key, mut other) = (key.as_bytes(), key.as_bytes().to_vec());
+            let old = std::mem::replace(&mut other[at % key.len()], byte);
+            let is_same = old == byte || old.is_ascii_digit() && byte.is_ascii_digit();
+            prop_assert_eq!(shape_hash(key) == shape_hash(&other), is_same);
+            prop_assert!(!is_same || name_of(key) == name_of(&other));
+        }
+    }
+}
