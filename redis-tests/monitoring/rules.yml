@@ -61,3 +61,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastCertificateExpired", instance="expired"}', value: 1 }
           - { labels: '{alertname="HoldfastCertificateExpiresSoon", instance="soon"}', value: 1 }
+
+  - name: only a name on which many callers and a large share give up raises an alert
+    interval: 15s
+    input_series:
+      - { series: 'holdfast_lock_callers_total{name="stock:*", outcome="gave_up"}', values: 0+5x20 }
+      - { series: 'holdfast_lock_callers_total{name="stock:*", outcome="granted"}', values: 0+20x20 }
+      - { series: 'holdfast_lock_callers_total{name="stock:*", outcome="refused"}', values: 0+900x20 }
+      - { series: 'holdfast_lock_callers_total{name="orders:*", outcome="gave_up"}', values: 0+5x20 }
+      - { series: 'holdfast_lock_callers_total{name="orders:*", outcome="granted"}', values: 0+900x20 }
+      - { series: 'holdfast_lock_callers_total{name="leader:*", outcome="gave_up"}', values: 0x10 2x9 }
+      - { series: 'holdfast_lock_callers_total{name="job:*", outcome="gave_up"}', values: 0x20 }
+      - { series: 'holdfast_lock_callers_total{name="job:*", outcome="refused"}', values: 0+50x20 }
+    promql_expr_test:
+      - expr: count by (alertname, name) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="LockCallersGiveUp", name="stock:*"}', value: 1 }]

@@ -31,6 +31,21 @@ groups:
             No owner has held the lock for long: many owners use it in turn.
             {{- end }}
 
+      - alert: LockCallersGiveUp
+        # Single attempts do not count, because a scheduled job that runs on one of several hosts makes them.
+        expr: >-
+          sum by (job, name) (increase(holdfast_lock_callers_total{outcome="gave_up"}[5m])) >= 10
+          and
+          sum by (job, name) (rate(holdfast_lock_callers_total{outcome="gave_up"}[5m]))
+          / sum by (job, name) (rate(holdfast_lock_callers_total{outcome!="refused"}[5m])) > 0.05
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ printf "%.0f" $value }} callers gave up waiting for {{ $labels.name }} in five minutes'
+          description: >-
+            That is more than 5 % of its callers. The dashboard of holdfast and `holdfast locks --stats` show the
+            busiest key, since when its holds take longer, and who held it longest.
+
       - alert: LockLeasesExpired
         expr: increase(holdfast_lock_leases_expired_total[5m]) > 0
         labels:
