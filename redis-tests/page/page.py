@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -11,7 +12,8 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
-from lib import BINARY, harness
+import incident
+from lib import BINARY, ROOT, harness
 from lib.nodes import Cluster
 from lib.processes import free_port, stop
 from lib.resp import Connection, encode
@@ -107,7 +109,9 @@ class Window:
         self.page.get_by_label("Search keys").fill(text)
 
     def ask_to_release(self, key):
+        """Returns the text of the question."""
         self.row(key).get_by_role("button", name="Release").click()
+        return self.page.get_by_role("dialog").inner_text()
 
     def shows_rows(self, count):
         """Waits until the page shows this number of locks."""
@@ -136,17 +140,19 @@ class Window:
 
 
 @contextmanager
-def open_page(browser, *options, **context):
+def open_page(browser, *options, tab="#age", environment=None, **context):
     """Starts a server, and opens its page in a new window."""
     http_port = free_port()
-    with Server("--http-port", str(http_port), *options) as server:
+    server = Server("--http-port", str(http_port), *options)
+    server.environment = environment or {}
+    with server:
         window, errors = browser.new_context(**context), []
         window.set_default_timeout(LIMIT_MS)
         page = window.new_page()
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("dialog", lambda dialog: errors.append(f"a script opened the dialog {dialog.message}"))
         try:
-            page.goto(f"http://127.0.0.1:{http_port}")
+            page.goto(f"http://127.0.0.1:{http_port}/{tab}")
             yield Window(page, server)
             assert not errors, errors
         finally:
@@ -328,7 +334,7 @@ def each_node_of_a_cluster_shows_the_locks_and_totals_of_each_leader(browser):
         window.lock("orders:42", "worker-1")
         window.wait_for_lock("orders:42", "worker-2")
         for _, _, http in ports:
-            page.goto(f"http://127.0.0.1:{http}")
+            page.goto(f"http://127.0.0.1:{http}/#age")
             window.sees("2 locks held, 1 owner waiting")
         window.ask("SET", "blocklist:10.0.0.9", 1, "EX", 900)
         Connection(sentinels[0]).ask("FAILOVER")
@@ -410,6 +416,80 @@ def a_lock_is_released_after_a_question(browser):
 
 
 @test
+def a_lease_is_revoked_and_its_holder_is_told_before_the_next_one_enters(browser):
+    import holdfast_lock
+    with open_page(browser) as window, holdfast_lock.connect(f"redis://{window.server.address}") as locks:
+        held = locks.lock("orders:42", ttl=9, name="restock").acquire()
+        window.wait_for_lock("orders:42", "worker-2")
+        assert "We recommend Revoke." in window.ask_to_release("orders:42")
+        window.assert_readable("revoke")
+        window.answer("Revoke")
+        window.sees("Revoked orders:42. The next owner can enter in")
+        assert held.lost.wait(LIMIT_MS / 1000)
+        window.row("orders:42").filter(has_text="shipping").wait_for()
+        window.select("History")
+        window.row("restock").filter(has_text="revoked").filter(has_text="by the user default").wait_for()
+
+
+@test
+def the_question_offers_no_revocation_where_it_cannot_help(browser):
+    with open_page(browser) as window:
+        window.client("cron").ask("SET", "lock:backup", "host-3", "NX", "PX", LEASE_MS)
+        window.client("cron").ask("LOCK", "report", "host-4", "SESSION")
+        window.lock("orders:42", f"web-3:881:{uuid.uuid4().hex} restock")
+        window.ask_to_release("orders:42")
+        window.answer("Revoke")
+        window.row("orders:42").filter(has_text="… restock (revoked)").wait_for()
+        for key, advice in (("lock:backup", "is not told, so stop it first"), ("report", "is not told, so stop it first"),
+                            ("orders:42", "already revoked")):
+            question = window.ask_to_release(key)
+            assert advice in question and "Revoke" not in question, question
+            window.answer("Cancel")
+
+
+@test
+def a_user_without_the_statistics_gets_the_locks(browser):
+    with open_page(browser) as window:
+        window.lock("orders:42", "worker-1")
+        window.ask("ACL", "SETUSER", "default", "-locks|stats")
+        window.page.goto(window.page.url.partition("#")[0])
+        window.sees("worker-1")
+        window.select("By name")
+        window.sees("Not up to date. NOPERM")
+
+
+def replay_incident(browser, name, shop):
+    with incident.server_clock() as clock, open_page(browser, tab="", environment=clock.environment) as window:
+        with shop(window.server) as run_minute:
+            seen = incident.replay(window.server, clock, run_minute)
+        window.page.reload()
+        incident.check_first_screen(window, seen, is_redisson=name == "Redisson")
+        window.assert_readable(f"incident with {name}")
+        details = window.open_details("busiest: stock:7")
+        details.locator(".holds li").filter(has_text="stock:").first.wait_for()
+        window.assert_readable(f"incident with {name}, details")
+        window.page.set_viewport_size(PHONE["viewport"])
+        window.page.emulate_media(color_scheme="dark")
+        window.assert_readable(f"incident with {name}, on a phone")
+        window.lock("stock:7", "worker-1")
+        details.get_by_role("button", name="stock:7").click()
+        window.row("stock:7").filter(has_text="worker-1").get_by_role("button", name="Release").wait_for()
+        window.page.go_back()
+        details.get_by_role("button", name="Whole history").click()
+        window.row("stock:7").filter(has_text="released").first.wait_for()
+
+
+@test
+def the_first_screen_explains_an_incident_with_the_library(browser):
+    replay_incident(browser, "the library", incident.python_shop)
+
+
+@test
+def the_first_screen_explains_an_incident_with_redisson(browser):
+    replay_incident(browser, "Redisson", lambda server: incident.redisson_shop(server, FILES["redisson"]))
+
+
+@test
 def a_lock_that_has_changed_hands_stays(browser):
     with open_page(browser) as window:
         window.show_lock("orders:42", "worker-1")
@@ -441,7 +521,7 @@ def a_user_needs_the_right_to_release(browser):
 def a_phone_shows_everything(browser):
     with open_page(browser, "--lock-log-slower-than", "1", **PHONE) as window:
         window.show_lock("a-service-with-a-long-name:customers:20261223-0042:invoices", f"{uuid.uuid4()}:1")
-        for tab in ("Slow", "Most waiters", "Held longest"):
+        for tab in ("By name", "Slow", "Most waiters", "Held longest"):
             window.page.get_by_role("tab", name=tab).tap()
             window.sees("a-service-with-a-long-name")
             window.picture(f"phone {tab}")
@@ -495,6 +575,9 @@ def hostile_names_are_only_text(browser):
         window.page.evaluate("refresh()")
         window.shows_rows(len(names))
         window.picture("hostile names")
+        window.select("By name")
+        window.sees("busiest: lock:<img src=x onerror=alert(1)>")
+        window.select("Held longest")
         for key, shown in names.items():
             window.row(shown).get_by_role("button", name="1").click()
             window.row(shown).get_by_text("has waited").wait_for()
@@ -528,7 +611,7 @@ def the_page_shows_the_nodes_also_without_a_majority(browser):
         context.set_default_timeout(LIMIT_MS)
         window = Window(context.new_page(), last)
         window.lock("orders:42", "worker-1")
-        window.page.goto(f"http://127.0.0.1:{port}")
+        window.page.goto(f"http://127.0.0.1:{port}/#age")
         for text in ("healthy: 3 of 3 nodes reachable", "leader, version", "follower, lag", "orders:42"):
             window.sees(text)
         window.assert_readable("healthy cluster")
@@ -551,6 +634,7 @@ def the_page_shows_the_nodes_also_without_a_majority(browser):
 
 def body(client):
     client.make_importable(*PACKAGES)
+    sys.path.append(str(ROOT / "clients/python/src"))
     FILES["redisson"] = client.jar(REDISSON)
     from playwright.sync_api import sync_playwright
     with sync_playwright() as playwright:
