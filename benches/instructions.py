@@ -87,11 +87,11 @@ def through_agent(binary: str, path: str, server: subprocess.Popen[bytes]) -> It
             agent.terminate()
 
 
-def count(binary: str, has_agent: bool, options: list[str], cycle: Cycle, cycles: int) -> int:
-    """All instructions of a server that starts, runs the cycles and ends."""
+def count(binary: str, has_agent: bool, options: list[str], cycle: Cycle, cycles: int, *filters: str) -> int:
+    """All instructions of a server that starts, runs the cycles and ends. `filters` are options of callgrind."""
     with tempfile.TemporaryDirectory() as directory:
         profile, path = Path(directory, "profile"), f"{directory}/socket"
-        valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}"]
+        valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}", *filters]
         settings = ["--port", "0", "--unixsocket", path, "--dir", directory, "--slowlog-log-slower-than", "-1"]
         with subprocess.Popen([*valgrind, binary, *settings, *options], stdout=subprocess.DEVNULL) as server:
             try:
