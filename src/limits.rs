@@ -173,10 +173,11 @@ limits! {
         const STATS_NAME_BYTES_MAX: usize = 128;
         /// The minutes that `LOCKS STATS` keeps. It forgets older ones, for the same reason.
         const STATS_MINUTES_MAX: i64 = 60;
-        /// The values of the label `name` in the metrics. Further names count as `other`, because Prometheus stores each
-        /// series. A value is dropped after an hour without use.
+        /// The values of the label `name` in the metrics. Further names count as `other`, because Prometheus stores
+        /// each series. A value is dropped after an hour without use.
         const STATS_LABELS_MAX: usize = 50;
-        /// A name counts as `other` in the metrics until it has had this many callers, so that random keys get no label.
+        /// A name counts as `other` in the metrics until it has had this many callers, so that random keys get no
+        /// label.
         const STATS_LABEL_CALLERS_MIN: u64 = 10;
     }
 
