@@ -26,7 +26,7 @@ def call():
     try:
         return RECIPES[sys.argv[1]]()
     except Exception as error:  # noqa: BLE001 - the scenario checks the text
-        return repr(error)
+        return f"error: {error}"
 
 
 RECIPES = {
