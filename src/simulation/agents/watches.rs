@@ -136,3 +136,13 @@ impl Watcher {
         client.replies().pop()
     }
 }
+
+#[test]
+fn random_programs_reveal_a_missed_change() {
+    use crate::replication::mistake::{Mistake, make};
+    for mistake in [Mistake::HandOverBrokenWatch, Mistake::MissChangeWhileDetached] {
+        make(Some(mistake));
+        let error = (0..20).find_map(|seed| std::panic::catch_unwind(|| play(seed)).err()).expect("a seed fails");
+        assert!(error.downcast_ref::<String>().is_some_and(|text| text.contains("EXEC returns [")), "{mistake:?}");
+    }
+}
