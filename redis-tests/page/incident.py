@@ -28,9 +28,9 @@ CLOCKS = runpy.run_path(str(HERE.parent / "cluster" / "clocks.py"))
 MINUTES = ["good"] * 12 + ["bad"] * 4 + ["good"] * 5
 MINUTE_MS = 60_000
 DAY_MS = 86_400_000
-# The share by which the server's count of callers that gave up may differ from that of the clients, plus two callers.
-# A library says when it leaves, but its grant may just be on the way. Redisson leaves without a word.
-TOLERANCE = {"library": 0.02, "Redisson": 0.15}
+# The share of the callers that gave up which the server may miss, plus two callers. A library says when it leaves, but
+# its grant may just be on the way. Redisson leaves without a word, and its next call can look like the same wait.
+TOLERANCE = {"library": 0.02, "Redisson": 1 / 3}
 
 
 @contextmanager
@@ -145,7 +145,7 @@ def check_first_screen(window, seen, is_redisson):
     print(f"  gave up: {gave_up} at the clients, {stock['gave-up']} on the dashboard;",
           f"granted: {seen.counts['stock granted']} and {stock['granted']}")
     slack = 2 + TOLERANCE["Redisson" if is_redisson else "library"] * gave_up
-    assert gave_up >= 20 and abs(stock["gave-up"] - gave_up) <= slack, (stock["gave-up"], gave_up)
+    assert gave_up >= 20 and gave_up - slack <= stock["gave-up"] <= gave_up + 2, (stock["gave-up"], gave_up)
     assert 0 <= stock["granted"] - seen.counts["stock granted"] <= (0 if is_redisson else slack), stock["granted"]
     assert names["orders:*"]["granted"] == seen.counts["orders granted"] and not names["orders:*"]["gave-up"]
     assert [names["report:daily"][field] for field in ("refused", "gave-up", "waiters")] == [len(MINUTES), 0, 0]
