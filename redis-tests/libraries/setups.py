@@ -62,9 +62,8 @@ def only_tokens_grant_a_lock(library):
                for word in ("--rename-command", *names)]
     with Server(*renames) as server, Stage(library, [server]) as stage:
         for keys in (["job"], ["job", "another"]):
-            kind, *_ = stage.driver.lock(*keys, wait_s=0).expect("error")
-            assert kind != "busy"
-            assert server.ask("TYPE", "job") == b"string"
+            error = stage.driver.lock(*keys, wait_s=0).expect("error")
+            assert error[0] != "busy" and server.ask("TYPE", "job") == b"string", error
 
 
 def asks_only_once_for_holders_that_it_may_not_see(library):
@@ -73,6 +72,7 @@ def asks_only_once_for_holders_that_it_may_not_see(library):
             return sum(row["count"] for row in map(fields, server.ask("ACL", "LOG")) if row["object"] == b"locks|get")
 
         earlier.add_user(server)
+        stage.driver.lock("first").held().release()
         stage.take("job")
         wait_until("it has asked",
                    lambda: "held by" not in stage.driver.lock("job", wait_s=1).fails("busy") and denials())
