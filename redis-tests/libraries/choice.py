@@ -71,7 +71,7 @@ def takes_the_first_of_servers_that_it_cannot_compare(library):
           Stage(library, [first, second], login=earlier.LOGIN) as stage):
         def takes_the_first():
             """It answers last. On a busy machine, that can be too late."""
-            driver, key = stage.start(), stage.key()
+            driver, key = stage.driver.connect(urls(stage.nodes, earlier.LOGIN)), stage.key()
             second.ask("ACL", "LOG", "RESET")
             first.stop()
             task = driver.lock(key)
