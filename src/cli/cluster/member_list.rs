@@ -110,6 +110,11 @@ async fn take_step(
     }
     if !difference.unlisted.is_empty() {
         remove_next(&survey, &difference).await?;
+        // The leader may have changed. If the only URL is that of a removed node, the earlier state must do.
+        if let Some(mut after) = Survey::of(servers).await.ok().filter(|after| after.status.leader().is_some()) {
+            after.status.nodes.retain(|node| difference.kept.iter().any(|(_, member)| member.id == node.id));
+            return Ok(after.status.nodes);
+        }
     }
     Ok(members())
 }
