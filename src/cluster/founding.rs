@@ -89,10 +89,11 @@ impl Membership {
 }
 
 impl Statement {
-    /// Where others reach the node if it is on this host.
+    /// Where others reach the node if it is on this host, whichever host it announces.
     pub(super) fn address_on(&self, host: &str) -> NodeAddress {
         let [port, cluster_port] = self.ports;
-        self.address(&NodeAddress { host: host.to_owned(), port, cluster_port })
+        let own = NodeAddress { host: host.to_owned(), port, cluster_port };
+        NodeAddress { host: host.to_owned(), ..self.address(&own) }
     }
 
     /// Where others reach the node, after this one has reached it at `reached`.
