@@ -2,10 +2,13 @@ name: release
 on:
   push:
     tags: ["v*"]
+  release:
+    types: [published]
 permissions:
   contents: read
 jobs:
   build:
+    if: github.event_name == 'push'
     runs-on: ubuntu-latest
     container: rust:1.95-bookworm
     steps:
@@ -26,3 +29,31 @@ jobs:
       - run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --draft --notes "See docs/upgrade.md."
         env:
           GH_TOKEN: ${{ github.token }}
+  # A registry has no drafts, so this waits until somebody has published the draft.
+  image-and-chart:
+    if: github.event_name == 'release'
+    runs-on: ubuntu-latest
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v6
+      - name: Log in
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      - name: Publish
+        run: |
+          version=$(.ci/release --check)
+          test "v$version" = "$GITHUB_REF_NAME"
+          image=ghcr.io/${GITHUB_REPOSITORY,,}
+          docker build --file docs/deploy/Dockerfile --tag "$image:$version" \
+              --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+          docker run --rm "$image:$version" --version
+          docker push "$image:$version"
+          # The published chart knows its image.
+          sed -i "s|^  repository: .*|  repository: $image|" docs/deploy/chart/values.yaml
+          helm package docs/deploy/chart
+          helm push "holdfast-$version.tgz" "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"

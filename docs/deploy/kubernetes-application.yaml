@@ -1,5 +1,5 @@
-# An application with an agent as its sidecar, for the cluster of kubernetes.yaml. It needs Kubernetes 1.29 or later.
-# See docs/operating/agent.md.
+# An application with an agent as its sidecar, for a cluster named holdfast in the same namespace.
+# It needs Kubernetes 1.29 or later. See docs/operating/kubernetes.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -14,6 +14,8 @@ spec:
       labels: *labels
     spec:
       automountServiceAccountToken: false
+      # Otherwise a Service whose name begins with holdfast could set options of the agent.
+      enableServiceLinks: false
       initContainers:
         - name: holdfast-agent
           image: holdfast:local
@@ -26,6 +28,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: DOMAIN
               value: holdfast-nodes.$(NAMESPACE).svc
+            # Three names suffice for a larger cluster too, because the agent learns the others.
             - name: HOLDFAST_URL
               value: holdfast-0.$(DOMAIN),holdfast-1.$(DOMAIN),holdfast-2.$(DOMAIN)
           ports:
@@ -52,9 +55,15 @@ spec:
         # Replace it with yours. It connects to 127.0.0.1:6379, and has the password.
         - name: application
           image: holdfast:local
-          command: [sh, -c, "REDISCLI_AUTH=`printenv PASSWORD` exec redis-cli -r -1 -i 1 INCR seconds"]
+          command:
+            - sh
+            - -c
+            - |
+              # This drops the line end that a Secret from a file may have.
+              export REDISCLI_AUTH="`printenv PASSWORD`"
+              trap exit TERM
+              while sleep 1; do redis-cli INCR seconds; done
           env:
-            # It has the line end of its file.
             - name: PASSWORD
               valueFrom: { secretKeyRef: { name: holdfast, key: password } }
           securityContext: *restricted

@@ -2,68 +2,20 @@
 capabilities, and a read-only root with the /usr of this machine. The base images and their packages are not used."""
 
 import ctypes
-import json
 import os
 import re
 import shlex
-import shutil
 import signal
 import subprocess
 import tempfile
 from pathlib import Path
 
+from lib.image import output
 from lib.nodes import ip
 from lib.waiting import wait_until
 
 NEW_MOUNTS, NEW_NETWORK = 0x20000, 0x40000000
 NETWORK = "10.78.0"
-PATH = "/usr/local/bin:/usr/bin:/bin"
-
-
-def output(*command, **options):
-    """Runs a command that must succeed."""
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, check=False, **options)
-    assert done.returncode == 0, f"status {done.returncode}: {done.stdout}{done.stderr}"
-    return done.stdout
-
-
-class Image:
-    """What a Dockerfile says. `binary` stands for the result of its build stage."""
-
-    def __init__(self, path, binary):
-        self.path, self.binary, self.top = path, binary, path.parents[2]
-        text = re.sub(r"^#.*\n", "", path.read_text(), flags=re.MULTILINE).replace("\\\n", " ")
-        self.build_stage, self.stage = (
-            [line.split(None, 1) for line in stage.splitlines()[1:] if line]
-            for stage in re.split(r"^FROM ", text, flags=re.MULTILINE)[1:])
-        last = dict(self.stage)
-        self.user = tuple(map(int, last["USER"].split(":")))
-        self.directory, self.volume = last["WORKDIR"], last["VOLUME"]
-        self.environment = {"PATH": PATH, **dict(word.split("=", 1) for word in shlex.split(last["ENV"]))}
-        self.entrypoint = json.loads(last["ENTRYPOINT"])
-        self.health_check = json.loads(last["HEALTHCHECK"].split("CMD", 1)[1])
-        _, self.built, self.program = last["COPY"].split()
-
-    def copy_context(self, folder):
-        """Copies the files that the build stage gets. The entries of .dockerignore must be plain names."""
-        assert dict(self.build_stage)["COPY"] == ". ."
-        ignored = [line for line in (self.top / ".dockerignore").read_text().splitlines() if line[:1] != "#"]
-        assert all(re.fullmatch(r"[\w.-]+", name) for name in ignored), ignored
-        top = str(self.top)
-        shutil.copytree(top, folder, dirs_exist_ok=True, ignore=lambda at, _: ignored if at == top else [])
-        return folder
-
-    def build(self, context):
-        stage = dict(self.build_stage)
-        output("sh", "-c", stage["RUN"], cwd=context)
-        self.binary = context / Path(self.built).relative_to(stage["WORKDIR"])
-        output(self.binary, "--version")
-
-    def fill_volume(self, folder):
-        """Docker gives a new volume the owner that its directory has in the image."""
-        command = next(words for name, words in self.stage if name == "RUN" and words.endswith(f" {self.volume}"))
-        output("sh", "-c", command.removesuffix(self.volume) + str(folder))
-        return folder
 
 
 class Machine:
@@ -112,11 +64,11 @@ class Container:
     """A running container with a new IP address, unless `address` is given. `mounts` are (path on this machine, path
     inside, is read-only)."""
 
-    def __init__(self, machine, environment, mounts, arguments=(), user=None, group=None, address=None):
+    def __init__(self, machine, environment, mounts, arguments=(), address=None):
         image = machine.image
         self.address = address or next(machine.addresses)
         self.environment = {**image.environment, **environment}
-        self.user, self.group = user or image.user, group
+        self.user = image.user
         number = int(self.address.rpartition(".")[2])
         self.network = f"net{number}"
         for command in ("netns add {0}", "link add {0} type veth peer name eth0 address {2} netns {0}",
@@ -148,10 +100,9 @@ class Container:
         machine.containers.append(self)
 
     def as_user(self, command):
-        groups = "--clear-groups" if self.group is None else f"--groups={self.group}"
         variables = [f"{name}={value}" for name, value in self.environment.items()]
-        return ["/usr/bin/setpriv", f"--reuid={self.user[0]}", f"--regid={self.user[1]}", groups, "--no-new-privs",
-                "--bounding-set=-all", "--pdeathsig=KILL", "/usr/bin/env", "-i", *variables, *command]
+        return ["/usr/bin/setpriv", f"--reuid={self.user[0]}", f"--regid={self.user[1]}", "--clear-groups",
+                "--no-new-privs", "--bounding-set=-all", "--pdeathsig=KILL", "/usr/bin/env", "-i", *variables, *command]
 
     @property
     def pid(self):

@@ -1,15 +1,14 @@
-"""The examples with an application and its agent. The application runs in the container of the agent, whose network
+"""The example with an application and its agent. The application runs in the container of the agent, whose network
 and image it shares."""
 
 import re
 import subprocess
 from contextlib import contextmanager
 
-import yaml
+from compose import read_compose_file
 from containers import Container
 from lib.processes import running
 from lib.waiting import wait_until
-from orchestrators import SECRETS, expand_variables, http_status, read_compose_file
 
 
 def in_compose(machine, program):
@@ -23,22 +22,6 @@ def in_compose(machine, program):
     container = Container(machine, agent["environment"], mounts, agent["command"])
     wait_until("the agent is healthy", lambda: container.execute(agent["healthcheck"]["test"][1:]).returncode == 0)
     return container, application["entrypoint"]
-
-
-def in_kubernetes(machine):
-    """Like `in_compose`."""
-    path = machine.image.path.with_name("kubernetes-application.yaml")
-    pod = yaml.safe_load(path.read_text())["spec"]["template"]["spec"]
-    [agent], [application] = pod["initContainers"], pod["containers"]
-    assert agent["restartPolicy"] == "Always"
-    mounts = [(machine.new_folder(), machine.image.volume, True)]
-    container = Container(machine, expand_variables(agent, "application", {}), mounts, agent["args"])
-    ports = {port["name"]: port["containerPort"] for port in agent["ports"]}
-    probes = [agent[name]["httpGet"] for name in ("startupProbe", "livenessProbe")]
-    wait_until("the probes succeed",
-               lambda: all(http_status(container.address, ports[it["port"]], it["path"], 2) == 200 for it in probes))
-    variables = [f"{it['name']}={SECRETS[it['valueFrom']['secretKeyRef']['key']]}\n" for it in application["env"]]
-    return container, ["env", *variables, *application["command"]]
 
 
 @contextmanager
