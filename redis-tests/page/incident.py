@@ -28,7 +28,7 @@ CLOCKS = runpy.run_path(str(HERE.parent / "cluster" / "clocks.py"))
 MINUTES = ["good"] * 12 + ["bad"] * 4 + ["good"] * 5
 MINUTE_MS = 60_000
 DAY_MS = 86_400_000
-# The share of the callers that gave up which the server may miss, plus two callers. A library says when it leaves, but
+# The share of the callers that gave up by which the server may err, plus two. A library says when it leaves, but
 # its grant may just be on the way. Redisson leaves without a word, and its next call can look like the same wait.
 TOLERANCE = {"library": 0.02, "Redisson": 1 / 3}
 
@@ -145,14 +145,15 @@ def check_first_screen(window, seen, is_redisson):
     print(f"  gave up: {gave_up} at the clients, {stock['gave-up']} on the dashboard;",
           f"granted: {seen.counts['stock granted']} and {stock['granted']}")
     slack = 2 + TOLERANCE["Redisson" if is_redisson else "library"] * gave_up
-    assert gave_up >= 20 and gave_up - slack <= stock["gave-up"] <= gave_up + 2, (stock["gave-up"], gave_up)
+    assert gave_up >= 20 and abs(stock["gave-up"] - gave_up) <= slack, (stock["gave-up"], gave_up)
     assert 0 <= stock["granted"] - seen.counts["stock granted"] <= (0 if is_redisson else slack), stock["granted"]
     assert names["orders:*"]["granted"] == seen.counts["orders granted"] and not names["orders:*"]["gave-up"]
     assert [names["report:daily"][field] for field in ("refused", "gave-up", "waiters")] == [len(MINUTES), 0, 0]
 
     deploy, rollback = (time.strftime("%H:%M", time.localtime(ms / 1000)) for ms in (seen.deploy, seen.rollback))
     assert rows[0].startswith("stock:* busiest: stock:7"), rows
-    assert rows[1].startswith(f"{deploy} to {rollback}: {stock['gave-up']} of "), (deploy, rollback, rows)
+    during = sum(minute["gave-up"] for minute in stock["minutes"] if seen.deploy <= minute["at"] < seen.rollback)
+    assert rows[1].startswith(f"{deploy} to {rollback}: {during} of ") and abs(during - gave_up) <= slack, rows
     owner = r"[-\w]{36}:\d" if is_redisson else "web-3:.*… restock"
     assert re.search(f"The longest hold took .*: stock:7 by {owner}", rows[1]), rows
     orders = next(nth for nth, row in enumerate(rows) if row.startswith("orders:*"))

@@ -70,15 +70,17 @@ impl Attempts {
     /// Whether the `next` attempt of a thread of Redisson belongs to another call, so that the thread has given up this
     /// one. A call tries twice at its start, and later only after a release, or when the lease should have ended.
     fn is_given_up_before(&self, next: &Self) -> bool {
-        /// A message can arrive late, and a timer of the client can be early.
+        /// The timer of a client can be early.
         const SLACK_MS: i64 = 100;
+        /// A late message also causes an attempt, so a younger wait is assumed to continue.
+        const WAIT_MS_MIN: i64 = 400;
         let Retries::AfterMessage(left_ms) = self.retries else { return false };
         let silent_ms = next.last.since(self.last);
         let is_second = self.is_first && silent_ms <= POLLING_WAITER_MS_MAX;
         !is_second
             && self.ended_holds == next.ended_holds
             && silent_ms < left_ms - SLACK_MS
-            && next.last.since(self.first) >= SLACK_MS
+            && next.last.since(self.first) >= WAIT_MS_MIN
     }
 
     /// Whether the owner still tries to take the lock; false if it waits in the queue of LOCK. `has_subscribers`: a
