@@ -75,8 +75,8 @@ def takes_the_first_of_servers_that_it_cannot_compare(library):
             second.ask("ACL", "LOG", "RESET")
             first.stop()
             task = driver.lock(key)
-            wait_until("the second has refused INFO", lambda: any(b"info" in row for row in second.ask("ACL", "LOG")),
-                       pause_s=0.005)
+            wait_until("the second has refused INFO, or the request has ended", lambda: not task.is_quiet()
+                       or any(b"info" in row for row in second.ask("ACL", "LOG")), pause_s=0.005)
             time.sleep(0.03)
             first.resume()
             task.held()

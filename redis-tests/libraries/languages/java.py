@@ -75,10 +75,15 @@ def old_drivers(folder, old):
 
 
 def old_readme(folder, code):
-    imports, statements = code.split("\n", 1)
+    """The block is an excerpt: it has its URLs in a comment, and needs a method `pay`."""
     source = folder / "Readme.java"
-    source.write_text(f"{imports} import java.time.Duration;\n"
-                      f"class Readme {{ public static void main(String[] words) throws Exception {{{statements}}} }}")
+    source.write_text(f"""import holdfast.lock.*; import java.time.Duration;
+        class Readme {{
+            static String pay(long token) {{ System.out.println("working with fencing token " + token); return ""; }}
+            public static void main(String[] words) throws Exception {{
+                {code.replace("connect(urls); // ", "connect(").replace('"; one client', '"); // one client')}
+            }}
+        }}""")
     return build(own_jars(), folder, source)
 
 
