@@ -1,8 +1,8 @@
 package holdfast.lock;
 
-import java.io.DataInputStream;
 import java.io.FileInputStream;
 import java.io.IOException;
+import java.io.InputStream;
 import java.net.InetAddress;
 import java.nio.ByteBuffer;
 import java.nio.CharBuffer;
@@ -19,6 +19,8 @@ final class OwnerIds {
     private static final int MAX_NESTED_BYTES = 1024;
     private static final int MAX_NAME_BYTES = 64;
     private static final SecureRandom RANDOM = new SecureRandom();
+    /** Stays open, because opening it would be a large part of the cost of a request. Null if there is none. */
+    private static final InputStream DEVICE = openDevice();
     private static final String PROCESS = hostName() + ":" + ProcessHandle.current().pid() + ":";
 
     private OwnerIds() {}
@@ -37,18 +39,34 @@ final class OwnerIds {
     /** Asks the system each time. {@link SecureRandom} keeps bytes, which all copies of a snapshot would share. */
     static String randomWord() {
         byte[] bytes = new byte[12];
-        // Not kept open, because a checkpoint of the JVM refuses open files.
-        try (var device = new DataInputStream(new FileInputStream("/dev/urandom"))) {
-            device.readFully(bytes);
-        } catch (IOException | SecurityException unavailable) {
+        if (!readDevice(bytes)) {
             RANDOM.nextBytes(bytes);
         }
         return HexFormat.of().formatHex(bytes);
     }
 
+    private static InputStream openDevice() {
+        try {
+            return new FileInputStream("/dev/urandom");
+        } catch (IOException | SecurityException unavailable) {
+            return null;
+        }
+    }
+
+    private static boolean readDevice(byte[] bytes) {
+        try {
+            return DEVICE != null && DEVICE.read(bytes) == bytes.length;
+        } catch (IOException unavailable) {
+            return false;
+        }
+    }
+
     private static String uniquePart(String name) {
         if (name.isEmpty()) {
             return randomWord();
+        }
+        if (name.getBytes(StandardCharsets.UTF_8).length <= MAX_NAME_BYTES) {
+            return randomWord() + " " + name;
         }
         // The encoder stops before a character that does not fit.
         ByteBuffer bytes = ByteBuffer.allocate(MAX_NAME_BYTES);
