@@ -105,6 +105,8 @@ mod table_rows {
             "restart-lease-grace",
             "import-skip-unsupported",
             "cluster-nodes",
+            "cluster-bootstrap",
+            "cluster-rejoin",
             "sentinel-port",
             "sentinel-master-name",
             "sentinel-open-lookup",

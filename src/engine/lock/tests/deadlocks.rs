@@ -143,10 +143,12 @@ fn redisson_is_reported_at_once_but_counted_only_after_its_owners_have_tried_aga
     const UUID: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a";
     let script = "if redis.call('exists', KEYS[1]) == 1 then return redis.call('pttl', KEYS[1]) end \
                   redis.call('hset', KEYS[1], ARGV[2], 1) redis.call('pexpire', KEYS[1], ARGV[1])";
-    let lock = |key, thread, reply| format!("R: EVAL \"{script}\" 1 {key} 30000 {UUID}:{thread}\nR~ {reply}\n");
+    let lock = |key, thread, reply| format!("R: EVAL \"{script}\" 1 {key} 5000 {UUID}:{thread}\nR~ {reply}\n");
     let mut stage = Stage::new();
     stage.play("S: SUBSCRIBE redisson_lock__channel:{x} redisson_lock__channel:{y}");
     stage.play(&[lock("x", 1, "nil"), lock("y", 2, "nil"), lock("y", 1, ":"), lock("x", 2, ":")].concat());
+    // The holders renew, and the waiters try again when the leases that they have seen should end.
+    stage.play("R: PEXPIRE x 30000\nR= :1\nR: PEXPIRE y 30000\nR= :1");
     stage.play(&format!("advance 5000\nC: LOCKS DEADLOCKS\nC~ [[\"certain\", :0, .*\"holder\", \"{UUID}:2\".*"));
     assert_eq!(deadlock_counts(&mut stage.engine).found, 0);
     stage.play(&[lock("y", 1, ":"), lock("x", 2, ":"), "advance 3000".to_owned()].concat());
