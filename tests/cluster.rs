@@ -94,7 +94,7 @@ impl Cluster {
         }
         let mut command = command();
         command.envs(self.notify_socket.iter().map(|path| ("NOTIFY_SOCKET", path)));
-        Server::spawn(port, command.args(names).args(["--dir", dir, "--masterauth", secret]).args(options))
+        Server::launch(port, command.args(names).args(["--dir", dir, "--masterauth", secret]).args(options))
     }
 
     /// Kills a node.
@@ -498,6 +498,7 @@ fn strangers_neither_join_nor_keep_nodes_out() {
     cluster.kill(follower);
     let other = Scratch::new("cluster-secret");
     let impostor = cluster.spawn(follower, other.text(), "Secret");
+    wait_for_listener(impostor.port);
     cluster.kill((leader + 2) % 3);
     // Neither strangers nor a node with another secret are a majority together with the leader.
     let mut client = Connection::to(cluster.ports[leader].0);

@@ -33,10 +33,14 @@ impl Server {
 
     /// Starts a server with `command` and waits until something listens on `port`.
     pub(crate) fn spawn(port: u16, command: &mut Command) -> Self {
-        let child = command.spawn().expect("the binary starts");
-        let server = Self { child, port };
+        let server = Self::launch(port, command);
         wait_for_listener(port);
         server
+    }
+
+    /// Starts a server with `command`, and does not wait: it may end before it listens.
+    pub(crate) fn launch(port: u16, command: &mut Command) -> Self {
+        Self { child: command.spawn().expect("the binary starts"), port }
     }
 
     /// A raw connection.
