@@ -16,9 +16,10 @@ import uuid
 from collections.abc import Callable
 from string import ascii_lowercase
 
-from instructions import CYCLES, OWNER, WORKLOADS, Cycle, ask, connect, count
+from instructions import OWNER, WORKLOADS, Cycle, ask, connect, count
 
 COUNTED = ["--toggle-collect=*LockStats*::count_grant", "--toggle-collect=*LockStats*::count_hold"]
+CYCLES = 5_000
 MILLION = 1_000_000
 BATCH = 500
 CHEAPEST = "`LOCK .. PX`, `UNLOCK`"
