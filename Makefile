@@ -38,7 +38,7 @@ package:
 	$(BUILD_ENV) cargo build --locked --profile $(PROFILE) --target-dir $(BUILD_DIR)
 	rm -rf target/dist
 	mkdir -p target/dist/holdfast
-	cp $(BUILD_DIR)/$(PROFILE:dev=debug)/holdfast src/config/holdfast.conf src/server/holdfast.service \
+	cp $(BUILD_DIR)/$(PROFILE:dev=debug)/holdfast docs/deploy/holdfast.conf docs/deploy/holdfast.service \
 		docs/deploy/holdfast-agent.service docs/deploy/holdfast-agent.socket target/dist/holdfast
 	tar -cf - README.md LICENSE docs lua $(LINKED) | tar -xf - -C target/dist/holdfast
 	strip target/dist/holdfast/holdfast

@@ -298,7 +298,8 @@ fn systemd_is_notified_of_start_and_stop() {
 
 #[test]
 fn sample_unit_and_config_file_agree() {
-    let (unit, config) = (include_str!("../src/server/holdfast.service"), include_str!("../src/config/holdfast.conf"));
+    let (unit, config) =
+        (include_str!("../docs/deploy/holdfast.service"), include_str!("../docs/deploy/holdfast.conf"));
     let value = |text: &'static str, name| text.lines().find_map(|line| line.strip_prefix(name)).expect(name);
     let data = format!("/var/lib/{}", value(unit, "StateDirectory="));
     assert_eq!(value(config, "dir "), data);

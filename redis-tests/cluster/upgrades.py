@@ -1,4 +1,4 @@
-"""Rolling upgrades from earlier releases, and the way back, as docs/upgrade.md describes them."""
+"""Rolling upgrades from earlier releases, and the way back, as docs/operating/upgrade.md describes them."""
 
 import contextlib
 import threading

@@ -60,7 +60,7 @@ BEFORE = {
 CLUSTER = "holdfast --dir $(mktemp -d node.XXXXXX) --cluster-nodes $MACHINES"
 # The server with which each section of a guide begins, if it is not `holdfast`.
 SERVER = {
-    "docs/locks/failover.md": CLUSTER,
+    "docs/guides/failover.md": CLUSTER,
     "docs/operating/backup.md": "holdfast --appendonly yes --dir data",
     "docs/operating/cluster.md": CLUSTER,
     "docs/operating/members.md": CLUSTER,

@@ -36,4 +36,4 @@ def check():
                                               f"host={folder} user=shop dbname=postgres"], text=True, timeout=120)
         finally:
             control("stop", "--mode=immediate")
-    assert f"```text\n{output}```" in (ROOT / "docs/locks/fencing.md").read_text(), f"not as in the manual: {output}"
+    assert f"```text\n{output}```" in (ROOT / "docs/guides/fencing.md").read_text(), f"not as in the manual: {output}"

@@ -39,7 +39,7 @@ def starter(client, title, path, database_type, tests=()):
 
 def three_steps(database_type):
     """The statements in the guide on fencing."""
-    guide = (ROOT / "docs/locks/fencing.md").read_text()
+    guide = (ROOT / "docs/guides/fencing.md").read_text()
     steps = re.search(r"(?s)```sql .*?\n(.*?)```", guide)[1]
     if database_type is not PostgreSQL:
         first = re.search(r'(?s)```sql title="MySQL and MariaDB"\n(.*?)```', guide)[1]
@@ -53,7 +53,7 @@ def three_steps(database_type):
 
 def recipes_are_tested():
     """Each piece of Java in the guide's recipes is in the source of RecipesTest."""
-    recipes = re.search(r"(?s)\n## Recipes\n(.*?)\n## ", (ROOT / "docs/libraries/spring.md").read_text())[1]
+    recipes = re.search(r"(?s)\n## Recipes\n(.*?)\n## ", (ROOT / "docs/guides/libraries/spring.md").read_text())[1]
     source = (ROOT / "clients/spring/src/test/java/holdfast/spring/RecipesTest.java").read_text()
     blocks = re.findall(r"(?s)```java\n(.*?)```", recipes)
     assert blocks

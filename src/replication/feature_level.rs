@@ -11,7 +11,7 @@ impl FeatureLevel {
     pub(crate) const ZERO: Self = Self(0);
     /// The first version that knows levels.
     pub(crate) const ONE: Self = Self(1);
-    /// Adds the kinds of locks and of data that `docs/upgrade.md` lists.
+    /// Adds the kinds of locks and of data that `docs/operating/upgrade.md` lists.
     pub(crate) const TWO: Self = Self(2);
     /// Adds the effects and messages of version 0.2.0.
     pub(crate) const THREE: Self = Self(3);

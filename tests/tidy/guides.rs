@@ -3,7 +3,7 @@
 use crate::Rule;
 use crate::source::{File, Tree};
 
-const GUARANTEES: &str = "docs/guarantees.md";
+const GUARANTEES: &str = "docs/concepts/guarantees.md";
 
 pub(crate) const RULES: &[Rule] = &[
     Rule {

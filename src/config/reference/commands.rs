@@ -42,7 +42,9 @@ fn page_is_current() {
     page.table(["command", "summary", "addition", "ACL categories"], additions);
 
     page.block("## Feature levels");
-    page.block("A cluster runs these commands only from this [feature level](../upgrade.md#feature-levels) on.");
+    page.block(
+        "A cluster runs these commands only from this [feature level](../operating/upgrade.md#feature-levels) on.",
+    );
     let mut levels: BTreeMap<u16, Vec<String>> = BTreeMap::new();
     for row in all().filter(|row| row.spec.level().0 > 0) {
         levels.entry(row.spec.level().0).or_default().push(name(row));

@@ -10,7 +10,7 @@ use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
 
 const INTRODUCTION: &str = "\
 holdfast uses the names and the file format of `redis.conf`, also `include`, `rename-command` and `user`.
-[`holdfast.conf`](../../src/config/holdfast.conf) is a sample. [Variables](../operating/config.md#variables) such as
+[`holdfast.conf`](../deploy/holdfast.conf) is a sample. [Variables](../operating/config.md#variables) such as
 `HOLDFAST_HTTP_PORT` override the file, and options on the [command line](#command-line) override both. Each secret can
 come [from a file](../operating/config.md#secrets), as with `requirepass-file`.
 If an option is unknown, or has a value that holdfast does not support, holdfast does not start and

@@ -238,7 +238,7 @@ fn error_names_an_invalid_line_and_the_reason() {
 #[test]
 fn sample_file_is_valid_with_and_without_its_examples() {
     let scratch = Scratch::new("sample");
-    let mut sample = include_str!("../holdfast.conf").to_owned();
+    let mut sample = include_str!("../../../docs/deploy/holdfast.conf").to_owned();
     for dir in ["/var/lib/holdfast", "/var/log/holdfast", "/etc/holdfast"] {
         assert!(sample.contains(dir));
         sample = sample.replace(dir, scratch.0.to_str().expect("utf-8"));
