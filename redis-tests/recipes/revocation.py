@@ -1,4 +1,4 @@
-"""The way to break a lock in docs/operating/command-line.md."""
+"""The way to break a lock in docs/operating/stuck-locks.md."""
 
 from deployment import KEY
 from lib import BINARY
