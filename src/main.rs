@@ -27,36 +27,36 @@ Usage: holdfast [CONFIG_FILE] [--NAME VALUE ...] [--check-config] [--repair] [--
        holdfast agent [--listen ADDRESS] --url URL,URL,...
        holdfast export-aof DIR [CONFIG_FILE] [--NAME VALUE ...]
 
-  CONFIG_FILE       settings in the format of redis.conf
-  --NAME VALUE      any setting of redis.conf, such as --port 6380, --bind 127.0.0.1, --unixsocket /tmp/holdfast.sock,
-                    --requirepass secret, --notify-keyspace-events Egx. --NAME=VALUE is the same
+  CONFIG_FILE       a config file in the format of redis.conf
+  --NAME VALUE      set any option of the config file, such as --port 6380, --bind 127.0.0.1 or
+                    --unixsocket /tmp/holdfast.sock. You can also write --NAME=VALUE
   --requirepass-file PATH, --masterauth-file PATH, ...
-                    read a secret from a file
-  -                 read settings from standard input
-  --check-config    check the settings and the ACL file, print all errors, and exit. Nothing is changed
-  --repair          start although the journal is damaged. Everything after the damage is lost: the rest of the damaged
-                    file is removed, and later files are renamed to end with .lost. Copy the directory first
-  --restore-users   for a node of a cluster in which no user may run ACL any more: all nodes get the users in the config
-                    file or ACL file of this one. Use it for one start only
+                    read a secret from a file, so that it does not appear on the command line
+  -                 read the config file from standard input
+  --check-config    check the configuration and the ACL file, print all errors, and exit without changing anything
+  --repair          start even if the journal is damaged. All data after the damage is lost: the damaged file is
+                    truncated, and later files get the suffix .lost. Back up the data directory first
+  --restore-users   regain access to a cluster in which no user may run ACL: replace the users of all nodes with those
+                    in this node's config file or ACL file. Use it for one start only
 
-  lock              run COMMAND while holding a lock of a server, as flock(1) does on one machine
-  locks             list locks, earlier holds or deadlocks, or show one lock with its holders and its queue
-  unlock            show the holder of a lock, ask, and release its hold by force
+  lock              run COMMAND while holding a distributed lock, like flock(1) across machines
+  locks             list locks, their history or deadlocks, or show the holders and waiters of one lock
+  unlock            revoke a stuck lock or release it by force, after showing its holder
   members           list, add or remove the nodes of a cluster
-  failover          make another node the leader
-  backup            download all data into FILE, and check it
-  status            show each node of a cluster with its role, version and lag
-  agent             be one Redis server for an application beside it, which then notices no crash of a node
-  export-aof DIR    write the data of a server with these settings into the directory DIR, as an append-only file for
-                    redis-server 7. DIR must not contain one yet. Nothing else is changed
+  failover          hand over the leadership to another node (a planned failover)
+  backup            download a backup of all data to FILE, and verify it
+  status            show the health of a cluster, with the role, version and lag of each node
+  agent             run a local proxy that keeps connections open through a failover
+  export-aof DIR    export the data of the server with this configuration to DIR, as an append-only file for
+                    redis-server 7. DIR must not contain one yet. The server's own files are not changed
   completions SHELL print the completion script for bash, zsh, fish, elvish or powershell
-  help [SUBCOMMAND] print this, or the options and exit codes of a subcommand
+  help [SUBCOMMAND] print this help, or the options and exit codes of a subcommand
 
-  -h, --help        print this and exit
+  -h, --help        print this help and exit
   -v, --version     print the version and exit
 
-Each setting can also come from a variable HOLDFAST_NAME, such as HOLDFAST_HTTP_PORT or HOLDFAST_REQUIREPASS_FILE.
-Variables override the config file, and options override both.
+You can also set each option with an environment variable, such as HOLDFAST_HTTP_PORT or HOLDFAST_REQUIREPASS_FILE.
+Environment variables override the config file, and the command line overrides both.
 
 Examples:
   holdfast

@@ -4,8 +4,9 @@ use super::address::Address;
 use super::connection::Failure;
 use crate::net::endpoint::Socket;
 
-pub(super) const NO_MAJORITY: &str = "A cluster needs a majority of its nodes: start those that `holdfast status` \
-    shows as unreachable. If they or their files are lost for good, see `holdfast help members reset`";
+pub(super) const NO_MAJORITY: &str = "A cluster needs a majority of its nodes (a quorum): start the nodes that \
+    `holdfast status` shows as unreachable. If they or their data are permanently lost, see `holdfast help members \
+    reset`";
 
 /// Parts of the text of a failure, and the advice for them.
 type Hint = (&'static [&'static str], &'static str);
@@ -13,14 +14,18 @@ type Hint = (&'static [&'static str], &'static str);
 const WITH_TLS: &[Hint] = &[
     (&["InvalidContentType"], "this port has no TLS: write redis://, or use the server's `tls-port`"),
     (&["no reply", "handshake eof"], "if this port has no TLS, write redis://"),
-    (&["UnknownIssuer", "BadSignature"], "give the authority of the server's certificate with --cacert"),
+    (
+        &["UnknownIssuer", "BadSignature"],
+        "pass the certificate authority (CA) of the server's certificate with --cacert",
+    ),
     (&["CertificateRequired"], "the server needs a client certificate: give --cert and --key"),
     (&["fatal alert", "reset", "Broken pipe", "closed"], "check that the server accepts the certificate in --cert"),
-    (&["not valid for name"], "use a host that the certificate names"),
+    (&["not valid for name"], "use a host name that is listed in the certificate"),
 ];
 const WITHOUT_TLS: &[Hint] =
     &[(&["closed the connection", "reset", "not in the Redis protocol"], "if this port has TLS, write rediss://")];
-const ALWAYS: &[Hint] = &[(&["Connection refused"], "check that the server runs, and --url or HOLDFAST_URL")];
+const ALWAYS: &[Hint] =
+    &[(&["Connection refused"], "check that the server is running, and that --url or HOLDFAST_URL is correct")];
 
 /// Describes the failure of an address that has never answered.
 pub(super) fn explain(address: &Address, failure: &Failure) -> String {

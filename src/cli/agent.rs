@@ -12,10 +12,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 pub(super) const HELP: &str = "\
-Run one agent beside each application, and give the application only the address of --listen. It logs in as before.
-The agent has no user: it takes no password, and its URLs name no user, password or database.
+Run one agent next to each application, and point the application at the --listen address. The application logs in
+with its own credentials, so the agent takes no password, and its URLs must not contain a user, password or database.
 
-Exit code: 0 after SIGTERM or SIGINT, 64 for wrong usage or URLs that share no locks, 69 if it cannot listen.
+Exit codes:
+  0   stopped by SIGTERM or SIGINT
+  64  invalid arguments, or the URLs belong to different clusters
+  69  cannot listen on the address
 
 Example:
   holdfast agent --listen 127.0.0.1:6379 --url redis://a,redis://b,redis://c";
@@ -24,25 +27,26 @@ Example:
 #[command(mut_arg("cacert", |arg| arg.env("HOLDFAST_AGENT_CACERT")))]
 #[command(mut_arg("cert", |arg| arg.env("HOLDFAST_AGENT_CERT")), mut_arg("key", |arg| arg.env("HOLDFAST_AGENT_KEY")))]
 pub(super) struct AgentArguments {
-    #[arg(help = "Where the application connects: IP:PORT, or unix://PATH. Repeat it for several addresses")]
+    #[arg(help = "The address that the application connects to: IP:PORT or unix://PATH. Can be repeated")]
     #[arg(long, value_name = "ADDRESS", env = "HOLDFAST_AGENT_LISTEN", value_delimiter = ',')]
     #[arg(default_value = "127.0.0.1:6379")]
     listen: Vec<ListenAddress>,
-    /// Allow an address that other machines can reach. They are served only if the servers need a password
+    /// Allow a --listen address that other machines can reach. Their connections are accepted only if the servers
+    /// require a password
     #[arg(long, env = "HOLDFAST_AGENT_ALLOW_REMOTE_CLIENTS", value_parser = BoolishValueParser::new())]
     allow_remote_clients: bool,
-    /// How long a request waits for a leader. Keep it below the timeout of the client
+    /// How long a request waits for a leader. Keep it below the client's own timeout
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_REQUEST_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "2.5")]
     request_timeout: Duration,
-    /// How long a connection waits for a leader. Keep it within lock-session-timeout
+    /// How long a connection stays open without a leader. It should not exceed lock-session-timeout
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_CONNECTION_TIMEOUT", value_parser = seconds)]
     #[arg(default_value = "10")]
     connection_timeout: Duration,
-    /// After a crash of the leader, subscribe again instead of closing subscribers. They can miss messages
+    /// Resubscribe after a leader crash instead of disconnecting subscribers. They may miss messages
     #[arg(long, env = "HOLDFAST_AGENT_RESTORE_SUBSCRIPTIONS", value_parser = BoolishValueParser::new())]
     restore_subscriptions: bool,
-    /// After SIGTERM, serve until all clients have left, but at most so long
+    /// After SIGTERM, keep serving for up to this long, until all clients have disconnected
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_AGENT_WAIT_FOR_CLIENTS", value_parser = seconds)]
     #[arg(default_value = "0")]
     wait_for_clients: Duration,

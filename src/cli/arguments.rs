@@ -8,28 +8,31 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const EXIT_CODES: &str = "\
-A TIME is a number of seconds, or has a unit: 500ms, 30s, 5m, 2h, 1d.
-COMMAND gets the variables HOLDFAST_KEY, HOLDFAST_OWNER and HOLDFAST_TOKEN (the fencing token).
+TIME is a number of seconds, or a number with a unit: 500ms, 30s, 5m, 2h, 1d.
+COMMAND gets the environment variables HOLDFAST_KEY, HOLDFAST_OWNER and HOLDFAST_TOKEN (the fencing token).
 
-Exit code: that of COMMAND, or 128 + the signal that ended it, or
-  64  wrong usage               76   the lock was lost, even if COMMAND returned 0
-  69  no server can serve it    77   wrong password, or no rights
-  75  the lock is busy          126  COMMAND cannot start (127: it was not found)
+The exit code is that of COMMAND, or 128 + the number of the signal that killed it, or one of these:
+  64  invalid arguments         76   the lock was lost, even if COMMAND returned 0
+  69  no server is available    77   wrong password, or permission denied
+  75  the lock is busy          126  COMMAND cannot be run (127: it was not found)
 
 Example:
   holdfast lock -n nightly-backup -- ./backup.sh --full";
 
 const STATUS_CODES: &str = "\
-Exit code:
-  0  healthy                              64  wrong usage
-  1  degraded: a node is lost, or lags    69  no server answers
-  2  no leader                            77  wrong password, or no right to INFO";
+Exit codes:
+  0  healthy                                64  invalid arguments
+  1  degraded: a node is down or lagging    69  no server is reachable
+  2  no leader                              77  wrong password, or no permission to run INFO";
 
 const OPERATOR_CODES: &str = "\
-Exit code:
-  0   done                                         69  no server answers, or no node leads
-  1   not done: no such lock or node, or refused   74  the backup cannot be written, or is damaged
-  64  wrong usage, or URLs of two clusters         77  wrong password, or no rights";
+Exit codes:
+  0   success
+  1   the lock or node does not exist, or the request was refused
+  64  invalid arguments, or the URLs belong to different clusters
+  69  no server is reachable, or the cluster has no leader
+  74  the backup cannot be written, or is damaged
+  77  wrong password, or permission denied";
 
 #[derive(Debug, Parser)]
 #[command(name = "holdfast")]
@@ -37,27 +40,27 @@ pub(super) enum Subcommand {
     /// Run a command while holding a lock, and stop the command if the lock is lost
     #[command(after_help = EXIT_CODES)]
     Lock(LockArguments),
-    /// List the locks of a server, or show one with its holders, queue and earlier holds
+    /// List locks, or show the holders, waiters and history of one lock
     #[command(after_help = OPERATOR_CODES)]
     Locks(LocksArguments),
-    /// Show the holder of a lock, ask, and revoke its hold or release it by force
+    /// Revoke a stuck lock or release it by force, after showing its holder and asking for confirmation
     #[command(after_help = OPERATOR_CODES)]
     Unlock(UnlockArguments),
     /// List, add or remove the nodes of a cluster
     #[command(after_help = OPERATOR_CODES)]
     Members(MembersArguments),
-    /// Make another node the leader
+    /// Hand over the leadership to another node (a planned failover)
     #[command(after_help = OPERATOR_CODES)]
     Failover(FailoverArguments),
-    /// Download all data into a file, and check it
+    /// Download a backup of all data to a file, and verify it
     #[command(after_help = OPERATOR_CODES)]
     Backup(BackupArguments),
-    /// Print the script with which a shell completes subcommands and options
+    /// Print a shell completion script
     Completions { shell: clap_complete::Shell },
-    /// Show each node of a cluster with its role, version and lag, also without a leader
+    /// Show the health of a cluster, with the role, version and lag of each node. Works without a leader
     #[command(after_help = STATUS_CODES)]
     Status(StatusArguments),
-    /// Be one Redis server for an application: it notices no crash of a node, and each request runs once
+    /// Run a local proxy that keeps connections open through a failover, without running any request twice
     #[command(after_help = super::agent::HELP)]
     Agent(super::agent::AgentArguments),
     /// A process that `holdfast lock` starts
@@ -73,37 +76,38 @@ pub(super) enum Subcommand {
 
 #[derive(Debug, Args)]
 pub(super) struct LockArguments {
-    /// The lock. With several keys: all of them, or none
+    /// The lock to acquire. Several keys are acquired atomically: all or none
     #[arg(value_name = "KEY", required = true)]
     pub(super) keys: Vec<OsString>,
-    /// The command and its arguments. No shell reads them
+    /// The command to run and its arguments. They are not interpreted by a shell
     #[arg(last = true, required = true)]
     pub(super) command: Vec<OsString>,
-    /// Share the lock with others who use --shared
+    /// Acquire a shared (read) lock, which others who use --shared can hold at the same time
     #[arg(short, long)]
     pub(super) shared: bool,
-    /// Share the lock among at most N holders
+    /// Allow up to N holders at the same time, like a semaphore
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub(super) limit: Option<u32>,
-    /// Give up at once if the lock is busy
+    /// Fail immediately instead of waiting if the lock is busy
     #[arg(short, long, aliases = ["nb", "nonblocking"])]
     pub(super) nonblock: bool,
-    /// Give up if the lock is still busy, or no server has started, after this time [default: no limit]
+    /// Fail after this timeout if the lock is still busy or no server has started [default: wait forever]
     #[arg(short, long, value_name = "TIME", value_parser = seconds)]
     pub(super) wait: Option<Duration>,
-    /// The exit code after giving up
+    /// The exit code to use when --nonblock or --wait gives up on a busy lock
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = Exit::Busy as u8)]
     pub(super) conflict_exit_code: u8,
-    /// The lease. Others wait this long if this machine fails
+    /// The length of the lease, which is renewed automatically. If this machine fails, others wait up to this long
     #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "30")]
     pub(super) ttl: Duration,
-    /// The time between SIGTERM and SIGKILL, at most a third of --ttl [default: 5, or that third]
+    /// How long COMMAND has between SIGTERM and SIGKILL, at most a third of --ttl [default: 5, or a third of --ttl if
+    /// that is less]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(super) kill_after: Option<Duration>,
-    /// Keep the lock for this time after the start, even if COMMAND ends earlier
+    /// Hold the lock for at least this long, even if COMMAND finishes earlier
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(super) hold_at_least: Option<Duration>,
-    /// The start of the owner, before the process id and a random part [default: the host name]
+    /// The prefix of the owner name, which is followed by the process ID and a random part [default: the host name]
     #[arg(long, value_name = "TEXT")]
     pub(super) owner_prefix: Option<String>,
     #[command(flatten)]
@@ -112,40 +116,40 @@ pub(super) struct LockArguments {
 
 #[derive(Debug, Args)]
 pub(super) struct LocksArguments {
-    /// Only this lock
+    /// Show only this lock
     #[arg(value_name = "KEY", conflicts_with_all = ["pattern", "with_nx", "all"])]
     pub(super) lock: Option<OsString>,
-    /// Only locks with a holder that matches this pattern, such as 'web-1:*'
+    /// Show only locks whose owner matches this pattern, such as 'web-1:*'
     #[arg(long, value_name = "PATTERN")]
     pub(super) owner: Option<OsString>,
-    /// Only locks of a client whose name or address matches this pattern
+    /// Show only locks of a client whose name or address matches this pattern
     #[arg(long, value_name = "PATTERN")]
     pub(super) client: Option<OsString>,
-    /// List the holds that have ended, newest first
+    /// List past holds, newest first
     #[arg(long, conflicts_with_all = ["with_nx", "order", "all"])]
     pub(super) history: bool,
-    /// List the owners that wait for each other
+    /// List deadlocks: owners that are waiting for each other
     #[arg(long, conflicts_with_all = ["lock", "owner", "client", "history", "pattern", "with_nx", "order", "all"])]
     pub(super) deadlocks: bool,
-    /// Show the grants, waits and holds of the last hour for each name, such as 'orders:*'
+    /// Show statistics for the last hour, grouped by lock name, such as 'orders:*'
     #[arg(long, conflicts_with_all = ["lock", "owner", "client", "history", "deadlocks", "with_nx", "order", "all"])]
     pub(super) stats: bool,
-    /// With --stats: only the last N minutes
+    /// With --stats, include only the last N minutes
     #[arg(long, value_name = "N", requires = "stats", value_parser = value_parser!(i64).range(1..=STATS_MINUTES_MAX))]
     pub(super) minutes: Option<i64>,
-    /// List all locks, however many
+    /// List all locks, without a limit on the number of rows
     #[arg(long, conflicts_with = "count")]
     pub(super) all: bool,
-    /// Only keys that match this pattern, such as 'orders:*'
+    /// Show only keys that match this pattern, such as 'orders:*'
     #[arg(long = "match", value_name = "PATTERN")]
     pub(super) pattern: Option<OsString>,
-    /// Also list each string that SET NX has taken, whatever its name
+    /// Also list every string key that was set with SET NX, whatever its name
     #[arg(long)]
     pub(super) with_nx: bool,
-    /// Which locks come first
+    /// The sort order
     #[arg(long, alias = "by", value_enum, ignore_case = true, default_value_t = Order::Age)]
     pub(super) order: Order,
-    /// List at most N rows [default: as many as one reply can have]
+    /// List at most N rows [default: as many as fit in one reply]
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..=LOCKS_COUNT_MAX))]
     pub(super) count: Option<i64>,
     /// Print all fields as JSON
@@ -157,16 +161,17 @@ pub(super) struct LocksArguments {
 
 #[derive(Debug, Args)]
 pub(super) struct UnlockArguments {
-    /// The lock, in the database of the URL
+    /// The key of the lock. The URL selects the database
     #[arg(value_name = "KEY")]
     pub(super) lock: OsString,
-    /// End only the hold of this owner [default: the only holder]
+    /// The owner that loses the lock [default: the only holder]
     #[arg(long)]
     pub(super) owner: Option<OsString>,
-    /// Tell the holder first: its renewals fail, and the next owner enters when the lease has ended
+    /// Revoke instead of releasing, which is safer: the holder's renewals fail, and the next owner gets the lock when
+    /// the lease expires
     #[arg(long)]
     pub(super) revoke: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     pub(super) yes: bool,
     /// Print the result as JSON
@@ -191,36 +196,37 @@ pub(super) struct MembersArguments {
 pub(super) enum MemberAction {
     /// Add and remove nodes, one at a time, until exactly the listed ones are members
     ///
-    /// It adds before it removes, and waits for nodes that have not started, for DNS, and for a leader. You can
-    /// interrupt it and run it again.
+    /// New nodes are added before old ones are removed. The command waits for nodes to start, for DNS and for a leader.
+    /// It is safe to interrupt it and run it again.
     Set(SetArguments),
-    /// Add a node that runs with an empty directory, or replace the one at its address, and wait until it votes
+    /// Add a running node with an empty data directory, or replace the member at its address, and wait until it votes
     Add {
-        #[arg(help = "HOST[:PORT][@CLUSTER-PORT], as in cluster-nodes. The default port is that of the leader")]
+        #[arg(help = "HOST[:PORT][@CLUSTER-PORT], as in cluster-nodes. The port defaults to the leader's")]
         address: String,
     },
-    /// Remove a node, which then stops
+    /// Remove a node from the cluster. The node then shuts down
     Remove {
-        /// The node, as `holdfast members` shows it
+        /// The address or ID of the node, as shown by `holdfast members`
         #[arg(value_name = "ADDRESS-OR-ID")]
         node: String,
     },
-    /// Let nodes with `cluster-bootstrap no` form a new cluster, and wait until it has a leader
+    /// Bootstrap a new cluster from nodes that have `cluster-bootstrap no`, and wait until it has a leader
     ///
-    /// If the cluster exists, nothing changes. A new cluster knows no lock of an earlier one, so stop the clients of
-    /// that one first, and start them when their leases have ended.
+    /// If the cluster already exists, nothing changes. A new cluster does not know the locks of an earlier one, so stop
+    /// all clients of the earlier cluster first, and restart them only after their leases have expired.
     Bootstrap {
-        /// Give up after this time, such as 90s or 5m
+        /// Fail after this timeout, such as 90s or 5m
         #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "10m")]
         timeout: Duration,
     },
-    /// Continue with the node at the URL alone, after the loss of a majority
+    /// Recover from a permanent loss of quorum: continue with only the node at --url
     ///
-    /// The node may lack the newest locks. Stop the clients first, and start them when their leases have ended.
+    /// This node may be missing the newest locks, so stop all clients first, and restart them only after their leases
+    /// have expired.
     ///
-    /// The node stops. Start it again, and add new nodes. Never start the lost nodes with their old files.
+    /// The node shuts down. Start it again, then add new nodes. Never start the lost nodes with their old data.
     Reset {
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
@@ -228,22 +234,20 @@ pub(super) enum MemberAction {
 
 #[derive(Debug, Args)]
 pub(super) struct SetArguments {
-    #[arg(
-        help = "All nodes as HOST[:PORT][@CLUSTER-PORT], separated by commas. The default port is that of the leader"
-    )]
+    #[arg(help = "All nodes as HOST[:PORT][@CLUSTER-PORT], separated by commas. The port defaults to the leader's")]
     #[arg(value_name = "ADDRESS", value_delimiter = ',', required = true)]
     pub(super) addresses: Vec<String>,
-    /// Give up after this time, such as 90s or 5m
+    /// Fail after this timeout, such as 90s or 5m
     #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "10m")]
     pub(super) timeout: Duration,
-    /// Add no node, and succeed at once if none must be removed
+    /// Only remove nodes, and succeed immediately if there are none to remove
     #[arg(long)]
     pub(super) remove_only: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct FailoverArguments {
-    /// The new leader [default: any other node that has all data]
+    /// The new leader [default: any other node that is up to date]
     #[arg(value_name = "ADDRESS-OR-ID")]
     pub(super) node: Option<String>,
     /// Print the result as JSON
@@ -255,8 +259,8 @@ pub(super) struct FailoverArguments {
 
 #[derive(Debug, Args)]
 pub(super) struct BackupArguments {
-    /// The backup, in the format of dump.rdb. It replaces a file of this name once it is complete. With -, it goes to
-    /// standard output
+    /// The file to write, in the format of dump.rdb, or - for standard output. An existing file is replaced only when
+    /// the backup is complete
     pub(super) file: PathBuf,
     /// Print the result as JSON
     #[arg(long)]
@@ -283,23 +287,21 @@ pub(super) enum Order {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct Servers {
-    #[arg(
-        help = "redis://[USER@]HOST[:PORT][/DB], rediss://.. for TLS, or unix://PATH. Repeat it for each node of a \
-                  cluster"
-    )]
+    #[arg(help = "The server: redis://[USER@]HOST[:PORT][/DB], rediss://... for TLS, or unix://PATH. For a cluster, \
+        repeat it for each node")]
     #[arg(long = "url", value_name = "URL", env = "HOLDFAST_URL", hide_env_values = true, value_delimiter = ',')]
     #[arg(default_value = "redis://127.0.0.1:6379", global = true)]
     pub(super) urls: Vec<String>,
     /// Read the password from this file [default: the environment variable REDISCLI_AUTH]
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) password_file: Option<PathBuf>,
-    /// The authorities that sign the server's certificate [default: those of the system]
+    /// The certificate authority (CA) file for verifying the server [default: the system's CA certificates]
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) cacert: Option<PathBuf>,
-    /// The certificate of this client
+    /// The client certificate, for mutual TLS
     #[arg(long, value_name = "FILE", requires = "key", global = true)]
     pub(super) cert: Option<PathBuf>,
-    /// The private key of this client
+    /// The private key of the client certificate
     #[arg(long, value_name = "FILE", requires = "cert", global = true)]
     pub(super) key: Option<PathBuf>,
 }

@@ -20,7 +20,7 @@ fn grammar() -> Command {
 fn public_grammar() -> Command {
     let all = grammar();
     let public = all.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).cloned();
-    let export = Command::new("export-aof").about("Write the data of a server as an append-only file");
+    let export = Command::new("export-aof").about("Export the data of a server as an append-only file for Redis");
     let program = Command::new("holdfast").disable_help_flag(true).args(all.get_arguments());
     let mut program = program.subcommands(public).subcommand(export);
     program.build();

@@ -29,14 +29,17 @@ pub(super) static EFFECTIVE: &[(&str, &[Row])] = &[
 ];
 
 const NETWORK: &[Row] = &[
-    int("port", "6379", 0, 65535).effect(|s, v| s.port = v.int() as u16).about("The TCP port; 0: none."),
+    int("port", "6379", 0, 65535)
+        .effect(|s, v| s.port = v.int() as u16)
+        .about("The TCP port for clients; 0 disables it."),
     row("bind", "* -::*", Kind::Bind).effect(|s, v| s.bind = addresses(v)).about(
         "The addresses to listen on. `*` is all of IPv4 and `::*` all of IPv6; a leading `-` skips an address that the \
          machine does not have.",
     ),
     int("http-port", "0", 0, 65535).effect(|s, v| s.http_port = v.int() as u16).about(
-        "The port for the page, the metrics and the health checks; 0: none. If `tls-port` is set, it uses HTTPS with \
-         the same certificates, and `tls-auth-clients` applies, except to the health checks. Only in holdfast.",
+        "The port for the dashboard, the metrics and the health checks; 0 disables it. If `tls-port` is set, it uses \
+         HTTPS with the same certificates, and `tls-auth-clients` applies, except to the health checks. Only in \
+         holdfast.",
     ),
     row("http-bind", "127.0.0.1 -::1", Kind::Bind).effect(|s, v| s.http_bind = addresses(v)).about(
         "The addresses for `http-port`, as in `bind`. `0.0.0.0` opens the port to other machines. Only in holdfast.",
@@ -59,35 +62,35 @@ const NETWORK: &[Row] = &[
     int("timeout", "0", 0, I32)
         .replicated()
         .effect(|s, v| s.timeout_s = v.int() as u32)
-        .about("The seconds after which the server disconnects an idle client; 0: never."),
+        .about("Disconnect a client after it has been idle for this many seconds; 0: never."),
     int("tcp-keepalive", "300", 0, I32)
         .replicated()
         .effect(|s, v| s.tcp_keepalive_s = v.int() as u32)
-        .about("The seconds of silence after which TCP checks whether a client still exists; 0: never."),
+        .about("Send TCP keepalive probes after this many idle seconds, to detect dead clients; 0: never."),
     int("maxclients", "10000", 1, U32).effect(|s, v| s.maxclients = v.int() as u32).about(
-        "The limit on connections. Each needs an open file, in a cluster two; the server lowers the value if it may \
-         not open as many.",
+        "The maximum number of connections. Each needs one file descriptor, or two in a cluster, so the server lowers \
+         the value if its limit on open files is too low.",
     ),
     int("io-threads", "1", 1, 128)
         .immutable()
         .effect(|s, v| s.io_threads = v.int() as usize)
-        .about("The threads that read and write sockets. Commands still run one at a time."),
+        .about("The number of threads that read and write sockets. Commands still run one at a time."),
     memory("client-query-buffer-limit", "1073741824", 1 << 20, I64)
         .replicated()
         .effect(|s, v| s.client_query_buffer_limit_bytes = v.size())
         .about(
-            "A client with more requests that have not run yet is disconnected. A script fails when one of its writes \
+            "A client is disconnected if its pending requests exceed this size. A script fails when one of its writes \
              is larger; with a journal, all writes of the script or its transaction count together, and the earlier \
              ones are kept.",
         ),
     row("client-output-buffer-limit", OUTPUT_LIMITS, Kind::OutputLimits).replicated().effect(set_output_limits).about(
         "A client is disconnected when its unread output reaches the hard limit, or stays above the soft limit for the \
-         seconds; 0: none. `pubsub` also applies to `MONITOR`.",
+         given number of seconds; 0: none. `pubsub` also applies to `MONITOR`.",
     ),
     memory("proto-max-bulk-len", "536870912", 1 << 20, I64)
         .replicated()
         .effect(|s, v| s.proto_max_bulk_len_bytes = v.size())
-        .about("The longest argument of a request."),
+        .about("The maximum size of one argument of a request."),
 ];
 
 const TLS: &[Row] = &[
@@ -95,8 +98,9 @@ const TLS: &[Row] = &[
         .effect(|s, v| s.tls.port = v.int() as u16)
         .about("The port for TLS; 0: none. `port` stays open unless it is 0."),
     text("tls-cert-file", "").names_file().effect(|s, v| s.tls.cert_file = v.path_if_any()).about(
-        "The certificate chain of the server, in PEM format. A node of a cluster notices a renewed file itself; on a \
-         single server, set this and `tls-key-file` again, even to the same names.",
+        "The certificate chain of the server, in PEM format. A cluster node reloads a renewed certificate \
+         automatically. On a single server, set this option and `tls-key-file` again with `CONFIG SET`, even if the \
+         paths are unchanged.",
     ),
     text("tls-key-file", "")
         .names_file()
@@ -109,18 +113,18 @@ const TLS: &[Row] = &[
     text("tls-ca-cert-file", "")
         .names_file()
         .effect(|s, v| s.tls.ca_cert_file = v.path_if_any())
-        .about("The certificates of the authorities that sign client certificates."),
+        .about("The certificate authority (CA) certificates that are used to verify client certificates."),
     text("tls-ca-cert-dir", "")
         .names_file()
         .effect(|s, v| s.tls.ca_cert_dir = v.path_if_any())
-        .about("A directory with more certificates of such authorities."),
+        .about("A directory with additional CA certificates."),
     one_of("tls-auth-clients", "yes", &["no", "yes", "optional"]).effect(set_tls_auth_clients).about(
         "`yes`: a client needs a certificate (X.509 version 3); `optional`: it is checked if the client sends one; \
          `no`: it is ignored.",
     ),
     text("tls-protocols", "").effect(|s, v| s.tls.protocols = String::from_utf8_lossy(v.text()).into_owned()).about(
-        "The versions; none means `TLSv1.2 TLSv1.3`, and older ones are not supported. With TLS 1.2 and AES-GCM, the \
-         server closes a connection after about 16 million replies.",
+        "The allowed TLS versions. The default is `TLSv1.2 TLSv1.3`, and older ones are not supported. With TLS 1.2 \
+         and AES-GCM, the server closes a connection after about 16 million replies.",
     ),
 ];
 
@@ -139,15 +143,15 @@ const PROCESS: &[Row] = &[
         .about("The file for the process id; with `daemonize yes` and no name, `/var/run/redis.pid`."),
     one_of("loglevel", "notice", &["debug", "verbose", "notice", "warning", "nothing"])
         .effect(set_loglevel)
-        .about("The least severe lines in the log. `verbose` also shows each connection, without a limit."),
+        .about("The minimum severity of log messages. `verbose` also logs every connection, without a rate limit."),
     text("logfile", "").immutable().effect(|s, v| s.logfile = v.path_if_any()).about(
-        "The file for the log; none: standard output, which also gets the lines if the file cannot be written. The \
-         server creates a new file after log rotation has renamed it.",
+        "The log file. If it is not set or cannot be written, the server logs to standard output. After log rotation \
+         has renamed the file, the server creates a new one.",
     ),
     row("dir", "", Kind::Dir).protected().effect(|s, v| s.dir = v.path()).about(
-        "The directory for the files of the server. It must exist, and only one server can use it. `CONFIG REWRITE` \
-         writes it as an absolute path, from which a relative `--dir` or `include` then starts, so use absolute paths \
-         with a config file.",
+        "The data directory. It must exist, and only one server can use it. With a config file, use absolute paths: \
+         `CONFIG REWRITE` saves this option as an absolute path, and a relative `--dir` or `include` is then resolved \
+         from there.",
     ),
     yes_no("set-proc-title", "yes")
         .immutable()
@@ -155,10 +159,13 @@ const PROCESS: &[Row] = &[
         .about("The server sets the title of its process, which `ps` shows."),
     checked("proc-title-template", "{title} {listen-addr} {server-mode}", title::check)
         .effect(|s, v| s.proc_title_template = String::from_utf8_lossy(v.text()).into_owned())
-        .about("That title. It can also contain `{port}`, `{tls-port}`, `{unixsocket}` and `{config-file}`."),
+        .about(
+            "The template for the process title. It can also contain `{port}`, `{tls-port}`, `{unixsocket}` and \
+             `{config-file}`.",
+        ),
     int("databases", "16", 1, I32).immutable().effect(|s, v| s.databases = v.int() as usize).about(
-        "The number of databases. Use at most 1,000, because the expiry of keys looks at each. A cluster keeps the \
-         number with which it was founded.",
+        "The number of databases. Use at most 1,000, because key expiry scans each of them. A cluster keeps the number \
+         that it was bootstrapped with.",
     ),
     row("shutdown-on-sigint", "default", Kind::ShutdownOptions)
         .effect(|s, v| s.shutdown_on_sigint = shutdown_options(v))
@@ -170,9 +177,9 @@ const PROCESS: &[Row] = &[
 
 const SAVING: &[Row] = &[
     row("save", "", Kind::Save).effect(set_save).about(
-        "The server writes `dbfilename` when the seconds and changes of one pair are reached. If it has loaded that \
-         file and `save` is not given, it uses the default of Redis, `3600 1 300 100 60 10000`; `save \"\"` prevents \
-         that.",
+        "The server writes `dbfilename` when both the seconds and the number of changes of any pair are reached. If it \
+         has loaded that file and `save` is not given, it uses the default of Redis, `3600 1 300 100 60 10000`; `save \
+         \"\"` prevents that.",
     ),
     checked("dbfilename", "dump.rdb", dbfilename)
         .protected()
@@ -180,11 +187,11 @@ const SAVING: &[Row] = &[
         .about("The file in `dir` for `SAVE` and `BGSAVE`. A server without `appendonly yes` loads it at its start."),
     yes_no("rdbcompression", "yes")
         .effect(|s, v| s.rdbcompression = v.bool())
-        .about("Strings in that file are compressed."),
+        .about("Compress strings in the RDB file."),
     yes_no("rdbchecksum", "yes")
         .immutable()
         .effect(|s, v| s.rdbchecksum = v.bool())
-        .about("That file ends with a checksum."),
+        .about("End the RDB file with a checksum."),
     int("rdb-key-save-delay", "0", -I32 - 1, I32).hidden().effect(|s, v| s.rdb_key_save_delay_us = v.int()).about(
         "For tests: the microseconds of pause after each saved key. A negative value is the number of keys between \
          pauses of one microsecond.",
@@ -201,8 +208,8 @@ const REPLICAS: &[Row] = &[
         .replicated()
         .effect(|s, v| s.min_replicas_to_write = v.int() as u32)
         .about(
-            "Writes are refused with fewer replicas. A cluster counts the other nodes that have answered in the last \
-             second; you do not need it, because each reply waits for a majority.",
+            "Reject writes while fewer replicas are available. A cluster counts the other nodes that have responded in \
+             the last second. You do not need this option, because every reply already waits for a quorum.",
         ),
     int("min-replicas-max-lag", "10", 0, I32)
         .alias("min-slaves-max-lag")
@@ -223,8 +230,8 @@ const ACCESS: &[Row] = &[
          `requirepass` from a file or an environment variable. Only in holdfast.",
     ),
     text("aclfile", "").immutable().effect(|s, v| s.aclfile = v.path_if_any()).about(
-        "A file with users and their permissions, as in Redis. Lines `user NAME RULE ...` in the config file are the \
-         alternative.",
+        "A file with users and their permissions, as in Redis. Alternatively, put `user NAME RULE ...` lines in the \
+         config file.",
     ),
     int("acllog-max-len", "128", 0, i64::MAX)
         .replicated()
@@ -246,30 +253,30 @@ const ACCESS: &[Row] = &[
 
 const DATA: &[Row] = &[
     memory("maxmemory", "0", 0, u64::MAX).replicated().effect(|s, v| s.maxmemory_bytes = v.size()).about(
-        "Above it, commands that need memory fail with `OOM`, and nothing is evicted; 0: no limit. Clients can still \
-         renew and release locks; scripts with `#!lua` and functions need the flag `allow-oom` for that. A script or \
-         transaction that has begun to write can exceed it, and so can a compaction. A value above the \
-         [memory limit of the container](../operating/sizing.md#memory) is lowered.",
+        "The memory limit; 0: no limit. Above it, commands that need memory fail with `OOM`. Keys are never evicted. \
+         Clients can still renew and release locks; scripts with `#!lua` and functions need the flag `allow-oom` for \
+         that. A script or transaction that has begun to write can exceed it, and so can a compaction. A value above \
+         the [memory limit of the container](../operating/sizing.md#memory) is lowered.",
     ),
     row("maxmemory-clients", "0", Kind::MemoryOrPercent)
         .replicated()
         .effect(|s, v| s.maxmemory_clients = client_share(v))
         .about(
-            "The memory of all connections; 0: no limit. Above it, the server disconnects clients that have not logged \
-             in, then those with large buffers, then those of the user who takes most memory, holders of session locks \
-             last.",
+            "The memory limit for all connections together; 0: no limit. Above it, the server first disconnects \
+             clients that have not logged in, then those with large buffers, then those of the user who uses the most \
+             memory. Holders of session locks are disconnected last.",
         ),
     memory("stream-node-max-bytes", "4096", 0, I64)
         .effect(|_, _| ())
         .about("The size of a block of a stream; 0 for no limit. Trimming with `~` removes only whole blocks."),
     int("stream-node-max-entries", "100", 0, i64::MAX)
         .effect(|_, _| ())
-        .about("The entries in a block of a stream; 0 for no limit."),
+        .about("The maximum number of entries in a block of a stream; 0 for no limit."),
     int("hash-max-listpack-entries", "512", 0, i64::MAX)
         .alias("hash-max-ziplist-entries")
         .replicated()
         .effect(|s, v| s.hash_max_listpack_entries = v.int() as u64)
-        .about("The fields of a small hash. Above it, `OBJECT ENCODING` reports `hashtable`."),
+        .about("The maximum number of fields in a small hash. Above it, `OBJECT ENCODING` reports `hashtable`."),
     memory("hash-max-listpack-value", "64", 0, I64)
         .alias("hash-max-ziplist-value")
         .replicated()
@@ -278,12 +285,15 @@ const DATA: &[Row] = &[
     int("set-max-intset-entries", "512", 0, i64::MAX)
         .replicated()
         .effect(|s, v| s.set_max_intset_entries = v.int() as u64)
-        .about("The members of a small set of integers. Above it, `OBJECT ENCODING` reports `hashtable`."),
+        .about(
+            "The maximum number of members in a small set of integers. Above it, `OBJECT ENCODING` reports \
+             `hashtable`.",
+        ),
     int("zset-max-listpack-entries", "128", 0, i64::MAX)
         .alias("zset-max-ziplist-entries")
         .replicated()
         .effect(|s, v| s.zset_max_listpack_entries = v.int() as u64)
-        .about("The members of a small sorted set. Above it, `OBJECT ENCODING` reports `skiplist`."),
+        .about("The maximum number of members in a small sorted set. Above it, `OBJECT ENCODING` reports `skiplist`."),
     memory("zset-max-listpack-value", "64", 0, I64)
         .alias("zset-max-ziplist-value")
         .replicated()
@@ -317,33 +327,35 @@ const DATA: &[Row] = &[
 
 const JOURNAL: &[Row] = &[
     yes_no("appendonly", "no").effect(|s, v| s.appendonly = v.bool()).about(
-        "The server keeps all data in a journal on disk; always `yes` in a cluster. `CONFIG SET appendonly yes` \
-         replaces an old journal, and replies when the new one has all data, but in a transaction at once.",
+        "Persist all data in a journal on disk, the equivalent of Redis's append-only file (AOF). Always `yes` in a \
+         cluster. `CONFIG SET appendonly yes` replaces any old journal, and replies when the new one has all data \
+         (inside a transaction, it replies immediately).",
     ),
     checked("appenddirname", "appendonlydir", appenddirname)
         .immutable()
         .effect(|s, v| s.appenddirname = v.path())
         .about("The directory of the journal, inside `dir`."),
     one_of("appendfsync", "always", &["everysec", "always", "no"]).effect(set_appendfsync).about(
-        "`always`: replies wait for the disk; a cluster always does. `everysec`, `no`: they wait for the operating \
-         system, and for the disk only after each 32 MB, after a compaction and during `WAITAOF`, so a crash of the \
-         machine can lose locks. **The `redis.conf` that comes with Redis contains `everysec`: remove that line.**",
+        "With `always`, replies wait for fsync, as they always do in a cluster. With `everysec` or `no`, a machine \
+         crash can lose locks, because replies wait only for the operating system. They then wait for fsync only after \
+         every 32 MB, after a compaction and during `WAITAOF`. **The `redis.conf` that comes with Redis contains \
+         `everysec`: remove that line.**",
     ),
     memory("auto-aof-rewrite-min-size", "67108864", 0, I64)
         .effect(|s, v| s.auto_aof_rewrite_min_bytes = v.size())
-        .about("The server does not compact a smaller journal."),
+        .about("The minimum size of the journal for an automatic compaction."),
     int("auto-aof-rewrite-percentage", "100", 0, I32)
         .effect(|s, v| s.auto_aof_rewrite_percentage = v.int() as u64)
         .about(
-            "The server compacts the journal when it has grown by this much; 0: never. `BGREWRITEAOF` does it at once. \
-             On a small or full disk, the server compacts regardless of the three `auto-aof` settings.",
+            "The server compacts the journal when it has grown by this percentage; 0: never. `BGREWRITEAOF` does it at \
+             once. On a small or full disk, the server compacts regardless of the three `auto-aof` settings.",
         ),
     int("auto-aof-rewrite-min-interval", "10", 0, I32)
         .effect(|s, v| s.auto_aof_rewrite_min_interval_s = v.int())
-        .about("The least number of seconds between two automatic compactions. Only in holdfast."),
+        .about("The minimum number of seconds between two automatic compactions. Only in holdfast."),
     int("restart-lease-grace", "0", 0, U32).effect(|s, v| s.restart_lease_grace_ms = v.int()).about(
         "After a restart, a lock lasts up to this many milliseconds longer than its lease, so that its holder can \
-         renew it. Choose more than a restart takes. Only in holdfast.",
+         renew it. Choose a value that is longer than a restart takes. Only in holdfast.",
     ),
     yes_no("import-skip-unsupported", "no").about(
         "An import from Redis or Valkey skips keys of a type that holdfast lacks, and logs their names. With `no`, \
@@ -353,14 +365,14 @@ const JOURNAL: &[Row] = &[
 
 const CLUSTER: &[Row] = &[
     row("cluster-nodes", "", Kind::Nodes).immutable().effect(|s, v| s.cluster.nodes = addresses(v)).about(
-        "The addresses of all nodes; the cluster bootstraps when all of them run. If one file or the command line \
-         repeats the option, the addresses add up. Later changes add and remove no nodes: `holdfast members set` does \
-         that. Only in holdfast.",
+        "The addresses of all nodes; the cluster bootstraps when all of them run. If the option is repeated in one \
+         file or on the command line, the lists are combined. Changing it later does not add or remove nodes: use \
+         `holdfast members set` for that. Only in holdfast.",
     ),
     // `cluster.rs` reads the values of these two.
     yes_no("cluster-bootstrap", "yes").immutable().effect(|_, _| ()).about(
-        "Nodes that belong to no cluster form a new one by themselves. With `no`, they wait for [`holdfast members \
-         bootstrap`](../operating/members.md#prevent-an-unwanted-bootstrap). Only in holdfast.",
+        "Nodes that do not belong to a cluster bootstrap a new one automatically. With `no`, they wait for [`holdfast \
+         members bootstrap`](../operating/members.md#prevent-an-unwanted-bootstrap). Only in holdfast.",
     ),
     yes_no("cluster-rejoin", "no").immutable().effect(|_, _| ()).about(
         "A node that starts empty [replaces the member](../operating/members.md#replace-nodes-automatically) at its \
@@ -369,30 +381,30 @@ const CLUSTER: &[Row] = &[
     int("cluster-port", "0", 0, 65535)
         .immutable()
         .effect(|s, v| s.cluster.port = v.int() as u16)
-        .about("The port for the other nodes; 0: `port` + 10000."),
+        .about("The port for Raft and other traffic between nodes; 0: `port` + 10000."),
     int("sentinel-port", "-1", -1, 65535)
         .immutable()
         .effect(|s, v| s.cluster.sentinel_port = u16::try_from(v.int()).ok())
         .about(
             "The port for clients that use Redis Sentinel to find the leader, and for `FAILOVER` and `CLUSTER`; -1: \
-             `port` + 20000; 0: none. All nodes need the same distance between it and `port`. Only in holdfast.",
+             `port` + 20000; 0: none. Its offset from `port` must be the same on all nodes. Only in holdfast.",
         ),
     // `discovery.rs` reads the values of these four.
     yes_no("cluster-enabled", "no").immutable().effect(|_, _| ()).about(
         "The server or the cluster serves [clients of Redis Cluster](../operating/cluster-clients.md), as one shard \
          with all slots. It does not form a cluster: `cluster-nodes` does. Set it on all nodes.",
     ),
-    checked("sentinel-master-name", "mymaster", master_name)
-        .immutable()
-        .effect(|_, _| ())
-        .about("The name by which these clients ask for the leader; the same on all nodes. Only in holdfast."),
+    checked("sentinel-master-name", "mymaster", master_name).immutable().effect(|_, _| ()).about(
+        "The master name that Sentinel clients use to look up the leader. It must be the same on all nodes. Only in \
+         holdfast.",
+    ),
     yes_no("sentinel-open-lookup", "no").immutable().effect(|_, _| ()).about(
         "Clients of the Sentinel port find the leader without a login, as with Sentinels that have no password. They \
          learn the addresses of the nodes; management still needs a login. Set it on all nodes. Only in holdfast.",
     ),
     yes_no("tls-sentinel", "no").immutable().effect(|_, _| ()).about(
-        "The Sentinel port uses TLS, and sends clients to `tls-port`; `port 0` implies it. All nodes need the same \
-         distance between `tls-port` and `port`. Only in holdfast.",
+        "The Sentinel port uses TLS, and sends clients to `tls-port`; `port 0` implies it. The offset between \
+         `tls-port` and `port` must be the same on all nodes. Only in holdfast.",
     ),
     yes_no("cluster-always-master", "no").immutable().effect(|_, _| ()).about(
         "`ROLE`, `INFO` and `HELLO` say `master` on each node, for clients that use a load balancer and refuse a \
@@ -401,41 +413,43 @@ const CLUSTER: &[Row] = &[
     text("cluster-announce-ip", "")
         .effect(|s, v| s.cluster.announce_ip = String::from_utf8_lossy(v.text()).into_owned())
         .about(
-            "The host by which others reach this node, for example if it runs in a container; none: the other nodes \
-             find it.",
+            "The host at which others can reach this node, for example if it runs in a container. By default, the \
+             other nodes detect it.",
         ),
     int("cluster-announce-port", "0", 0, 65535)
         .effect(|s, v| s.cluster.announce_port = v.int() as u16)
-        .about("The same for the port for clients; 0: the other nodes find it."),
+        .about("The client port at which others can reach this node; 0: the other nodes detect it."),
     int("cluster-announce-bus-port", "0", 0, 65535)
         .effect(|s, v| s.cluster.announce_bus_port = v.int() as u16)
-        .about("The same for `cluster-port`."),
+        .about("The cluster port at which other nodes can reach this node; 0: they detect it."),
     text("cluster-config-file", "nodes.conf").immutable().effect(|s, v| s.cluster.config_file = v.path()).about(
         "The file in `dir` with the id of the node and the members of its cluster. Never copy it to another node.",
     ),
-    text("masterauth", "")
-        .sensitive()
-        .effect(|s, v| s.cluster.secret = v.text().to_vec())
-        .about("The secret that all nodes share. Without it, a node accepts every program at a listed address."),
+    text("masterauth", "").sensitive().effect(|s, v| s.cluster.secret = v.text().to_vec()).about(
+        "The shared secret with which nodes authenticate each other. Without it, a node accepts any process at a \
+         listed address.",
+    ),
     yes_no("tls-cluster", "no").effect(|s, v| s.cluster.tls = v.bool()).about(
         "The nodes encrypt their connections with the certificates of `tls-cert-file`, which must be valid for clients \
-         and for servers. Without it, a node that does not lead refuses clients with TLS.",
+         and for servers. Without it, followers reject TLS clients.",
     ),
     // `leadership.rs` reads the values of these three.
     int("cluster-election-timeout", "1000", ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX)
         .immutable()
         .effect(|_, _| ())
         .about(
-            "Milliseconds without a message of the leader before the other nodes replace it. If its process has ended, \
-             they do so at once. Give all nodes the same value. Only in holdfast.",
+            "The Raft election timeout: how many milliseconds the other nodes wait for a silent leader before they \
+             elect a new one. If the leader's process has crashed, they do so immediately. Give all nodes the same \
+             value. Only in holdfast.",
         ),
     one_of("cluster-move-leader", "yes", &["yes", "disk-only", "no"])
         .replicated()
         .needs_level(4)
         .effect(|_, _| ())
         .about(
-            "Whether the leader hands over to a [better node](../operating/placement.md#which-node-leads) by itself; \
-         `disk-only`: only if its disk is full or hangs. Only in holdfast.",
+            "Whether the leader automatically hands over to a [better \
+             node](../operating/placement.md#which-node-leads); `disk-only`: only if its disk is full or hangs. Only \
+             in holdfast.",
         ),
     int("replica-priority", "100", 0, I32).alias("slave-priority").effect(|_, _| ()).about(
         "A cluster prefers the node with the lowest value as its leader. A node with 0 stays the leader only while no \
@@ -443,17 +457,16 @@ const CLUSTER: &[Row] = &[
     ),
     // `transition.rs` reads the values of these three.
     text("masterauth-alternate", "").sensitive().immutable().effect(|_, _| ()).about(
-        "The node also accepts this secret, while you change `masterauth`; `nopass` stands for nodes without a secret. \
-         Only in holdfast.",
+        "A second secret that the node accepts while you rotate `masterauth`; `nopass` stands for nodes without a \
+         secret. Only in holdfast.",
     ),
     yes_no("tls-cluster-optional", "no")
         .immutable()
         .effect(|_, _| ())
         .about("The node accepts other nodes with and without TLS, while you change `tls-cluster`. Only in holdfast."),
     int("cluster-feature-level-max", "-1", -1, 65535).immutable().effect(|_, _| ()).about(
-        "Keeps the cluster at this feature level, so that you can return to the old version after an upgrade; -1: no \
-         limit. A single server logs nothing of a higher level unless a client asks for it. \
-         Only in holdfast.",
+        "Keeps the cluster at this feature level, so that you can roll back an upgrade; -1: no limit. A single server \
+         writes nothing of a higher level to its journal unless a client asks for it. Only in holdfast.",
     ),
 ];
 
@@ -462,14 +475,14 @@ const LOCKS: &[Row] = &[
         .replicated()
         .effect(|s, v| s.lock_session_timeout_ms = v.int() * 1000)
         .about(
-            "The seconds after which a lock of `LOCK .. SESSION` becomes free if the machine of its client has \
-             disappeared; twice as many through a follower. A new value applies to a connection from its next `LOCK`, \
-             but on a follower only to new connections. After a restart or a change of the leader it applies to all \
-             locks, but shortens no lease. Only in holdfast.",
+            "The number of seconds until a session lock (`LOCK .. SESSION`) is released if its client's machine has \
+             disappeared. It takes twice as long if the client is connected through a follower. A new value applies to \
+             a connection from its next `LOCK`, but on a follower only to new connections. After a restart or a \
+             failover it applies to all locks, but never shortens a lease. Only in holdfast.",
         ),
     yes_no("lock-queue-durable", "yes").replicated().needs_level(2).effect(|_, _| ()).about(
-        "The order of the owners that have waited for a lock for a second survives a crash of the leader and a \
-         restart. Only in holdfast.",
+        "Waiters keep their place in the queue after a leader crash or a restart, once they have waited for one \
+         second. Only in holdfast.",
     ),
     yes_no("lock-shared-tokens", "no").replicated().needs_level(1).effect(|_, _| ()).about(
         "`LOCK` and Redisson's `RFencedLock` draw their fencing tokens from one counter. This applies to every \
@@ -483,8 +496,8 @@ const SCRIPTS: &[Row] = &[
         .replicated()
         .effect(|s, v| s.busy_reply_threshold_ms = v.int() as u64)
         .about(
-            "When a script runs for more milliseconds, other clients get `BUSY`, and `SCRIPT KILL` can stop it; 0: \
-             never.",
+            "When a script runs for longer than this many milliseconds, other clients get `BUSY`, and `SCRIPT KILL` \
+             can stop it; 0: never.",
         ),
     memory("lua-memory-limit", "536870912", 0, I64)
         .replicated()
@@ -507,8 +520,8 @@ const SCRIPTS: &[Row] = &[
         .replicated()
         .effect(|s, v| s.tracking_table_max_keys = v.int() as usize)
         .about(
-            "The keys that the server tracks for client-side caching. Above it, the server invalidates keys; 0: no \
-             limit.",
+            "The maximum number of keys that the server tracks for client-side caching. Above it, the server \
+             invalidates keys; 0: no limit.",
         ),
 ];
 
@@ -534,17 +547,17 @@ const OBSERVATION: &[Row] = &[
         .effect(set_percentiles)
         .about("The percentiles in `INFO latencystats`."),
     text("lock-names", "*lock*").replicated().effect(|s, v| s.lock_names = v.text().to_vec()).about(
-        "Patterns, separated by spaces, in any letter case. `LOCKS` shows a small key as a lock if it matches one, \
-         and it has a TTL or `SET NX` created it. For collections and a plain `SET`, `*lock*` needs `lock` as a \
-         whole word. It also covers the locks of Laravel. A pattern such as `orders:*` is also a name in \
-         `LOCKS STATS`. Only in holdfast.",
+        "Case-insensitive key patterns, separated by spaces. `LOCKS` lists a small key as a lock if it matches a \
+         pattern, and either has a TTL or was created with `SET NX`. For collections and a plain `SET`, `*lock*` \
+         matches only `lock` as a whole word. It also covers Laravel's locks. `LOCKS STATS` uses a pattern such as \
+         `orders:*` as a name. Only in holdfast.",
     ),
     int("lock-log-slower-than", "10000", -1, i64::MAX)
         .replicated()
         .effect(|s, v| s.lock_log_slower_than_ms = Some(v.int()).filter(|ms| *ms >= 0))
         .about(
-            "Holds and waits that take more milliseconds appear in the log, in `LOCKS SLOW` and in the metrics; -1: \
-             none. Only in holdfast.",
+            "Holds and waits that take longer than this many milliseconds appear in the log, in `LOCKS SLOW` and in \
+             the metrics; -1: none. Only in holdfast.",
         ),
 ];
 

@@ -8,18 +8,18 @@ use super::table::{Row, one_of, text};
 
 pub(super) const SOURCE: &[Row] = &[
     text("source-user", "").effect(|_, _| ()).about(
-        "The user that logs in to the Redis server which `REPLICAOF` names; none: `default`. It needs `PSYNC`, \
-         `REPLCONF`, `TIME` and `CLUSTER INFO`. Only in holdfast.",
+        "The user name for logging in to the source, the Redis server given to `REPLICAOF`; by default `default`. It \
+         needs permission to run `PSYNC`, `REPLCONF`, `TIME` and `CLUSTER INFO`. Only in holdfast.",
     ),
     text("source-password", "").sensitive().effect(|_, _| ()).about(
-        "The password of that user. The source never gets `masterauth`. Each node of a cluster needs these three \
-         options in its own files, because `CONFIG SET` changes only the leader. Only in holdfast.",
+        "The password of `source-user`. `masterauth` is never sent to the source. Each node of a cluster needs these \
+         three options in its own files, because `CONFIG SET` changes only the leader. Only in holdfast.",
     ),
     one_of("source-tls", "no", &["no", "yes", "any-name"]).effect(|_, _| ()).about(
         "`yes`: the connection to the source uses TLS, and its certificate must have the host of `REPLICAOF`; \
-         `any-name`: it may have any name, as in Redis. The authorities are those of `tls-ca-cert-file` and \
-         `tls-ca-cert-dir`; without both, `yes` uses those of the system. The server presents `tls-cert-file` if it \
-         has one. Only in holdfast.",
+         `any-name`: it may have any name, as in Redis. It is verified with the certificate authorities (CAs) in \
+         `tls-ca-cert-file` and `tls-ca-cert-dir`. If neither is set, `yes` uses the system's CAs. The server presents \
+         `tls-cert-file` if it has one. Only in holdfast.",
     ),
 ];
 

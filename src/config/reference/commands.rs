@@ -7,13 +7,18 @@ use crate::server_commands::FAMILIES;
 use std::collections::BTreeMap;
 
 const INTRODUCTION: &str = "\
-holdfast has the commands of Redis 7.0 that are [listed at the end](#commands-of-redis-70), and the ones below.
-`COMMAND DOCS name` describes each of them. In the syntax, `[..]` is optional, `<..>` is a group, and `|` separates
-alternatives. The Sentinel port of a cluster has its own commands, which this page does not list.";
+This page lists the [lock commands](#lock-commands) first, then the other commands that Redis 7.0 lacks, and finally the
+[supported commands of Redis 7.0](#commands-of-redis-70). A running server describes any of them with
+`COMMAND DOCS name`. In the syntax, `[..]` is optional, `<..>` is a group, and `|` separates alternatives. The Sentinel
+port of a cluster has its own commands, which are not listed here.";
 
 const WITHOUT_FEATURE: &str = "\
-On the port for clients, the group `cluster` needs [`cluster-enabled yes`](../operating/cluster-clients.md). `FAILOVER`
-works only on the Sentinel port. `REPLICAOF` and `SLAVEOF` are for a [migration](../operating/migration.md).";
+On the client port, the `cluster` commands require [`cluster-enabled yes`](../operating/cluster-clients.md). `FAILOVER`
+works only on the Sentinel port. Use `REPLICAOF` or `SLAVEOF` to [migrate from Redis](../operating/migration.md).";
+
+/// The commands that the page begins with, in this order.
+const LOCK_COMMANDS: [&str; 8] =
+    ["lock", "unlock", "mlock", "munlock", "lockcheck", "lockwatch", "lockrevoke", "locks"];
 
 #[test]
 fn page_is_current() {
@@ -23,13 +28,17 @@ fn page_is_current() {
     let mut page = Page::new("Commands", "the declarations of the commands");
     page.block(INTRODUCTION);
 
+    let added = || all().filter(|row| is_new(row) && row.subcommands.is_empty());
+    page.block("## Lock commands");
+    for command in LOCK_COMMANDS {
+        for row in added().filter(|row| parent_name(row) == command) {
+            describe(&mut page, row);
+        }
+    }
+
     page.block("## Commands that Redis 7.0 lacks");
-    for row in all().filter(|row| is_new(row) && row.subcommands.is_empty()) {
-        page.block(&format!("### {}", name(row)));
-        page.block(&format!("```text\n{}\n```", syntax(row)));
-        page.block(row.spec.summary);
-        let cost = row.spec.complexity.trim_end_matches('.');
-        page.block(&format!("ACL categories: {}. Cost: {cost}.", categories(row.spec)));
+    for row in added().filter(|row| !LOCK_COMMANDS.contains(&parent_name(row))) {
+        describe(&mut page, row);
     }
 
     page.block("## Options that Redis 7.0 lacks");
@@ -43,7 +52,7 @@ fn page_is_current() {
 
     page.block("## Feature levels");
     page.block(
-        "A cluster runs these commands only from this [feature level](../operating/upgrade.md#feature-levels) on.",
+        "In a cluster, these commands require a minimum [feature level](../operating/upgrade.md#feature-levels).",
     );
     let mut levels: BTreeMap<u16, Vec<String>> = BTreeMap::new();
     for row in all().filter(|row| row.spec.level().0 > 0) {
@@ -61,9 +70,22 @@ fn page_is_current() {
     page.assert_current("commands.md");
 }
 
+fn describe(page: &mut Page, row: &Row) {
+    page.block(&format!("### {}", name(row)));
+    page.block(&format!("```text\n{}\n```", syntax(row)));
+    page.block(row.spec.summary);
+    let cost = row.spec.complexity.trim_end_matches('.');
+    page.block(&format!("ACL categories: {}. Cost: {cost}.", categories(row.spec)));
+}
+
+/// The name without that of a subcommand.
+fn parent_name(row: &Row) -> &'static str {
+    row.full_name.split('|').next().unwrap_or_default()
+}
+
 /// Whether Redis 7.0 lacks the command. LOCKS declares the version 7.0.0, although only holdfast has it.
 fn is_new(row: &Row) -> bool {
-    is_after_7_0(row.spec.since) || row.full_name.split('|').next() == Some("locks")
+    is_after_7_0(row.spec.since) || parent_name(row) == "locks"
 }
 
 fn is_after_7_0(version: &str) -> bool {

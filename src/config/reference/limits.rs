@@ -5,8 +5,9 @@ use crate::limits::{Limit, TOPICS};
 use crate::planned_change::timeline;
 
 const INTRODUCTION: &str = "\
-These limits are fixed. Each row says what is limited, what happens at the limit, and why. The names are those in the
-code; 1 KB is 1,024 bytes. Limits that you can change, such as `maxmemory`, are [options](options.md).";
+These limits are built into holdfast. Each row says what is limited, what happens when the limit is reached, and why.
+The names are those of the constants in the source code, and 1 KB is 1,024 bytes. For limits that you can configure,
+such as `maxmemory`, see the [options](options.md).";
 
 #[test]
 fn page_is_current() {

@@ -9,33 +9,35 @@ use crate::config::table::{I32, Row};
 use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
 
 const INTRODUCTION: &str = "\
-holdfast uses the names and the file format of `redis.conf`, also `include`, `rename-command` and `user`.
-[`holdfast.conf`](../deploy/holdfast.conf) is a sample. [Variables](../operating/config.md#variables) such as
-`HOLDFAST_HTTP_PORT` override the file, and options on the [command line](#command-line) override both. Each secret can
-come [from a file](../operating/config.md#secrets), as with `requirepass-file`.
-If an option is unknown, or has a value that holdfast does not support, holdfast does not start and
-[lists all errors](../operating/config.md). A size is a number of bytes, or has a unit such as `kb`, `mb` or `gb`.
-`Ki`, `Mi` and `Gi`, as in Kubernetes, are accepted for these three.
+holdfast uses the option names and the file format of `redis.conf`, including `include`, `rename-command` and `user`.
+[`holdfast.conf`](../deploy/holdfast.conf) is a sample.
+[Environment variables](../operating/config.md#variables) such as `HOLDFAST_HTTP_PORT` override the file,
+and the [command line](#command-line) overrides both. Every secret can also be read
+[from a file](../operating/config.md#secrets), for example with `requirepass-file`.
 
-`CONFIG SET` changes a setting while the server runs, and `CONFIG REWRITE` writes the settings back to the file. The
-column `CONFIG SET` says where a change applies:";
+If an option is unknown or has an unsupported value, holdfast [lists all errors](../operating/config.md) and does not
+start. A size is a number of bytes, or a number with a unit: `kb`, `mb` or `gb`. The Kubernetes units `Ki`, `Mi` and
+`Gi` work too.
+
+`CONFIG SET` changes an option while the server is running, and `CONFIG REWRITE` saves the current values to the config
+file. In the tables below, the `CONFIG SET` column says where such a change applies:";
 
 const CHANGES: [[&str; 2]; 5] = [
-    ["no", "The setting changes only with a restart."],
-    ["all nodes", "A cluster replicates the change. It replaces the value in the config files, also after a restart."],
-    ["one node", "In a cluster, only the leader changes. Change the config file of each node, too."],
-    ["single server", "A node of a cluster refuses the change."],
-    ["protected", "As *one node*, but only if `enable-protected-configs` allows it."],
+    ["no", "Changing the option requires a restart."],
+    ["all nodes", "A cluster replicates the change. It overrides the config files, even after a restart."],
+    ["one node", "In a cluster, the change applies only to the leader, so also edit the config file of each node."],
+    ["single server", "A cluster node rejects the change."],
+    ["protected", "Like *one node*, but only if `enable-protected-configs` allows it."],
 ];
 
 const WITHOUT_EFFECT: &str = "\
-holdfast accepts these settings, so that a `redis.conf` works unchanged, and `CONFIG GET` returns them. If one differs
-from its default, the log names it at the start. `tls-ciphers` and `tls-ciphersuites` are among them: holdfast offers
-only strong ciphers.";
+holdfast accepts these options so that an existing `redis.conf` works unchanged, and `CONFIG GET` returns them. At
+startup, it logs those that differ from their defaults. `tls-ciphers` and `tls-ciphersuites` are among them, because
+holdfast offers only strong ciphers.";
 
 const OF_OTHER_VERSIONS: &str = "\
-Files and the command line may also contain these settings of other versions of Redis, and of Valkey. The log names each
-one that is given. `CONFIG GET` and `CONFIG SET` do not know them.";
+Config files and the command line may also contain the following options of Valkey and of other Redis versions. holdfast
+logs each one that it finds and ignores it. `CONFIG GET` and `CONFIG SET` do not know them.";
 
 #[test]
 fn page_is_current() {
