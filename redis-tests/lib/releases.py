@@ -7,7 +7,7 @@ from pathlib import Path
 
 from lib import ROOT
 
-# The commit of each release that can run in a cluster with this version. docs/operating/upgrade.md explains the numbers.
+# The commit of each release that can run in a cluster with this version. docs/operating/upgrade.md lists them.
 COMMITS = {"0.1.1": "3058a88", "0.1.2": "4023fad", "0.2.0": "deab6fd", "0.3.0": "d182644"}
 LAST = "0.3.0"
 # The feature level of each release, and that of this version.

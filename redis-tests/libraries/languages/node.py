@@ -28,7 +28,8 @@ def drivers(_folder, root=ROOT):
 
 def own_tests(_folder):
     tests = shutil.copytree(SOURCES / "node" / "test", packages.node_project() / "test", dirs_exist_ok=True)
-    return ["env", f"NODE_PATH={packages.npm(**TOOLS)}/node_modules", f"HOLDFAST_MANUAL={ROOT}/docs/guides/libraries/node.md",
+    return ["env", f"NODE_PATH={packages.npm(**TOOLS)}/node_modules",
+            f"HOLDFAST_MANUAL={ROOT}/docs/guides/libraries/node.md",
             "node", "--test", "--test-reporter=spec", *tests.glob("*.test.mjs")]
 
 
