@@ -1,7 +1,8 @@
 # Alert rules for locks, the cluster and its resources. Add this file to `rule_files` in prometheus.yml. The rules
 # HoldfastDown and HoldfastAllDown expect the `job_name` holdfast.
 #
-# Some locks are held for long on purpose, for example by an elected leader. Exclude their keys in the first two rules:
+# Some locks, such as those for leader election, are meant to be held for a long time. Exclude their keys from the first
+# two rules:
 # holdfast_slow_lock_seconds{what="hold", key!~"leader:.*"}
 groups:
   - name: holdfast
@@ -14,7 +15,8 @@ groups:
           summary: '{{ $labels.key }} has been held for {{ humanizeDuration $value }} by {{ $labels.owner }}'
           description: >-
             Client {{ $labels.client }} holds the lock {{ $labels.key }} (database {{ $labels.db }} of
-            {{ $labels.instance }}). Check whether this client still works.
+            {{ $labels.instance }}). Check whether this client hangs. `holdfast locks KEY` shows who is waiting, and
+            `holdfast unlock KEY --revoke` revokes a lease.
 
       - alert: LockWaitedTooLong
         expr: holdfast_slow_lock_seconds{what="wait"} > 30
@@ -28,7 +30,7 @@ groups:
             {{ with first . }}Owner {{ .Labels.owner }}, client {{ .Labels.client }}, has held the lock for
             {{ humanizeDuration .Value }}.{{ end }}
             {{- else -}}
-            No owner has held the lock for long: many owners use it in turn.
+            No single owner has held the lock for long, so many owners are competing for it.
             {{- end }}
 
       - alert: LockCallersGiveUp
@@ -43,8 +45,8 @@ groups:
         annotations:
           summary: '{{ printf "%.0f" $value }} callers gave up waiting for {{ $labels.name }} in five minutes'
           description: >-
-            That is more than 5 % of its callers. The dashboard of holdfast and `holdfast locks --stats` show the
-            busiest key, since when its holds take longer, and who held it longest.
+            That is more than 5% of its callers. `holdfast locks --stats` shows the hottest key. The holdfast dashboard
+            also shows when the problem began, and who held the lock longest.
 
       - alert: LockLeasesExpired
         expr: increase(holdfast_lock_leases_expired_total[5m]) > 0
@@ -53,8 +55,8 @@ groups:
         annotations:
           summary: '{{ humanize $value }} locks expired on {{ $labels.instance }} while they were held'
           description: >-
-            Their clients crashed, paused, or work for longer than their lease. Another client may have got the lock
-            while the first one was still working. The log of holdfast names the locks and their clients.
+            Their holders crashed, paused, or worked for longer than the lease, so another client may have taken the
+            lock while the first was still working. The server's log names the locks and their clients.
 
   - name: holdfast-cluster
     rules:
@@ -73,8 +75,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No server of holdfast returns metrics
-          description: Probably no client can take or renew a lock.
+          summary: No holdfast server returns metrics
+          description: Clients probably cannot take or renew locks. Check the servers with `holdfast status`.
 
       - alert: HoldfastNodeUnreachable
         expr: count by (job, peer, id) (holdfast_peer_reachable == 0)
@@ -82,9 +84,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Node {{ $labels.peer }} is unreachable for {{ $value }} of the other nodes'
+          summary: 'Node {{ $labels.peer }} cannot be reached by {{ $value }} of the other nodes'
           description: >-
-            The cluster survives fewer failures. Start the node, or replace it. Stop no other node meanwhile.
+            The cluster can survive one failure less. Start or replace the node, and do not stop another node until it
+            is back.
 
       - alert: HoldfastNoMajority
         expr: holdfast_voters_reachable <= holdfast_voters / 2 and holdfast_voters > 0
@@ -93,7 +96,9 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} reaches no majority: only {{ $value }} of the voters, itself included'
-          description: Start the missing nodes, or repair the network. `holdfast status` lists them.
+          description: >-
+            Without a quorum, its clients cannot use locks. Start the nodes that `holdfast status` lists as unreachable,
+            or repair the network.
 
       - alert: HoldfastNoLeader
         expr: holdfast_has_leader == 0
@@ -103,8 +108,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has no leader'
           description: >-
-            Its clients can neither take nor renew locks. If it reaches a majority, check the disks and the logs of
-            the nodes.
+            Its clients cannot take or renew locks. Run `holdfast status`. If a majority of the nodes is reachable,
+            check their disks and logs.
 
       - alert: HoldfastLeaderChangesOften
         # A rolling restart of five nodes can cause five changes.
@@ -113,7 +118,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} has seen {{ $value }} changes of the leader in 15 minutes'
-          description: Check for slow disks, large writes, and an overloaded machine or network.
+          description: Frequent failovers point to slow disks, large writes, or an overloaded machine or network.
 
       - alert: HoldfastSlowDisk
         expr: holdfast_node_sync_seconds > 0.1
@@ -121,9 +126,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'A sync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}'
+          summary: 'An fsync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}'
           description: >-
-            Each lock takes that long if a majority needs this disk. Check its limits, and which other programs use it.
+            If the quorum depends on this node, every lock takes at least that long. Check the I/O limits of its disk,
+            and whether other programs are using it.
 
       - alert: HoldfastNodeLags
         expr: holdfast_peer_lag_entries > 1000 and holdfast_peer_reachable == 1
@@ -131,8 +137,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Node {{ $labels.peer }} lacks {{ $value }} entries of the leader'
-          description: It cannot replace another node until it has caught up. Check whether its disk is slow or full.
+          summary: 'Node {{ $labels.peer }} is {{ $value }} entries behind the leader'
+          description: Do not stop another node until it has caught up. Check whether its disk is slow or full.
 
   - name: holdfast-resources
     rules:
@@ -143,7 +149,9 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} is short of {{ $labels.resource }}'
-          description: A leader or a single server then refuses new locks. Raise maxmemory, add space, or delete keys.
+          description: >-
+            If it is the leader or a single server, it refuses new locks. Raise maxmemory, add disk space, or delete
+            keys.
 
       - alert: HoldfastMemoryNearlyFull
         expr: holdfast_memory_used_bytes / (holdfast_memory_max_bytes > 0) > 0.9
@@ -152,7 +160,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} uses {{ humanizePercentage $value }} of maxmemory'
-          description: Above maxmemory, holdfast refuses new locks.
+          description: Above maxmemory, holdfast refuses new locks. Raise the limit, or delete keys.
 
       - alert: HoldfastClientsNearLimit
         expr: holdfast_clients / holdfast_clients_max > 0.9
@@ -160,7 +168,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has {{ humanizePercentage $value }} of maxclients'
+          summary: '{{ $labels.instance }} uses {{ humanizePercentage $value }} of maxclients'
           description: At maxclients, holdfast refuses new connections. Check that clients close their connections.
 
       - alert: HoldfastCertificateExpiresSoon
@@ -169,7 +177,9 @@ groups:
           severity: warning
         annotations:
           summary: 'The certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}'
-          description: Replace it, or its authority if that expires first. Otherwise new TLS connections will fail.
+          description: >-
+            New TLS connections will fail after that. Renew the certificate, or that of its certificate authority (CA)
+            if that one expires first.
 
       - alert: HoldfastCertificateExpired
         expr: (holdfast_certificate_expiry_timestamp_seconds > 0) <= time()
@@ -177,4 +187,4 @@ groups:
           severity: critical
         annotations:
           summary: 'The certificate of {{ $labels.instance }} has expired'
-          description: New TLS connections fail, also those between nodes. Replace it before you restart a node.
+          description: New TLS connections fail, including those between nodes. Renew it before you restart a node.
