@@ -26,7 +26,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@v8
         with: { name: dist, path: dist }
-      - run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --draft --notes "See docs/operating/upgrade.md."
+      - run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --draft --notes "See docs/changelog.md."
         env:
           GH_TOKEN: ${{ github.token }}
   # A registry has no drafts, so this waits until somebody has published the draft.

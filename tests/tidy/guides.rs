@@ -3,6 +3,7 @@
 use crate::Rule;
 use crate::source::{File, Tree};
 
+const INDEX: &str = "docs/README.md";
 const GUARANTEES: &str = "docs/concepts/guarantees.md";
 
 pub(crate) const RULES: &[Rule] = &[
@@ -22,11 +23,11 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     },
     Rule {
-        name: "The README links to each page of the manual",
-        why: "its table is the only list of the pages",
+        name: "docs/README.md lists each page of the manual",
+        why: "it is the only list of the pages, and the site takes its navigation from it",
         check: unlisted_pages,
-        bad: &[&[("README.md", "[a](docs/a.md)"), ("docs/a.md", "[b](b/c.md)"), ("docs/b/c.md", "")]],
-        good: &[&[("README.md", "[a](docs/a.md#one)"), ("docs/a.md", "# One"), ("docs/a.png", "")]],
+        bad: &[&[(INDEX, "- [a](a.md)"), ("docs/a.md", "[b](b/c.md)"), ("docs/b/c.md", "")]],
+        good: &[&[(INDEX, "- [a](a.md)"), ("docs/a.md", "# One"), ("docs/a.png", "")]],
     },
     Rule {
         name: "The tests and suites that the page of guarantees names exist",
@@ -61,11 +62,10 @@ fn broken_links(tree: &Tree) -> Vec<String> {
 }
 
 fn unlisted_pages(tree: &Tree) -> Vec<String> {
-    let links = tree.file("README.md").into_iter().flat_map(relative_links);
-    let listed: Vec<&str> = links.filter_map(|link| link.split('#').next()).collect();
-    let pages =
-        tree.files.iter().map(|file| &*file.path).filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
-    pages.filter(|page| !listed.contains(page)).map(str::to_owned).collect()
+    let links = tree.file(INDEX).into_iter().flat_map(relative_links);
+    let listed: Vec<String> = links.map(|link| resolve(INDEX, link)).collect();
+    let pages = tree.files.iter().map(|file| &file.path).filter(|path| path.starts_with("docs/") && *path != INDEX);
+    pages.filter(|page| page.ends_with(".md") && !listed.contains(page)).cloned().collect()
 }
 
 fn missing_tests(tree: &Tree) -> Vec<String> {
