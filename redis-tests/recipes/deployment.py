@@ -38,8 +38,8 @@ def install(client):
     """Returns a directory with all recipes, and that of the programs of their Python environment."""
     folder = client.folder("shop")
     shutil.copytree(Path(__file__).with_name("shop"), folder, dirs_exist_ok=True)
-    for path in ("locks/recipes.md", "libraries/python.md", "libraries/node.md"):
-        page = (ROOT / "docs" / path).read_text()
+    for path in ("recipes.md", "libraries/python.md", "libraries/node.md"):
+        page = (ROOT / "docs" / "guides" / path).read_text()
         for name, code in re.findall(r'(?ms)^```\w+ title="(.+?)"\n(.*?)^```$', page):
             (folder / name).write_text(code)
     client.fetch(["npm", "install", "--prefix", folder, "--prefer-offline", "--no-audit", "--no-fund", "express@5.3.0",
