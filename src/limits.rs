@@ -78,7 +78,7 @@ limits! {
         /// next one. Later it starts at the end.
         const LOCK_PLACE_KEPT_MS: i64 = 1000;
         /// An owner that waits with `QUEUE` has this time to repeat its request when its turn comes. Then all places of
-        /// its channel are suspended, so that a frozen process delays the others only once.
+        /// its channel are suspended, so that a process that hangs delays the others only once.
         const LOCK_TURN_MS: i64 = 1000;
         /// The channel of `QUEUE`. A longer one gets an error, because each place stores it.
         const QUEUE_CHANNEL_BYTES_MAX: usize = 256;
@@ -127,22 +127,23 @@ limits! {
         const LOCK_OWNERS_MAX: usize = 1000;
         /// The option `COUNT` of `LOCKS`. A greater one gets an error, because other clients wait for the reply.
         const LOCKS_COUNT_MAX: i64 = 500;
-        /// The holds, the waits, and the entries that have ended, which `LOCKS SLOW` keeps. It omits the others, so
-        /// that its memory is bounded.
+        /// The number of current holds, current waits and finished entries that `LOCKS SLOW` keeps. It omits the
+        /// others, so that its memory is bounded.
         const SLOW_LOCKS_MAX: usize = 128;
         /// The owners that failed to take a lock, and the disconnected clients, that `LOCKS` remembers. It does not
         /// show further waiters, and forgets the oldest clients, because they count for `maxmemory`.
         const REMEMBERED_CLIENTS_MAX: usize = 10_000;
         /// The names of these owners and their keys together. `LOCKS` does not show further waiters.
         const REMEMBERED_OWNER_BYTES_MAX: usize = 16 * MB;
-        /// The holds whose clients a leader passes on in a planned change, apart from session locks. Those with waiters
-        /// come first. Others get their client with the next renewal, because all requests wait for the change.
+        /// The holds whose clients a leader passes on in a planned failover, apart from session locks. Those with
+        /// waiters come first. The clients of the others are unknown until their next renewal. The number is limited
+        /// because all requests wait during the failover.
         const HANDED_HOLDS_MAX: usize = 25_000;
         /// The keys of these holds together.
         const HANDED_HOLD_BYTES_MAX: usize = 2 * MB;
         /// The keys among which the leader searches for these holds.
         const HANDOVER_SEARCHED_KEYS_MAX: usize = 500_000;
-        /// The deadlocks that last, and the refused ones, which `LOCKS DEADLOCKS` keeps. It omits the others, so that
+        /// The number of unresolved and of refused deadlocks that `LOCKS DEADLOCKS` keeps. It omits the others, so that
         /// its memory is bounded.
         const DEADLOCKS_MAX: usize = 100;
         /// `LOCKS DEADLOCKS` lists a deadlock for this time after a request got the error. Later it is only in the log.
@@ -153,8 +154,9 @@ limits! {
         /// An owner that polls for a lock stops counting as a waiter after this time without an attempt, because it has
         /// probably given up.
         const POLLING_WAITER_MS_MAX: i64 = 1000;
-        /// A string that `SET NX` created counts as a lock under any name after so many failed attempts of others, each
-        /// within that time of the one before. Fewer attempts are probably duplicates, which the key exists to refuse.
+        /// A string that `SET NX` created counts as a lock under any name after this many failed attempts by other
+        /// clients, each within `POLLING_WAITER_MS_MAX` of the previous one. Fewer attempts are probably duplicates,
+        /// which the key exists to refuse.
         const CONTENDED_REFUSALS_MIN: usize = 3;
         /// The holds of each of the five classes of `LOCKS HISTORY`. At the limit it forgets the older half of that
         /// class, because they count for `maxmemory`.
@@ -187,8 +189,8 @@ limits! {
         /// The requests of one client that have not run yet, for example during `CLIENT PAUSE`. The client is
         /// disconnected. The longest valid request fits.
         const LOGIN_INPUT_BYTES_MAX: usize = 16 * LOGIN_ARGUMENT_BYTES_MAX;
-        /// The same for all such clients together, which could otherwise take more than a gigabyte. Above it, the next
-        /// limit applies to each of them.
+        /// The pending requests of all clients that have not logged in, which could otherwise take more than a
+        /// gigabyte. Above it, `LOGIN_REDUCED_INPUT_BYTES_MAX` applies to each of them.
         const LOGIN_TOTAL_INPUT_BYTES_MAX: usize = 64 * LOGIN_INPUT_BYTES_MAX;
         /// The requests of one client while that total is exceeded. The client is disconnected. A usual login fits.
         const LOGIN_REDUCED_INPUT_BYTES_MAX: usize = LOGIN_ARGUMENT_BYTES_MAX / 2;
@@ -218,8 +220,8 @@ limits! {
         const TLS_INTERMEDIATES_MAX: usize = 4;
         /// A file with certificates or a key. The server refuses a larger one, because all clients wait while it reads.
         const TLS_FILE_BYTES_MAX: u64 = 16 * MB as u64;
-        /// The validity that the certificate of the server has left. With less, the log, the page and `holdfast status`
-        /// warn, so that there is time to replace it.
+        /// The remaining validity of the server's certificate, in days. With less, the log, the dashboard and `holdfast
+        /// status` warn, so that there is time to replace it.
         const TLS_VALID_DAYS_MIN: i64 = 14;
     }
 
@@ -274,7 +276,7 @@ limits! {
         /// The client is disconnected, because messages arrive whether or not it reads.
         const UNREAD_MESSAGE_BYTES_MAX: u64 = STRING_BYTES_MAX as u64;
         /// The messages of one command, script or transaction for all receivers together, because each receiver gets a
-        /// copy. Above it, the next limit applies.
+        /// copy. Above it, `EXCESS_MESSAGE_BYTES_MAX` applies.
         const COMMAND_MESSAGE_BYTES_MAX: usize = STRING_BYTES_MAX;
         /// What each receiver may still get after that, so that the messages of others do not cost it its connection.
         /// A client that would get more is disconnected.
@@ -338,9 +340,9 @@ limits! {
     }
 
     "Above maxmemory and on a full disk" {
-        /// The distance between the levels of memory: `tight` begins at `maxmemory`, and `critical` and `exhausted`
-        /// each this much higher. A script that has begun to write may exceed `maxmemory`, but a loop must not fill the
-        /// memory of the machine.
+        /// The step between the levels of memory pressure: `tight` begins at `maxmemory`, and `critical` and
+        /// `exhausted` each this much higher. A script that has begun to write may exceed `maxmemory`, but a loop must
+        /// not fill the memory of the machine.
         const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
         /// `maxmemory` should be this much below three quarters of the memory limit of a container or service. If it
         /// reaches the limit, the server uses that value instead, but at least a quarter of the limit.
@@ -381,8 +383,8 @@ limits! {
         /// fill the memory.
         #[in_unit_tests(8 * MB)]
         const JOURNAL_QUEUE_BYTES_MAX: usize = 256 * MB;
-        /// The log of a node of a cluster, unless its snapshot is larger. Above it, the node compacts the log whatever
-        /// its settings, because it reads the log again after each loss of the leadership.
+        /// The size of a cluster node's journal, unless its snapshot is larger. Above it, the node compacts the journal
+        /// regardless of its options, because it rereads the journal whenever it loses the leadership.
         const CLUSTER_LOG_BYTES_MAX: u64 = 256 * MB as u64;
         /// The changes that a follower has stored but not applied. Above it, the follower takes no more, because it can
         /// be slower than its leader for any length of time.
@@ -390,9 +392,10 @@ limits! {
     }
 
     "Cluster" {
-        /// The setting `cluster-election-timeout`. With less, a busy machine would cause elections.
+        /// The lowest `cluster-election-timeout`. With less, a busy machine would cause elections.
         const ELECTION_TIMEOUT_MS_MIN: i64 = 200;
-        /// The same setting. With more, a planned change that fails would hold requests for too long.
+        /// The highest `cluster-election-timeout`. With more, a planned failover that fails would delay requests for
+        /// too long.
         const ELECTION_TIMEOUT_MS_MAX: i64 = 5000;
         /// A request waits at least this long for a leader. Then it gets `READONLY`, and the connection closes. If the
         /// leader has just failed, the request waits for the election: 1.5 times `cluster-election-timeout` and 300 ms.
@@ -408,7 +411,8 @@ limits! {
         /// The option `TIMEOUT` of `FAILOVER`. A greater one gets an error, because the node that has passed the
         /// command to the leader waits for a limited time.
         const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(60);
-        /// `CLUSTER MEET` and `CLUSTER FORGET` wait this long until a majority has the change. Then they get an error.
+        /// Adding or removing a member (`holdfast members`, which sends `CLUSTER MEET` and `CLUSTER FORGET`) fails if a
+        /// quorum has not stored the change within this time.
         const MEMBER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
         /// A node waits this long for the leader's reply to one of these commands. Then the command gets an error.
         const CLUSTER_OPERATION_TIMEOUT: Duration = FAILOVER_TIMEOUT_MAX.saturating_mul(2);
@@ -432,10 +436,11 @@ limits! {
     }
 
     "holdfast agent" {
-        /// The unconfirmed replies that the servers keep for one connection. If a fault loses more, and one of these
-        /// requests or a later one has written, the agent closes the connection.
+        /// The receipts (replies that the agent has not confirmed yet) that the servers keep for one connection. If a
+        /// failure loses more, and one of these requests or a later one has written, the agent closes the connection.
         const RECEIPT_BYTES_MAX: usize = 64 * KB;
-        /// The same before the login, and while the disk is too full for new data, so that releases still fit.
+        /// Replaces `RECEIPT_BYTES_MAX` before a client has logged in, and while the disk is too full for new data, so
+        /// that releases still fit.
         const RECEIPT_REDUCED_BYTES_MAX: usize = 256;
         /// The servers keep the receipts of a connection for at least this time after its last write.
         const RECEIPT_KEPT_MS: i64 = 60_000;
@@ -444,30 +449,31 @@ limits! {
         /// The receipts of all connections also take at most `maxmemory` divided by this.
         const RECEIPTS_MAXMEMORY_DIVISOR: usize = 16;
         /// The requests that restore a connection: about 50 bytes and the name for each channel and session lock. With
-        /// more, the connection closes after a fault.
+        /// more, the connection closes after a failure.
         const AGENT_STATE_BYTES_MAX: usize = RECEIPT_BYTES_MAX / 2;
-        /// The leader remembers up to so many connections that it has closed on purpose, so that no agent continues
+        /// The leader remembers up to this many connections that it has closed on purpose, so that no agent continues
         /// them.
         const DISMISSED_LINKS_MAX: usize = 1 << 16;
-        /// The agent sends so many requests of a connection without their replies. Further ones wait.
+        /// The number of requests per connection that can be in flight. Further ones wait.
         const AGENT_OPEN_REQUESTS_MAX: usize = 1024;
         /// Further requests also wait once those without a reply have this size.
         const AGENT_OPEN_REQUEST_BYTES_MAX: usize = MB;
         /// The input of a connection that waits in the agent. A longer request closes the connection.
         const AGENT_INPUT_BYTES_MAX: usize = 1024 * MB;
-        /// The agent passes a longer reply on in parts. A fault before the last part closes the connection.
+        /// The agent passes a longer reply on in parts. A failure before the last part closes the connection.
         const AGENT_WHOLE_REPLY_BYTES_MAX: usize = MB;
-        /// The requests of a new client that has closed its sending side wait so long for a leader. It may have given
-        /// them up.
+        /// The requests of a new client that has closed its sending side wait only this long for a leader, because the
+        /// client may have given up on them.
         const AGENT_HALF_CLOSED_MS: i64 = 500;
-        /// The agent leaves a node that is silent for this time while another node answers.
+        /// The agent switches to another node if its current node has not responded for this long and the other one
+        /// responds.
         const AGENT_SILENCE_MS: i64 = 300;
     }
 
     "Following a Redis server" {
         /// The time to connect to the source of `REPLICAOF`, and for each step of the TLS handshake.
         const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-        /// The server connects again if the source sends nothing for so long. Redis sends `PING` each 10 seconds.
+        /// The server reconnects if the source sends nothing for this long. Redis sends `PING` every 10 seconds.
         const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
         /// The pause after a connection to the source has failed.
         const SOURCE_RETRY: Duration = Duration::from_secs(1);
@@ -495,7 +501,8 @@ limits! {
         /// The time in which a server must answer `holdfast lock` or `holdfast status`, which otherwise exits with 69.
         /// It is longer than an election. An owner that is already in the queue waits longer by `--ttl`.
         const CLI_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
-        /// The same for `holdfast locks`, whose request makes the server read all keys, and for `unlock` and `backup`.
+        /// The timeout for `holdfast locks`, whose request makes the server read all keys, and for `unlock` and
+        /// `backup`.
         const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);
         /// How long a subcommand waits for its other URLs, to check that all belong to one cluster.
         const CLI_SURVEY_TIME: Duration = Duration::from_secs(2);
@@ -533,7 +540,7 @@ limits! {
         /// The log lines that wait for a slow disk or reader. Further lines are omitted, so that clients do not wait.
         /// The log says later how many are missing.
         const LOG_QUEUE_BYTES_MAX: usize = 64 * KB;
-        /// The same for errors, which may explain a crash.
+        /// The size of that queue for error messages, which is larger because they may explain a crash.
         const LOG_ERROR_QUEUE_BYTES_MAX: usize = 16 * LOG_QUEUE_BYTES_MAX;
     }
 }

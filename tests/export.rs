@@ -20,7 +20,7 @@ fn export_reads_the_log_only_with_appendonly() {
     drop(server);
     let (done, output) = export(&dir, "out", &[]);
     assert!(
-        !done && output.contains("appendonlydir holds a log, which is read with --appendonly yes only"),
+        !done && output.contains("appendonlydir holds a journal, which is read with --appendonly yes only"),
         "{output}"
     );
     let (done, output) = export(&dir, "out", &["--appendonly", "yes"]);

@@ -126,7 +126,7 @@ fn shutdown_that_discards_locks_is_logged() {
 
 #[test]
 fn replies_that_do_not_wait_for_the_disk_are_logged() {
-    let warning = "`appendfsync always` prevents that";
+    let warning = "Set `appendfsync always` to prevent that";
     let weak = ["--appendonly", "yes", "--appendfsync", "everysec"];
     assert!(log_of_a_lock("everysec", &weak).contains(warning));
     assert!(!log_of_a_lock("always", &weak[..2]).contains(warning));

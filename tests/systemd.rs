@@ -39,7 +39,7 @@ impl Manager {
 fn first_node_is_ready_before_the_founding_but_not_without_a_majority() {
     let mut cluster = Cluster::new("systemd-majority", Vec::new());
     let manager = Manager::start(&mut cluster);
-    assert_eq!(manager.next(), "READY=1\nSTATUS=Waiting for the other nodes to found the cluster");
+    assert_eq!(manager.next(), "READY=1\nSTATUS=Waiting for the other nodes to bootstrap the cluster");
     (1..3).for_each(|node| cluster.start_node(node));
     manager.wait_until_caught_up();
     // Node 1 must belong to the cluster before it is killed.

@@ -32,7 +32,7 @@ def wrong_usage_is_explained(server, agent):
         (["--listen", f"0.0.0.0:{agent.port}", *url], 64, "--allow-remote-clients"),
         (["--listen", "6379", *url], 64, "such as 127.0.0.1:6379"),
         ([*free, "--url", f"redis://:hidden@{server.address}"], 64, "has no user"),
-        ([*free, "--url", free[1]], 64, "name the nodes"),
+        ([*free, "--url", free[1]], 64, "set --url to the addresses of the nodes"),
         ([*free, *url, "--request-timeout", "11"], 64, "at most --connection-timeout"),
         (["--listen", agent.address, *url], 69, "cannot listen"),
     ]:

@@ -397,7 +397,7 @@ def the_page_names_the_redis_that_the_server_follows(browser):
     with open_page(browser) as window:
         port = free_port()
         window.ask("REPLICAOF", "127.0.0.1", port)
-        window.sees(f"follows the Redis at 127.0.0.1:{port}, and refuses all locks")
+        window.sees(f"is replicating from the Redis server at 127.0.0.1:{port}, and refuses all locks")
         window.assert_readable("following")
 
 
@@ -424,7 +424,7 @@ def a_lease_is_revoked_and_its_holder_is_told_before_the_next_one_enters(browser
         assert "We recommend Revoke." in window.ask_to_release("orders:42")
         window.assert_readable("revoke")
         window.answer("Revoke")
-        window.sees("Revoked orders:42. The next owner can enter in")
+        window.sees("Revoked orders:42. The next owner can get the lock in")
         assert held.lost.wait(LIMIT_MS / 1000)
         window.row("orders:42").filter(has_text="shipping").wait_for()
         window.select("History")
@@ -440,8 +440,8 @@ def the_question_offers_no_revocation_where_it_cannot_help(browser):
         window.ask_to_release("orders:42")
         window.answer("Revoke")
         window.row("orders:42").filter(has_text="… restock (revoked)").wait_for()
-        for key, advice in (("lock:backup", "is not told, so stop it first"), ("report", "is not told, so stop it first"),
-                            ("orders:42", "already revoked")):
+        for key, advice in (("lock:backup", "is not notified, so stop it first"),
+                            ("report", "is not notified, so stop it first"), ("orders:42", "already revoked")):
             question = window.ask_to_release(key)
             assert advice in question and "Revoke" not in question, question
             window.answer("Cancel")
@@ -475,7 +475,7 @@ def replay_incident(browser, name, shop):
         details.get_by_role("button", name="stock:7").click()
         window.row("stock:7").filter(has_text="worker-1").get_by_role("button", name="Release").wait_for()
         window.page.go_back()
-        details.get_by_role("button", name="Whole history").click()
+        details.get_by_role("button", name="Full history").click()
         window.row("stock:7").filter(has_text="released").first.wait_for()
 
 
@@ -593,7 +593,7 @@ def the_page_goes_on_after_a_restart(browser):
         window.lock("orders:42", "worker-1")
         window.sees("orders:42")
         window.server.kill()
-        window.sees("Not up to date. The server does not answer.")
+        window.sees("Not up to date. The server is not responding.")
         window.picture("restart")
         assert window.row("orders:42").is_visible(), "the page still shows what it knew"
         window.server.start()

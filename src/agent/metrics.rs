@@ -57,19 +57,31 @@ impl Metrics {
         // A series that begins at 1 shows no increase.
         REASONS.iter().for_each(|(_, label, _)| drop(self.closed.get_or_create(&[("reason", label)])));
         let mut registry = Registry::with_prefix("holdfast_agent");
-        registry.register("has_leader", "Whether a leader answers", ConstGauge::new(i64::from(has_leader)));
-        registry.register("connections", "Open connections of clients", self.connections.clone());
+        registry.register(
+            "has_leader",
+            "1 if the agent can reach a leader, otherwise 0",
+            ConstGauge::new(i64::from(has_leader)),
+        );
+        registry.register("connections", "Open client connections", self.connections.clone());
         let unprotected = self.unprotected_connections.clone();
-        registry.register("unprotected_connections", "Open connections that are only forwarded", unprotected);
+        registry.register(
+            "unprotected_connections",
+            "Open connections that are only forwarded, and would not survive a node failure",
+            unprotected,
+        );
         for (name, help, counter) in [
-            ("leader_changes", "Changes of the leader", &self.leader_changes),
-            ("replies", "Requests that have got their reply", &self.replies),
-            ("replies_from_receipts", "Replies that a fault had lost", &self.replies_from_receipts),
-            ("repeated_requests", "Requests that had not run, and were sent again", &self.repeated_requests),
+            ("leader_changes", "Leader changes seen by the agent", &self.leader_changes),
+            ("replies", "Requests that received a reply", &self.replies),
+            (
+                "replies_from_receipts",
+                "Replies that were lost in a failure and then recovered",
+                &self.replies_from_receipts,
+            ),
+            ("repeated_requests", "Requests that were retried because they had not run", &self.repeated_requests),
         ] {
             registry.register(name, help, counter.clone());
         }
-        registry.register("closed_connections", "Connections of clients that have closed", self.closed.clone());
+        registry.register("closed_connections", "Closed client connections", self.closed.clone());
         let mut out = String::new();
         text::encode(&mut out, &registry).expect("a string takes all text");
         out

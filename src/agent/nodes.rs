@@ -180,7 +180,7 @@ impl Table {
             if fails && !members.iter().any(is_same) && !std::mem::replace(is_logged_stranger, true) {
                 let names: Vec<_> = members.iter().map(|member| member.socket.to_string()).collect();
                 tracing::warn!(
-                    "{} does not serve, and is no member. Give --url the members: {}",
+                    "{} does not serve, and is no member. Set --url to the current members: {}",
                     route.socket,
                     names.join(", ")
                 );
@@ -191,9 +191,10 @@ impl Table {
     fn log_protection(&mut self, only_forwards: bool) {
         match (std::mem::replace(&mut self.only_forwards, only_forwards), only_forwards) {
             (false, true) => tracing::warn!(
-                "The servers are below feature level 3, so the agent only forwards: a fault closes the connections"
+                "The servers are below feature level 3, so the agent only forwards: a node failure closes client \
+                 connections"
             ),
-            (true, false) => tracing::info!("The servers have feature level 3: new connections outlast faults"),
+            (true, false) => tracing::info!("The servers have feature level 3: new connections survive node failures"),
             _ => {}
         }
     }

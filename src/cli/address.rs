@@ -40,7 +40,7 @@ impl Address {
         let with_login = rest.rsplit_once('@').filter(|_| !is_path);
         let (login, rest) = with_login.unwrap_or(("", rest));
         if rest.split_once('?').is_some_and(|(_, query)| query.contains('=')) {
-            return Err("it takes no options after `?`: TLS is rediss://, and the database is /DB");
+            return Err("options after `?` are not supported: use rediss:// for TLS, and /DB for the database");
         }
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());

@@ -68,12 +68,13 @@ pub(super) async fn run(arguments: AgentArguments) -> Result<Outcome, Outcome> {
     let (addresses, tls) = Client::new(&servers)?.into_parts();
     let has_login = |address: Address| address.user.is_some() || address.password.is_some() || address.db != 0;
     if servers.password_file.is_some() || servers.urls.iter().flat_map(|url| Address::parse(url)).any(has_login) {
-        return Err(Exit::Usage.because("the agent has no user, password or database: give them to the application"));
+        return Err(Exit::Usage
+            .because("the agent has no user, password or database: configure them in the application instead"));
     }
     if let Some(open) = listen.iter().find(|address| !address.is_local() && !arguments.allow_remote_clients) {
         return Err(Exit::Usage.because(format_args!(
             "other machines can reach {open}, and the servers see only the address of the agent. Listen on 127.0.0.1, \
-             or add --allow-remote-clients and give the servers a password"
+             or add --allow-remote-clients and set a password on the servers"
         )));
     }
     if request_timeout.is_zero() || request_timeout > connection_timeout {
@@ -81,7 +82,8 @@ pub(super) async fn run(arguments: AgentArguments) -> Result<Outcome, Outcome> {
     }
     let nodes: Vec<_> = addresses.into_iter().map(|address| address.socket).collect();
     if let Some(own) = nodes.iter().find(|node| listen.iter().any(|own| own.to_string() == node.to_string())) {
-        return Err(Exit::Usage.because(format_args!("{own} is the address of the agent: name the nodes with --url")));
+        return Err(Exit::Usage
+            .because(format_args!("{own} is the address of the agent: set --url to the addresses of the nodes")));
     }
     let http = arguments.http_port.filter(|port| *port != 0).map(|port| SocketAddr::new(arguments.http_bind, port));
     let options = Options {

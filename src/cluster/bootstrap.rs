@@ -10,9 +10,9 @@ use crate::limits::BOOTSTRAP_PERMISSION_TIME;
 use crate::time::Millis;
 
 /// For the log of a node that waits for the permission.
-const NOT_ALLOWED: &str = "no node that answers belongs to a cluster, and this node does not bootstrap a \
-    new one by itself, because it has `cluster-bootstrap no` or was a member before. If the cluster is new, or has \
-    lost all its files and no client holds a lock any more, run `holdfast members bootstrap`";
+const NOT_ALLOWED: &str = "no node that answers belongs to a cluster, and this node does not bootstrap a new one by \
+    itself, because it has `cluster-bootstrap no` or was a member before. If the cluster is new, or if it has lost all \
+    its data and no client still holds a lock, run `holdfast members bootstrap`";
 
 /// What a node without a cluster knows about the bootstrap.
 #[derive(Default)]

@@ -72,7 +72,7 @@ impl KnownAddresses {
 
 /// Warns of the settings that let more programs connect than a cluster needs.
 pub(super) fn warn_of_weak_checks(config: &Config) {
-    const OPEN: &str = "any program that runs at an address in `cluster-nodes` can join the cluster";
+    const OPEN: &str = "any process that runs at an address in `cluster-nodes` can join the cluster";
     match &config.cluster_secrets()[..] {
         [own, ..] if own.is_empty() => tracing::warn!("`masterauth` is not set: {OPEN}"),
         [_, other] if other.is_empty() => tracing::warn!("`masterauth-alternate` is nopass: {OPEN}"),
@@ -112,8 +112,8 @@ impl Cluster {
 
     async fn admit(&self, stream: TcpStream, ip: IpAddr, is_node: bool) -> io::Result<(PeerStream, NodeId, Purpose)> {
         if self.secrets.iter().any(Vec::is_empty) && !self.lists(ip).await {
-            let why = "no node has its address. If one has moved there, run `holdfast members add` with its new \
-                       address. With the same `masterauth` on all nodes, this is not necessary";
+            let why = "no node has its address. If a node has moved to that address, run `holdfast members add` with \
+                its new address. This is not needed if all nodes have the same `masterauth`";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         let identity = self.identity();

@@ -47,8 +47,8 @@ pub(super) fn explain(error: &io::Error, port: u16) -> String {
     let why = ConfigError::reason(error);
     match error.kind() {
         io::ErrorKind::ConnectionRefused => format!(
-            "{why}. Check that holdfast runs there with the option `cluster-nodes`, that its `bind` includes this \
-             address, and that its `cluster-port` is {port}"
+            "{why}. Check that holdfast is running there with the option `cluster-nodes`, that its `bind` includes \
+             this address, and that its `cluster-port` is {port}"
         ),
         io::ErrorKind::TimedOut => format!("{why}. Check the address, and that no firewall blocks port {port}"),
         io::ErrorKind::UnexpectedEof => {

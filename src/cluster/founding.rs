@@ -144,8 +144,8 @@ pub(super) fn decide(own: &Statement, answers: &[(NodeAddress, Answer)]) -> Deci
         let reached = statement.address(address);
         if let Some((other, _)) = nodes.insert(statement.node, (reached, statement)) {
             return Decision::Wait(format!(
-                "{other} and {address} in `cluster-nodes` lead to the same node. Name each node once. Add its cluster port \
-                 if this is not the port plus 10000: host:port@cluster-port"
+                "{other} and {address} in `cluster-nodes` lead to the same node. List each node only once. If its \
+                 cluster port is not the client port plus 10000, write host:port@cluster-port"
             ));
         }
     }
@@ -209,16 +209,16 @@ fn how_to_join(address: &NodeAddress, replaces: bool, answering: usize, members:
     };
     if answering <= members / 2 {
         text += &format!(
-            ". That needs a majority, but this node finds only {answering} of {members} members. If the others or \
-             their files are lost for good, see `holdfast help members reset`"
+            ". That needs a majority, but this node finds only {answering} of {members} members. If the other nodes or \
+             their data are permanently lost, see `holdfast help members reset`"
         );
     }
     text
 }
 
 const NOT_LISTED: &str = "no address in `cluster-nodes` leads to this node. Add its own address: host:port, or \
-                          host:port@cluster-port if the cluster port is not the port plus 10000. If its host name is \
-                          in the list already, DNS does not know its new address yet";
+    host:port@cluster-port if the cluster port is not the port plus 10000. If its host name is already listed, DNS \
+    does not resolve it to the new address yet";
 
 /// Why no cluster can be founded yet.
 fn obstacle(
@@ -244,9 +244,10 @@ fn obstacle(
         }
         [(address, node)] if node.data == EarlierData::Other => {
             return Some(format!(
-                "{address} has data, but no log of holdfast, or a log that is older than its RDB file. Start it without \
-                 `cluster-nodes`: with `--appendonly yes` if it has last used an append-only file or the log. If it has \
-                 last used only the RDB file, send `CONFIG SET appendonly yes`. Check that it has its keys, and stop it"
+                "{address} has data, but no holdfast journal, or a journal that is older than its RDB file. Start it \
+                 without `cluster-nodes`: use `--appendonly yes` if it last used an append-only file or the journal, \
+                 or send `CONFIG SET appendonly yes` if it last used only the RDB file. Then check that its keys are \
+                 there, and stop it"
             ));
         }
         _ => {}
@@ -261,7 +262,7 @@ fn obstacle(
         } else if node.found.is_empty() {
             Some(format!("{address} has not reached all nodes yet, or may not bootstrap. Its log says why"))
         } else if node.found != ids {
-            Some(format!("{address} has other nodes in `cluster-nodes`. Give all nodes the same list"))
+            Some(format!("{address} has other nodes in `cluster-nodes`. Use the same list on all nodes"))
         } else {
             None
         }
@@ -450,7 +451,10 @@ mod tests {
         assert!(with(|other| other.found.clear()).contains("has not reached all nodes yet"));
         assert!(with(|other| other.found = [3, 5, 8].into()).contains("has other nodes in `cluster-nodes`"));
         assert!(with(|other| other.databases = 4).contains("has 4 databases, and this node has 16"));
-        assert!(with(|other| other.data = EarlierData::Other).starts_with("10.0.0.9:6379@16379 has data, but no log"));
+        assert!(
+            with(|other| other.data = EarlierData::Other)
+                .starts_with("10.0.0.9:6379@16379 has data, but no holdfast journal")
+        );
         assert!(with(|other| other.node = 5).contains("lead to the same node"));
         let missing = [(address(3), Answer::Own), (address(5), Answer::Missing("it does not answer".to_owned()))];
         assert_eq!(reason(decide(&statement(3), &missing)), "10.0.0.5:6379@16379: it does not answer");

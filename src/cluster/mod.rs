@@ -238,7 +238,8 @@ impl Cluster {
             config.set_databases(membership.databases);
             if file.listed != list(&config.cluster_nodes()) {
                 tracing::warn!(
-                    "`cluster-nodes` has changed. This adds and removes no node: `holdfast members set` does"
+                    "`cluster-nodes` has changed. This does not add or remove nodes: use `holdfast members set` for \
+                     that"
                 );
             }
         }
@@ -350,7 +351,7 @@ impl Cluster {
         if self.statement.lock().membership.is_none() {
             if node_file::has_node_log(config) {
                 return Err(format!(
-                    "The log in {} belongs to a node, but {} is not the file of that node. Restore the file. Or \
+                    "The journal in {} belongs to a node, but {} is not the file of that node. Restore the file, or \
                      replace the node: {HOW_TO_REPLACE}",
                     config.log_dir().display(),
                     config.dir.join(&config.cluster.config_file).display()
@@ -376,8 +377,8 @@ impl Cluster {
         if file.has_log && !Wal::exists(&config.log_dir()) {
             let dir = config.log_dir();
             return Err(format!(
-                "The log of this node is missing in {}. Restore it: without it, the node may have forgotten its vote. Or \
-                 replace the node: {HOW_TO_REPLACE}",
+                "The journal of this node is missing in {}. Without it, the node may have forgotten its Raft vote. \
+                 Restore it, or replace the node: {HOW_TO_REPLACE}",
                 dir.display()
             ));
         }

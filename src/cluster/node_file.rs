@@ -87,8 +87,8 @@ impl NodeFile {
         match std::fs::read_to_string(&path) {
             Ok(text) => Self::read(&text, path.clone()).ok_or_else(|| {
                 format!(
-                    "{} is damaged, or belongs to another program, such as Redis. In this case choose another `dir`. \
-                     To replace the node, {HOW_TO_REPLACE}",
+                    "{} is damaged, or belongs to another program, such as Redis. If it belongs to another program, \
+                     choose another `dir`. To replace the node, {HOW_TO_REPLACE}",
                     path.display()
                 )
             }),

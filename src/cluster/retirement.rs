@@ -30,7 +30,7 @@ impl Retirement {
             Self::Removed => "This node was removed from its cluster",
             Self::LostEntries => {
                 "Entries are missing that this node had stored, probably because its files were restored from an older \
-                 copy. It must not vote with these files"
+                 copy. It is not safe for the node to vote with these files"
             }
         };
         if rejoins {

@@ -140,8 +140,8 @@ impl Config {
         }
         if self.repair {
             return Err(ConfigError::Other(
-                "A node of a cluster cannot start with --repair: the other nodes count on the records that this \
-                 removes. Empty its `dir`, start it, and run the command `holdfast members add` that it logs"
+                "A node of a cluster cannot start with --repair: the other nodes rely on the records that it would \
+                 remove. Empty its `dir`, start it, and run the command `holdfast members add` that it logs"
                     .to_owned(),
             ));
         }

@@ -35,7 +35,7 @@ impl Config {
     /// A line with the names of the variables from which settings have come. `None` if there is no such variable.
     pub fn variables_line(&self) -> Option<String> {
         let used = &self.variables.used;
-        (!used.is_empty()).then(|| format!("Settings from variables: {}", used.join(", ")))
+        (!used.is_empty()).then(|| format!("Settings from environment variables: {}", used.join(", ")))
     }
 
     /// A line for each variable that looks like a setting, but has no effect.
@@ -120,7 +120,9 @@ impl Loader<'_> {
             None => {
                 let report = &mut self.config.variables;
                 let hint = similar(name).map(|known| format!(". Did you mean {known}?")).unwrap_or_default();
-                report.warnings.push(format!("The variable {variable} is ignored: there is no such setting{hint}"));
+                report
+                    .warnings
+                    .push(format!("The environment variable {variable} is ignored: there is no such setting{hint}"));
                 if name.contains("pass") {
                     report.ignored_password = Some(variable.to_owned());
                 }

@@ -20,13 +20,13 @@ limits! {
         /// New requests wait this long until the earlier ones are committed, and as long until their replies are sent.
         /// Then the change fails, and the old leader runs the requests.
         const LAST_REPLIES_MS_MAX: i64 = 500;
-        /// The same while the successor receives the state of all connections.
+        /// The corresponding timeout while the successor receives the state of all connections.
         const EXPORT_MS_MAX: i64 = 2000;
         /// Requests wait this long for the election, or twice `cluster-election-timeout` if that is longer. A successor
         /// that is not elected gives up earlier, so this matters only if no node leads.
         const ELECTION_MS_MAX: i64 = 2000;
-        /// For this time after the announcement, the nodes keep connections open that have no leader. It grows
-        /// with the limit before.
+        /// For this time after the announcement, the nodes keep connections open that have no leader. It grows with the
+        /// wait for the election (`ELECTION_MS_MAX`).
         const RELEASE_MS_MAX: i64 = 5000;
         /// A forwarded connection closes if the old leader takes longer to return its unexecuted requests.
         const DEPARTURE_MS_MAX: i64 = 5000;
@@ -35,14 +35,16 @@ limits! {
         /// The new leader keeps the state of connections that have not arrived for this time, because a client must
         /// first read all replies of the old leader. Then these connections close.
         const HANDOVER_MS_MAX: i64 = 30_000;
-        /// The same for blocked clients. If their node has failed, they would take locks that no client gets.
+        /// The corresponding timeout for blocked clients. If their node has failed, they would take locks that no
+        /// client gets.
         const HANDOVER_BLOCKED_MS_MAX: i64 = 2000;
         /// The memory for the keys that one connection watches. With more, its next `EXEC` fails after the change.
         const HANDOVER_WATCH_BYTES_MAX: usize = 64 * 1024;
         /// The old leader delays requests from the addresses of clients that poll the Sentinel port for up to this
         /// time, so that they switch first. After three seconds Redisson would repeat a request.
         const SENTINEL_SWITCH_MS_MAX: i64 = 2300;
-        /// The same for clients that subscribe on the Sentinel port, and so get a message about the new leader.
+        /// The corresponding delay for clients that subscribe on the Sentinel port, and so get a message about the new
+        /// leader.
         const SENTINEL_MESSAGE_MS_MAX: i64 = 200;
         /// The rest of these delays after the client has sent `QUIT`. It must first move its subscriptions, because a
         /// reply can make it subscribe.
@@ -55,7 +57,7 @@ limits! {
         const SENTINEL_FIRST_POLL_MS_MAX: i64 = 3000;
     }
 
-    "The best node leads" {
+    "Automatic choice of the leader" {
         /// Another node must be better for this time before the leader hands over, unless its disk is full or hangs.
         const BETTER_NODE_MS_MIN: i64 = 10_000;
         /// A node of the same priority is better if its commits are shorter by this time, and by a third. Smaller
@@ -64,12 +66,13 @@ limits! {
         /// After a leader has tried to hand over to a better node, none does so for this time, unless its disk is full
         /// or hangs.
         const MOVE_COOLDOWN_MS: i64 = 60_000;
-        /// The same after `FAILOVER`, so that the operator can work on the old leader.
+        /// After a manual failover, the leader does not hand over by itself for this long, unless its disk is full or
+        /// hangs, so that the operator can work on the old leader.
         const FAILOVER_COOLDOWN_MS: i64 = 600_000;
     }
 
-    "A node that stops" {
-        /// A leader looks this long after SIGTERM for a successor. Then it stops without one.
+    "Graceful shutdown" {
+        /// After SIGTERM, a leader looks for a successor for up to this long. Then it stops without one.
         const STOP_TRANSFER_MS_MAX: i64 = 3000;
         /// Until this time after SIGTERM, the node waits for its connections to reach the successor.
         const STOP_MOVE_MS_MAX: i64 = 3200;

@@ -19,7 +19,9 @@ pub(super) fn found_cluster(log: &ClosedLog, node: NodeId, former: Option<NodeId
     // A majority may have had entries of which this node does not know that they are committed.
     let committed = is_former.then_some(u64::MAX);
     if log.replace_by_snapshot(committed, FIRST, ballot)? && is_former {
-        tracing::warn!("This node founds a new cluster with its data. Changes that only other nodes had are missing");
+        tracing::warn!(
+            "This node bootstraps a new cluster with its data. Changes that only other nodes had are missing"
+        );
     }
     Ok(())
 }

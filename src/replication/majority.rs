@@ -25,7 +25,7 @@ impl MajoritySpace {
         let before = self.reserve_bytes.swap(space.reserve_bytes, Ordering::Relaxed);
         if before == u64::MAX && space.reserve_bytes < u64::MAX {
             tracing::warn!(
-                "The disks of other nodes are full, so the cluster takes no new data. Locks can be released"
+                "The disks of other nodes are full, so the cluster takes no new data. Locks can still be released"
             );
         } else if before < u64::MAX && space.reserve_bytes == u64::MAX {
             tracing::warn!("Enough nodes have space for new data again");

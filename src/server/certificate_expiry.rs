@@ -37,5 +37,8 @@ pub(super) async fn repeat_warnings(shared: Arc<Shared>) {
 }
 
 fn warn(warning: &str) {
-    tracing::warn!("The TLS certificate or its authority {warning}. Replace it: TLS connections need a valid one");
+    tracing::warn!(
+        "The TLS certificate or its authority {warning}. Renew the certificate or its certificate authority (CA), \
+         because TLS connections need valid ones"
+    );
 }

@@ -46,7 +46,10 @@ pub fn config_warnings(config: &Config) -> Vec<String> {
     let alone = (config.is_cluster_enabled() && !config.is_clustered()).then(|| ALONE.to_owned());
     let timeout_s = config.lock_session_timeout_ms / 1000;
     let slow_release = (timeout_s >= LONG_SESSION_TIMEOUT_S).then(|| {
-        format!("`lock-session-timeout` is in seconds: a lost machine keeps its locks for {} minutes", timeout_s / 60)
+        format!(
+            "`lock-session-timeout` is in seconds: a machine that disappears keeps its locks for {} minutes",
+            timeout_s / 60
+        )
     });
     let no_writes = (config.requires_replicas() && !config.is_clustered()).then(|| NO_REPLICAS.to_owned());
     let password = engine::password_warning(config, FAMILIES);

@@ -75,7 +75,7 @@ fn load_data(config: &Config) -> Result<Engine, StartError> {
 fn missing_data(config: &Config) -> StartError {
     let (log, image) = (config.log_dir(), config.dir.join(&config.dbfilename));
     StartError::Other(if !config.appendonly && Wal::exists(&log) {
-        format!("{} holds a log, which is read with --appendonly yes only", log.display())
+        format!("{} holds a journal, which is read with --appendonly yes only", log.display())
     } else if config.appendonly && image.exists() {
         format!("{} is read with --appendonly no only", image.display())
     } else {

@@ -32,14 +32,15 @@ pub(in crate::cli) async fn run(arguments: MembersArguments) -> Result<Outcome, 
             return Ok(Outcome::done(json, &json!({ "bootstrapped": is_new }), text));
         }
         Some(MemberAction::Add { address }) => {
-            (add(&servers, &address).await?, "votes. Make sure that `cluster-nodes` of all nodes has its address.")
+            (add(&servers, &address).await?, "votes. Make sure that its address is in `cluster-nodes` on every node.")
         }
         Some(MemberAction::Remove { node }) => {
-            (remove(&servers, &node).await?, "was removed. Delete its address from `cluster-nodes` of all nodes.")
+            (remove(&servers, &node).await?, "was removed. Delete its address from `cluster-nodes` on every node.")
         }
-        Some(MemberAction::Reset { yes }) => {
-            (reset(&servers, yes).await?, "stops. Start it again: it then leads alone, and you can add nodes.")
-        }
+        Some(MemberAction::Reset { yes }) => (
+            reset(&servers, yes).await?,
+            "stops. Start it again: it then runs as a one-node cluster, to which you can add nodes.",
+        ),
     };
     let result = json!({ "id": node.id, "address": node.address });
     Ok(Outcome::done(json, &result, format_args!("{} {sentence}", name_of(&node))))
@@ -88,7 +89,7 @@ async fn remove(servers: &Servers, name: &str) -> Result<NodeStatus, Outcome> {
 }
 
 async fn reset(servers: &Servers, is_confirmed: bool) -> Result<NodeStatus, Outcome> {
-    let ambiguous = || Exit::Usage.because("give one --url, which leads only to the node that shall continue");
+    let ambiguous = || Exit::Usage.because("give one --url, which must point only to the node that you want to keep");
     if servers.urls.len() > 1 {
         return Err(ambiguous());
     }

@@ -32,7 +32,9 @@ async fn survey_cluster(servers: &Servers) -> Result<Survey, Outcome> {
 fn check_cluster(survey: Survey) -> Result<Survey, Outcome> {
     match (&survey.status.seen_by, survey.status.term) {
         (Some(_), _) => Ok(survey),
-        (None, 0) => Err(format!("{} is a single server. A cluster needs the setting `cluster-nodes`", survey.address)),
+        (None, 0) => {
+            Err(format!("{} is a single server. To run a cluster, set the option `cluster-nodes`", survey.address))
+        }
         (None, _) => Err("the leader has an older version, which does not list its nodes: upgrade it".to_owned()),
     }
     .map_err(|why| Exit::NOT_DONE.because(why))

@@ -61,13 +61,13 @@ impl Found {
             Self::Lock(fields) => return Ok(Entry(fields)),
             Self::Missing => format!("{key} is not held in database {db}. `holdfast locks` lists all databases"),
             Self::Other { type_name, ttl_ms: ..0 } => format!(
-                "{key} exists in database {db}, as a {type_name} without a TTL, but does not count as a lock. To \
-                 count, it needs a TTL and a name that matches the setting lock-names. If it is a lock whose holder \
-                 has ended, release it with its library, or delete the key"
+                "{key} exists in database {db}, as a {type_name} without a TTL, but does not count as a lock. A lock \
+                 needs a TTL and a name that matches the option lock-names. If this is a lock whose holder has \
+                 crashed, release it with its library, or delete the key"
             ),
             Self::Other { type_name, ttl_ms } => format!(
                 "{key} exists in database {db}, as a {type_name} that expires in {}, but does not count as a lock. If \
-                 it is one, add a pattern for its name to the setting lock-names. Only small keys count",
+                 it is one, add a pattern for its name to the option lock-names. Only small keys count as locks",
                 duration(*ttl_ms)
             ),
             Self::Unknown(why) => format!(

@@ -16,7 +16,8 @@ use redis_protocol::resp2::types::OwnedFrame;
 use serde_json::json;
 use std::os::unix::ffi::OsStrExt;
 
-const REVOCATION: &str = "The holder is told at its next renewal, and the next owner enters when the lease has ended.";
+const REVOCATION: &str =
+    "The holder finds out at its next renewal, and the next owner gets the lock when the lease expires.";
 
 pub(in crate::cli) async fn run(arguments: UnlockArguments) -> Result<Outcome, Outcome> {
     let key = arguments.lock.as_bytes();
@@ -79,10 +80,10 @@ fn question(hold: Hold<'_>, name: &str, revokes: bool) -> String {
     let advice = match hold.is_revocable {
         _ if is_revoked(hold.owner) => "This hold is revoked, and ends with its lease.\n",
         Some(true) => &format!("It is safer to answer no, and to add --revoke. {REVOCATION}\n"),
-        Some(false) => "The holder of this kind of lock is not told, so stop it first.\n",
+        Some(false) => "The holder of this kind of lock is not notified, so stop it first.\n",
         None => "",
     };
-    format!("{advice}If the holder still works, two will work at once. Release {name}?")
+    format!("{advice}If the holder is still running, two clients may do the same work at once. Release {name}?")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use crate::config::value::{Kind, SHUTDOWN_OPTIONS};
 const INTRODUCTION: &str = "\
 holdfast uses the option names and the file format of `redis.conf`, including `include`, `rename-command` and `user`.
 [`holdfast.conf`](../deploy/holdfast.conf) is a sample.
-[Environment variables](../operating/config.md#variables) such as `HOLDFAST_HTTP_PORT` override the file,
+[Environment variables](../operating/config.md#environment-variables) such as `HOLDFAST_HTTP_PORT` override the file,
 and the [command line](#command-line) overrides both. Every secret can also be read
 [from a file](../operating/config.md#secrets), for example with `requirepass-file`.
 

@@ -69,7 +69,8 @@ fn variables_override_files_and_options_override_variables() {
     let config = load(file, &variables, &["--hz=3"]).expect("valid");
     let values = ["port", "timeout", "hz", "save", "cluster-nodes", "lock-names"].map(|name| value_of(&config, name));
     assert_eq!(values, ["1", "2", "3", "2 2 3 3", "c d e", "a* b*"]);
-    let used = "Settings from variables: HOLDFAST_CLUSTER_NODES, HOLDFAST_LOCK_NAMES, HOLDFAST_SAVE, HOLDFAST_TIMEOUT";
+    let used = "Settings from environment variables: HOLDFAST_CLUSTER_NODES, HOLDFAST_LOCK_NAMES, HOLDFAST_SAVE, \
+        HOLDFAST_TIMEOUT";
     assert_eq!(config.variables_line().as_deref(), Some(used));
     assert_eq!(load(file, &[("HOLDFAST_SAVE", "\"\"")], &[]).expect("valid").save, []);
 }
@@ -111,8 +112,8 @@ fn misspelt_variables_get_a_warning_without_their_value() {
     assert_eq!(
         from_variables(&[("HOLDFAST_REQUIRE_PASS", "secret"), ("HOLDFAST_PROT", "1")]).variable_warnings(),
         [
-            "The variable HOLDFAST_PROT is ignored: there is no such setting",
-            "The variable HOLDFAST_REQUIRE_PASS is ignored: there is no such setting. Did you mean \
+            "The environment variable HOLDFAST_PROT is ignored: there is no such setting",
+            "The environment variable HOLDFAST_REQUIRE_PASS is ignored: there is no such setting. Did you mean \
              HOLDFAST_REQUIREPASS?",
             "The server has no password. It does not read HOLDFAST_REQUIRE_PASS: set HOLDFAST_REQUIREPASS or its _FILE"
         ]

@@ -176,7 +176,7 @@ impl Storage<'_> {
                 return Ok(());
             }
             Ok(false) if self.journal.status().is_none() => return Ok(()),
-            Ok(false) => io::Error::other("the log cannot begin a snapshot"),
+            Ok(false) => io::Error::other("the journal cannot begin a snapshot"),
             Err(error) => error,
         };
         self.own.compactions.failures += 1;

@@ -41,7 +41,7 @@ impl Engine {
         if !self.local.config.appendonly {
             if has_log_files(&self.local.config) {
                 let log_dir = self.local.config.log_dir();
-                tracing::warn!("The log in {} is not loaded, because appendonly is no", log_dir.display());
+                tracing::warn!("The journal in {} is not loaded, because appendonly is no", log_dir.display());
             }
             self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
             self.keep_image_current();
@@ -49,7 +49,7 @@ impl Engine {
             tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
             self.count_loaded_data();
             for file in aof_files(&self.local.config) {
-                warn_if_exists(&file, "holdfast has its own log. Any later changes by redis-server are missing");
+                warn_if_exists(&file, "holdfast has its own journal. Any later changes by redis-server are missing");
             }
         } else if self.import_aof()?.is_none() {
             warn_if_exists(&self.local.config.dir.join(&self.local.config.dbfilename), "appendonly is yes");
@@ -256,7 +256,8 @@ impl Engine {
         if let Some(Loaded { files, commands, torn }) = loaded {
             self.drop_settings_if_single();
             Libraries::of(self).reload();
-            self.journal_state().map_err(|error| format!("Cannot write the imported data into the log: {error}"))?;
+            self.journal_state()
+                .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))?;
             let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
             let keys = self.replica.state.key_count();
             tracing::info!("Imported {keys} keys from an append-only file: {files} files, {commands} commands{torn}");
@@ -274,7 +275,8 @@ impl Engine {
                 self.replica.state.set_wall_offset(offset_ms);
             }
             self.load_into_state(true).map_err(|error| error.to_string())?;
-            self.journal_state().map_err(|error| format!("Cannot write the imported data into the log: {error}"))?;
+            self.journal_state()
+                .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))?;
         }
         let (keys, stored) = (self.replica.state.key_count(), &self.replica.state.cluster_settings);
         let (users, settings) = (stored.users.len(), stored.values.len());

@@ -95,7 +95,7 @@ impl Engine {
         }));
         if let Err(error) = spawned {
             // `continue_log_start` sees the closed channel and ends the start.
-            tracing::warn!("Cannot start a thread to open the log: {error}");
+            tracing::warn!("Cannot start a thread to open the journal: {error}");
         }
         start.phase = Phase::Opening(opened);
     }
@@ -110,7 +110,8 @@ impl Engine {
         if !self.local.persistence.log_is_deleted {
             let Some(file) = self.journal.deleted_file() else { return };
             tracing::error!(
-                "{file} was deleted or replaced. The server writes a new log; until that is complete, a crash loses locks"
+                "{file} was deleted or replaced. The server writes a new journal; until that is complete, a crash \
+                 loses locks"
             );
             self.local.persistence.log_is_deleted = true;
             self.drop_log(None);

@@ -24,8 +24,8 @@ pub(super) fn fsync_policy(fsync: Fsync) -> FsyncPolicy {
 pub(super) fn warn_of_early_replies(config: &Config) {
     if config.appendfsync != Fsync::Always {
         tracing::warn!(
-            "Clients can lose locks if the machine crashes: replies do not wait for the disk. `appendfsync always` \
-             prevents that"
+            "Clients can lose locks if the machine crashes: replies do not wait for the disk. Set `appendfsync always` \
+             to prevent that"
         );
     }
 }
@@ -155,7 +155,7 @@ pub(super) fn open_log(
     let opened = match Wal::open(&dir, &options, term) {
         // The server needs no data of the old log, because its first snapshot replaces them.
         Err(WalError::Corrupt { .. } | WalError::Missing { .. }) if other_data => {
-            tracing::warn!("The old log in {} is damaged. The server replaces it", dir.display());
+            tracing::warn!("The old journal in {} is damaged. The server replaces it", dir.display());
             Wal::open(&dir, &WalOptions { replaces_deleted: true, ..options }, term)
         }
         opened => opened,

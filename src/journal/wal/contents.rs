@@ -27,7 +27,7 @@ impl Contents {
         // The manifest comes first: a server that writes the log meanwhile only adds to what it names.
         let mut parts = Parts::read(disk)?;
         let listed = Files::list(disk);
-        let mut files = listed.map_err(WalError::io("the directory of the log"))?;
+        let mut files = listed.map_err(WalError::io("the journal directory"))?;
         if let Some(parts) = &mut parts {
             parts.leave_out_newer(&mut files);
         }
@@ -145,7 +145,7 @@ impl Contents {
             };
         }
         let newest = segments.last().copied().unwrap_or(expected + 1);
-        let text = format!("is missing or too short: the log had {expected} records, and {} are left", end.reached);
+        let text = format!("is missing or too short: the journal had {expected} records, and {} are left", end.reached);
         missing(newest, text)
     }
 }

@@ -33,7 +33,7 @@ pub enum WalError {
         text: String,
     },
     /// An undamaged record that this server cannot apply.
-    #[error("{file}: {text}. The file is not damaged. Use the version and the settings that have written it")]
+    #[error("{file}: {text}. The file is not damaged. Start holdfast with the version and the options that wrote it")]
     Refused {
         /// Name of the file.
         file: String,

@@ -163,7 +163,7 @@ impl Log {
             return Err(nix::errno::Errno::ENOSPC.into());
         }
         segment.file.write_zeros(start, end)?;
-        log_warning(&format!("Cannot begin a new file of the log, so {} grows: {error}", segment_name(segment.first)));
+        log_warning(&format!("Cannot begin a new journal file, so {} grows: {error}", segment_name(segment.first)));
         self.finish_background_sync().and_then(|()| self.segment.file.sync()).map_err(without_retry)?;
         // The log may be unable to rename the prepared file, so that file must not count as space for releases.
         (self.segment.reserved, self.prepared) = (end, None);

@@ -216,7 +216,7 @@ impl Journal for Wal {
         self.consensus.as_ref().inspect(|consensus| consensus.set_reading(false));
         let last = last.map_err(|error| error.to_string())?;
         if committed.is_none() && last != self.last {
-            return Err(format!("someone has changed the log: it ends with record {last}, not {}", self.last));
+            return Err(format!("someone has changed the journal: it ends with record {last}, not {}", self.last));
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ const LOST: &str = ".lost";
 
 /// Removes or reuses the files of a log that was being started with other data when the server ended.
 pub(super) fn undo_unfinished_start(disk: &Arc<dyn Disk>, segment_bytes: u64) -> Result<(), WalError> {
-    let io = |error| WalError::Io { file: "the directory of the log".to_owned(), error };
+    let io = |error| WalError::Io { file: "the journal directory".to_owned(), error };
     // A damaged manifest is reported, or repaired, by what follows.
     let parts = Parts::read(&**disk).ok().flatten().filter(|parts| parts.ends.is_some());
     let Some(mut parts) = parts else { return Ok(()) };
@@ -41,7 +41,7 @@ pub(super) fn repair(disk: &Arc<dyn Disk>, lacks_records: bool) -> Result<(), Wa
             Contents::find(&**disk, None).and_then(|contents| contents.read_segments(&**disk, &mut |_, _| Ok(())));
         let (file, offset, text) = match read {
             Ok(end) if repaired => {
-                log_warning(&format!("Repaired: the log ends with record {}; all later ones are lost", end.last));
+                log_warning(&format!("Repaired: the journal ends with record {}; all later ones are lost", end.last));
                 return Ok(());
             }
             Ok(_) => return Ok(()),

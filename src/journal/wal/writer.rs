@@ -107,7 +107,7 @@ impl Writer {
             && self.driver.is_none()
             && let Err(error) = self.log.mark_if_moved()
         {
-            log_warning(&format!("Cannot mark the moved log as incomplete: {error}"));
+            log_warning(&format!("Cannot mark the moved journal as incomplete: {error}"));
         }
         continues
     }

@@ -115,28 +115,33 @@ impl Writer<'_> {
         self.gauge("leader", "1 if this server is the leader, otherwise 0", server.leader.into())?;
         self.gauge(
             "has_leader",
-            "1 if this node leads or reaches a leader, otherwise 0",
+            "1 if this node is the leader or can reach it, otherwise 0",
             cluster.leader().is_some().into(),
         )?;
-        let help = "Changes of the leader that this node has seen, also planned ones";
+        let help = "Leader changes seen by this node, including planned failovers";
         self.write("leader_changes", help, &ConstCounter::new(*leader_changes))?;
-        let help = "Planned changes in which this node, as the successor, has not taken over the connections";
+        let help = "Planned failovers in which this node, as the successor, did not take over the client connections";
         self.write("dropped_handovers", help, &ConstCounter::new(*dropped_handovers))?;
-        let help = "Connections between nodes that this node has closed because it has received damaged bytes";
+        let help = "Connections to other nodes that this node closed because it received corrupted data";
         self.write("damaged_connections", help, &ConstCounter::new(figures.damaged_connections))?;
         self.gauge("term", "The newest Raft term that this node has seen; 0 on a single server", cluster.term)?;
-        self.gauge("voters", "Members that vote; 0 until the node belongs to a cluster", cluster.voters() as u64)?;
-        let help = "Voters that this node reaches, itself included";
+        self.gauge(
+            "voters",
+            "Number of voting members; 0 until the node belongs to a cluster",
+            cluster.voters() as u64,
+        )?;
+        let help = "Voting members that this node can reach, including itself";
         self.gauge("voters_reachable", help, cluster.reachable_voters() as u64)?;
-        let help = "1 if the other member answers this node and the leader, otherwise 0";
+        let help = "1 if the peer responds to both this node and the leader, otherwise 0";
         self.peers("peer_reachable", help, cluster, |peer| Some(i64::from(peer.is_reachable)))?;
         let seconds = |us: u64| us as f64 / 1e6;
-        let help = "The shortest of the last ten round trips from this node to the other member";
+        let help = "Shortest of the last ten round-trip times from this node to the peer";
         self.peers("peer_round_trip_seconds", help, cluster, |peer| peer.round_trip_us.map(seconds))?;
         let own = cluster.nodes.iter().find(|node| node.id == cluster.seen_by).and_then(|node| node.sync_us);
-        let help = "The time of recent syncs of this node, or the age of one that takes longer; 0 on a single server";
+        let help = "Duration of recent fsyncs on this node, or the age of the current fsync if that is longer; 0 on a \
+            single server";
         self.write("node_sync_seconds", help, &ConstGauge::new(own.map_or(0.0, seconds)))?;
-        let help = "Entries of the leader that the other member lacks; only on the leader";
+        let help = "Number of entries by which the peer lags behind the leader; reported only by the leader";
         self.peers("peer_lag_entries", help, cluster, |peer| Some(peer.lag.filter(|_| server.leader)? as i64))
     }
 
@@ -158,20 +163,22 @@ impl Writer<'_> {
     }
 
     fn own(&mut self, OwnStatus { certificate, source }: &OwnStatus) -> fmt::Result {
-        let help = "1 while this server follows a Redis and refuses all locks, otherwise 0";
+        let help = "1 while this server replicates from a Redis server and refuses all locks, otherwise 0";
         self.gauge("following", help, source.is_some().into())?;
-        let help = "The Unix time at which the certificate of this node, or its authority, expires; 0 without TLS";
+        let help = "Unix time at which the TLS certificate of this node or its certificate authority (CA) expires; 0 \
+            without TLS";
         self.gauge("certificate_expiry_timestamp_seconds", help, certificate.map_or(0, |expiry| expiry.unix_s as u64))
     }
 
     fn resources(&mut self, figures: &Figures) -> fmt::Result {
-        self.gauge("memory_used_bytes", "Memory that counts for maxmemory", figures.used_bytes)?;
-        self.gauge("memory_resident_bytes", "Memory of the process that is in RAM", figures.resident_bytes)?;
-        self.gauge("memory_max_bytes", "The setting maxmemory; 0 without a limit", figures.maxmemory_bytes)?;
-        let help = "Connections that count for maxclients; the leader also counts those that followers forward";
+        self.gauge("memory_used_bytes", "Memory that counts toward maxmemory", figures.used_bytes)?;
+        self.gauge("memory_resident_bytes", "Resident memory (RSS) of the process", figures.resident_bytes)?;
+        self.gauge("memory_max_bytes", "Value of the maxmemory option; 0 means no limit", figures.maxmemory_bytes)?;
+        let help =
+            "Connections that count toward maxclients; on the leader, this includes those forwarded by followers";
         self.gauge("clients", help, figures.clients)?;
-        self.gauge("clients_max", "The setting maxclients", figures.maxclients)?;
-        let help = "How short memory or disk space is: 0 normal, 1 tight (no new locks), 2 critical, 3 exhausted";
+        self.gauge("clients_max", "Value of the maxclients option", figures.maxclients)?;
+        let help = "Memory or disk space pressure: 0 normal, 1 tight (no new locks), 2 critical, 3 exhausted";
         let mut levels = self.0.encode_descriptor("quota_level", help, None, MetricType::Gauge)?;
         for (resource, level) in [("memory", figures.levels.memory), ("disk", figures.levels.disk)] {
             ConstGauge::new(level as i64).encode(levels.encode_family(&[("resource", resource)])?)?;
@@ -181,7 +188,7 @@ impl Writer<'_> {
 
     fn by_name(&mut self, totals: &[(String, Counts)]) -> fmt::Result {
         let totals: Vec<_> = totals.iter().map(|(name, counts)| (visible(name.as_bytes()), counts)).collect();
-        let help = "Callers that have got a lock, have given up a wait, or have left after a single attempt";
+        let help = "Callers that acquired a lock, gave up waiting, or left after a single attempt";
         let mut family = self.0.encode_descriptor("lock_callers", help, None, MetricType::Counter)?;
         for (name, Counts { granted, gave_up, refused, .. }) in &totals {
             for (outcome, count) in [("granted", granted), ("gave_up", gave_up), ("refused", refused)] {
@@ -200,10 +207,14 @@ impl Writer<'_> {
                 ConstCounter::new(ms(counts) as f64 / 1000.0).encode(family.encode_family(&[("name", &**name)])?)
             })
         };
-        seconds("lock_held_seconds", "The total time of the holds that have ended", |counts| counts.hold_ms)?;
-        seconds("lock_waited_seconds", "The total time of the waits that have ended, also without the lock", |counts| {
-            counts.wait_ms
-        })
+        seconds("lock_held_seconds", "Total time for which locks were held, counted when a hold ends", |counts| {
+            counts.hold_ms
+        })?;
+        seconds(
+            "lock_waited_seconds",
+            "Total time spent waiting for locks, counted when a wait ends, with or without the lock",
+            |counts| counts.wait_ms,
+        )
     }
 
     fn durations(&mut self, name: &str, help: &str, durations: &Histogram) -> fmt::Result {
@@ -220,28 +231,36 @@ impl Collector for Metrics {
         let (Figures { server, deadlocks, .. }, mut out) = (&self.figures, Writer(encoder));
         // Followers have copies of the locks. They must not count in the sum of all nodes.
         let (locks, waiters) = if server.leader { (server.locks, server.waiters) } else { (0, 0) };
-        out.write("locks", "Locks that are held; 0 on followers", &ConstGauge::new(locks as i64))?;
-        let help = "Owners that wait for a lock; 0 on followers";
+        out.write("locks", "Locks currently held; 0 on followers", &ConstGauge::new(locks as i64))?;
+        let help = "Owners currently waiting for a lock; 0 on followers";
         out.write("lock_waiters", help, &ConstGauge::new(waiters as i64))?;
         let mut attempts =
-            out.0.encode_descriptor("lock_attempts", "Attempts to take a lock", None, MetricType::Counter)?;
+            out.0.encode_descriptor("lock_attempts", "Attempts to acquire a lock", None, MetricType::Counter)?;
         for (outcome, count) in [("taken", server.taken), ("refused", server.refused)] {
             ConstCounter::new(count).encode(attempts.encode_family(&[("outcome", outcome)])?)?;
         }
-        out.durations("lock_wait_seconds", "Waits that ended with the lock", &server.waits)?;
+        out.durations("lock_wait_seconds", "How long callers waited before they acquired a lock", &server.waits)?;
         out.durations("lock_hold_seconds", "How long locks were held, in steps of 16 ms", &server.holds)?;
-        let help = "Leases that ran out, of locks taken by LOCK and by Redisson";
+        let help = "Expired leases of locks acquired with LOCK or Redisson";
         out.write("lock_leases_expired", help, &ConstCounter::new(server.expired))?;
         out.by_name(&self.figures.by_name)?;
-        let help = "Probable deadlocks that last; 0 on followers";
+        let help = "Probable deadlocks that are still unresolved; 0 on followers";
         out.write("deadlocks", help, &ConstGauge::new(deadlocks.lasting as i64))?;
-        let help = "Deadlocks that were found: probable ones, and those that ended with the error DEADLOCK";
+        let help = "Deadlocks detected, both probable ones and those that ended with a DEADLOCK error";
         out.write("deadlocks_found", help, &ConstCounter::new(deadlocks.found))?;
-        out.durations("expiry_lag_seconds", "Time from a deadline to the deletion of the key", &server.expiry_lag)?;
-        out.write("journal_syncs", "Syncs of the journal to disk", &ConstCounter::new(server.syncs))?;
+        out.durations(
+            "expiry_lag_seconds",
+            "Delay between the expiry time of a key and its deletion",
+            &server.expiry_lag,
+        )?;
+        out.write("journal_syncs", "Number of fsyncs of the journal", &ConstCounter::new(server.syncs))?;
         let seconds = ConstCounter::new(server.sync_us as f64 / 1e6);
-        out.write("journal_sync_seconds", "Time that syncs of the journal took", &seconds)?;
-        out.write("journal_lag_entries", "Entries that are not committed yet", &ConstGauge::new(server.lag as i64))?;
+        out.write("journal_sync_seconds", "Total time spent on fsyncs of the journal", &seconds)?;
+        out.write(
+            "journal_lag_entries",
+            "Journal entries that are not committed yet",
+            &ConstGauge::new(server.lag as i64),
+        )?;
         out.cluster(&self.figures)?;
         out.own(&self.figures.own)?;
         out.resources(&self.figures)?;

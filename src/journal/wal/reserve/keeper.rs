@@ -204,7 +204,7 @@ impl Keeper {
         match (was_at_limit, self.is_at_limit) {
             (false, true) => log_warning(&format!(
                 "The data take {} MB, and the disk has space to compact at most {} MB. This server refuses new data, \
-                 unless it is a follower. Add space, or delete keys",
+                 unless it is a follower. Add disk space, or delete keys",
                 size.snapshot_bytes() >> 20,
                 size.limit_bytes() >> 20
             )),

@@ -33,8 +33,8 @@ impl Shared {
             queue.last_before_refusal = queue.last;
             drop(queue);
             log_warning(&format!(
-                "The log takes no new data: {text}. Locks can be released and renewed as long as {left} bytes last. If \
-                 the disk is full, it needs up to {} MB more",
+                "The log takes no new data: {text}. Locks can still be released and renewed while the journal's \
+                 reserve of {left} bytes lasts. If the disk is full, it needs up to {} MB more",
                 (self.space.segment_bytes / 4 * 3) >> 20
             ));
         }

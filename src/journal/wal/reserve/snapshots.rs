@@ -147,5 +147,5 @@ pub(super) fn restore_reserve(disk: &dyn Disk, shared: &Shared, reserve: &Locked
 }
 
 fn warn_of_old_files(error: io::Error) {
-    log_warning(&format!("Cannot remove old files of the log: {error}"));
+    log_warning(&format!("Cannot remove old journal files: {error}"));
 }
