@@ -35,7 +35,7 @@ impl Config {
     /// A line with the names of the variables from which settings have come. `None` if there is no such variable.
     pub fn variables_line(&self) -> Option<String> {
         let used = &self.variables.used;
-        (!used.is_empty()).then(|| format!("Settings from environment variables: {}", used.join(", ")))
+        (!used.is_empty()).then(|| format!("Settings from variables: {}", used.join(", ")))
     }
 
     /// A line for each variable that looks like a setting, but has no effect.

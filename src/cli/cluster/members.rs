@@ -32,10 +32,10 @@ pub(in crate::cli) async fn run(arguments: MembersArguments) -> Result<Outcome, 
             return Ok(Outcome::done(json, &json!({ "bootstrapped": is_new }), text));
         }
         Some(MemberAction::Add { address }) => {
-            (add(&servers, &address).await?, "votes. Make sure that its address is in `cluster-nodes` on every node.")
+            (add(&servers, &address).await?, "votes. Make sure that `cluster-nodes` of all nodes has its address.")
         }
         Some(MemberAction::Remove { node }) => {
-            (remove(&servers, &node).await?, "was removed. Delete its address from `cluster-nodes` on every node.")
+            (remove(&servers, &node).await?, "was removed. Delete its address from `cluster-nodes` of all nodes.")
         }
         Some(MemberAction::Reset { yes }) => (
             reset(&servers, yes).await?,

@@ -69,8 +69,7 @@ fn variables_override_files_and_options_override_variables() {
     let config = load(file, &variables, &["--hz=3"]).expect("valid");
     let values = ["port", "timeout", "hz", "save", "cluster-nodes", "lock-names"].map(|name| value_of(&config, name));
     assert_eq!(values, ["1", "2", "3", "2 2 3 3", "c d e", "a* b*"]);
-    let used = "Settings from environment variables: HOLDFAST_CLUSTER_NODES, HOLDFAST_LOCK_NAMES, HOLDFAST_SAVE, \
-        HOLDFAST_TIMEOUT";
+    let used = "Settings from variables: HOLDFAST_CLUSTER_NODES, HOLDFAST_LOCK_NAMES, HOLDFAST_SAVE, HOLDFAST_TIMEOUT";
     assert_eq!(config.variables_line().as_deref(), Some(used));
     assert_eq!(load(file, &[("HOLDFAST_SAVE", "\"\"")], &[]).expect("valid").save, []);
 }
