@@ -125,7 +125,7 @@ impl TimeUnit {
 /// `WALL` if the deadline was given as Unix time. While an entry is applied, such commands ([`TimeUnit::UnixMillis`]:
 /// `SET .. PXAT`, `PEXPIREAT`) accept this word as an option ([`is_wall`]).
 pub fn log_until(keys: &mut DbHandle<'_>, command: &[&[u8]], deadline: Deadline) {
-    if keys.recorder.mode != RecorderMode::Applying {
+    if keys.recorder.is_recording() && keys.recorder.mode != RecorderMode::Applying {
         log_words(command, deadline, |words| keys.log(words));
     }
 }
