@@ -253,6 +253,10 @@ impl Core {
         if is_heartbeat && message.commit > self.node.raft.raft_log.last_index() {
             return Err(LostEntries);
         }
+        if self.rejects_confirmed_entry(&message) {
+            // The crate could send the entries again, before a heartbeat has shown the node that it has lost them.
+            return Ok(None);
+        }
         if let Some(space) = Space::of(&message) {
             self.space.insert(from, (space, self.ticks));
             self.answered.extend((message.term == self.node.raft.term).then_some((from, self.ticks)));
@@ -267,6 +271,16 @@ impl Core {
         self.node.raft.max_msg_size = MESSAGE_BYTES;
         self.draw_election_timeout();
         Ok(None)
+    }
+
+    /// Whether a follower says that it lacks an entry which it has confirmed to this leader. Either the message is
+    /// outdated, or the follower has started with an older copy of its files.
+    fn rejects_confirmed_entry(&self, message: &Message) -> bool {
+        let raft = &self.node.raft;
+        let is_rejection = message.reject && message.get_msg_type() == MessageType::MsgAppendResponse;
+        is_rejection
+            && message.term == raft.term
+            && raft.prs().get(message.from).is_some_and(|progress| message.index <= progress.matched)
     }
 
     /// Removes the answers to heartbeats from the next [`Work`]. They promise only their term, and must not wait for

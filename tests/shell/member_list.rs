@@ -123,6 +123,9 @@ fn a_node_never_starts_again_with_files_that_lack_confirmed_entries() {
     cluster.kill((leader + 2) % 3);
     assert_eq!(cluster.connect_to_leader().ask("SET lock a NX PX 600000"), "+OK");
     cluster.start_node((leader + 2) % 3);
+    // Otherwise two nodes without the lock could elect one of them, which knows of no confirmation.
+    let mut client = cluster.connect_to_leader();
+    assert_eq!([client.ask("SET other a"), client.ask("WAIT 2 0")], ["+OK", ":2"]);
     cluster.destroy(node);
     fs::rename(copy, dir).expect("a directory");
     cluster.start_node(node);

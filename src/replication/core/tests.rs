@@ -13,6 +13,20 @@ fn node_with_an_older_copy_of_its_log_stops() {
     assert!(core.receive(2, bytes.into(), false).is_err());
 }
 
+#[test]
+fn leader_does_not_repair_a_log_that_lacks_confirmed_entries() {
+    let mut core = leader();
+    core.propose(Bytes::from_static(b"entry"));
+    core.propose(Bytes::from_static(b"entry"));
+    work(&mut core);
+    for index in [2, 1] {
+        let rejection = Message { term: 1, index, reject: true, ..Message::default() };
+        receive(&mut core, MessageType::MsgAppendResponse, rejection);
+        let sent = work(&mut core);
+        assert!(sent.iter().flat_map(|message| &message.entries).all(|entry| entry.index > 1), "{sent:?}");
+    }
+}
+
 fn receive(core: &mut Core, kind: MessageType, message: Message) {
     let mut message = Message { to: 1, from: 2, ..message };
     message.set_msg_type(kind);
