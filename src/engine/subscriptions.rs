@@ -3,6 +3,7 @@
 //! The engine puts messages into outboxes in the order of execution, so no subscriber gets a message before the reply
 //! to SUBSCRIBE.
 
+use super::clients::messages::Departure;
 use super::commands::{Flow, ServerCommand, ServerContext, ServerResult};
 use crate::command::{Access, Command, Flags, Group, KeySpec, Spec};
 use crate::pubsub::Kind;
@@ -102,10 +103,10 @@ const PUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn publish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.local.waiters.wakeups_mut().client_published(cx.args[1]);
+    let departure = note_message(cx);
     // A registry publishes the key of a lock that it has released, so the server need not.
     cx.engine.replica.recorder.freed_registry_locks.pop_if(|key| **key == *cx.args[2]);
-    let receivers = cx.engine.local.clients.publish(cx.args[1], cx.args[2]);
+    let receivers = cx.engine.local.clients.publish_with(departure, cx.args[1], cx.args[2]);
     cx.publish_to_observers();
     out.int(receivers as i64);
     Ok(Flow::Next)
@@ -124,11 +125,19 @@ const SPUBLISH: ServerCommand = ServerCommand::engine(
 );
 
 fn spublish(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
-    cx.engine.local.waiters.wakeups_mut().client_published(cx.args[1]);
-    let receivers = cx.engine.local.clients.publish_without_patterns(Kind::Shard, cx.args[1], cx.args[2]);
+    let departure = note_message(cx);
+    let receivers = cx.engine.local.clients.publish_without_patterns(Kind::Shard, departure, cx.args[1], cx.args[2]);
     cx.publish_to_observers();
     out.int(receivers as i64);
     Ok(Flow::Next)
+}
+
+/// Notes the message of a client for the wake-ups of locks. Redisson's waiters get the message of a release before its
+/// commit, so that their next attempt is on its way meanwhile. The reply to that attempt waits for the commit.
+fn note_message(cx: &mut ServerContext<'_>) -> Departure {
+    let wakeups = cx.engine.local.waiters.wakeups_mut();
+    wakeups.client_published(cx.args[1]);
+    if wakeups.is_release(cx.args[1], cx.args[2]) { Departure::AtOnce } else { Departure::AfterCommit }
 }
 
 const ASKING: Flags = Flags::PUBSUB.union(Flags::LOADING).union(Flags::STALE);

@@ -4,7 +4,7 @@
 //! place before or after that reply.
 
 use super::Clients;
-use super::messages::{EncodedMessage, PendingMessage, PendingMessages};
+use super::messages::{Departure, EncodedMessage, PendingMessage, PendingMessages};
 use crate::agent_protocol::frame::write_message;
 use crate::event::EventClasses;
 use crate::journal::Ticket;
@@ -126,7 +126,12 @@ impl Clients {
 
     /// Sends a message to the subscribers of a channel and of matching patterns. Returns the number of messages.
     pub(crate) fn publish(&mut self, channel: &[u8], message: &[u8]) -> usize {
-        let mut texts = EncodedMessage::default();
+        self.publish_with(Departure::AfterCommit, channel, message)
+    }
+
+    /// The same, with a choice for the subscribers of the channel itself. Those of patterns wait for the commit.
+    pub(crate) fn publish_with(&mut self, departure: Departure, channel: &[u8], message: &[u8]) -> usize {
+        let mut texts = EncodedMessage::new(departure);
         let mut pattern_texts = EncodedMessage::default();
         let mut last_pattern: Option<&[u8]> = None;
         let mut count = 0;
@@ -154,8 +159,14 @@ impl Clients {
     }
 
     /// Sends a message only to the subscribers of this channel or shard channel. Returns their number.
-    pub(crate) fn publish_without_patterns(&mut self, kind: Kind, channel: &[u8], message: &[u8]) -> usize {
-        let mut texts = EncodedMessage::default();
+    pub(crate) fn publish_without_patterns(
+        &mut self,
+        kind: Kind,
+        departure: Departure,
+        channel: &[u8],
+        message: &[u8],
+    ) -> usize {
+        let mut texts = EncodedMessage::new(departure);
         self.messages.drop_excess(&self.output_limits);
         let words: &[&[u8]] = &[if kind == Kind::Shard { b"smessage" } else { b"message" }, channel, message];
         self.pubsub.receivers(kind, channel).filter(|to| self.messages.send(to, &mut texts, words)).count()
@@ -181,13 +192,13 @@ impl Clients {
         }
     }
 
-    /// Puts all pending messages into the outboxes, in order. They wait for `ticket`. Closes clients whose outbox
-    /// exceeds its limit.
+    /// Puts all pending messages into the outboxes, in order. They wait for `ticket`, if their [`Departure`] says so.
+    /// Closes clients whose outbox exceeds its limit.
     pub(in crate::engine) fn deliver(&mut self, ticket: Option<Ticket>, now: Millis) {
         let PendingMessages { mut bytes, mut to, overrun, .. } = std::mem::take(&mut self.messages);
         self.closed.for_output += overrun.len() as u64;
         self.ready.extend(overrun);
-        for PendingMessage { to: session, text, after_reply } in to.drain(..) {
+        for PendingMessage { to: session, text, after_reply, departure } in to.drain(..) {
             let text = &bytes[text];
             let limit = session.message_limit(&self.output_limits);
             if let Some(own) = self.own_message_buffer(session.id, after_reply) {
@@ -204,7 +215,7 @@ impl Clients {
             if session.has(SessionFlags::KILLED) {
                 continue;
             }
-            outbox.push(text, ticket);
+            outbox.push(text, ticket.filter(|_| departure == Departure::AfterCommit));
             let mut scheduled = std::mem::replace(&mut outbox.flush_scheduled, true);
             if outbox.verdict(limit, now) == Verdict::Overrun {
                 self.closed.for_output += 1;

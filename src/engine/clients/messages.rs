@@ -36,11 +36,28 @@ pub(super) struct PendingMessage {
     pub(super) text: Range<usize>,
     /// Only for the client whose request runs: it gets the message after the reply, not before.
     pub(super) after_reply: bool,
+    pub(super) departure: Departure,
+}
+
+/// When a message may be sent. It never overtakes earlier output of its connection.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Departure {
+    /// When the changes of its command are committed.
+    #[default]
+    AfterCommit,
+    /// Only for a message that makes its receiver try again, and tells it nothing.
+    AtOnce,
 }
 
 /// A message in RESP2 and RESP3. Each version is encoded when the first receiver needs it.
 #[derive(Default)]
-pub(crate) struct EncodedMessage([Option<Range<usize>>; 2]);
+pub(crate) struct EncodedMessage([Option<Range<usize>>; 2], Departure);
+
+impl EncodedMessage {
+    pub(super) fn new(departure: Departure) -> Self {
+        Self(Default::default(), departure)
+    }
+}
 
 impl PendingMessages {
     /// Adds a message to a subscriber; false if its connection is about to be closed.
@@ -66,10 +83,10 @@ impl PendingMessages {
     ) {
         let resp3 = to.has(SessionFlags::RESP3);
         let text = texts.0[usize::from(resp3)].get_or_insert_with(|| self.write(resp3, encode)).clone();
-        self.add_receiver(to, text, after_reply);
+        self.add_receiver(to, text, after_reply, texts.1);
     }
 
-    fn add_receiver(&mut self, to: &Arc<Session>, text: Range<usize>, after_reply: bool) {
+    fn add_receiver(&mut self, to: &Arc<Session>, text: Range<usize>, after_reply: bool, departure: Departure) {
         let bytes = size_of::<PendingMessage>() + text.len();
         let mut has_little = || {
             let total = self.excess_bytes.entry(to.id).or_default();
@@ -81,7 +98,7 @@ impl PendingMessages {
             if !to.has(SessionFlags::HAD_MESSAGES) {
                 to.set_flags(SessionFlags::HAD_MESSAGES);
             }
-            self.to.push(PendingMessage { to: Arc::clone(to), text, after_reply });
+            self.to.push(PendingMessage { to: Arc::clone(to), text, after_reply, departure });
         } else {
             close_receiver(to, &mut self.overrun);
         }
@@ -115,7 +132,7 @@ impl PendingMessages {
 
     pub(crate) fn address(&mut self, session: &Arc<Session>, text: Range<usize>) {
         debug_assert!(text.end <= self.bytes.len(), "the text belongs to the running command");
-        self.add_receiver(session, text, false);
+        self.add_receiver(session, text, false, Departure::AfterCommit);
     }
 
     /// Frees the memory of messages that no client can get, because earlier ones exceed the output limit of their

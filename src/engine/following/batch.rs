@@ -4,6 +4,7 @@ use super::LinkId;
 use crate::command::{CommandResult, apply_effects, clip_word};
 use crate::config::Fsync;
 use crate::engine::Engine;
+use crate::engine::clients::messages::Departure;
 use crate::engine::quota::OUT_OF_MEMORY;
 use crate::engine::scripts::functions::Libraries;
 use crate::exchange::{SourceBatch, SourceChanges, SourceMessage, Unsupported};
@@ -116,7 +117,7 @@ impl Engine {
         applied?;
         for SourceMessage { is_sharded, channel, text } in &changes.messages {
             match is_sharded {
-                true => self.local.clients.publish_without_patterns(Kind::Shard, channel, text),
+                true => self.local.clients.publish_without_patterns(Kind::Shard, Departure::AfterCommit, channel, text),
                 false => self.local.clients.publish(channel, text),
             };
         }

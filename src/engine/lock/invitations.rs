@@ -3,6 +3,7 @@
 
 use crate::command::CommandResult;
 use crate::engine::Engine;
+use crate::engine::clients::messages::Departure;
 use crate::engine::local::Local;
 use crate::engine::quota::LockChange;
 use crate::lock::queue::{Contact, Message};
@@ -69,7 +70,12 @@ impl Local {
     /// Publishes the messages of the queues, and sets the timer for the turns that have begun.
     pub(in crate::engine) fn publish_invitations(&mut self) {
         for Message { channel, owner } in self.waiters.locks_mut().take_messages() {
-            self.clients.publish_without_patterns(Kind::Channel, &channel, owner.as_deref().unwrap_or_default());
+            self.clients.publish_without_patterns(
+                Kind::Channel,
+                Departure::AfterCommit,
+                &channel,
+                owner.as_deref().unwrap_or_default(),
+            );
             self.timer.request_any(self.waiters.locks().next_timer());
         }
     }

@@ -1,7 +1,7 @@
 //! Sends the [wake-ups](crate::lock::libraries::wakeups) to the clients that wait for a lock on a channel.
 
 use crate::acl::AclRequest;
-use crate::engine::clients::messages::{EncodedMessage, PendingMessages};
+use crate::engine::clients::messages::{Departure, EncodedMessage, PendingMessages};
 use crate::engine::local::Local;
 use crate::keyspace::DbHandle;
 use crate::lock::libraries::channels::Awaited;
@@ -45,7 +45,7 @@ impl Local {
     pub(super) fn send_wakeups(&mut self, wakeups: &[Wakeup]) {
         for (channel, message) in wakeups {
             for kind in [Kind::Channel, Kind::Shard] {
-                self.clients.publish_without_patterns(kind, channel, message);
+                self.clients.publish_without_patterns(kind, Departure::AfterCommit, channel, message);
             }
         }
     }

@@ -49,6 +49,15 @@ impl Wakeups {
         }
     }
 
+    /// Whether this is the message with which Redisson announces that it has deleted a lock just now.
+    pub(crate) fn is_release(&self, channel: &[u8], message: &[u8]) -> bool {
+        let Some((_, deleted)) = self.freed.last().filter(|_| matches!(message, b"0" | b"1")) else { return false };
+        Awaited::of_subscription(channel, false).is_some_and(|(awaited, name)| {
+            matches!(awaited, Awaited::Lock | Awaited::ReadWriteLock)
+                && awaited.key(name, |key| *key == **deleted) == Some(&**deleted)
+        })
+    }
+
     /// Forgets all events. Returns the deleted keys about which no client has published a message, each once.
     pub(crate) fn take_unannounced(&mut self) -> impl Iterator<Item = LockName> + use<> {
         let Self { freed, published } = std::mem::take(self);
