@@ -298,6 +298,9 @@ impl Cluster {
                 askers: asks.then(|| askers.clone()),
             };
             self.reports.contacts.lock().insert(node, contact);
+            if let Some(log) = self.log.get() {
+                log.set_round_trips(&self.reports.round_trips_us());
+            }
             self.follow_leader();
             for asker in waiting.drain(..) {
                 // It may have given up.

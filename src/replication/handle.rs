@@ -6,6 +6,7 @@ use super::work::Leader;
 use crate::journal::{NodeId, PeerStatus, Wal};
 use bytes::Bytes;
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +39,16 @@ impl NodeHandle {
     pub(crate) fn sync_time(&self) -> Duration {
         let time = self.node.log.disk_time();
         Duration::from_micros(time.sync_us().max(time.busy_us(self.node.clock.now_us())).unsigned_abs())
+    }
+
+    /// Takes the round trips to the other nodes that answer. They decide only how long a leader gathers a batch.
+    pub(crate) fn set_round_trips(&self, round_trips_us: &BTreeMap<NodeId, u64>) {
+        let voters = &self.members().voters;
+        let mut times_us: Vec<u64> = voters.keys().filter_map(|node| round_trips_us.get(node).copied()).collect();
+        // The leader itself is part of each majority.
+        times_us.push(0);
+        times_us.sort_unstable();
+        self.node.log.set_round_trip_us(times_us.get(voters.len() / 2).copied().unwrap_or(0));
     }
 
     /// Makes this node step down with its next tick. A new term continues from the newest entry, so the time until then

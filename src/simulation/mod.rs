@@ -7,6 +7,7 @@
 //! `modes.rs` adds clients that wait for shared locks and for several keys, and run into deadlocks.
 //! `planned.rs` changes the leader and stops nodes after such faults, with clients that never connect again.
 //! `stalls.rs` has slow links and disks, with the default election timeout.
+//! `zones.rs` checks what may happen while a commit is on its way.
 //! `agents/` adds clients behind `holdfast agent`.
 //! `mistakes.rs` makes mistakes on purpose, each with a schedule that reveals it.
 //!
@@ -31,5 +32,6 @@ mod stalls;
 mod transfers;
 mod workload;
 mod world;
+mod zones;
 
 use world::World;

@@ -76,6 +76,8 @@ pub(super) fn play(seed: u64) -> (u64, u64) {
     world.loss = 0.01;
     world.compaction = (world.random.random_range(100..1_500), world.random.random_range(0..2_000));
     world.sync_us_max = [500, 3_000][(seed % 2) as usize];
+    // Between zones, the commits overlap.
+    world.delay_us = [0, 1_000][(seed / 2 % 2) as usize];
     // The nodes are upgraded while faults happen.
     for until_us in world.old_until_us.values_mut() {
         *until_us = world.random.random_range(0..FAULTS_END_US * 3 / 4);

@@ -314,6 +314,7 @@ impl World {
                 if server.engine_free_us <= now_us {
                     server.stage.engine.tick();
                     self.follow_level(node);
+                    self.measure_round_trips(node);
                 }
                 self.add(TICK_US, event);
             }
@@ -340,6 +341,13 @@ impl World {
 
     fn server(&mut self, id: NodeId) -> &mut Server {
         self.node(id).server.as_mut().expect("it runs")
+    }
+
+    /// Stands for the reports between the nodes, whose shortest round trip shows only the constant delay.
+    fn measure_round_trips(&mut self, id: NodeId) {
+        let others = self.nodes.keys().filter(|other| **other != id);
+        let round_trips_us = others.map(|other| (*other, 2 * self.delay_us as u64)).collect();
+        self.server(id).stepper.handle().set_round_trips(&round_trips_us);
     }
 
     fn advance_clock(&mut self, id: NodeId) {

@@ -5,10 +5,22 @@ use super::snapshot::SnapshotWriter;
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-/// Records wait for the batch before them for at most so many times a sync, within these bounds.
-const GATHER_SYNCS: i64 = 8;
+/// The bounds of [`gather_us`].
 const GATHER_US: RangeInclusive<i64> = 100..=5_000;
+/// A shorter round trip consists mostly of work for the CPU, to which further batches would only add.
+const DISTANT_ROUND_TRIP_US: i64 = 500;
+
+/// The longest time for which records wait for the commit of the batch before them.
+///
+/// Near nodes commit in little more than a sync, so the limit matters only if one of them stalls. Between distant nodes
+/// the disks are idle during the round trip, so the next batch leaves early enough to keep them busy.
+fn gather_us(sync_us: i64, round_trip_us: i64) -> i64 {
+    let is_distant = round_trip_us >= DISTANT_ROUND_TRIP_US.max(sync_us / 2);
+    let gather_us = if is_distant { (sync_us / 2).max(round_trip_us / 8) } else { 8 * sync_us };
+    gather_us.clamp(*GATHER_US.start(), *GATHER_US.end())
+}
 
 /// What the engine has passed to the log.
 #[derive(Default)]
@@ -34,8 +46,8 @@ impl Appended {
 ///
 /// Each batch costs a sync on each node and four messages, as much as twenty requests. So a leader begins no batch
 /// while the last one is not committed. The server flushes again when it has sent the replies for that one, and has run
-/// the requests that have arrived meanwhile. But if the network is slow compared with the disk, several batches must be
-/// on their way, or each request would wait for two round trips.
+/// the requests that have arrived meanwhile. But between zones, commits must overlap, or each request would wait for
+/// two round trips. [`gather_us`] decides between these cases.
 pub(crate) struct Batcher {
     shared: Arc<Shared>,
     gather_deadline_us: Option<i64>,
@@ -63,8 +75,8 @@ impl Batcher {
         let may_take = !shared.is_disk_far_behind() || queue.is_closing;
         let mut batches = if may_take { std::mem::take(&mut queue.full_batches) } else { Vec::new() };
         if may_take && is_due && queue.records > 0 {
-            let gather_us = (GATHER_SYNCS * shared.disk_time.sync_us()).clamp(*GATHER_US.start(), *GATHER_US.end());
-            self.gather_deadline_us = Some(now_us + gather_us);
+            let round_trip_us = shared.round_trip_us.load(Ordering::Relaxed) as i64;
+            self.gather_deadline_us = Some(now_us + gather_us(shared.disk_time.sync_us(), round_trip_us));
             batches.push(queue.take_batch());
             queue.ignores_flush = true;
         }
@@ -77,5 +89,17 @@ impl Drop for Batcher {
     fn drop(&mut self) {
         self.shared.queue().has_batcher_ended = true;
         self.shared.wake_writer();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commits_overlap_only_if_the_round_trip_is_a_large_part_of_them() {
+        let cases = [(0, 0), (300, 150), (1_000, 0), (4_000, 1_000), (1_000, 2_000), (200, 8_000), (1_000, 70_000)];
+        let limits = cases.map(|(sync_us, round_trip_us)| gather_us(sync_us, round_trip_us));
+        assert_eq!(limits, [100, 2_400, 5_000, 5_000, 500, 1_000, 5_000]);
     }
 }

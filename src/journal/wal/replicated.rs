@@ -94,6 +94,11 @@ impl LogHandle {
         self.0.queue().ignores_flush = false;
     }
 
+    /// Tells the batcher the round trip to the nearest majority.
+    pub(crate) fn set_round_trip_us(&self, round_trip_us: u64) {
+        self.0.round_trip_us.store(round_trip_us, Ordering::Relaxed);
+    }
+
     /// Wakes the engine, and the threads in [`LogHandle::wait_until`].
     pub(crate) fn report_progress(&self) {
         self.0.report_progress();

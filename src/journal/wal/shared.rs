@@ -29,6 +29,8 @@ pub(super) struct Shared {
     /// In a cluster, the bytes of the batches that Raft has, and the log's thread has not written yet.
     pub(super) unwritten_bytes: AtomicU64,
     pub(super) disk_time: DiskTime,
+    /// In a cluster, the round trip to the nearest majority; 0 while it is unknown.
+    pub(super) round_trip_us: AtomicU64,
     /// Wakes those that wait until a record is durable.
     progress: Condvar,
     policy: AtomicU8,
@@ -68,6 +70,7 @@ impl Shared {
             batcher_thread: OnceLock::new(),
             unwritten_bytes: AtomicU64::new(0),
             disk_time: DiskTime::default(),
+            round_trip_us: AtomicU64::new(0),
             progress: Condvar::new(),
             policy: AtomicU8::new(options.fsync as u8),
             term: AtomicU32::new(term),

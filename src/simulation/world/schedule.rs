@@ -102,6 +102,11 @@ impl World {
         self.nodes.values().filter_map(|node| Some(node.server.as_ref()?.stepper.status().term)).max().unwrap_or(0)
     }
 
+    /// The index of the last entry in the log of a node, committed or not.
+    pub(in crate::simulation) fn last_entry(&mut self, id: NodeId) -> u64 {
+        self.server(id).stepper.status().last
+    }
+
     pub(in crate::simulation) fn sync_time_ms(&mut self, id: NodeId) -> u128 {
         self.server(id).stepper.handle().sync_time().as_millis()
     }
