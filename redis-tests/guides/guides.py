@@ -55,7 +55,8 @@ BEFORE = {
         mkdir copy-of-redis && redis-server --appendonly yes --dir copy-of-redis && redis-cli SET lock token PX 600000
         redis-cli SAVE && stop && mkdir data && holdfast --appendonly yes --dir data && stop""",
     "docs/operating/backup.md": """
-        mkdir data && holdfast --appendonly yes --dir data && redis-cli LOCK orders:42 worker-a PX 600000""",
+        mkdir data && holdfast --appendonly yes --dir data && redis-cli LOCK orders:42 worker-a PX 600000
+        openssl rand -hex 32 > password && openssl rand -hex 32 > cluster-secret""",
 }
 CLUSTER = "holdfast --dir $(mktemp -d node.XXXXXX) --cluster-nodes $MACHINES"
 # The server with which each section of a guide begins, if it is not `holdfast`.
@@ -67,7 +68,7 @@ SERVER = {
     "docs/reference/direct-clients.md": CLUSTER,
 }
 # What has happened before a section begins.
-EVENTS = {"Replace a node that has lost its files": "lose_files 3"}
+EVENTS = {"Replace a node that has lost its files": "lose_files 3", "Renew a certificate": "start_production"}
 
 
 def sections(guide: str) -> Iterator[tuple[str, list[tuple[str, str]]]]:
@@ -76,6 +77,11 @@ def sections(guide: str) -> Iterator[tuple[str, list[tuple[str, str]]]]:
     for section in re.split(r"^## ", page, flags=re.MULTILINE):
         blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
         yield section.partition("\n")[0], [(mark, text) for mark, text in blocks if mark.isalnum() and mark != "text"]
+
+
+# This guide continues with the files that the reader has made on the admin host. redis-tests/install runs the rest.
+BEFORE["docs/operating/security.md"] = "".join(
+    text for _, blocks in sections("docs/operating/production.md") for _, text in blocks)
 
 
 def isolate():

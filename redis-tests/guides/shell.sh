@@ -56,11 +56,15 @@ start_machines() {
     for number in 1 2 3; do await node-$number is_served -h 127.0.0.$number; done
 }
 
-# launch_machines CONFIG_FILE: runs a node on each machine, and does not wait.
-launch_machines() {
+# The cluster of docs/operating/production.md. Its nodes use the files of the admin host, so nothing needs copying.
+start_production() {
     local number
     stop
-    for number in 1 2 3; do launch_node $number "$(mktemp -d "$PWD/node.XXXXXX")" "$1" --http-bind "127.0.0.$number"; done
+    sed "s,/etc/holdfast,$PWD/node,; s,/etc/ssl/holdfast-ca.crt,$PWD/ca.crt,; /^dir /d" node/holdfast.conf >node.conf
+    for number in 1 2 3; do
+        launch_node $number "$(mktemp -d "$PWD/node.XXXXXX")" node.conf --http-bind "127.0.0.$number"
+    done
+    bash -ec '. ./admin.env; "$HOLDFAST_BIN" members bootstrap'
 }
 
 # lose_files NUMBER: starts a node again with an empty directory.
@@ -92,7 +96,6 @@ holdfast() {
     export-aof* | lock* | status* | --help | *--check-config) "$HOLDFAST_BIN" "$@" ;;
     agent*) start_agent "$@" ;;
     unlock* | members* | failover* | backup* | completions*) "$HOLDFAST_BIN" "$@" ;;
-    node.conf) launch_machines "$@" ;;
     --dir*"--cluster-nodes $MACHINES"*) start_machines "$@" ;;
     *) start "$HOLDFAST_BIN" "$@" ;;
     esac
