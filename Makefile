@@ -1,6 +1,6 @@
 # `make run` and `make test` need only Rust and a C compiler.
 
-.PHONY: run cluster package release test check reference bench redis-tests
+.PHONY: run cluster package release test check docs reference bench redis-tests
 
 # Options of the server: make run ARGS="--port 7777"
 run:
@@ -30,7 +30,7 @@ BUILD_DIR = target
 ARCHIVE = holdfast-$(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)-$(shell rustc --print host-tuple)
 CARGO_DEB = $(shell command -v cargo-deb || echo target/tools/bin/cargo-deb)
 # The files outside docs/ to which the manual links.
-LINKED = $(shell grep -rhoE --include='*.md' '].(\.\./)*(\.cargo|clients|redis-tests|src)/[[:alnum:]_./-]+' \
+LINKED = $(shell grep -rhoE --include='*.md' '].(\.\./)*(\.cargo|\.ci|\.github|benches|clients|redis-tests|src|tests)/[[:alnum:]_./-]+' \
 	README.md docs | sed -E 's,^..(\.\./)*,,' | sort -u)
 
 # Writes a tarball to target/dist, and on Debian and its derivatives also a .deb.
@@ -61,8 +61,13 @@ check:
 	cargo fmt --check
 	.ci/release --check
 	.ci/lint/run
+	.ci/docs/run
 	cargo clippy --profile ci --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --profile ci --no-deps --document-private-items
+
+# The manual as a site with search, in target/site. Needs Python 3.
+docs:
+	.ci/docs/run
 
 # Writes docs/reference/{commands,options,limits,metrics}.md from the declarations in the code.
 reference:

@@ -1,0 +1,85 @@
+"""Makes a site of pages that are written for GitHub: adds the navigation and the files that the pages link to."""
+
+import os
+import re
+import textwrap
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files
+from pygments.lexers import find_lexer_class_for_filename
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parent.parent
+DOCS = ROOT / "docs"
+LINK = re.compile(r"(?<=\]\()[^)#:\s]+(?=[)#])")
+CODE_BLOCK = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
+LIST_ITEM = re.compile(r"^((-|\d\.) .*\n)((?:\n*  .*\n)+)", re.MULTILINE)
+NOT_SEARCHED = "---\nsearch: { exclude: true }\n---\n"
+
+
+def on_config(config: MkDocsConfig) -> None:
+    """Each heading of docs/README.md is a section, and each list item that begins with a link is a page in it."""
+    navigation: list[Any] = [{"Overview": "README.md"}]
+    part = section = navigation
+    for line in (DOCS / "README.md").read_text().splitlines():
+        if heading := re.match(r"(###?) (.*)", line):
+            section = []
+            (navigation if heading[1] == "##" else part).append({heading[2]: section})
+            part = section if heading[1] == "##" else part
+        elif page := re.match(r"- \[(.*?)\]\((.*?\.md)\)", line):
+            section.append({page[1].replace("`", ""): page[2]})
+    config.nav = navigation
+
+
+def site_path(path: Path) -> str:
+    """Where a file of the repository is in the site. A file that is no part of the manual gets a page."""
+    if path.is_relative_to(DOCS) and path.suffix in (".md", ".png", ".svg"):
+        return str(path.relative_to(DOCS))
+    # MkDocs leaves out names that begin with a dot.
+    return f"repository/{path.relative_to(ROOT)}".replace("/.", "/_").removesuffix(".md") + ".md"
+
+
+def outside_code(markdown: str, change: Callable[[str], str]) -> str:
+    return "".join(part if part.startswith("```") else change(part) for part in CODE_BLOCK.split(markdown))
+
+
+def from_github(text: str) -> str:
+    """Python-Markdown needs four spaces inside a list item, and no backslash before a | in code."""
+    text = LIST_ITEM.sub(lambda item: item[1] + textwrap.indent(item[3], " " * (3 - len(item[2]))), text)
+    return re.sub(r"`[^`]*`", lambda code: code[0].replace("\\|", "|"), text)
+
+
+def page_of(path: Path, targets: list[Path]) -> str:
+    """The Markdown for a file. Appends the files that it links to."""
+    def link(found: re.Match[str]) -> str:
+        target = (path.parent / found[0]).resolve()
+        if not target.is_file():
+            return found[0]  # MkDocs reports it.
+        targets.append(target)
+        return os.path.relpath(site_path(target), Path(site_path(path)).parent)
+
+    if path.suffix == ".md":
+        # MkDocs finds the title only in the first line.
+        markdown = re.sub(r"\A<!--.*-->\s*", "", path.read_text())
+        return outside_code(markdown, lambda text: from_github(LINK.sub(link, text)))
+    lexer = find_lexer_class_for_filename(path.name)
+    language = lexer.aliases[0] if lexer else "text"
+    return f'# {path.name}\n\n`````{language} title="{path.relative_to(ROOT)}"\n{path.read_text()}`````\n'
+
+
+def on_files(files: Files, config: MkDocsConfig) -> None:
+    manual = [DOCS / page.src_uri for page in files.documentation_pages()]
+    pending, done = manual.copy(), set()
+    while pending:
+        path = pending.pop()
+        if path in done or not site_path(path).endswith(".md"):
+            continue
+        done.add(path)
+        if path in manual:
+            files.src_uris[site_path(path)].content_string = page_of(path, pending)
+        else:
+            files.append(File.generated(config, site_path(path), content=NOT_SEARCHED + page_of(path, pending)))
+    files.append(File.generated(config, "assets/iframe-worker.js", abs_src_path=str(HERE / "iframe-worker.js")))

@@ -1,0 +1,41 @@
+// Checks that common searches lead to the right page, with the index and the search code of the built site.
+//   node search.mjs SITE
+import { readFileSync, readdirSync } from 'node:fs';
+import { runInThisContext } from 'node:vm';
+
+// The first result must be one of these pages.
+const SEARCHES = {
+    'Raft': ['concepts/how-it-works'],
+    'failover': ['guides/failover'],
+    'high availability': ['concepts/how-it-works', 'operating/cluster'],
+    'reconnect': ['guides/failover'],
+    'watchdog': ['guides/redis-clients', 'guides/libraries'],
+    'Redlock': ['concepts/compared', 'guides/redis-clients'],
+    'MySQL': ['guides/fencing', 'guides/libraries/spring'],
+    'Helm': ['operating/kubernetes'],
+    'environment variable': ['operating/config'],
+};
+const [SETUP, QUERY] = [0, 2];
+
+const site = process.argv[2];
+const workers = `${site}/assets/javascripts/workers`;
+const worker = readdirSync(workers).find(name => name.endsWith('.js'));
+let receive;
+Object.assign(globalThis, { self: globalThis, addEventListener: (_, listener) => (receive = listener) });
+runInThisContext(readFileSync(`${workers}/${worker}`, 'utf8'));
+
+function ask(type, data) {
+    return new Promise(resolve => {
+        globalThis.postMessage = reply => resolve(reply.data);
+        receive({ data: { type, data } });
+    });
+}
+
+await ask(SETUP, { ...JSON.parse(readFileSync(`${site}/search/search_index.json`, 'utf8')), options: {} });
+for (const [words, pages] of Object.entries(SEARCHES)) {
+    const found = (await ask(QUERY, words)).items.map(sections => sections[0].location);
+    if (!pages.some(page => found[0]?.startsWith(`${page}.html`))) {
+        console.error(`A search for "${words}" must lead to ${pages.join(' or ')}, but finds`, found.slice(0, 4));
+        process.exitCode = 1;
+    }
+}
