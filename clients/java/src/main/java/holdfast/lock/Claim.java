@@ -22,7 +22,12 @@ record Claim(Target target, String owner, long ttlMillis) {
 
     /** Whether a reply to its LOCK or MLOCK has a token for each key. */
     boolean isGrantedBy(List<Object> reply) {
-        return reply.size() == keys().size() && reply.stream().allMatch(Long.class::isInstance);
+        for (Object token : reply) {
+            if (!(token instanceof Long)) {
+                return false;
+            }
+        }
+        return reply.size() == keys().size();
     }
 
     List<String> keys() {

@@ -46,7 +46,12 @@ final class Owner {
      */
     synchronized boolean settle(List<String> ended) {
         long abandoned = nodes.abandonedBatches.get();
-        return ended.stream().allMatch(key -> keys.remove(key, abandoned));
+        for (String key : ended) {
+            if (!keys.remove(key, abandoned)) {
+                return false;
+            }
+        }
+        return true;
     }
 
     private void reserve(List<String> wanted) {

@@ -37,7 +37,7 @@ final class Fence {
     void store(CallSite site) {
         rows.forEach((key, grant) -> database.table.store(grant.row(key)));
         rows.forEach((key, grant) -> {
-            location = database.table.lock(grant.row(key));
+            location = database.table.lockAndLocate(grant.row(key));
             require(location != null, grant.hold);
         });
         database.table.checkColumn(location, site);
@@ -47,7 +47,7 @@ final class Fence {
     void verify() {
         try {
             rows.forEach((key, grant) -> {
-                boolean hasRow = database.table.lock(grant.row(key)) != null;
+                boolean hasRow = database.table.lock(grant.row(key));
                 Assert.state(hasRow || database.table.locate().equals(location), this::elsewhere);
                 require(hasRow, grant.hold);
             });

@@ -4,6 +4,7 @@ import java.nio.charset.StandardCharsets;
 import java.security.MessageDigest;
 import java.security.NoSuchAlgorithmException;
 import java.sql.Connection;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.HexFormat;
 import java.util.Locale;
@@ -111,13 +112,16 @@ final class FenceTable {
         execute(dialect -> jdbc.update(dialect.store, keyOf(row), row.token(), row.token()));
     }
 
-    /** Returns null unless the row has the token. It then keeps it until the end of the transaction. */
-    Location lock(Fence.Row row) {
-        Location database = jdbc.execute((Connection connection) -> {
-            Assert.state(!connection.getAutoCommit(),
-                    "a fence needs a transaction manager that shares its connection with JDBC; set its JpaDialect");
-            return Location.of(connection);
-        });
+    /** Returns whether the row has the token. It then keeps it until the end of the transaction. */
+    boolean lock(Fence.Row row) {
+        jdbc.execute(FenceTable::inTransaction);
+        ResultSetExtractor<Boolean> reader = ResultSet::next;
+        return execute(dialect -> jdbc.query(LOCK, reader, keyOf(row), row.token()));
+    }
+
+    /** Like {@link #lock}, but returns where the row is, or null. */
+    Location lockAndLocate(Fence.Row row) {
+        Location database = jdbc.execute((Connection connection) -> Location.of(inTransaction(connection)));
         ResultSetExtractor<Location> reader = found -> found.next() ? database.withOid(found.getLong(1)) : null;
         return execute(dialect -> jdbc.query(dialect == Dialect.POSTGRESQL ? LOCK_WITH_OID : LOCK,
                 reader, keyOf(row), row.token()));
@@ -165,6 +169,12 @@ final class FenceTable {
             knownDialect = isRouting ? null : dialect;
         }
         return dialect;
+    }
+
+    private static Connection inTransaction(Connection connection) throws SQLException {
+        Assert.state(!connection.getAutoCommit(),
+                "a fence needs a transaction manager that shares its connection with JDBC; set its JpaDialect");
+        return connection;
     }
 
     /** Spring and dynamic-datasource each have a class of this name. */

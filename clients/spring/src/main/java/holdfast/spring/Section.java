@@ -5,7 +5,6 @@ import holdfast.lock.LockClient;
 import holdfast.lock.LockException;
 import holdfast.lock.LockOptions;
 import java.util.ArrayList;
-import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -13,7 +12,6 @@ import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
-import java.util.function.Predicate;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.Assert;
@@ -47,14 +45,23 @@ final class Section {
     static Section enter(LockClient client, List<String> keys, LockPolicy policy) {
         Map<String, Grant> grants = new LinkedHashMap<>();
         List<String> missing = new ArrayList<>();
+        List<Grant> unchecked = new ArrayList<>();
         for (String key : keys) {
             Grant held = Grant.find(client, key, policy.holders());
             grants.put(key, held);
             if (held == null) {
                 missing.add(key);
+            } else if (held.uncheckedIn != null && policy.joinsTransaction()
+                    && held.uncheckedIn == TransactionLocks.current()) {
+                unchecked.add(held);
             }
         }
-        checkHazards(policy, grants.values());
+        boolean takesKeys = !missing.isEmpty() || !unchecked.isEmpty();
+        UnseenCommits.check(policy, takesKeys);
+        if (takesKeys) {
+            StaleReads.check(policy);
+            unchecked.forEach(grant -> grant.uncheckedIn = null);
+        }
         if (!missing.isEmpty()) {
             Hold hold = acquire(client, missing, policy);
             if (hold == null) {
@@ -172,22 +179,6 @@ final class Section {
                 + " take the lock before the first one begins";
     }
 
-    /** {@code grants} has null for each key that the thread lacks. */
-    private static void checkHazards(LockPolicy policy, Collection<Grant> grants) {
-        Predicate<Grant> isUnchecked = grant -> grant != null && grant.uncheckedIn != null
-                && policy.joinsTransaction() && grant.uncheckedIn == TransactionLocks.current();
-        boolean takesKeys = grants.contains(null) || grants.stream().anyMatch(isUnchecked);
-        UnseenCommits.check(policy, takesKeys);
-        if (takesKeys) {
-            StaleReads.check(policy);
-            for (Grant grant : grants) {
-                if (isUnchecked.test(grant)) {
-                    grant.uncheckedIn = null;
-                }
-            }
-        }
-    }
-
     /** The locks of a thread share one owner, so that the server can end a deadlock among them. */
     private static Hold acquire(LockClient client, List<String> keys, LockPolicy policy) {
         Hold oldest = policy.isAsync() ? null : Grant.oldest(client);
@@ -197,8 +188,10 @@ final class Section {
                     ? client.tryAcquire(keys, options).orElse(null)
                     : client.acquire(keys, options);
             // A real client never returns null from getLock, which sends nothing.
-            Assert.state(hold != null || client.getLock(keys, options) != null, () -> policy.name()
-                    + " got no lock, because the LockClient is a mock; give the test a server: @WithHoldfastServer");
+            if (hold == null && client.getLock(keys, options) == null) {
+                throw new IllegalStateException(policy.name() + " got no lock, because the LockClient is a mock;"
+                        + " give the test a server: @WithHoldfastServer");
+            }
             return hold;
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();

@@ -1,5 +1,6 @@
 package holdfast.spring;
 
+import java.util.Map;
 import java.util.TreeSet;
 import org.hibernate.Session;
 import org.hibernate.engine.spi.EntityKey;
@@ -13,10 +14,12 @@ final class StaleReads {
 
     /** This runs before the wait, so that a refused call takes no lock. The thread reads nothing until the grant. */
     static void check(LockPolicy policy) {
-        if (!policy.joinsTransaction() && TransactionSynchronizationManager.isActualTransactionActive()) {
+        Map<Object, Object> resources = TransactionSynchronizationManager.getResourceMap();
+        if (resources.isEmpty()
+                || !policy.joinsTransaction() && TransactionSynchronizationManager.isActualTransactionActive()) {
             return;
         }
-        for (Object resource : TransactionSynchronizationManager.getResourceMap().values().toArray()) {
+        for (Object resource : resources.values().toArray()) {
             if (Present.JDBC) {
                 Snapshots.check(resource, policy);
             }
