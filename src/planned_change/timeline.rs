@@ -8,7 +8,7 @@ use crate::time::Millis;
 use std::time::Duration;
 
 limits! {
-    "A planned change of the leader" {
+    "A planned failover" {
         /// A node must say within this time and two round trips whether it can lead. Otherwise the leader prefers
         /// another successor.
         const READINESS_MS_MAX: i64 = 300;
