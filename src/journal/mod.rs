@@ -47,12 +47,12 @@ pub struct Position {
 }
 
 /// What output depends on. It can be sent when the journal has committed the entry at `position`, and the other nodes
-/// of a cluster have confirmed that this one led when it asked `question`.
+/// of a cluster have confirmed that this one led when it started the ReadIndex request `question`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Ticket {
     /// The newest entry that the output depends on.
     pub position: Position,
-    /// A number of [`Journal::confirm_leadership`]; 0 on a single server.
+    /// The id of a ReadIndex request, from [`Journal::confirm_leadership`]; 0 on a single server.
     pub question: u64,
 }
 
@@ -225,12 +225,12 @@ pub trait Journal: Send {
     fn current_entries(&self) -> Option<RangeInclusive<u64>> {
         None
     }
-    /// Asks the other nodes whether this one still leads, and returns the number of the question. What was read before
-    /// may be sent to clients once the other nodes have confirmed it.
+    /// Asks the other nodes whether this one still leads (Raft's ReadIndex), and returns the id of the request. What
+    /// was read before may be sent to clients once a quorum has confirmed it.
     fn confirm_leadership(&self) -> u64 {
         0
     }
-    /// The newest question that the other nodes have confirmed.
+    /// The id of the newest ReadIndex request that a quorum has confirmed.
     fn confirmed(&self) -> u64 {
         0
     }

@@ -472,9 +472,10 @@ impl Core {
         }
     }
 
-    /// Asks the other nodes whether this one still leads. [`Work::confirmed`] returns the question.
-    pub(super) fn confirm_leadership(&mut self, question: u64) {
-        self.node.read_index(question.to_le_bytes().to_vec());
+    /// Starts a ReadIndex request, which asks the other nodes whether this one still leads. [`Work::confirmed`] returns
+    /// its id when a quorum has answered.
+    pub(super) fn confirm_leadership(&mut self, read_index_id: u64) {
+        self.node.read_index(read_index_id.to_le_bytes().to_vec());
     }
 
     /// The next work. The caller must do all of it in this order, and may call other methods in between.
@@ -484,7 +485,7 @@ impl Core {
         }
         let mut ready = self.node.ready();
         let mut work = Work { number: ready.number(), ..Work::default() };
-        let number = |context: &[u8]| u64::from_le_bytes(context.try_into().expect("a question has eight bytes"));
+        let number = |context: &[u8]| u64::from_le_bytes(context.try_into().expect("an id has eight bytes"));
         work.confirmed = ready.take_read_states().iter().map(|state| number(&state.request_ctx)).max();
         let messages = ready.take_messages().into_iter().filter(|message| !self.is_early_repeat(message));
         work.messages = messages.map(Outgoing).collect();

@@ -6,7 +6,7 @@ use super::jobs::{Batch, DownloadJob, DownloadOutcome, Job, JobQueue, Outcome};
 use super::members::Members;
 use super::mistake::{Mistake, is_made};
 use super::node::Node;
-use crate::journal::{Ballot, EntryId, LogDriver, ReceivedSnapshot, Storage, is_full};
+use crate::journal::{EntryId, LogDriver, ReceivedSnapshot, Storage, StoredHardState, is_full};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -68,13 +68,13 @@ impl DiskWorker {
         match job {
             Job::Append(batch) => self.unwritten.push_back(Unwritten::Batch(batch)),
             Job::Barrier(number) => self.unwritten.push_back(Unwritten::Barrier(number)),
-            Job::SaveBallot(ballot) => {
-                log.save_ballot(if is_made(Mistake::ForgetVote) {
-                    Ballot { term: 0, vote: 0, ..ballot }
+            Job::SaveHardState(hard_state) => {
+                log.save_hard_state(if is_made(Mistake::ForgetVote) {
+                    StoredHardState { term: 0, vote: 0, ..hard_state }
                 } else {
-                    ballot
+                    hard_state
                 })?;
-                self.outcomes.push(Outcome::BallotSaved(ballot));
+                self.outcomes.push(Outcome::HardStateSaved(hard_state));
             }
             Job::Publish { snapshot, last, members } => match snapshot.publish_in_cluster(last, members) {
                 Err(error) if is_full(&error) => tracing::warn!("Cannot compact the log: {error}"),
@@ -118,12 +118,17 @@ impl DiskWorker {
                     file.sync()?;
                 }
             }
-            DownloadJob::Install { last, ballot } => return self.install(log, last, ballot),
+            DownloadJob::Install { last, hard_state } => return self.install(log, last, hard_state),
         }
         Ok(DownloadOutcome::Continues)
     }
 
-    fn install(&mut self, log: &mut Storage<'_>, last: EntryId, ballot: Ballot) -> io::Result<DownloadOutcome> {
+    fn install(
+        &mut self,
+        log: &mut Storage<'_>,
+        last: EntryId,
+        hard_state: StoredHardState,
+    ) -> io::Result<DownloadOutcome> {
         let mut file = self.download.take().expect("the download has begun");
         let index = log.complete_snapshot(&mut file, last)?;
         if !is_made(Mistake::InstallBeforeSync) {
@@ -133,7 +138,7 @@ impl DiskWorker {
         let Some((Ok(members), snapshot)) = checked.map(|snapshot| (Members::of_snapshot(&snapshot), snapshot)) else {
             return Ok(DownloadOutcome::Failed);
         };
-        log.install_snapshot(&snapshot, ballot)?;
+        log.install_snapshot(&snapshot, hard_state)?;
         while !self.unwritten.is_empty() {
             self.pop_unwritten();
         }
@@ -143,13 +148,13 @@ impl DiskWorker {
     /// Writes entries until the disk is full.
     fn write(&mut self, log: &mut Storage<'_>) -> io::Result<()> {
         while let Some(next) = self.unwritten.front() {
-            if let Unwritten::Batch(Batch { place, body, records }) = next {
+            if let Unwritten::Batch(Batch { meta, body, records }) = next {
                 let progress = || self.node.log.disk_time().begin(self.node.clock.now_us());
-                let span = match log.append(*place, body, *records, &progress) {
+                let span = match log.append(*meta, body, *records, &progress) {
                     Err(error) if is_full(&error) => break,
                     written => written?,
                 };
-                self.outcomes.push(Outcome::Written(EntryId { term: place.term, number: place.number }, span));
+                self.outcomes.push(Outcome::Written(EntryId { term: meta.term, number: meta.number }, span));
             }
             self.pop_unwritten();
         }

@@ -14,7 +14,8 @@ use super::startup::{FoundEntries, Membership, SendMessage};
 use super::state::{NodeState, Snapshot};
 use super::work::{HardState, Outgoing, RaftEntry, Space, Work};
 use crate::journal::{
-    Appended, Ballot, OpeningLog, PIECE_BYTES, Place, SnapshotWriter, SoundSnapshot, changes_members, count_records,
+    Appended, OpeningLog, PIECE_BYTES, RaftMeta, SnapshotWriter, SoundSnapshot, StoredHardState, changes_members,
+    count_records,
 };
 use crate::time::Clock;
 use catch_up::CatchUp;
@@ -41,9 +42,9 @@ pub(super) struct Driver {
     /// The jobs of this step. The log's thread gets them together.
     jobs: Vec<Job>,
     promises: Promises,
-    /// The newest ballot, and the newest durable one.
-    ballot: Ballot,
-    saved_ballot: Ballot,
+    /// The newest hard state, and the newest durable one.
+    hard_state: StoredHardState,
+    saved_hard_state: StoredHardState,
     /// Index of the last record after all jobs. The log also counts the records of replaced entries.
     last_record: u64,
     /// The last records of the entries after the applied one.
@@ -79,11 +80,11 @@ impl Driver {
         disk: Arc<JobQueue>,
     ) -> Result<SharedDriver, &'static str> {
         let (Membership { options, send }, now_us) = (membership, clock.now_us());
-        let ballot = found.check(log.ballot(), options.node, log.is_new())?;
+        let stored = found.check(log.hard_state(), options.node, log.is_new())?;
         let committed = found.committed();
         let members = found.members()?;
         let (entries, last_records) = found.uncommitted.into_iter().unzip();
-        let hard_state = HardState { term: ballot.term, vote: ballot.vote, committed: committed.number };
+        let hard_state = HardState { term: stored.term, vote: stored.vote, committed: committed.number };
         let saved = Saved { hard_state, snapshot: found.base.id(), index: found.index, entries, members };
         let (mut core, state) = (Core::new(options, saved), NodeState::new(0, committed));
         core.hurry_election();
@@ -96,8 +97,8 @@ impl Driver {
                 disk,
                 jobs: Vec::new(),
                 promises: Promises::default(),
-                ballot,
-                saved_ballot: ballot,
+                hard_state: stored,
+                saved_hard_state: stored,
                 last_record: log.last_record(),
                 last_records,
                 ticked_us: now_us,
@@ -144,7 +145,7 @@ impl Driver {
     }
 
     fn try_step(&mut self, appended: Option<Appended>) -> io::Result<()> {
-        let Inbox { outcomes, messages, ended, successor, question, changes, .. } = self.node.take_inbox();
+        let Inbox { outcomes, messages, ended, successor, read_index_id, changes, .. } = self.node.take_inbox();
         let now_us = self.note_activity();
         // Before all input, which could release replies of the term that has paused.
         if self.node.state.take_pause() {
@@ -175,10 +176,10 @@ impl Driver {
             self.core.transfer_leadership(successor);
             self.node.state.finish_resignation(self.core.status());
         }
-        if let Some(question) = question {
+        if let Some(read_index_id) = read_index_id {
             self.node.state.set_status(self.core.status());
             if self.node.state.may_ask() {
-                self.core.confirm_leadership(question);
+                self.core.confirm_leadership(read_index_id);
             }
         }
         self.changes.extend(changes);
@@ -248,7 +249,7 @@ impl Driver {
                 let promise = self.promises.take(barrier);
                 self.keep_promise(promise);
             }
-            Outcome::BallotSaved(ballot) => self.saved_ballot = ballot,
+            Outcome::HardStateSaved(hard_state) => self.saved_hard_state = hard_state,
             Outcome::Published(snapshot) => {
                 self.core.compact(snapshot.last.number);
                 self.keep_snapshot(snapshot);
@@ -300,10 +301,10 @@ impl Driver {
         self.send_all(work.messages);
         let mut needs_barrier = !work.entries.is_empty();
         if let Some(HardState { term, vote, .. }) = work.hard_state
-            && (term, vote) != (self.ballot.term, self.ballot.vote)
+            && (term, vote) != (self.hard_state.term, self.hard_state.vote)
         {
-            let committed = self.core.last_applied().min(self.core.last_durable()).max(self.ballot.committed);
-            self.save_ballot(Ballot { term, vote, committed, ..self.ballot });
+            let committed = self.core.last_applied().min(self.core.last_durable()).max(self.hard_state.committed);
+            self.save_hard_state(StoredHardState { term, vote, committed, ..self.hard_state });
             needs_barrier |= !is_made(Mistake::VoteBeforeSync);
         }
         let last = self.core.last_applied() + self.last_records.len() as u64;
@@ -315,15 +316,15 @@ impl Driver {
         if let Some(promise) = self.promises.add(Promise { work: work.number, messages: work.messages_when_durable }) {
             self.keep_promise(promise);
         }
-        if let Some(question) = work.confirmed {
-            self.node.state.confirm(question);
+        if let Some(read_index_id) = work.confirmed {
+            self.node.state.confirm(read_index_id);
         }
         Ok(())
     }
 
-    fn save_ballot(&mut self, ballot: Ballot) {
-        self.ballot = ballot;
-        self.jobs.push(Job::SaveBallot(ballot));
+    fn save_hard_state(&mut self, hard_state: StoredHardState) {
+        self.hard_state = hard_state;
+        self.jobs.push(Job::SaveHardState(hard_state));
     }
 
     fn append(&mut self, RaftEntry { term, number, body }: RaftEntry) -> io::Result<()> {
@@ -336,7 +337,7 @@ impl Driver {
         self.last_records.truncate((number - applied - 1) as usize);
         self.last_records.push_back(self.last_record + u64::from(records == 0 && is_made(Mistake::CountAllEntries)));
         self.node.log.add_unwritten(body.len());
-        self.jobs.push(Job::Append(Batch { place: Place { term, number, committed }, body, records }));
+        self.jobs.push(Job::Append(Batch { meta: RaftMeta { term, number, committed }, body, records }));
         Ok(())
     }
 
@@ -375,10 +376,10 @@ impl Driver {
         if is_made(Mistake::ForgetMembers) {
             return true;
         }
-        if self.ballot.committed < number && number <= self.core.last_durable() {
-            self.save_ballot(Ballot { committed: number, ..self.ballot });
+        if self.hard_state.committed < number && number <= self.core.last_durable() {
+            self.save_hard_state(StoredHardState { committed: number, ..self.hard_state });
         }
-        number <= self.saved_ballot.committed
+        number <= self.saved_hard_state.committed
     }
 
     /// Returns the time. A leader steps down after a long pause, even if no other node could be elected meanwhile. No
@@ -396,7 +397,7 @@ impl Driver {
     /// Sends messages that promise nothing new but their term, or drops them while that is not durable. The leader
     /// repeats what they answer.
     fn send_in_saved_term(&mut self, mut messages: Vec<Outgoing>) {
-        messages.retain(|message| message.term() <= self.saved_ballot.term);
+        messages.retain(|message| message.term() <= self.saved_hard_state.term);
         self.send_all(messages);
     }
 

@@ -1,7 +1,7 @@
 //! Turns the log of a single server into that of the first node of a cluster. The log of a node whose cluster has lost
 //! its majority becomes that of a new cluster in the same way.
 
-use crate::journal::{Ballot, ClosedLog, EntryId, NodeId, WalError};
+use crate::journal::{ClosedLog, EntryId, NodeId, StoredHardState, WalError};
 
 /// The entry that the data of the single server count as.
 const FIRST: EntryId = EntryId { term: 1, number: 1 };
@@ -10,15 +10,15 @@ const FIRST: EntryId = EntryId { term: 1, number: 1 };
 /// node already, except to the one with the id `former`. One write of the manifest decides: after a crash, the log
 /// belongs to its earlier owner or to `node`.
 pub(super) fn found_cluster(log: &ClosedLog, node: NodeId, former: Option<NodeId>) -> Result<(), WalError> {
-    let ballot = log.ballot()?;
-    let is_former = former == Some(ballot.node);
-    if ballot != Ballot::default() && !is_former {
+    let hard_state = log.hard_state()?;
+    let is_former = former == Some(hard_state.node);
+    if hard_state != StoredHardState::default() && !is_former {
         return Ok(());
     }
-    let ballot = Ballot { node, term: FIRST.term, vote: 0, committed: FIRST.number };
+    let hard_state = StoredHardState { node, term: FIRST.term, vote: 0, committed: FIRST.number };
     // A majority may have had entries of which this node does not know that they are committed.
     let committed = is_former.then_some(u64::MAX);
-    if log.replace_by_snapshot(committed, FIRST, ballot)? && is_former {
+    if log.replace_by_snapshot(committed, FIRST, hard_state)? && is_former {
         tracing::warn!(
             "This node bootstraps a new cluster with its data. Changes that only other nodes had are missing"
         );

@@ -16,8 +16,8 @@ pub(super) struct Inbox {
     pub(super) outcomes: Vec<Outcome>,
     /// Nodes whose process has ended.
     pub(super) ended: Vec<NodeId>,
-    /// The newest question whether this node still leads.
-    pub(super) question: Option<u64>,
+    /// The newest ReadIndex request, which asks whether this node still leads.
+    pub(super) read_index_id: Option<u64>,
     /// The node to which this one transfers the leadership. The engine has ended its own part.
     pub(super) successor: Option<NodeId>,
     /// Changes of the cluster's members, for the leader.
@@ -29,7 +29,7 @@ impl Inbox {
         self.messages.is_empty()
             && self.outcomes.is_empty()
             && self.ended.is_empty()
-            && self.question.is_none()
+            && self.read_index_id.is_none()
             && self.successor.is_none()
             && self.changes.is_empty()
     }

@@ -3,7 +3,7 @@
 use super::log_index::Run;
 use super::members::Members;
 use super::snapshot_message::SnapshotPart;
-use crate::journal::{Ballot, EntryId, NodeId, Place, SnapshotWriter, SoundSnapshot, Span};
+use crate::journal::{EntryId, NodeId, RaftMeta, SnapshotWriter, SoundSnapshot, Span, StoredHardState};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -15,7 +15,7 @@ pub(super) enum Job {
     Append(Batch),
     /// Asks for [`Outcome::Durable`] with this number.
     Barrier(u64),
-    SaveBallot(Ballot),
+    SaveHardState(StoredHardState),
     /// Replaces the entries up to `last` by a snapshot of the engine. They must be committed and durable.
     Publish {
         snapshot: Box<SnapshotWriter>,
@@ -39,7 +39,7 @@ pub(super) enum Job {
 
 /// An entry for the log. It replaces all with its number and later ones.
 pub(super) struct Batch {
-    pub(super) place: Place,
+    pub(super) meta: RaftMeta,
     pub(super) body: Bytes,
     pub(super) records: u32,
 }
@@ -63,7 +63,7 @@ pub(super) enum DownloadJob {
     /// Replaces the log by the complete file, and discards the entries that wait for space.
     Install {
         last: EntryId,
-        ballot: Ballot,
+        hard_state: StoredHardState,
     },
 }
 
@@ -71,9 +71,9 @@ pub(super) enum DownloadJob {
 pub(super) enum Outcome {
     /// The entry is at this place, but may not be durable.
     Written(EntryId, Span),
-    /// All entries and ballots before the [`Job::Barrier`] with this number are durable.
+    /// All entries and hard states before the [`Job::Barrier`] with this number are durable.
     Durable(u64),
-    BallotSaved(Ballot),
+    HardStateSaved(StoredHardState),
     Published(SoundSnapshot),
     /// The text of an error is complete.
     EntriesRead(EntriesRequest, Result<Vec<(EntryId, Bytes)>, String>),

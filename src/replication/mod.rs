@@ -2,8 +2,26 @@
 //!
 //! This module makes every Raft decision, and only this module uses the crate `raft`. It has no sockets and starts no
 //! thread. Messages leave through [`SendMessage`] and arrive through [`NodeHandle::receive`]; `cluster/` carries them.
-//! The write-ahead log stores batches, the ballot and snapshots, and lends two threads (`journal/wal/replicated.rs`).
-//! One Raft entry holds one batch of that log, or a list of the members.
+//! The write-ahead log stores batches, the hard state and snapshots, and lends two threads
+//! (`journal/wal/replicated.rs`). One Raft entry holds one batch of that log, or a list of the members.
+//!
+//! # Names
+//!
+//! The journal is public and also serves a single server, so some of its names mean something else than in Raft.
+//!
+//! | here | in Raft | meaning |
+//! |---|---|---|
+//! | `RaftEntry`, batch | log entry | The records that are written and replicated together. |
+//! | `number` | log index | Counts Raft entries, and means the same on each node. |
+//! | record, `journal::Entry` | command | The effects of one command, script or transaction. |
+//! | `index`, `Position::index` | none | Counts records. Each node counts for itself. |
+//! | `term` in this module | term | Rises with each election. |
+//! | `Position::term` | none | Rises when this node begins to lead or has lost entries. |
+//! | `committed` | commit index | The `number` or `Position` of the last committed entry. |
+//! | `Ticket::question` | context of a ReadIndex request | In this module it is called `read_index_id`. |
+//! | `StoredHardState` | hard state | Term, vote and commit index, and also the id of the node. |
+//! | `Members` | configuration | The voters and the learners. |
+//! | `keyspace::State` | state machine | The data that the entries change. |
 //!
 //! # Structures
 //!

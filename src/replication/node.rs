@@ -55,7 +55,7 @@ impl Node {
     /// Continues after `last`: the engine has discarded what it executed, or begins to lead.
     fn restart(&self, last: Position) {
         // What was read before must not be confirmed by a later leadership.
-        self.inbox.lock().question = None;
+        self.inbox.lock().read_index_id = None;
         self.log.restart(last);
     }
 }
@@ -93,9 +93,9 @@ impl Consensus for Node {
     }
 
     fn confirm_leadership(&self) -> u64 {
-        let question = self.state.ask();
-        self.submit(|inbox| inbox.question = Some(question));
-        question
+        let read_index_id = self.state.next_read_index_id();
+        self.submit(|inbox| inbox.read_index_id = Some(read_index_id));
+        read_index_id
     }
 
     fn committed(&self) -> Ticket {

@@ -11,7 +11,8 @@ use super::proposer::Proposer;
 use super::state::Committed;
 use super::work::RaftEntry;
 use crate::journal::{
-    Ballot, ClosedLog, EntryId, NodeId, Place, SoundSnapshot, StoredBatch, Wal, WalError, WalOptions, Writer,
+    ClosedLog, EntryId, NodeId, RaftMeta, SoundSnapshot, StoredBatch, StoredHardState, Wal, WalError, WalOptions,
+    Writer,
 };
 use crate::time::Clock;
 use bytes::Bytes;
@@ -91,7 +92,7 @@ impl FoundEntries {
 
     /// Takes the next batch of the log.
     fn add(&mut self, batch: StoredBatch<'_>) -> Result<(), String> {
-        let Place { term, number, committed } = batch.place;
+        let RaftMeta { term, number, committed } = batch.meta;
         // A snapshot of the leader also replaces batches with greater numbers; they end before it.
         if batch.last < self.base.index {
             return Ok(());
@@ -126,21 +127,26 @@ impl FoundEntries {
         }
     }
 
-    /// Checks that the log continues what the manifest says of node `node`, and returns its ballot.
-    pub(super) fn check(&mut self, mut ballot: Ballot, node: NodeId, is_new: bool) -> Result<Ballot, &'static str> {
-        self.commit(ballot.committed);
+    /// Checks that the log continues what the manifest says of node `node`, and returns its hard state.
+    pub(super) fn check(
+        &mut self,
+        mut hard_state: StoredHardState,
+        node: NodeId,
+        is_new: bool,
+    ) -> Result<StoredHardState, &'static str> {
+        self.commit(hard_state.committed);
         let last = self.uncommitted.back().map_or(self.committed.term, |(entry, _)| entry.term);
-        match ballot.node {
-            0 if is_new => ballot.node = node,
+        match hard_state.node {
+            0 if is_new => hard_state.node = node,
             // A node that has lost durable data must not vote: others count on what it confirmed.
             0 => return Err("belongs to a single server, or has lost records: it cannot join a cluster"),
             other if other != node => return Err("belongs to another node"),
             _ => {}
         }
-        if last > ballot.term || ballot.committed > self.committed.number {
+        if last > hard_state.term || hard_state.committed > self.committed.number {
             return Err("and its manifest are of different age: the node may have lost its vote");
         }
-        Ok(ballot)
+        Ok(hard_state)
     }
 
     /// The members as of the last committed entry; `None` if they never changed.
@@ -166,8 +172,8 @@ mod tests {
         let snapshot = SoundSnapshot { index: 9, last, time: Millis(0), bytes: 0, members: None };
         let mut found = FoundEntries::after(Some(snapshot));
         for &(term, number, last) in batches {
-            let (place, span) = (Place { term, number, committed: 4 }, Span { segment: 1, start: 0, end: 0 });
-            found.add(StoredBatch { place, span, body: &[], last })?;
+            let (meta, span) = (RaftMeta { term, number, committed: 4 }, Span { segment: 1, start: 0, end: 0 });
+            found.add(StoredBatch { meta, span, body: &[], last })?;
         }
         Ok(found.uncommitted.iter().map(|(entry, _)| (entry.term, entry.number)).collect())
     }

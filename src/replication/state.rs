@@ -98,8 +98,8 @@ struct Inner {
     /// The committed entries that no simulator has seen yet.
     #[cfg(test)]
     ledger: Vec<Ledger>,
-    /// Number of the newest question whether this node still leads, and of the newest one that was confirmed.
-    asked: u64,
+    /// The ids of the newest ReadIndex request, and of the newest one that a quorum has confirmed.
+    last_read_index_id: u64,
     confirmed: u64,
     peers: Vec<PeerStatus>,
     members: Arc<Members>,
@@ -278,11 +278,11 @@ impl NodeState {
         }
     }
 
-    /// The other nodes have confirmed that this one still led after it had asked `question`.
-    pub(super) fn confirm(&self, question: u64) {
+    /// A quorum has confirmed that this node still led after it had started this ReadIndex request.
+    pub(super) fn confirm(&self, read_index_id: u64) {
         let mut state = self.state.lock();
         if state.leads_in == Some(state.status.term) {
-            state.confirmed = state.confirmed.max(question);
+            state.confirmed = state.confirmed.max(read_index_id);
             state.has_progressed = true;
         }
     }
@@ -428,10 +428,10 @@ impl NodeState {
     }
 
     /// Ends the leadership of the engine, whose last record is `last`. Returns false while replies wait: for an entry,
-    /// or for the answer to a question.
+    /// or for the answer to a ReadIndex request.
     pub(super) fn resign(&self, last: Position) -> bool {
         let mut state = self.state.lock();
-        let has_replied = state.committed.index == last.index && state.confirmed == state.asked;
+        let has_replied = state.committed.index == last.index && state.confirmed == state.last_read_index_id;
         let resigns = state.leads_in.is_some() && !self.is_lost() && has_replied;
         if resigns {
             (state.leads_in, state.resigns, state.applied) = (None, true, state.committed);
@@ -520,11 +520,11 @@ impl NodeState {
         Some(if is_leader { last } else { applied.index })
     }
 
-    /// Numbers a question whether this node still leads.
-    pub(super) fn ask(&self) -> u64 {
+    /// Returns the id for a new ReadIndex request.
+    pub(super) fn next_read_index_id(&self) -> u64 {
         let mut state = self.state.lock();
-        state.asked += 1;
-        state.asked
+        state.last_read_index_id += 1;
+        state.last_read_index_id
     }
 }
 

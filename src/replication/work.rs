@@ -83,7 +83,7 @@ pub(super) struct Work {
     pub(super) entries: Vec<RaftEntry>,
     /// To be sent once hard state and entries are durable: they promise that.
     pub(super) messages_when_durable: Vec<Outgoing>,
-    /// The newest question that the other nodes have confirmed.
+    /// The id of the newest ReadIndex request that a quorum has confirmed.
     pub(super) confirmed: Option<u64>,
 }
 

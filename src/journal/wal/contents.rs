@@ -3,7 +3,7 @@
 use super::disk::{Disk, SPARE_FILES, unless_full};
 use super::files::{End, Files, RESERVE, TakeBatch, read_log, segment_name, snapshot_name};
 use super::frame::{Batch, Format, SEGMENT_HEAD, segment_head};
-use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
+use super::manifest::{MANIFEST, Manifest, Parts, StoredHardState};
 use super::snapshot::{SoundSnapshot, check_snapshot, read_snapshot};
 use super::{WalError, WalOptions, log_warning, reserve};
 use crate::journal::Entry;
@@ -154,7 +154,7 @@ impl Contents {
 /// or repairs.
 pub(super) fn check_usable(disk: &dyn Disk, options: &WalOptions, is_member: bool) -> Result<(), WalError> {
     let parts = Parts::read(disk).ok().flatten().unwrap_or_default();
-    if !is_member && parts.ballot != Ballot::default() {
+    if !is_member && parts.hard_state != StoredHardState::default() {
         return Err(WalError::Membership("belongs to a node of a cluster"));
     }
     if !options.other_data {
@@ -212,21 +212,21 @@ impl CommittedEntries<'_> {
         // The first segment can consist almost entirely of records that the snapshot replaces.
         for record in batch.records().take_while(|_| batch.next_index() > self.after + 1) {
             let (index, entry) = record.ok_or("a record is invalid")?;
-            match batch.head.place.number {
+            match batch.head.meta.number {
                 _ if index <= self.after => {}
                 0 => (self.take)(entry).map_err(|text| format!("record {index}: {text}"))?,
                 _ => entries.push(entry),
             }
         }
-        let place = batch.head.place;
-        if place.number == 0 {
+        let meta = batch.head.meta;
+        if meta.number == 0 {
             return Ok(());
         }
-        while self.waiting.back().is_some_and(|(number, _)| *number >= place.number) {
+        while self.waiting.back().is_some_and(|(number, _)| *number >= meta.number) {
             self.waiting.pop_back();
         }
-        self.waiting.push_back((place.number, entries));
-        self.commit(place.committed.min(self.last))
+        self.waiting.push_back((meta.number, entries));
+        self.commit(meta.committed.min(self.last))
     }
 
     /// Passes on the entries of all batches up to `number`.

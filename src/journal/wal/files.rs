@@ -111,7 +111,7 @@ pub(super) fn keep_snapshots(disk: &dyn Disk, count: usize, discard: Discard<'_>
 fn ends_without_records(disk: &dyn Disk, first: u64, next: u64) -> io::Result<bool> {
     let mut bytes = Vec::new();
     read_segment(disk, first, &mut bytes)?;
-    let is_entry = |batch: Batch<'_>| batch.head.first == next && batch.head.place.number > 0;
+    let is_entry = |batch: Batch<'_>| batch.head.first == next && batch.head.meta.number > 0;
     Ok(Batches::new(&bytes, first).is_some_and(|mut batches| batches.any(is_entry)))
 }
 

@@ -12,7 +12,7 @@
 //! the last durable record or, in a cluster, where batches without records matter, the offset up to which all is
 //! durable.
 //!
-//! In a cluster a batch is one entry of the Raft log, and the last three numbers are its [`Place`]. A batch replaces
+//! In a cluster a batch is one entry of the Raft log, and the last three numbers are its [`RaftMeta`]. A batch replaces
 //! all earlier ones whose number is not lower. So the file itself is never truncated, and indices of records always
 //! rise; they differ from node to node. A batch that changes the members of the cluster has no records: its body lists
 //! the members.
@@ -25,7 +25,7 @@ use crate::time::Millis;
 
 /// The last byte of a segment's magic is the [`Format`].
 const SEGMENT_MAGIC: &[u8; 7] = b"HFLOG\x00\x00";
-/// The last byte of a batch's magic says whether the batch has a [`Place`].
+/// The last byte of a batch's magic says whether the batch has a [`RaftMeta`].
 const BATCH_MAGIC: &[u8; 3] = b"HFb";
 const WITHOUT_PLACE: u8 = 1;
 const WITH_PLACE: u8 = 2;
@@ -34,7 +34,7 @@ const WITH_PLACE: u8 = 2;
 pub(super) const SEGMENT_HEAD: usize = 24;
 /// Bytes of a batch's head.
 pub(super) const BATCH_HEAD: usize = 64;
-/// Bytes of a head without a [`Place`].
+/// Bytes of a head without a [`RaftMeta`].
 const SHORT_HEAD: usize = 40;
 /// Bytes of a record before its effects.
 pub(super) const RECORD_HEAD: usize = 16;
@@ -79,9 +79,9 @@ pub(crate) fn push_record(body: &mut Vec<u8>, entry: &Entry) {
     body.extend_from_slice(effects);
 }
 
-/// The place of a batch in the Raft log. All zero in a mark, and on a single server, which does not write it.
+/// What makes a batch an entry of the Raft log. All zero in a mark, and on a single server, which does not write it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Place {
+pub(crate) struct RaftMeta {
     pub(crate) term: u64,
     /// Index of the Raft entry.
     pub(crate) number: u64,
@@ -89,8 +89,8 @@ pub(crate) struct Place {
     pub(crate) committed: u64,
 }
 
-impl Place {
-    /// The format that a segment must have at least for a batch with this place and body.
+impl RaftMeta {
+    /// The format that a segment must have at least for a batch with this metadata and body.
     pub(super) fn format(self, body: &[u8]) -> Format {
         match self.number {
             0 => Format::SingleServer,
@@ -111,12 +111,12 @@ pub(super) struct Head {
     pub(super) durable: u64,
     /// Checksum of the batch before it in its segment; 0 for the first.
     pub(super) before: u32,
-    pub(super) place: Place,
+    pub(super) meta: RaftMeta,
 }
 
 impl Head {
     /// Writes the head into the first [`BATCH_HEAD`] bytes of `batch`; the body follows them. Returns its checksum, and
-    /// the bytes to write: without a place the head is shorter.
+    /// the bytes to write: without a [`RaftMeta`] the head is shorter.
     pub(super) fn seal(self, has_place: bool, batch: &mut [u8]) -> (u32, &[u8]) {
         let length = (batch.len() - BATCH_HEAD) as u64;
         let (start, version) = if has_place { (0, WITH_PLACE) } else { (BATCH_HEAD - SHORT_HEAD, WITHOUT_PLACE) };
@@ -129,9 +129,9 @@ impl Head {
         batch[32..36].copy_from_slice(&self.records.to_le_bytes());
         batch[36..40].copy_from_slice(&self.before.to_le_bytes());
         if has_place {
-            batch[40..48].copy_from_slice(&self.place.term.to_le_bytes());
-            batch[48..56].copy_from_slice(&self.place.number.to_le_bytes());
-            batch[56..64].copy_from_slice(&self.place.committed.to_le_bytes());
+            batch[40..48].copy_from_slice(&self.meta.term.to_le_bytes());
+            batch[48..56].copy_from_slice(&self.meta.number.to_le_bytes());
+            batch[56..64].copy_from_slice(&self.meta.committed.to_le_bytes());
         }
         let sum = crc32c::crc32c(&batch[8..]);
         batch[4..8].copy_from_slice(&sum.to_le_bytes());
@@ -237,12 +237,12 @@ impl<'a> Batch<'a> {
         }
         let (first, durable) = (u64_at(head, 16), u64_at(head, 24));
         let (records, before) = (u32_at(head, 32), u32_at(head, 36));
-        let place = if head_bytes == BATCH_HEAD {
-            Place { term: u64_at(head, 40), number: u64_at(head, 48), committed: u64_at(head, 56) }
+        let meta = if head_bytes == BATCH_HEAD {
+            RaftMeta { term: u64_at(head, 40), number: u64_at(head, 48), committed: u64_at(head, 56) }
         } else {
-            Place::default()
+            RaftMeta::default()
         };
-        let head = Head { first, records, durable, before, place };
+        let head = Head { first, records, durable, before, meta };
         Some(Self { head, sum, bytes: batch, head_bytes })
     }
 

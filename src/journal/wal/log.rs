@@ -5,7 +5,7 @@ mod segment;
 
 use super::disk::{Disk, DiskFile, PreparedSegment, file_size_limit, is_full, is_gone, refuses_new_files};
 use super::files::{BatchStart, NEXT, Span, Tail, remove_unfinished, segment_name, trim_zeros};
-use super::frame::{BATCH_HEAD, Format, Head, Place, SEGMENT_HEAD};
+use super::frame::{BATCH_HEAD, Format, Head, RaftMeta, SEGMENT_HEAD};
 use super::log_warning;
 use super::manifest::Manifest;
 use super::reserve::{erase_file, has_reserve, remove_at_quota};
@@ -185,8 +185,8 @@ impl Log {
 
     /// Writes a batch of `records` records; its head goes into the first [`BATCH_HEAD`] bytes. After an error the
     /// caller may write the same batch again.
-    pub(super) fn write(&mut self, batch: &mut [u8], records: u32, place: Place) -> io::Result<()> {
-        self.write_in_pieces(batch, records, place, None).map(drop)
+    pub(super) fn write(&mut self, batch: &mut [u8], records: u32, meta: RaftMeta) -> io::Result<()> {
+        self.write_in_pieces(batch, records, meta, None).map(drop)
     }
 
     /// Like [`Log::write`]. If the batch is long, also syncs each piece of it, and calls `progress` after that. So a
@@ -195,15 +195,15 @@ impl Log {
         &mut self,
         batch: &mut [u8],
         records: u32,
-        place: Place,
+        meta: RaftMeta,
         progress: Option<&dyn Fn()>,
     ) -> io::Result<Span> {
-        let is_mark = records == 0 && place.number == 0;
+        let is_mark = records == 0 && meta.number == 0;
         // There must always be space for a mark after it.
         let needed = (batch.len() + BATCH_HEAD) as u64;
         // A segment without records would have the name of the next one. It grows instead.
         let can_rotate = self.next > self.segment.first || self.segment.data_end == SEGMENT_HEAD as u64;
-        let format = place.format(&batch[BATCH_HEAD..]).max(self.segment.format);
+        let format = meta.format(&batch[BATCH_HEAD..]).max(self.segment.format);
         if needed > self.segment.free_bytes() && can_rotate && !is_mark {
             match self.rotate(needed, format) {
                 Err(error) if format == Format::SingleServer => self.grow_segment(batch.len(), error)?,
@@ -217,7 +217,7 @@ impl Log {
         }
         let is_cluster = segment.format >= Format::Cluster;
         let durable = if is_cluster { segment.durable } else { self.durable };
-        let head = Head { first: self.next, records, durable, before: segment.before, place };
+        let head = Head { first: self.next, records, durable, before: segment.before, meta };
         let (sum, batch) = head.seal(is_cluster, batch);
         match progress {
             Some(progress) if batch.len() > PIECE_BYTES => {
@@ -298,7 +298,7 @@ impl Log {
 
     /// Notes what is durable. After that the log is damaged if it is missing, and not just an unfinished write.
     pub(super) fn mark(&mut self) -> io::Result<()> {
-        if self.wants_mark() { self.write(&mut [0; BATCH_HEAD], 0, Place::default()) } else { Ok(()) }
+        if self.wants_mark() { self.write(&mut [0; BATCH_HEAD], 0, RaftMeta::default()) } else { Ok(()) }
     }
 
     /// Whether a mark would note something new, and there is space for it.

@@ -59,12 +59,12 @@ pub(super) struct Parts {
     pub(super) lacks_records: bool,
     /// How server time runs in the process that writes the log.
     pub(super) anchor: Option<ClockAnchor>,
-    pub(super) ballot: Ballot,
+    pub(super) hard_state: StoredHardState,
 }
 
-/// What a Raft node must never forget besides its log. All zero on a single server.
+/// Raft's hard state and the id of the node: what it must never forget besides its log. All zero on a single server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Ballot {
+pub(crate) struct StoredHardState {
     /// The id of this node.
     pub(crate) node: u64,
     /// The newest term that it has seen.
@@ -88,7 +88,7 @@ impl Parts {
             ends: None,
             lacks_records: false,
             anchor: None,
-            ballot: Ballot::default(),
+            hard_state: StoredHardState::default(),
         }
     }
 
@@ -146,9 +146,10 @@ impl Parts {
         let (newest, last, snapshot, base) = (number(24), number(32), index(40), index(48));
         // Zero in a manifest that is older than this field.
         let ends = number(80).checked_sub(1);
-        let ballot = Ballot { node: number(88), term: number(96), vote: number(104), committed: number(112) };
+        let hard_state =
+            StoredHardState { node: number(88), term: number(96), vote: number(104), committed: number(112) };
         let (newest_bytes, lacks_records) = (number(120), number(128) != 0);
-        Some((Self { newest, newest_bytes, last, snapshot, base, ends, lacks_records, anchor, ballot }, number(16)))
+        Some((Self { newest, newest_bytes, last, snapshot, base, ends, lacks_records, anchor, hard_state }, number(16)))
     }
 
     fn slot(&self, number: u64) -> [u8; USED] {
@@ -166,10 +167,10 @@ impl Parts {
             (boot >> 64) as u64,
             ahead_us,
             self.ends.map_or(0, |last| last + 1),
-            self.ballot.node,
-            self.ballot.term,
-            self.ballot.vote,
-            self.ballot.committed,
+            self.hard_state.node,
+            self.hard_state.term,
+            self.hard_state.vote,
+            self.hard_state.committed,
             self.newest_bytes,
             self.lacks_records.into(),
         ];
@@ -313,9 +314,9 @@ impl Manifest {
         self.update(|parts| (parts.ends, parts.lacks_records) = (Some(last), parts.lacks_records || lacks_records))
     }
 
-    /// Makes the ballot durable.
-    pub(super) fn set_ballot(&self, ballot: Ballot) -> io::Result<()> {
-        self.update(|parts| parts.ballot = ballot)
+    /// Makes the hard state durable.
+    pub(super) fn set_hard_state(&self, hard_state: StoredHardState) -> io::Result<()> {
+        self.update(|parts| parts.hard_state = hard_state)
     }
 
     /// Changes the parts, and makes that durable. After an error the old or the new parts count.

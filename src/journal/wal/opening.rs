@@ -5,9 +5,9 @@ use super::batcher::Batcher;
 use super::contents::{Contents, check_usable};
 use super::disk::{Directory, Disk, is_gone};
 use super::files::{BatchStart, End, Files, Span, Tail, drop_cached_tail, segment_name, snapshot_name};
-use super::frame::Place;
+use super::frame::RaftMeta;
 use super::log::Log;
-use super::manifest::{Ballot, MANIFEST, Manifest, Parts};
+use super::manifest::{MANIFEST, Manifest, Parts, StoredHardState};
 use super::replicated::{Consensus, LogDriver, LogHandle};
 use super::shared::Shared;
 use super::snapshot::{EntryId, SnapshotWriter, SoundSnapshot};
@@ -86,7 +86,7 @@ pub(crate) struct ClosedLog {
 
 /// A batch that a Raft node has stored.
 pub(crate) struct StoredBatch<'a> {
-    pub(crate) place: Place,
+    pub(crate) meta: RaftMeta,
     pub(crate) span: Span,
     pub(crate) body: &'a [u8],
     /// Index of the last record up to here.
@@ -110,25 +110,25 @@ impl ClosedLog {
         Ok(Self { disk, options: options.clone(), is_cluster })
     }
 
-    /// The stored ballot; all zero in the log of a single server.
-    pub(crate) fn ballot(&self) -> Result<Ballot, WalError> {
-        Ok(Parts::read(&*self.disk)?.map_or(Ballot::default(), |parts| parts.ballot))
+    /// The stored hard state; all zero in the log of a single server.
+    pub(crate) fn hard_state(&self) -> Result<StoredHardState, WalError> {
+        Ok(Parts::read(&*self.disk)?.map_or(StoredHardState::default(), |parts| parts.hard_state))
     }
 
-    /// Replaces the log by a snapshot that counts as the Raft entry `id`, and stores `ballot` in the same write of the
+    /// Replaces the log by a snapshot that counts as the Raft entry `id`, and stores `hard_state` in the same write of the
     /// manifest. `committed` is as for [`Contents::read`]. Does nothing and returns false if the log is empty, and
     /// belongs to no node.
     pub(crate) fn replace_by_snapshot(
         &self,
         committed: Option<u64>,
         id: EntryId,
-        ballot: Ballot,
+        hard_state: StoredHardState,
     ) -> Result<bool, WalError> {
         let disk = &self.disk;
         let contents = Contents::find(&**disk, None)?;
         let parts = contents.parts.unwrap_or_else(|| Parts::of(&contents.files));
         let End { last, reached, .. } = contents.read_segments(&**disk, &mut |_, _| Ok(()))?;
-        let is_of_node = parts.ballot != Ballot::default();
+        let is_of_node = parts.hard_state != StoredHardState::default();
         if last == 0 && contents.snapshot.is_none() && !is_of_node {
             return Ok(false);
         }
@@ -148,7 +148,7 @@ impl ClosedLog {
         });
         failure.map_or(read, |error| Err(io(error)))?;
         snapshot.complete_file().map_err(io)?;
-        snapshot.publish_with(id, None, |parts| (parts.ballot, parts.last) = (ballot, reached)).map_err(io)?;
+        snapshot.publish_with(id, None, |parts| (parts.hard_state, parts.last) = (hard_state, reached)).map_err(io)?;
         Ok(true)
     }
 
@@ -165,12 +165,12 @@ impl ClosedLog {
         let mut found = begin(contents.snapshot.clone());
         let (mut records, mut log_bytes, after) = (0, 0, contents.snapshot_index());
         let end = contents.read_segments(&*disk, &mut |batch, span| {
-            let (place, last) = (batch.head.place, batch.next_index() - 1);
-            let stored = StoredBatch { place, span, body: batch.body(), last };
+            let (meta, last) = (batch.head.meta, batch.next_index() - 1);
+            let stored = StoredBatch { meta, span, body: batch.body(), last };
             let newer = stored.last.saturating_sub(after).min(batch.head.records.into());
             records += newer;
             log_bytes += if newer > 0 { stored.body.len() as u64 } else { 0 };
-            if stored.place.number > 0 { add(&mut found, stored) } else { Ok(()) }
+            if stored.meta.number > 0 { add(&mut found, stored) } else { Ok(()) }
         })?;
         let logged_time = contents.logged_time(&end);
         let End { mut last, mut tail, last_batches, .. } = end;
@@ -222,8 +222,8 @@ impl OpeningLog {
         self.is_new
     }
 
-    pub(crate) fn ballot(&self) -> Ballot {
-        self.manifest.parts().ballot
+    pub(crate) fn hard_state(&self) -> StoredHardState {
+        self.manifest.parts().hard_state
     }
 
     /// A Raft node must make exactly one.

@@ -3,7 +3,7 @@
 use super::WalError;
 use super::contents::{Contents, check_manifest_exists};
 use super::disk::Directory;
-use super::manifest::{Ballot, Parts};
+use super::manifest::{Parts, StoredHardState};
 use crate::journal::{Entry, Full, Journal, Position, Progress, WriteClass};
 use crate::time::LoggedTime;
 use std::path::Path;
@@ -26,7 +26,8 @@ impl WalReader {
 
     /// Whether a node of a cluster has written the log. False if the manifest cannot be read.
     pub fn belongs_to_node(&self) -> bool {
-        Parts::read(&self.disk).is_ok_and(|parts| parts.is_some_and(|parts| parts.ballot != Ballot::default()))
+        Parts::read(&self.disk)
+            .is_ok_and(|parts| parts.is_some_and(|parts| parts.hard_state != StoredHardState::default()))
     }
 
     /// The server time that a restart, or in a cluster a new leader, would continue; `None` if the log has no entry and
@@ -42,7 +43,7 @@ impl WalReader {
         let end = contents.read_segments(&self.disk, &mut |_, _| Ok(()))?;
         let mut time = contents.logged_time(&end);
         // A cluster uses the clock of its leader, which continues from the newest entry.
-        time.anchor = time.anchor.filter(|_| parts.ballot == Ballot::default());
+        time.anchor = time.anchor.filter(|_| parts.hard_state == StoredHardState::default());
         Ok((end.last > 0 || contents.snapshot.is_some()).then_some(time))
     }
 }

@@ -1,4 +1,4 @@
-//! The interface between the log and `replication`. The log stores batches, the ballot and snapshots, and decides
+//! The interface between the log and `replication`. The log stores batches, the hard state and snapshots, and decides
 //! nothing about them.
 //!
 //! `replication` implements two traits: [`Consensus`] answers the engine, and [`LogDriver`] runs on the log's thread.
@@ -8,9 +8,9 @@
 pub(crate) use super::batcher::{Appended, Batcher};
 pub(crate) use super::disk::is_full;
 pub(crate) use super::files::Span;
-pub(crate) use super::frame::{MEMBERS_MARK, Place, changes_members, count_records, entries_of_batch};
+pub(crate) use super::frame::{MEMBERS_MARK, RaftMeta, changes_members, count_records, entries_of_batch};
 pub(crate) use super::log::PIECE_BYTES;
-pub(crate) use super::manifest::Ballot;
+pub(crate) use super::manifest::StoredHardState;
 pub(crate) use super::opening::{ClosedLog, OpeningLog, StoredBatch};
 pub(crate) use super::snapshot::{EntryId, SnapshotWriter, SoundSnapshot};
 pub(crate) use super::storage::{ReceivedSnapshot, Storage};

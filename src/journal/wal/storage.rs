@@ -1,11 +1,11 @@
-//! The files of a log as a [`LogDriver`](super::replicated::LogDriver) uses them: batches, the ballot, and snapshots
+//! The files of a log as a [`LogDriver`](super::replicated::LogDriver) uses them: batches, the hard state, and snapshots
 //! from and for other nodes.
 
 use super::disk::{DiskFile, unless_full};
 use super::files::{Span, keep_snapshots, segment_name, snapshot_name};
-use super::frame::{BATCH_HEAD, Batch, Place};
+use super::frame::{BATCH_HEAD, Batch, RaftMeta};
 use super::log::Log;
-use super::manifest::Ballot;
+use super::manifest::StoredHardState;
 use super::reserve::{free_space_for_download, rename_on_full_disk};
 use super::shared::Shared;
 use super::snapshot::{EntryId, SoundSnapshot, check_file, head};
@@ -38,11 +38,17 @@ impl ReceivedSnapshot {
 impl Storage<'_> {
     /// Writes a batch of `records` records, which replaces those with its number and later ones. Returns where it is.
     /// Calls `progress` between the pieces of a long batch. If the disk is full, the caller may write the batch again.
-    pub(crate) fn append(&mut self, place: Place, body: &[u8], records: u32, progress: &dyn Fn()) -> io::Result<Span> {
+    pub(crate) fn append(
+        &mut self,
+        meta: RaftMeta,
+        body: &[u8],
+        records: u32,
+        progress: &dyn Fn(),
+    ) -> io::Result<Span> {
         let mut batch = Vec::with_capacity(BATCH_HEAD + body.len());
         batch.resize(BATCH_HEAD, 0);
         batch.extend_from_slice(body);
-        let span = self.log.write_in_pieces(&mut batch, records, place, Some(progress))?;
+        let span = self.log.write_in_pieces(&mut batch, records, meta, Some(progress))?;
         self.shared.space.count_stored_batch(body.len() as u64);
         Ok(span)
     }
@@ -60,9 +66,9 @@ impl Storage<'_> {
         let bytes = Bytes::from(read.map_err(|error| failure(&error))?);
         let mut rest = &bytes[..];
         let batches = std::iter::from_fn(|| Batch::parse(rest).inspect(|batch| rest = &rest[batch.len()..]));
-        let mut entries = batches.filter(|batch| batch.head.place.number > 0);
+        let mut entries = batches.filter(|batch| batch.head.meta.number > 0);
         let read_entry = |number| {
-            let batch = entries.next().filter(|it| (it.head.place.term, it.head.place.number) == (term, number));
+            let batch = entries.next().filter(|it| (it.head.meta.term, it.head.meta.number) == (term, number));
             let batch = batch.ok_or_else(|| failure(&format_args!("entry {number} is damaged")))?;
             Ok((EntryId { term, number }, bytes.slice_ref(batch.body())))
         };
@@ -89,9 +95,9 @@ impl Storage<'_> {
         self.log.deleted_segment()
     }
 
-    /// Stores the ballot. It is durable then.
-    pub(crate) fn save_ballot(&self, ballot: Ballot) -> io::Result<()> {
-        self.log.manifest().set_ballot(ballot)
+    /// Stores the hard state. It is durable then.
+    pub(crate) fn save_hard_state(&self, hard_state: StoredHardState) -> io::Result<()> {
+        self.log.manifest().set_hard_state(hard_state)
     }
 
     /// Writes and syncs twice, without a change. Does not return while the disk hangs.
@@ -131,26 +137,26 @@ impl Storage<'_> {
         check_file(self.log.disk(), RECEIVED.to_owned(), index).ok()
     }
 
-    /// Makes the received snapshot the beginning of the log, and stores `ballot` in the same write of the manifest.
+    /// Makes the received snapshot the beginning of the log, and stores `hard_state` in the same write of the manifest.
     /// After an error that [`is_full`](super::disk::is_full), nothing has changed.
-    pub(crate) fn install_snapshot(&mut self, snapshot: &SoundSnapshot, ballot: Ballot) -> io::Result<()> {
+    pub(crate) fn install_snapshot(&mut self, snapshot: &SoundSnapshot, hard_state: StoredHardState) -> io::Result<()> {
         let SoundSnapshot { index, bytes, .. } = *snapshot;
         // The log may have used the reserved file during the download.
         self.log.prepare_continuation()?;
         rename_on_full_disk(self.log.disk(), RECEIVED, &snapshot_name(index), self.shared.space.segment_bytes())?;
         // Any error ends the server, even if the disk is only full: the next start may find the snapshot, and then the
         // log must not have later records.
-        self.continue_after(index, ballot).map_err(io::Error::other)?;
+        self.continue_after(index, hard_state).map_err(io::Error::other)?;
         self.log.manifest().expect_snapshot(Some((index, bytes)));
         self.shared.space.note_received_snapshot(index, bytes);
         Ok(())
     }
 
-    fn continue_after(&mut self, index: u64, ballot: Ballot) -> io::Result<()> {
+    fn continue_after(&mut self, index: u64, hard_state: StoredHardState) -> io::Result<()> {
         self.log.disk().sync_directory()?;
         let bytes = self.log.continue_after_snapshot(index + 1)?;
         self.log.manifest().update(|parts| {
-            (parts.newest, parts.newest_bytes, parts.last, parts.ballot) = (index + 1, bytes, index, ballot);
+            (parts.newest, parts.newest_bytes, parts.last, parts.hard_state) = (index + 1, bytes, index, hard_state);
             (parts.snapshot, parts.base) = (Some(index), Some(index));
         })
     }

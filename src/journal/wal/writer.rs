@@ -9,7 +9,7 @@ mod schedule;
 pub(crate) use schedule::{Next, Task};
 
 use super::disk::{can_succeed_later, unless_full};
-use super::frame::{BATCH_HEAD, Place};
+use super::frame::{BATCH_HEAD, RaftMeta};
 use super::log::Log;
 use super::queue::KEPT_BYTES;
 use super::replicated::LogDriver;
@@ -161,7 +161,7 @@ impl Writer {
         let last = self.log.last();
         let written = self.log.reserve_or_grow(self.batch.len(), 0).and_then(|()| {
             self.has_begun_batch = true;
-            self.log.write(&mut self.batch, self.unwritten, Place::default())
+            self.log.write(&mut self.batch, self.unwritten, RaftMeta::default())
         });
         let can_wait = |error: &io::Error| self.shared.committed(u64::MAX) <= last && can_succeed_later(error);
         match written {

@@ -58,7 +58,7 @@ impl Promises {
         kept
     }
 
-    /// The core starts again. The barriers stay, because the disk may not have the last ballot yet.
+    /// The core starts again. The barriers stay, because the disk may not have the last hard state yet.
     pub(super) fn forget(&mut self) {
         self.waiting.iter_mut().for_each(|promise| *promise = Promise::default());
     }

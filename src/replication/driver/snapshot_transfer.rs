@@ -9,7 +9,7 @@
 //! on disk, and needs no messages about snapshots itself.
 
 use super::Driver;
-use crate::journal::{Ballot, NodeId, SoundSnapshot};
+use crate::journal::{NodeId, SoundSnapshot, StoredHardState};
 use crate::replication::jobs::{DownloadJob, DownloadOutcome, Job};
 use crate::replication::members::Members;
 use crate::replication::mistake::{Mistake, is_made};
@@ -132,8 +132,8 @@ impl Driver {
                 Stage::Asked(now_us)
             }
             DownloadOutcome::Continues => {
-                let ballot = Ballot { committed: next.last.number, ..self.ballot };
-                self.jobs.push(Job::Download(DownloadJob::Install { last: next.last, ballot }));
+                let hard_state = StoredHardState { committed: next.last.number, ..self.hard_state };
+                self.jobs.push(Job::Download(DownloadJob::Install { last: next.last, hard_state }));
                 Stage::Installing
             }
         };
@@ -143,8 +143,8 @@ impl Driver {
     /// Continues after the snapshot of the node `from`, which has replaced the log.
     fn restart_after(&mut self, snapshot: SoundSnapshot, members: Option<Members>, from: NodeId) {
         let SoundSnapshot { last, index, .. } = snapshot;
-        self.ballot.committed = last.number;
-        let hard_state = HardState { term: self.ballot.term, vote: self.ballot.vote, committed: last.number };
+        self.hard_state.committed = last.number;
+        let hard_state = HardState { term: self.hard_state.term, vote: self.hard_state.vote, committed: last.number };
         self.core.install_snapshot(hard_state, last, members);
         self.node.state.set_members(last.number, self.core.members());
         self.last_record = index;

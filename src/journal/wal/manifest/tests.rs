@@ -1,10 +1,10 @@
 //! A log with a missing, empty or outdated file is refused, unless it is complete all the same; and no crash leaves one
 //! that is refused.
 
-use super::{Ballot, MANIFEST, Manifest, Parts};
+use super::{MANIFEST, Manifest, Parts, StoredHardState};
 use crate::journal::wal::disk::Disk;
 use crate::journal::wal::files::{Files, segment_name, snapshot_name};
-use crate::journal::wal::frame::{BATCH_HEAD, Place, push_record};
+use crate::journal::wal::frame::{BATCH_HEAD, RaftMeta, push_record};
 use crate::journal::wal::log::Log;
 use crate::journal::wal::simulated::Simulated;
 use crate::journal::wal::tests::{entries, entry, open, options, recovered, take_snapshot, try_snapshot, write};
@@ -148,7 +148,7 @@ fn single_server_does_not_repair_the_log_of_a_node() {
     let disk = Simulated::default();
     let mut wal = open(&disk).expect("an empty directory");
     write(&mut wal, 1, 60);
-    wal.manifest.set_ballot(Ballot { node: 1, term: 2, vote: 3, committed: 60 }).expect("there is space");
+    wal.manifest.set_hard_state(StoredHardState { node: 1, term: 2, vote: 3, committed: 60 }).expect("there is space");
     drop(wal);
     let newest = *Files::list(&disk).expect("a directory").segments.last().expect("some");
     let damaged = with(&disk, &segment_name(newest), None);
@@ -185,12 +185,12 @@ fn a_full_disk_interrupts_a_change_of_segments_without_harm() {
             let mut batch = vec![0; BATCH_HEAD];
             push_record(&mut batch, &entry(last));
             disk.full_after(Some(operations));
-            if let Err(error) = log.write(&mut batch, 1, Place::default()) {
+            if let Err(error) = log.write(&mut batch, 1, RaftMeta::default()) {
                 assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
                 assert!(recovered(&mut open(&disk.copy()).expect("sound")) == entries(1..=last - 1));
                 interrupted += 1;
                 disk.full_after(None);
-                log.write(&mut batch, 1, Place::default()).expect("there is room again");
+                log.write(&mut batch, 1, RaftMeta::default()).expect("there is room again");
             }
             disk.full_after(None);
             log.sync().expect("a sound disk");

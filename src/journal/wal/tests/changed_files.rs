@@ -36,7 +36,7 @@ fn value_that_looks_like_a_batch_does_not_turn_an_unfinished_write_into_damage()
     let disk = Simulated::default();
     let mut wal = open(&disk).expect("an empty directory");
     write(&mut wal, 1, 3);
-    let head = Head { first: 5, records: 0, durable: 4, before: 0, place: Place::default() };
+    let head = Head { first: 5, records: 0, durable: 4, before: 0, meta: RaftMeta::default() };
     let value = [head.seal(false, &mut [0; BATCH_HEAD]).1, &[7; 2000]].concat();
     let mut forged = entry(4);
     forged.effects.push(0, &[b"SET", b"key", &value]);

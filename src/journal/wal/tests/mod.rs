@@ -6,7 +6,7 @@ mod changed_files;
 use super::contents::Contents;
 use super::disk::Disk;
 use super::files::{Files, keep_snapshots, read_log, segment_name, snapshot_name};
-use super::frame::{BATCH_HEAD, Batch, Place, push_record};
+use super::frame::{BATCH_HEAD, Batch, RaftMeta, push_record};
 use super::log::{Log, PIECE_BYTES};
 use super::manifest::{Manifest, Parts};
 use super::simulated::Simulated;
@@ -148,7 +148,7 @@ fn no_power_failure_loses_what_was_synced_or_leaves_half_of_it() {
                 let mut batch = vec![0; BATCH_HEAD];
                 (1..=records).for_each(|nth| push_record(&mut batch, &entry(written + nth)));
                 written += records;
-                if log.write(&mut batch, records as u32, Place::default()).is_err() || log.prepare().is_err() {
+                if log.write(&mut batch, records as u32, RaftMeta::default()).is_err() || log.prepare().is_err() {
                     break;
                 }
                 if random.random_ratio(1, every) {
@@ -389,7 +389,7 @@ fn a_batch_replaces_all_with_its_number_and_later_ones() {
                 let mut batch = vec![0; BATCH_HEAD];
                 let entries: Vec<_> = (0..records).map(|_| entry(random.random_range(0..1000))).collect();
                 entries.iter().for_each(|entry| push_record(&mut batch, entry));
-                log.write(&mut batch, records, Place { term, number, committed: committed as u64 }).expect("sound");
+                log.write(&mut batch, records, RaftMeta { term, number, committed: committed as u64 }).expect("sound");
                 batches.push((term, entries));
                 log.sync().expect("a sound disk");
                 committed = random.random_range(committed..=batches.len());
@@ -421,8 +421,8 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
     for number in 1..300 {
         let (mut batch, records) = (vec![0; BATCH_HEAD], number % 2);
         (0..records).for_each(|_| push_record(&mut batch, &entry(number)));
-        let place = Place { term: 1, number, committed: 0 };
-        writer.log_mut().write(&mut batch, records as u32, place).expect("there is room");
+        let meta = RaftMeta { term: 1, number, committed: 0 };
+        writer.log_mut().write(&mut batch, records as u32, meta).expect("there is room");
     }
     writer.log_mut().sync().expect("a sound disk");
     let segments = Files::list(&disk).expect("a directory").segments;
@@ -433,7 +433,7 @@ fn entries_without_records_stay_until_a_snapshot_contains_them() {
         keep_snapshots(&disk, 1, &|name| disk.remove(name)).expect("a sound disk");
         let mut numbers = Vec::new();
         let mut take = |batch: &Batch<'_>, _| {
-            numbers.push(batch.head.place.number);
+            numbers.push(batch.head.meta.number);
             Ok(())
         };
         read_log(&disk, &Files::list(&disk).expect("a directory").segments, None, last, &mut take).expect("sound");
@@ -457,7 +457,7 @@ fn entries_leave_space_for_a_snapshot() {
         let mut batch = vec![0; BATCH_HEAD];
         push_record(&mut batch, &entry(number));
         writer.prepare().expect("a sound disk");
-        writer.log_mut().write(&mut batch, 1, Place { term: 1, number, committed: 0 }).is_ok()
+        writer.log_mut().write(&mut batch, 1, RaftMeta { term: 1, number, committed: 0 }).is_ok()
     };
     let written = (1..).map(is_written).take_while(|is_written| *is_written).count();
     assert!(written > 10, "the disk holds some entries");
@@ -475,9 +475,9 @@ fn long_batch_is_written_and_synced_in_pieces() {
     entry.effects.push(0, &[b"SET", b"long", &vec![7; 2 * PIECE_BYTES]]);
     let mut batch = vec![0; BATCH_HEAD];
     push_record(&mut batch, &entry);
-    let (place, pieces) = (Place { term: 1, number: 1, committed: 0 }, Cell::new(0));
+    let (meta, pieces) = (RaftMeta { term: 1, number: 1, committed: 0 }, Cell::new(0));
     let progress = || pieces.set(pieces.get() + 1);
-    writer.log_mut().write_in_pieces(&mut batch, 1, place, Some(&progress)).expect("a sound disk");
+    writer.log_mut().write_in_pieces(&mut batch, 1, meta, Some(&progress)).expect("a sound disk");
     assert_eq!(pieces.get(), 3);
     let disk = disk.after_power_failure(&mut SmallRng::seed_from_u64(1), 0.0);
     let mut found = Vec::new();
