@@ -21,7 +21,7 @@ mod handover;
 mod scratch;
 mod text;
 
-pub(crate) use agent::{AgentClient, Link, request_bytes};
+pub(crate) use agent::{AgentClient, AgentLink, request_bytes};
 pub(crate) use busy::WhenSlow;
 pub(crate) use handover::MovingConnection;
 pub(crate) use scratch::Scratch;

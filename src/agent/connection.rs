@@ -40,7 +40,7 @@ const NEEDS_PASSWORD: &[u8] =
 /// `None` if the client must not use this server.
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Option<Box<dyn Stream>>>> + Send>>;
 
-enum Link {
+enum LinkState {
     None,
     Connecting(Connecting),
     Open { stream: Box<dyn Stream>, is_shut_down: bool },
@@ -51,7 +51,7 @@ struct Connection {
     client: Box<dyn Stream>,
     is_remote: bool,
     relay: Relay,
-    link: Link,
+    link: LinkState,
     /// Where `link` goes.
     route: Option<Route>,
     /// The last attempt on `route` has not served.
@@ -78,7 +78,7 @@ pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn Stream>, is_remote: bool
         client,
         is_remote,
         relay,
-        link: Link::None,
+        link: LinkState::None,
         route: None,
         has_failed: false,
         is_abandoned: false,
@@ -100,7 +100,7 @@ impl Connection {
                 reason = poll_fn(|cx| self.poll(cx)) => break reason,
             }
         };
-        self.link = Link::None;
+        self.link = LinkState::None;
         if matches!(reason, CloseReason::NoLeader | CloseReason::Server) {
             self.agent.link_check.doubt.notify_one();
         }
@@ -127,8 +127,8 @@ impl Connection {
         self.is_abandoned = view.abandoned.iter().any(|(node, _)| *node == route.node);
         let has_better = view.best.as_ref().is_some_and(|best| best != route);
         match &self.link {
-            Link::Open { .. } => self.relay.prefer_other_node(has_better, now),
-            _ if has_better || self.is_abandoned => self.link = Link::None,
+            LinkState::Open { .. } => self.relay.prefer_other_node(has_better, now),
+            _ if has_better || self.is_abandoned => self.link = LinkState::None,
             _ => {}
         }
     }
@@ -176,15 +176,16 @@ impl Connection {
     fn poll_link(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
         match (&mut self.link, self.relay.phase()) {
             (_, Phase::Closed(_)) => {}
-            (Link::None, _) => {
+            (LinkState::None, _) => {
                 let Some(route) = self.agent.nodes.best() else { return Poll::Pending };
                 let pauses = std::mem::replace(&mut self.has_failed, true) && self.route.as_ref() == Some(&route);
                 (self.route, self.is_abandoned) = (Some(route.clone()), false);
-                self.link = Link::Connecting(Box::pin(connect(Arc::clone(&self.agent), route, pauses, self.is_remote)));
+                self.link =
+                    LinkState::Connecting(Box::pin(connect(Arc::clone(&self.agent), route, pauses, self.is_remote)));
             }
-            (Link::Connecting(connecting), _) => match ready!(connecting.as_mut().poll(cx)) {
+            (LinkState::Connecting(connecting), _) => match ready!(connecting.as_mut().poll(cx)) {
                 Ok(Some(stream)) => {
-                    self.link = Link::Open { stream, is_shut_down: false };
+                    self.link = LinkState::Open { stream, is_shut_down: false };
                     self.relay.link_opened();
                 }
                 Ok(None) => self.relay.refuse(NEEDS_PASSWORD),
@@ -193,8 +194,8 @@ impl Connection {
                     self.drop_link();
                 }
             },
-            (Link::Open { .. }, Phase::Detached) => self.drop_link(),
-            (Link::Open { stream, is_shut_down }, phase) => {
+            (LinkState::Open { .. }, Phase::Detached) => self.drop_link(),
+            (LinkState::Open { stream, is_shut_down }, phase) => {
                 self.has_failed &= phase == Phase::Attaching;
                 let written = match poll_write(stream, cx, &mut self.relay.to_link) {
                     Poll::Ready(Err(error)) if !has_left(&error) => {
@@ -243,7 +244,7 @@ impl Connection {
         if self.has_failed {
             self.agent.link_check.doubt.notify_one();
         }
-        self.link = Link::None;
+        self.link = LinkState::None;
         self.agent.nodes.doubt.notify_waiters();
     }
 

@@ -33,31 +33,49 @@ use tokio::time::timeout;
 const BYTES_MAX: u32 = 1 << 20;
 
 const OPERATIONS: &[Operation] = &[
-    Operation { name: &["FAILOVER"], args: 0..=5, right: "failover", place: Place::Leader, run: failover },
+    Operation { name: &["FAILOVER"], args: 0..=5, right: "failover", runs_on: RunsOn::Leader, run: failover },
     Operation {
         name: &["SENTINEL", "FAILOVER"],
         args: 1..=1,
         right: "failover",
-        place: Place::Leader,
+        runs_on: RunsOn::Leader,
         run: sentinel_failover,
     },
-    Operation { name: &["CLUSTER", "INFO"], args: 0..=0, right: "cluster|info", place: Place::Here, run: info },
-    Operation { name: &["CLUSTER", "NODES"], args: 0..=0, right: "cluster|nodes", place: Place::Here, run: nodes },
-    Operation { name: &["CLUSTER", "MEET"], args: 2..=3, right: "cluster|meet", place: Place::Leader, run: meet },
-    Operation { name: &["MEET"], args: 2..=3, right: "cluster|meet", place: Place::Leader, run: meet },
-    Operation { name: &["CLUSTER", "FORGET"], args: 1..=1, right: "cluster|forget", place: Place::Leader, run: forget },
-    Operation { name: &["FORGET"], args: 1..=1, right: "cluster|forget", place: Place::Leader, run: forget },
-    Operation { name: &["CLUSTER", "RESET"], args: 0..=0, right: "cluster|reset", place: Place::Here, run: reset },
+    Operation { name: &["CLUSTER", "INFO"], args: 0..=0, right: "cluster|info", runs_on: RunsOn::ThisNode, run: info },
+    Operation {
+        name: &["CLUSTER", "NODES"],
+        args: 0..=0,
+        right: "cluster|nodes",
+        runs_on: RunsOn::ThisNode,
+        run: nodes,
+    },
+    Operation { name: &["CLUSTER", "MEET"], args: 2..=3, right: "cluster|meet", runs_on: RunsOn::Leader, run: meet },
+    Operation { name: &["MEET"], args: 2..=3, right: "cluster|meet", runs_on: RunsOn::Leader, run: meet },
+    Operation {
+        name: &["CLUSTER", "FORGET"],
+        args: 1..=1,
+        right: "cluster|forget",
+        runs_on: RunsOn::Leader,
+        run: forget,
+    },
+    Operation { name: &["FORGET"], args: 1..=1, right: "cluster|forget", runs_on: RunsOn::Leader, run: forget },
+    Operation {
+        name: &["CLUSTER", "RESET"],
+        args: 0..=0,
+        right: "cluster|reset",
+        runs_on: RunsOn::ThisNode,
+        run: reset,
+    },
     Operation {
         name: &["CLUSTER", "BOOTSTRAP"],
         args: 0..=0,
         right: "cluster|reset",
-        place: Place::Here,
+        runs_on: RunsOn::ThisNode,
         run: bootstrap,
     },
-    Operation { name: &["INFO", "NODES"], args: 0..=0, right: "info", place: Place::Here, run: status },
-    Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, right: "debug", place: Place::Here, run: digest },
-    Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", place: Place::Here, run: shut_down },
+    Operation { name: &["INFO", "NODES"], args: 0..=0, right: "info", runs_on: RunsOn::ThisNode, run: status },
+    Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, right: "debug", runs_on: RunsOn::ThisNode, run: digest },
+    Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", runs_on: RunsOn::ThisNode, run: shut_down },
 ];
 
 /// Another node sends these, on a connection that proves that it belongs to the cluster. No administrator can.
@@ -67,21 +85,21 @@ pub(super) const SILENT_NODES: &Operation = &Operation {
     name: &["NODE", "SILENT"],
     args: 0..=0,
     right: "cluster|nodes",
-    place: Place::Leader,
+    runs_on: RunsOn::Leader,
     run: silent_nodes,
 };
 
 pub(super) const NODE_DRAIN: &Operation =
-    &Operation { name: &["NODE", "DRAIN"], args: 1..=1, right: "shutdown", place: Place::Leader, run: drain };
+    &Operation { name: &["NODE", "DRAIN"], args: 1..=1, right: "shutdown", runs_on: RunsOn::Leader, run: drain };
 
 pub(super) const NODE_STOPS: &Operation =
-    &Operation { name: &["NODE", "STOPS"], args: 1..=1, right: "shutdown", place: Place::Leader, run: note_stop };
+    &Operation { name: &["NODE", "STOPS"], args: 1..=1, right: "shutdown", runs_on: RunsOn::Leader, run: note_stop };
 
 pub(super) const RESTORE_USERS: &Operation = &Operation {
     name: &["ACL", "RESTORE"],
     args: 1..=1,
     right: "acl|setuser",
-    place: Place::Leader,
+    runs_on: RunsOn::Leader,
     run: restore_users,
 };
 
@@ -99,17 +117,17 @@ pub(super) struct Operation {
     args: RangeInclusive<usize>,
     /// The full name of the command that the user must be allowed to run.
     pub(super) right: &'static str,
-    place: Place,
+    runs_on: RunsOn,
     run: for<'a> fn(Request<'a>) -> Running<'a>,
 }
 
 /// Where an operation runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum RunsOn {
     /// On the leader.
     Leader,
     /// On the node that the administrator is connected to.
-    Here,
+    ThisNode,
 }
 
 /// What an operation works with.
@@ -149,7 +167,7 @@ impl Operation {
 
     /// Runs the operation where it belongs, and returns the reply in RESP2.
     pub(super) async fn run(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Vec<u8> {
-        if self.place == Place::Here {
+        if self.runs_on == RunsOn::ThisNode {
             return self.run_here(argv, cluster, shared).await;
         }
         match cluster.find_leader(&mut cluster.leadership(), Purpose::Operation).await {

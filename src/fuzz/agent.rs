@@ -6,7 +6,7 @@ use crate::agent_protocol::relay::Phase;
 use crate::config::Config;
 use crate::journal::Memory;
 use crate::keyspace::{FORGET_EFFECT, RECEIPT_EFFECT, Receipts};
-use crate::transcript::{AgentClient, Link, Stage};
+use crate::transcript::{AgentClient, AgentLink, Stage};
 
 const ANSWERED: &str = "HELLO 3 AUTH default x; LOCK k a SESSION; SUBSCRIBE holdfast_queue:a; MULTI";
 const LOST: &str = "INCR n; EXEC; XREAD BLOCK 9 STREAMS s $";
@@ -43,7 +43,7 @@ pub(super) fn agent_requests() -> Target {
     let mut drain = Vec::new();
     Control::Drain(500, &client.relay.id.0).write(&mut drain);
     Target::new(vec![requests, drain, b"AGENT LEADER\r\nAGENT BYE\r\n".to_vec()], move |input| {
-        let mut link = Link::open(&mut stage);
+        let mut link = AgentLink::open(&mut stage);
         link.to_server = input.to_vec();
         link.serve(&mut stage);
         let is_accepted = !link.is_closed() && link.to_server.is_empty();

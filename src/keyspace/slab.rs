@@ -6,19 +6,19 @@ use std::ops::{Index, IndexMut};
 /// large blocks.
 const CHUNK: usize = 16_384;
 
-/// Marks the end of a chunk's list of vacant places.
+/// Marks the end of a chunk's list of vacant cells.
 const NIL: u32 = u32::MAX;
 
-/// A place for an item. It takes no more space than `T` if `T` has a niche, such as an enum with unused tags.
-enum Place<T> {
-    /// Vacant; contains the offset of the next vacant place of the chunk.
+/// A cell for an item. It takes no more space than `T` if `T` has a niche, such as an enum with unused tags.
+enum SlabCell<T> {
+    /// Vacant; contains the offset of the next vacant cell of the chunk.
     Vacant(u32),
     Occupied(T),
 }
 
-/// Up to `CHUNK` places; those after the end of `places` were never used.
+/// Up to `CHUNK` cells; those after the end of `cells` were never used.
 struct Chunk<T> {
-    places: Vec<Place<T>>,
+    cells: Vec<SlabCell<T>>,
     vacant: u32,
     len: u32,
 }
@@ -32,23 +32,23 @@ impl<T> Chunk<T> {
     fn insert(&mut self, item: T) -> usize {
         self.len += 1;
         if self.vacant == NIL {
-            self.places.push(Place::Occupied(item));
-            return self.places.len() - 1;
+            self.cells.push(SlabCell::Occupied(item));
+            return self.cells.len() - 1;
         }
         let offset = self.vacant as usize;
-        match std::mem::replace(&mut self.places[offset], Place::Occupied(item)) {
-            Place::Vacant(next) => self.vacant = next,
-            Place::Occupied(_) => unreachable!("the list of vacant places leads to an occupied one"),
+        match std::mem::replace(&mut self.cells[offset], SlabCell::Occupied(item)) {
+            SlabCell::Vacant(next) => self.vacant = next,
+            SlabCell::Occupied(_) => unreachable!("the list of vacant cells leads to an occupied one"),
         }
         offset
     }
 
     fn remove(&mut self, offset: usize) -> Option<T> {
-        let place = self.places.get_mut(offset)?;
-        if let Place::Vacant(_) = place {
+        let cell = self.cells.get_mut(offset)?;
+        if let SlabCell::Vacant(_) = cell {
             return None;
         }
-        let Place::Occupied(item) = std::mem::replace(place, Place::Vacant(self.vacant)) else { unreachable!() };
+        let SlabCell::Occupied(item) = std::mem::replace(cell, SlabCell::Vacant(self.vacant)) else { unreachable!() };
         self.vacant = offset as u32;
         self.len -= 1;
         Some(item)
@@ -57,15 +57,15 @@ impl<T> Chunk<T> {
 
 /// Items under u32 handles. A handle stays valid until its item is removed; then another item may get it.
 ///
-/// New items go to the lowest chunk with a vacant place, so the chunks of a shrinking slab become empty. An empty chunk
+/// New items go to the lowest chunk with a vacant cell, so the chunks of a shrinking slab become empty. An empty chunk
 /// releases its memory, except one that is kept for the next chunk. An empty slab allocates nothing.
 pub(super) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
-    /// One bit for each chunk: set if it has a vacant place.
+    /// One bit for each chunk: set if it has a vacant cell.
     open: Vec<u64>,
     /// No word of `open` below this one has a bit set.
     first_open: usize,
-    spare: Vec<Place<T>>,
+    spare: Vec<SlabCell<T>>,
     len: usize,
 }
 
@@ -114,16 +114,16 @@ impl<T> Slab<T> {
 
     /// All handles in use are smaller than this.
     pub(super) fn extent(&self) -> usize {
-        self.chunks.last().map_or(0, |last| (self.chunks.len() - 1) * CHUNK + last.places.len())
+        self.chunks.last().map_or(0, |last| (self.chunks.len() - 1) * CHUNK + last.cells.len())
     }
 
     /// The item of a handle; `None` if there is none.
     #[inline]
     pub(super) fn get(&self, handle: u32) -> Option<&T> {
         let (number, offset) = split(handle);
-        match self.chunks.get(number)?.places.get(offset)? {
-            Place::Occupied(item) => Some(item),
-            Place::Vacant(_) => None,
+        match self.chunks.get(number)?.cells.get(offset)? {
+            SlabCell::Occupied(item) => Some(item),
+            SlabCell::Vacant(_) => None,
         }
     }
 
@@ -131,31 +131,31 @@ impl<T> Slab<T> {
     #[inline]
     pub(super) fn get_mut(&mut self, handle: u32) -> Option<&mut T> {
         let (number, offset) = split(handle);
-        match self.chunks.get_mut(number)?.places.get_mut(offset)? {
-            Place::Occupied(item) => Some(item),
-            Place::Vacant(_) => None,
+        match self.chunks.get_mut(number)?.cells.get_mut(offset)? {
+            SlabCell::Occupied(item) => Some(item),
+            SlabCell::Vacant(_) => None,
         }
     }
 
     /// All items with their handles, in the order of the handles.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         self.chunks.iter().enumerate().flat_map(|(number, chunk)| {
-            chunk.places.iter().enumerate().filter_map(move |(offset, place)| match place {
-                Place::Occupied(item) => Some(((number * CHUNK + offset) as u32, item)),
-                Place::Vacant(_) => None,
+            chunk.cells.iter().enumerate().filter_map(move |(offset, cell)| match cell {
+                SlabCell::Occupied(item) => Some(((number * CHUNK + offset) as u32, item)),
+                SlabCell::Vacant(_) => None,
             })
         })
     }
 
     /// Allocated bytes, without those that the items own. O(number of chunks).
     pub(super) fn memory_usage(&self) -> usize {
-        let places = self.spare.capacity() + self.chunks.iter().map(|chunk| chunk.places.capacity()).sum::<usize>();
-        places * size_of::<Place<T>>()
+        let cells = self.spare.capacity() + self.chunks.iter().map(|chunk| chunk.cells.capacity()).sum::<usize>();
+        cells * size_of::<SlabCell<T>>()
             + self.chunks.capacity() * size_of::<Chunk<T>>()
             + self.open.capacity() * size_of::<u64>()
     }
 
-    /// The lowest chunk with a vacant place; adds a chunk if all are full.
+    /// The lowest chunk with a vacant cell; adds a chunk if all are full.
     fn open_chunk(&mut self) -> usize {
         let word = (self.first_open..self.open.len()).find(|&word| self.open[word] != 0);
         self.first_open = word.unwrap_or(self.open.len());
@@ -163,13 +163,13 @@ impl<T> Slab<T> {
             Some(word) => word * 64 + self.open[word].trailing_zeros() as usize,
             None => self.add_chunk(),
         };
-        let places = &mut self.chunks[number].places;
-        if places.capacity() == 0 {
-            *places = std::mem::take(&mut self.spare);
+        let cells = &mut self.chunks[number].cells;
+        if cells.capacity() == 0 {
+            *cells = std::mem::take(&mut self.spare);
             if number > 0 {
                 // The first chunk grows by doubling, so that a small slab takes little memory; the others get their
                 // final size.
-                places.reserve_exact(CHUNK);
+                cells.reserve_exact(CHUNK);
             }
         }
         number
@@ -178,7 +178,7 @@ impl<T> Slab<T> {
     fn add_chunk(&mut self) -> usize {
         let number = self.chunks.len();
         assert!(number < NIL as usize / CHUNK, "out of handles");
-        self.chunks.push(Chunk { places: Vec::new(), vacant: NIL, len: 0 });
+        self.chunks.push(Chunk { cells: Vec::new(), vacant: NIL, len: 0 });
         if number.is_multiple_of(64) {
             self.open.push(0);
         }
@@ -191,10 +191,10 @@ impl<T> Slab<T> {
     fn release(&mut self, number: usize) {
         let chunk = &mut self.chunks[number];
         chunk.vacant = NIL;
-        let mut places = std::mem::take(&mut chunk.places);
-        places.clear();
-        if places.capacity() > self.spare.capacity() {
-            self.spare = places;
+        let mut cells = std::mem::take(&mut chunk.cells);
+        cells.clear();
+        if cells.capacity() > self.spare.capacity() {
+            self.spare = cells;
         }
         while self.chunks.last().is_some_and(|chunk| chunk.len == 0) {
             self.chunks.pop();
@@ -260,10 +260,10 @@ mod tests {
     }
 
     #[test]
-    fn place_of_an_item_with_a_niche_needs_no_extra_space() {
+    fn cell_of_an_item_with_a_niche_needs_no_extra_space() {
         assert_eq!(size_of::<Value>(), 16);
         assert_eq!(size_of::<Item>(), 56);
-        assert_eq!(size_of::<Place<Item>>(), size_of::<Item>());
+        assert_eq!(size_of::<SlabCell<Item>>(), size_of::<Item>());
     }
 
     #[test]
@@ -290,7 +290,7 @@ mod tests {
         (0..100 * CHUNK).for_each(|item| _ = slab.insert(item));
         // Removes all chunks except the last, from the front.
         (0..99 * CHUNK).for_each(|handle| _ = slab.remove(handle as u32));
-        assert!(slab.memory_usage() < 40_000 + 2 * CHUNK * size_of::<Place<usize>>(), "{}", slab.memory_usage());
+        assert!(slab.memory_usage() < 40_000 + 2 * CHUNK * size_of::<SlabCell<usize>>(), "{}", slab.memory_usage());
         assert_eq!(slab.iter().map(|(_, &item)| item).min(), Some(99 * CHUNK));
         assert_eq!(slab.insert(5), 0);
     }

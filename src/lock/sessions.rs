@@ -66,7 +66,7 @@ enum Phase {
 }
 
 /// A connection from its first session lock until it ends or sends RESET.
-struct Session {
+struct LockSession {
     phase: Phase,
     holds: BTreeSet<HoldId>,
     /// See [`Sessions::holds_of`].
@@ -97,9 +97,9 @@ pub(crate) struct HandedLock {
 /// All sessions.
 #[derive(Default)]
 pub(crate) struct Sessions {
-    by_id: AHashMap<SessionId, Session>,
+    by_id: AHashMap<SessionId, LockSession>,
     by_client: AHashMap<ClientId, SessionId>,
-    /// Invariant: it has the same pairs as [`Session::holds`].
+    /// Invariant: it has the same pairs as [`LockSession::holds`].
     by_hold: BTreeSet<(HoldId, SessionId)>,
     /// The end of each grace.
     graces: BTreeSet<(Millis, SessionId)>,
@@ -161,7 +161,7 @@ impl Sessions {
     pub(crate) fn end_client(&mut self, client: ClientId, ending: Ending, now: Millis) {
         let Some(id) = self.by_client.remove(&client) else { return };
         self.by_client.shrink_if_sparse();
-        let Session { phase, holds, .. } = self.session_mut(id);
+        let LockSession { phase, holds, .. } = self.session_mut(id);
         let Phase::Open { last_lock, timeout_ms, .. } = std::mem::replace(phase, Phase::Grace) else {
             unreachable!("the session of a client is open")
         };
@@ -276,7 +276,7 @@ impl Sessions {
         let (mut released, mut bytes) = (Vec::new(), 0);
         for _ in 0..HOLDS_AT_ONCE {
             let Some(id) = self.ended.pop_front() else { break };
-            let Session { phase: Phase::Ended { lease_end }, holds, .. } = self.session_mut(id) else {
+            let LockSession { phase: Phase::Ended { lease_end }, holds, .. } = self.session_mut(id) else {
                 unreachable!("a session does not begin again")
             };
             let (lease_end, Some(hold)) = (*lease_end, holds.pop_first()) else {
@@ -370,13 +370,13 @@ impl Sessions {
         self.sessions_of(hold).map(|id| self.by_id[&id].phase)
     }
 
-    fn session_mut(&mut self, id: SessionId) -> &mut Session {
+    fn session_mut(&mut self, id: SessionId) -> &mut LockSession {
         self.by_id.get_mut(&id).expect("a session stays until it has no client, no timer and no hold")
     }
 
     fn begin(&mut self, phase: Phase) -> SessionId {
         self.last_id += 1;
-        self.by_id.insert(self.last_id, Session { phase, holds: BTreeSet::new(), version: 0 });
+        self.by_id.insert(self.last_id, LockSession { phase, holds: BTreeSet::new(), version: 0 });
         self.last_id
     }
 

@@ -11,7 +11,7 @@ use crate::time::Millis;
 use std::sync::Arc;
 
 /// A connection to one process of a server.
-pub(crate) struct Link {
+pub(crate) struct AgentLink {
     /// The bytes that are on their way in each direction.
     pub(crate) to_server: Vec<u8>,
     pub(crate) to_agent: Vec<u8>,
@@ -22,7 +22,7 @@ pub(crate) struct Link {
     last_output: Option<Outbox>,
 }
 
-impl Link {
+impl AgentLink {
     pub(crate) fn open(stage: &mut Stage) -> Self {
         stage.open("link");
         let client = stage.connections.by_name.remove("link").expect("it was just opened").client;
@@ -115,7 +115,7 @@ pub(crate) fn request_bytes(request: &str) -> Vec<u8> {
 /// One connection of a client to an agent.
 pub(crate) struct AgentClient {
     pub(crate) relay: Relay,
-    pub(crate) link: Option<Link>,
+    pub(crate) link: Option<AgentLink>,
     /// The clock of the agent. Only the test moves it.
     pub(crate) now: Millis,
 }
@@ -146,7 +146,7 @@ impl AgentClient {
     /// Opens a link if the relay needs one.
     pub(crate) fn connect(&mut self, stage: &mut Stage) {
         if self.relay.phase() == Phase::Detached {
-            self.link = Some(Link::open(stage));
+            self.link = Some(AgentLink::open(stage));
             self.relay.link_opened();
         }
     }
@@ -168,7 +168,7 @@ impl AgentClient {
     }
 
     /// The agent gives up its link. The server has not noticed that, and can still read its requests.
-    pub(crate) fn cut(&mut self) -> Option<Link> {
+    pub(crate) fn cut(&mut self) -> Option<AgentLink> {
         self.write();
         self.relay.link_lost(self.now);
         self.link.take()

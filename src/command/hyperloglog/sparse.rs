@@ -85,7 +85,7 @@ fn len_of_eight(bytes: [u8; 8]) -> Option<usize> {
 }
 
 /// The run that contains a register.
-struct Place {
+struct LocatedRun {
     run: Run,
     /// The index of its first register.
     first: usize,
@@ -95,7 +95,7 @@ struct Place {
 }
 
 /// Finds the register `index` in the runs that begin at `start`. PFADD spends most of its time here.
-fn locate(bytes: &[u8], start: usize, index: usize) -> Result<Place, Corrupt> {
+fn locate(bytes: &[u8], start: usize, index: usize) -> Result<LocatedRun, Corrupt> {
     let (mut first, mut at, mut previous_at) = (0, start, start);
     loop {
         if let Some(len) = bytes[at..].first_chunk().and_then(|eight| len_of_eight(*eight))
@@ -106,7 +106,7 @@ fn locate(bytes: &[u8], start: usize, index: usize) -> Result<Place, Corrupt> {
         }
         let run = Run::read(&bytes[at..]).ok_or(Corrupt)?;
         if index < first + run.len {
-            return Ok(Place { run, first, at, previous_at });
+            return Ok(LocatedRun { run, first, at, previous_at });
         }
         (first, previous_at, at) = (first + run.len, at, at + run.bytes);
     }
@@ -123,7 +123,7 @@ pub(super) fn raise(
     if value > VALUE_MAX {
         return Ok(None);
     }
-    let Place { run, first, at, previous_at } = locate(bytes, start, index)?;
+    let LocatedRun { run, first, at, previous_at } = locate(bytes, start, index)?;
     if run.value >= value {
         return Ok(Some(false));
     }

@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::journal::{Memory, WriteClass};
 use crate::limits::{AGENT_STATE_BYTES_MAX, RECEIPT_BYTES_MAX, RECEIPT_KEPT_MS};
 use crate::replication::mistake::{Mistake, make};
-use crate::transcript::{AgentClient, Link, Stage, config_of};
+use crate::transcript::{AgentClient, AgentLink, Stage, config_of};
 
 struct Setup {
     stage: Stage,
@@ -365,7 +365,7 @@ fn clients_cannot_use_or_see_the_requests_of_the_agent() {
 fn a_stranger_does_not_learn_the_members() {
     let mut setup = Setup::new(&["--requirepass", "secret"]);
     setup.stage.engine.local.links.describe_cluster_with(|| Some((7, vec![("node".to_owned(), 1)])));
-    let mut stranger = Link::open(&mut setup.stage);
+    let mut stranger = AgentLink::open(&mut setup.stage);
     stranger.to_server.extend(b"AGENT LEADER\r\n");
     stranger.serve(&mut setup.stage);
     assert!(!stranger.to_agent.is_empty() && !stranger.to_agent.escape_ascii().to_string().contains("node"));

@@ -33,7 +33,7 @@ pub(super) fn follow(target: &Target) -> Result<Infallible, Interruption> {
     let (route, source, own_port) = plan.ok_or(Interruption::Ended)?;
     let mut connection = Connection::open(&route)?;
     let clock = SourceClock::start(&mut connection, route, Arc::clone(&target.shared.clock))?;
-    let mut session = Session { target, connection, clock, last_ack: None };
+    let mut session = SourceSync { target, connection, clock, last_ack: None };
     session.check_shards()?;
     session.introduce(own_port)?;
     let position = session.synchronize(&source)?;
@@ -42,7 +42,7 @@ pub(super) fn follow(target: &Target) -> Result<Infallible, Interruption> {
     session.read_stream(position)
 }
 
-struct Session<'a> {
+struct SourceSync<'a> {
     target: &'a Target,
     connection: Connection,
     clock: SourceClock,
@@ -50,7 +50,7 @@ struct Session<'a> {
     last_ack: Option<(Acknowledgement, Millis)>,
 }
 
-impl Session<'_> {
+impl SourceSync<'_> {
     /// Refuses one shard of several: after the takeover, the locks of the others would be free. A source that refuses
     /// CLUSTER INFO counts as a single server.
     fn check_shards(&mut self) -> Result<(), Interruption> {

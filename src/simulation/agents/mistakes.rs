@@ -9,7 +9,7 @@ use crate::journal::NodeId;
 use crate::planned_change::timeline::HANDOVER_WATCH_BYTES_MAX;
 use crate::replication::mistake::{Mistake, make};
 use crate::simulation::World;
-use crate::transcript::{AgentClient, Link, request_bytes};
+use crate::transcript::{AgentClient, AgentLink, request_bytes};
 
 /// The type of the messages with entries.
 const APPEND: u8 = 0;
@@ -94,7 +94,7 @@ impl Schedule {
         format!("{direct}; {}", self.ask("EXEC"))
     }
 
-    fn serve(&mut self, link: &mut Link) {
+    fn serve(&mut self, link: &mut AgentLink) {
         self.world.on_node(self.node, |stage| link.serve(stage));
     }
 
@@ -138,7 +138,7 @@ fn a_blocked_command_loses_no_element() {
 #[test]
 fn a_message_arrives_once() {
     reveals(Mistake::PublishAsRead, ["1", "2"], |it| {
-        let mut subscriber = it.world.on_node(it.node, Link::open).expect("it runs");
+        let mut subscriber = it.world.on_node(it.node, AgentLink::open).expect("it runs");
         subscriber.to_server = request_bytes("SUBSCRIBE c");
         it.serve(&mut subscriber);
         it.lose("PUBLISH c m").replies();

@@ -7,7 +7,7 @@ use crate::agent_protocol::frame::CloseReason;
 use crate::agent_protocol::relay::Phase;
 use crate::journal::NodeId;
 use crate::simulation::World;
-use crate::transcript::{AgentClient, Link, Stage, request_bytes};
+use crate::transcript::{AgentClient, AgentLink, Stage, request_bytes};
 use rand::Rng;
 
 const STEP_MS: i64 = 3;
@@ -55,7 +55,7 @@ pub(super) fn play(seed: u64) {
 
 fn publish(stage: &mut Stage) {
     if stage.engine.runs_requests() {
-        let mut link = Link::open(stage);
+        let mut link = AgentLink::open(stage);
         link.to_server = request_bytes(PUBLISH);
         link.serve(stage);
         link.close(stage);
@@ -102,7 +102,7 @@ impl Subscriber {
             }
         };
         if world.random.random_ratio(1, 3) && world.on_node(self.node, deliver).is_none() {
-            client.link.iter_mut().for_each(Link::reset);
+            client.link.iter_mut().for_each(AgentLink::reset);
         }
         client.read(if world.random.random() { usize::MAX } else { world.random.random_range(0..40) });
         for message in client.replies().iter().filter(|reply| reply.contains("message")) {

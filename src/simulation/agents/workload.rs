@@ -9,7 +9,7 @@ use crate::agent_protocol::relay::Phase;
 use crate::journal::NodeId;
 use crate::limits::RECEIPT_BYTES_MAX;
 use crate::simulation::World;
-use crate::transcript::{AgentClient, Link, Stage, request_bytes, split};
+use crate::transcript::{AgentClient, AgentLink, Stage, request_bytes, split};
 use rand::Rng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -40,8 +40,8 @@ struct Workload {
     last_id: u128,
     finished: Vec<u128>,
     /// The links that agents have given up. Their requests can still arrive.
-    late_links: Vec<(NodeId, Link)>,
-    subscribers: BTreeMap<NodeId, Link>,
+    late_links: Vec<(NodeId, AgentLink)>,
+    subscribers: BTreeMap<NodeId, AgentLink>,
     messages: BTreeSet<String>,
     has_faults: bool,
 }
@@ -197,7 +197,7 @@ impl Workload {
             if stage.engine.runs_requests() {
                 client.connect(stage);
                 if refills {
-                    let mut other = Link::open(stage);
+                    let mut other = AgentLink::open(stage);
                     other.to_server = request_bytes(&format!("{REFILL} l{}", program.id));
                     other.serve(stage);
                     other.close(stage);
@@ -208,7 +208,7 @@ impl Workload {
             }
         };
         if !self.world.is_frozen(program.node) && self.world.on_node(program.node, serve).is_none() {
-            client.link.iter_mut().for_each(Link::reset);
+            client.link.iter_mut().for_each(AgentLink::reset);
         }
         client.read(if self.one_in(2) { usize::MAX } else { self.world.random.random_range(0..40) });
     }
@@ -228,7 +228,7 @@ impl Workload {
         self.subscribers.retain(|_, link| !link.is_closed());
         self.world.on_node(leader, |stage| {
             let link = self.subscribers.entry(leader).or_insert_with(|| {
-                let mut link = Link::open(stage);
+                let mut link = AgentLink::open(stage);
                 link.to_server = request_bytes("SUBSCRIBE news");
                 link
             });

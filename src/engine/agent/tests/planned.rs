@@ -4,7 +4,7 @@ use super::Setup;
 use crate::agent_protocol::control::Control;
 use crate::agent_protocol::frame::CloseReason;
 use crate::planned_change::timeline::{DRAIN_AGENT_DELAY_MS, DRAIN_REST_MS, HANDOVER_MS_MAX};
-use crate::transcript::{AgentClient, Link};
+use crate::transcript::{AgentClient, AgentLink};
 
 impl Setup {
     /// The node that forwards the link stops, and the agent reads the rest.
@@ -22,7 +22,7 @@ impl Setup {
     fn stop_agent(&mut self, ms: i64) -> &mut Self {
         self.stage.advance(ms as _);
         self.client.relay.drain(self.client.now);
-        let mut control = Link::open(&mut self.stage);
+        let mut control = AgentLink::open(&mut self.stage);
         Control::Drain(ms as u32, &self.client.relay.id.0).write(&mut control.to_server);
         control.serve(&mut self.stage);
         self
