@@ -50,7 +50,7 @@ impl Engine {
         }
         // The clock was read for the request, or at the end of the previous command.
         let start_us = self.read_us;
-        self.replica.recorder.has_listeners = self.local.has_listeners();
+        self.update_has_listeners();
         self.replica.recorder.no_touch = client.no_touch;
         self.replica.recorder.author = client.session.id;
         if row.is(Flags::SKIP_MONITOR) && self.local.observers.want_call(0, &self.local.config) {
@@ -71,7 +71,7 @@ impl Engine {
         // The engine may now give free locks to the next owners.
         self.replica.recorder.expired_keys = ExpiredKeys::Delete;
         self.replica.recorder.elapsed_ms = 0;
-        if !self.replica.recorder.broken_holds.is_empty() {
+        if !self.replica.recorder.lock_records.broken_holds.is_empty() {
             self.repair_shared_holds();
         }
         if !self.replica.recorder.changes.is_empty() {

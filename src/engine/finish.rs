@@ -30,7 +30,7 @@ impl Engine {
         if self.replica.state.sessions.is_release_due() {
             self.release_ended_locks();
         }
-        if !self.replica.recorder.broken_holds.is_empty() {
+        if !self.replica.recorder.lock_records.broken_holds.is_empty() {
             self.repair_shared_holds();
             self.notify_of_changes(None);
         }
@@ -43,8 +43,8 @@ impl Engine {
         if !self.replica.recorder.locks.events.is_empty() {
             self.report_lock_events(None);
         }
-        if !self.replica.recorder.freed_registry_locks.is_empty() {
-            let keys = std::mem::take(&mut self.replica.recorder.freed_registry_locks);
+        if !self.replica.recorder.lock_records.freed_registry_locks.is_empty() {
+            let keys = std::mem::take(&mut self.replica.recorder.lock_records.freed_registry_locks);
             keys.iter().for_each(|key| self.local.announce_registry_lock(key));
         }
         #[cfg(test)]
@@ -95,6 +95,12 @@ impl Engine {
             self.deliver_messages(position);
         }
         position
+    }
+
+    /// Tells the recorder whether it must report changed keys. Must be called before keys can change or expire.
+    #[inline]
+    pub(super) fn update_has_listeners(&mut self) {
+        self.replica.recorder.has_listeners = self.local.has_listeners();
     }
 
     /// Applies `tracking-table-max-keys`.

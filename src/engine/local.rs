@@ -141,7 +141,7 @@ impl Local {
 
     /// Must be called when the settings or the source have changed.
     pub(super) fn update_write_restrictions(&mut self, replica: &mut Replica) {
-        replica.recorder.has_source = replica.state.has_source();
+        replica.recorder.settings.has_source = replica.state.has_source();
         self.restricts_writes = replica.state.has_source() || self.config.requires_replicas();
     }
 

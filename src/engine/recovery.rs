@@ -92,7 +92,7 @@ impl Engine {
         }
         ScriptCache::of(self).forget_compiled();
         self.await_lock_owners();
-        self.replica.recorder.lock_stats.restart(self.replica.now);
+        self.replica.recorder.lock_records.stats.restart(self.replica.now);
         self.local.observers.iter_mut().for_each(|observer| observer.leadership_began());
         tracing::info!("This server leads the cluster in term {term}");
         Libraries::of(self).reload();
@@ -122,7 +122,7 @@ impl Engine {
         let recorder = Recorder::new(self.wants_entries());
         let lost = std::mem::replace(&mut self.replica.recorder, recorder);
         self.replica.recorder.stats = lost.stats;
-        self.replica.recorder.is_replicated = lost.is_replicated;
+        self.replica.recorder.settings.is_replicated = lost.settings.is_replicated;
         // The newest RDB file may contain lost changes, so it must be saved again.
         self.replica.recorder.dirty = lost.dirty + 1;
         self.local.copy_settings(&mut self.replica);

@@ -40,14 +40,14 @@ impl Local {
     pub(super) fn copy_settings(&mut self, replica: &mut Replica) {
         let config = &*self.config;
         replica.recorder.events = published_events(config);
-        replica.recorder.level_max = LevelSupport::up_to(config.feature_level_max()).allowed;
+        replica.recorder.settings.level_max = LevelSupport::up_to(config.feature_level_max()).allowed;
         replica.recorder.locks.names = LockNames::new(&config.lock_names);
-        replica.recorder.lock_stats.set_patterns(&config.lock_names);
+        replica.recorder.lock_records.stats.set_patterns(&config.lock_names);
         replica.recorder.locks.slow_ms = config.lock_log_slower_than_ms.unwrap_or(i64::MAX);
-        replica.recorder.shares_tokens = setting(config, b"lock-shared-tokens") == "yes";
-        replica.recorder.sparse_hyperloglog_bytes_max =
+        replica.recorder.settings.shares_tokens = setting(config, b"lock-shared-tokens") == "yes";
+        replica.recorder.settings.sparse_hyperloglog_bytes_max =
             setting(config, b"hll-sparse-max-bytes").parse().unwrap_or(usize::MAX);
-        replica.recorder.stream_blocks = block_limits(config);
+        replica.recorder.settings.stream_blocks = block_limits(config);
         replica.set_session_timeout(config.lock_session_timeout_ms);
         replica.limits = encoding_limits(config);
         self.scripts.apply_config(config);

@@ -44,7 +44,7 @@ impl Engine {
         self.replica.read_clock();
         self.apply_wall_clock_step();
         self.end_expired_waits();
-        self.replica.recorder.has_listeners = self.local.has_listeners();
+        self.update_has_listeners();
         self.run_lock_timers();
         self.continue_log_start();
         self.snapshot_slice(SLICE_US);

@@ -189,7 +189,7 @@ fn expired_watched_keys(engine: &Engine) -> ExpiredKeys {
 
 /// Deletes watched keys whose deadline has passed, because their expiry counts as a change.
 fn expire_watched(engine: &mut Engine, client: &Client) {
-    engine.replica.recorder.has_listeners = engine.local.has_listeners();
+    engine.update_has_listeners();
     engine.replica.recorder.expired_keys = expired_watched_keys(engine);
     for (db, key) in &client.watched {
         engine.replica.db_handle(*db).exists(key);

@@ -119,6 +119,48 @@ pub(super) struct Positions {
     libraries_written: bool,
 }
 
+/// The settings that data commands need. They are copied here, because a data command cannot reach the engine.
+pub(crate) struct RecorderSettings {
+    /// Whether State has a source. Commands then keep all expired keys.
+    pub(crate) has_source: bool,
+    /// Whether other nodes apply the effects, so that these must fit the feature level of State.
+    pub(crate) is_replicated: bool,
+    /// The [usable level](Recorder::usable_level) of a single server.
+    pub(crate) level_max: FeatureLevel,
+    /// The setting `lock-shared-tokens`.
+    pub(crate) shares_tokens: bool,
+    /// The setting `hll-sparse-max-bytes`. It has its default value while an entry is applied.
+    pub(crate) sparse_hyperloglog_bytes_max: usize,
+    /// The settings `stream-node-max-*`. Entries are applied with their defaults.
+    pub(crate) stream_blocks: BlockLimits,
+}
+
+impl Default for RecorderSettings {
+    fn default() -> Self {
+        Self {
+            has_source: false,
+            is_replicated: false,
+            level_max: FeatureLevel::SUPPORTED,
+            shares_tokens: false,
+            sparse_hyperloglog_bytes_max: SPARSE_HYPERLOGLOG_BYTES_MAX,
+            stream_blocks: BlockLimits::default(),
+        }
+    }
+}
+
+/// What commands have done to locks, in addition to the public [`Recorder::locks`].
+#[derive(Default)]
+pub(crate) struct LockRecords {
+    pub(crate) stats: LockStats,
+    pub(crate) ended_holds: EndedHolds,
+    pub(super) refusals: Refusals,
+    /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
+    pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
+    /// The shared holds of which the running command has removed a part.
+    pub(crate) broken_holds: Vec<super::BrokenHold>,
+    pub(super) mixed_tokens: MixedTokens,
+}
+
 /// Collects the effects of the running command.
 pub struct Recorder {
     /// Whether changes must be recorded, because clients watch, wait for or cache keys, or because events are enabled.
@@ -133,8 +175,6 @@ pub struct Recorder {
     pub no_touch: bool,
     /// What the running command does with the expired keys that it finds. Must be [`ExpiredKeys::Delete`] for writes.
     pub expired_keys: ExpiredKeys,
-    /// Whether State has a source. Commands then keep all expired keys.
-    pub(crate) has_source: bool,
     /// Changes in order.
     pub changes: Vec<Change>,
     /// The memory that the `keymiss` events among them need.
@@ -173,28 +213,12 @@ pub struct Recorder {
     pub author: u64,
     /// How long a slow script or transaction had run before its present command. Server time is frozen meanwhile.
     pub elapsed_ms: i64,
-    /// What happened to locks.
-    pub locks: LockActivity,
-    pub(crate) lock_stats: LockStats,
-    pub(crate) ended_holds: EndedHolds,
-    pub(super) refusals: Refusals,
-    /// Whether other nodes apply the effects, so that these must fit the feature level of State.
-    pub(crate) is_replicated: bool,
-    /// The [usable level](Recorder::usable_level) of a single server.
-    pub(crate) level_max: FeatureLevel,
-    /// The locks of registries that the running command has freed, and of which their subscribers do not know yet.
-    pub(crate) freed_registry_locks: Vec<Box<[u8]>>,
-    /// The shared holds of which the running command has removed a part.
-    pub(crate) broken_holds: Vec<super::BrokenHold>,
     /// Whether a script has called the last data command.
     pub(crate) is_scripted: bool,
-    /// The setting `lock-shared-tokens`.
-    pub(crate) shares_tokens: bool,
-    /// The setting `hll-sparse-max-bytes`. It has its default value while an entry is applied.
-    pub(crate) sparse_hyperloglog_bytes_max: usize,
-    /// The settings `stream-node-max-*`. Entries are applied with their defaults.
-    pub(crate) stream_blocks: BlockLimits,
-    pub(super) mixed_tokens: MixedTokens,
+    /// What happened to locks.
+    pub locks: LockActivity,
+    pub(crate) lock_records: LockRecords,
+    pub(crate) settings: RecorderSettings,
     /// The newest position of all keys that were read or changed since the last [`Recorder::take_ticket`].
     pub(super) seen: Position,
     pub(super) written: SmallVec<[u16; 8]>,
@@ -225,7 +249,6 @@ impl Recorder {
             events: EventClasses::empty(),
             no_touch: false,
             expired_keys: ExpiredKeys::Delete,
-            has_source: false,
             changes: Vec::new(),
             miss_bytes: 0,
             effects: Effects::default(),
@@ -244,19 +267,10 @@ impl Recorder {
             stats: KeyspaceStats::default(),
             author: 0,
             elapsed_ms: 0,
-            locks: LockActivity::default(),
-            lock_stats: LockStats::default(),
-            ended_holds: EndedHolds::default(),
-            refusals: Refusals::default(),
-            is_replicated: false,
-            level_max: FeatureLevel::SUPPORTED,
-            freed_registry_locks: Vec::new(),
-            broken_holds: Vec::new(),
             is_scripted: false,
-            shares_tokens: false,
-            sparse_hyperloglog_bytes_max: SPARSE_HYPERLOGLOG_BYTES_MAX,
-            stream_blocks: BlockLimits::default(),
-            mixed_tokens: MixedTokens::default(),
+            locks: LockActivity::default(),
+            lock_records: LockRecords::default(),
+            settings: RecorderSettings::default(),
             seen: Position::default(),
             written: SmallVec::new(),
             positions: recording.then(Positions::new),
@@ -265,7 +279,7 @@ impl Recorder {
 
     /// The highest level of the effects that no client has asked for.
     pub(crate) fn usable_level(&self, state: &State) -> FeatureLevel {
-        if self.is_replicated { state.feature_level } else { self.level_max }
+        if self.settings.is_replicated { state.feature_level } else { self.settings.level_max }
     }
 
     /// Whether effects and positions are recorded.
@@ -448,7 +462,7 @@ impl Recorder {
     pub(crate) fn keeps_expired(&self) -> bool {
         const SMALL_ENTRY_BYTES: usize = 512 << 10;
         match self.expired_keys {
-            _ if self.has_source => self.mode == RecorderMode::Executing,
+            _ if self.settings.has_source => self.mode == RecorderMode::Executing,
             ExpiredKeys::Delete => false,
             ExpiredKeys::DeleteFew => self.effects.as_bytes().len() > SMALL_ENTRY_BYTES,
             ExpiredKeys::Keep => true,

@@ -94,7 +94,7 @@ impl Replica {
     pub fn promote(&mut self, term: u64) {
         assert!(!self.leads() && term > self.term, "a node leads once in each term");
         (self.role, self.term, self.newest_entry) = (Role::Leader, term, self.now);
-        self.recorder.is_replicated = true;
+        self.recorder.settings.is_replicated = true;
         // A cluster without entries has no time yet.
         if self.now > Millis::default() && !is_made(Mistake::TrustOwnClock) {
             self.clock.continue_from(self.now);

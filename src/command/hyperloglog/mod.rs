@@ -60,7 +60,7 @@ fn modify(
     let sparse_bytes_max = if cx.keys.recorder.mode == RecorderMode::Applying {
         SPARSE_HYPERLOGLOG_BYTES_MAX
     } else {
-        cx.keys.recorder.sparse_hyperloglog_bytes_max.min(SPARSE_HYPERLOGLOG_BYTES_MAX)
+        cx.keys.recorder.settings.sparse_hyperloglog_bytes_max.min(SPARSE_HYPERLOGLOG_BYTES_MAX)
     };
     let mut created = None;
     let (old_len, value) = match cx.keys.write_as::<StringValue>(key)? {

@@ -36,7 +36,7 @@ fn xadd(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
         out.nil();
         return Ok(());
     }
-    let (now_unix_ms, limits) = (unix_ms(&cx.keys), cx.keys.recorder.stream_blocks);
+    let (now_unix_ms, limits) = (unix_ms(&cx.keys), cx.keys.recorder.settings.stream_blocks);
     let stream = cx.keys.write_or_create::<Stream>(key)?;
     // This cannot fail for a new stream, so an error leaves no key.
     let id = new_id.after(stream.entries().counters.last_id, now_unix_ms)?;
@@ -76,7 +76,7 @@ pub(super) const XTRIM: DataCommand = Command::new(
 );
 
 fn xtrim(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
-    let (key, limits) = (cx.args[1], cx.keys.recorder.stream_blocks);
+    let (key, limits) = (cx.args[1], cx.keys.recorder.settings.stream_blocks);
     let options = Options::parse(cx.args, false, is_applying(&cx.keys))?;
     let stream = cx.keys.write_as::<Stream>(key)?;
     let (removed, len) = stream.map_or((0, 0), |stream| (options.trim(stream, limits), stream.entries().len()));

@@ -147,7 +147,7 @@ impl Engine {
     /// Ends the shared holds of which a command or an expiry has removed a part.
     #[cold]
     pub(in crate::engine) fn repair_shared_holds(&mut self) {
-        self.replica.recorder.has_listeners = self.local.has_listeners();
+        self.update_has_listeners();
         lock::repair_holds(&mut self.replica.db_handle(0));
     }
 
@@ -158,9 +158,9 @@ impl Engine {
         if self.is_stale() || must_wait || self.journal.check_space(WriteClass::Expiry).is_err() {
             return;
         }
+        self.update_has_listeners();
         let Replica { state, recorder, now, .. } = &mut self.replica;
         let before_bytes = recorder.effects.as_bytes().len();
-        recorder.has_listeners = self.local.has_listeners();
         let locks = state.take_ended_holds(recorder, *now);
         if state.sessions.has_ended() {
             self.local.timer.request(*now);
@@ -183,7 +183,7 @@ impl Engine {
     pub(in crate::engine) fn serve_expired_locks(&mut self) {
         // Only the timer continues an unfinished expiry. Otherwise each renewal would use the whole budget.
         if !self.local.timer.is_expiry_unfinished && self.replica.is_expiry_due() {
-            self.replica.recorder.has_listeners = self.local.has_listeners();
+            self.update_has_listeners();
             self.expire_due(self.read_us, EXPIRY_BUDGET_US);
             // Expiry has read the clock again. The request runs at the time up to which all owners have been served.
             self.replica.now = Millis(self.read_us.div_euclid(1000));

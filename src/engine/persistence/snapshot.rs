@@ -92,7 +92,7 @@ impl Storage<'_> {
     /// Begins the entries of a snapshot of the journal.
     pub(super) fn begin_packer(&self) -> Packer {
         let Replica { state, recorder, .. } = &*self.replica;
-        let level = recorder.level_max.max(state.feature_level);
+        let level = recorder.settings.level_max.max(state.feature_level);
         Packer::begin(state, self.replica.snapshot_time()).up_to(level).with_format(self.key_format())
     }
 

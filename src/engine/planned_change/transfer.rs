@@ -338,7 +338,7 @@ impl Engine {
             Some((session, handed))
         };
         let prepared = sessions.into_iter().filter_map(prepare).collect();
-        self.replica.recorder.has_listeners = self.local.has_listeners();
+        self.update_has_listeners();
         prepared
     }
 

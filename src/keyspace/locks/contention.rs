@@ -54,7 +54,7 @@ impl Recorder {
     /// Counts a further holder of a shared lock.
     pub(crate) fn count_joined_lock(&mut self, key: &[u8], now: Millis) {
         self.locks.taken += 1;
-        self.lock_stats.count_grant(key, now);
+        self.lock_records.stats.count_grant(key, now);
     }
 }
 
@@ -77,7 +77,7 @@ impl DbHandle<'_> {
                 let is_other = || !item.lease.is_client(self.recorder.author) || holder.scalar() != *owner;
                 item.lease.origin() == Origin::Nx
                     && is_other()
-                    && self.recorder.refusals.is_repeated(hash ^ self.db as u64, self.now)
+                    && self.recorder.lock_records.refusals.is_repeated(hash ^ self.db as u64, self.now)
             }
             _ => item.lease.is_lock(),
         };

@@ -110,13 +110,13 @@ impl DbHandle<'_> {
             _ => None,
         });
         let next = self.state.next_token(self.now);
-        if self.recorder.shares_tokens {
+        if self.recorder.settings.shares_tokens {
             return count.and_then(|count| shared_token(next, count)).unwrap_or(next);
         }
         let id = self.counter_id(hash);
-        self.recorder.mixed_tokens.remember(id);
+        self.recorder.lock_records.mixed_tokens.remember(id);
         if count.is_some() {
-            self.recorder.mixed_tokens.warn_if_mixed(id, &counter);
+            self.recorder.lock_records.mixed_tokens.warn_if_mixed(id, &counter);
         }
         next
     }
@@ -126,11 +126,11 @@ impl DbHandle<'_> {
         if !is_token_counter(key) || self.recorder.mode == RecorderMode::Applying {
             return false;
         }
-        if !self.recorder.shares_tokens {
+        if !self.recorder.settings.shares_tokens {
             let id = self.counter_id(self.state.hash(key));
-            self.recorder.mixed_tokens.warn_if_mixed(id, key);
+            self.recorder.lock_records.mixed_tokens.warn_if_mixed(id, key);
         }
-        self.recorder.shares_tokens
+        self.recorder.settings.shares_tokens
     }
 
     /// The next token of the server that is greater than `count`; `None` if `count` is too large.

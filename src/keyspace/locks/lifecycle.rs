@@ -78,7 +78,7 @@ impl DbHandle<'_> {
         if is_lock {
             db.lock_count += 1;
             if self.recorder.mode == RecorderMode::Executing {
-                self.recorder.lock_stats.count_grant(key, self.now);
+                self.recorder.lock_records.stats.count_grant(key, self.now);
             }
             return locks.count_taken(self.db, key);
         }
@@ -124,8 +124,8 @@ impl DbHandle<'_> {
         {
             return;
         }
-        recorder.ended_holds.count += 1;
-        let (order, client, ended_by) = (recorder.ended_holds.count, lease.client(), recorder.author);
+        recorder.lock_records.ended_holds.count += 1;
+        let (order, client, ended_by) = (recorder.lock_records.ended_holds.count, lease.client(), recorder.author);
         let hold = EndedHold { order, db: self.db, ended: self.now, held_ms, client, ended_by };
         let sole = lock::sole_owner(&item.value);
         let is_by_holder = lease.is_client(ended_by) || sole.is_some_and(|(_, has_let_go)| has_let_go);
@@ -139,10 +139,10 @@ impl DbHandle<'_> {
             let mut buffer = IntBuffer::new();
             let (key, owner) = (item.key.as_bytes(), owner.bytes(&mut buffer));
             if !lease.is_lock() {
-                recorder.lock_stats.count_grant(key, self.now);
+                recorder.lock_records.stats.count_grant(key, self.now);
             }
-            recorder.lock_stats.count_hold(key, owner, held_ms, false, self.now);
-            return recorder.ended_holds.fast.add(key, owner, hold, ());
+            recorder.lock_records.stats.count_hold(key, owner, held_ms, false, self.now);
+            return recorder.lock_records.ended_holds.fast.add(key, owner, hold, ());
         }
         let details = EndDetails { hold, note, stored: Stored::Hash, source: OwnerSource::Lock, is_by_holder };
         self.report_end(handle, lease, end, details);
@@ -173,7 +173,7 @@ impl DbHandle<'_> {
             details.source = found.as_ref().map_or(OwnerSource::Lock, |found| found.source);
             (key, found.map_or(Vec::new(), |found| found.first_owner().to_vec()), stored)
         };
-        let (stats, names) = (&mut self.recorder.lock_stats, &self.recorder.locks.names);
+        let (stats, names) = (&mut self.recorder.lock_records.stats, &self.recorder.locks.names);
         if stored == Stored::UnlistedString || stored == Stored::String && !item.looks_like_lock(names) {
             // Only a waiter or the release has shown that this string is a lock.
             stats.count_grant(key, self.now);
@@ -183,7 +183,7 @@ impl DbHandle<'_> {
             stats.count_hold(key, &owner, details.hold.held_ms, end == HoldEnd::Expired, self.now);
         }
         if self.recorder.locks.report_end(key, owner, &details.hold, end) {
-            self.recorder.ended_holds.details.push(EndDetails { stored, ..details });
+            self.recorder.lock_records.ended_holds.details.push(EndDetails { stored, ..details });
         }
     }
 
@@ -217,9 +217,9 @@ impl DbHandle<'_> {
         let (key, value) = (db.items[handle].key.as_bytes(), &db.items[handle].value);
         if self.state.freed_locks.add(self.db, key, value, self.now)
             && self.recorder.mode == RecorderMode::Executing
-            && self.recorder.freed_registry_locks.len() < EVENTS_PER_COMMAND_MAX
+            && self.recorder.lock_records.freed_registry_locks.len() < EVENTS_PER_COMMAND_MAX
         {
-            self.recorder.freed_registry_locks.push(key.into());
+            self.recorder.lock_records.freed_registry_locks.push(key.into());
         }
     }
 }

@@ -78,7 +78,7 @@ impl DbHandle<'_> {
         }
         if self.state.has_shared_holds && self.recorder.mode == RecorderMode::Executing {
             let broken = fields.iter().map(|owner| BrokenHold::new(self.db, key.into(), owner, HoldPart::Field));
-            self.recorder.broken_holds.extend(broken);
+            self.recorder.lock_records.broken_holds.extend(broken);
         }
     }
 
@@ -100,14 +100,14 @@ impl DbHandle<'_> {
                 // The value of Redisson's hold keys is 1, which can be the key of a lock, too.
                 let reader = Reader::ours(name, value).filter(|reader| reader.key != b"1" || has_token());
                 let broken = reader.map(|it| BrokenHold::new(db, it.key.into(), it.owner, HoldPart::HoldKey));
-                self.recorder.broken_holds.extend(broken);
+                self.recorder.lock_records.broken_holds.extend(broken);
             }
             Value::Hash(hash) if has_token() => {
                 let shared = owners(hash).filter(|(owner, _)| Holder::of(value, owner) != Some(Holder::Owner));
                 let mut key = None;
                 for (owner, _) in shared {
                     let key = Name::clone(key.get_or_insert_with(|| name.into()));
-                    self.recorder.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
+                    self.recorder.lock_records.broken_holds.push(BrokenHold::new(db, key, owner, HoldPart::Field));
                 }
             }
             _ => {}

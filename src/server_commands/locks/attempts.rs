@@ -47,7 +47,7 @@ impl LockMonitor {
             !scripted && retries != Retries::Queued && !matches!(call.row.spec.name, "lock" | "mlock");
         let is_subscribed_thread = || is_redisson_owner(owner) && has_subscribers(engine, key, false);
         if let Some(earlier) = self.attempts.add(key, owner, attempts, is_subscribed_thread) {
-            count_departure(&mut engine.replica.recorder.lock_stats, key, earlier.waited_in_vain_ms(now), now);
+            count_departure(&mut engine.replica.recorder.lock_records.stats, key, earlier.waited_in_vain_ms(now), now);
         }
         engine.replica.state.note_contention(db, key, None);
         if self.next_sweep.is_none() {
@@ -65,7 +65,7 @@ impl LockMonitor {
         );
         // The waiters of a former leader have gone to the next one.
         if engine.replica.leads() {
-            let stats = &mut engine.replica.recorder.lock_stats;
+            let stats = &mut engine.replica.recorder.lock_records.stats;
             departures.into_iter().for_each(|(key, waited_ms)| count_departure(stats, &key, waited_ms, now));
         }
         if !is_done {
@@ -102,7 +102,7 @@ impl LockMonitor {
         let waited_ms = now.since(attempts.first);
         engine.replica.state.note_contention(db, hold, Some(waited_ms));
         recorder.locks.waits.record(waited_ms);
-        recorder.lock_stats.count_wait(key, waited_ms, false, now);
+        recorder.lock_records.stats.count_wait(key, waited_ms, false, now);
         if waited_ms >= recorder.locks.slow_ms {
             let client = self.clients.get(engine, attempts.client);
             let (key, owner, end) = (key.into(), Owner::waiting(owner, &attempts), Some((now, "taken")));

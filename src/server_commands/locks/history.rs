@@ -65,7 +65,9 @@ impl History {
             Outcome::Released if note.is_some() => {
                 return self.contended.add(key, owner, hold, Details { outcome, waited_ms, participants: None });
             }
-            Outcome::Released => return engine.replica.recorder.ended_holds.fast.add(key, owner, hold, ()),
+            Outcome::Released => {
+                return engine.replica.recorder.lock_records.ended_holds.fast.add(key, owner, hold, ());
+            }
         };
         let participants = Some(Box::new(Participants::of(&hold, engine, clients)));
         ring.add(key, owner, hold, Details { outcome, waited_ms, participants });
@@ -85,7 +87,7 @@ impl History {
                 && may_read(found.key)
                 && search.matches_holder(found.owner, || participants(found, engine, clients).holder)
         };
-        let fast = engine.replica.recorder.ended_holds.fast.iter();
+        let fast = engine.replica.recorder.lock_records.ended_holds.fast.iter();
         let fast = fast.map(|Remembered { key, owner, hold, .. }| Remembered { key, owner, hold, data: OF_FAST_HOLD });
         let mut found: Vec<_> = fast.filter(is_shown).take(count).collect();
         for ring in [&self.contended, &self.long, &self.abandoned, &self.forced] {

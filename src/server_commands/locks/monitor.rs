@@ -96,7 +96,7 @@ impl LockMonitor {
 
 impl Observer for LockMonitor {
     fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
-        let details = std::mem::take(&mut engine.replica.recorder.ended_holds.details);
+        let details = std::mem::take(&mut engine.replica.recorder.lock_records.ended_holds.details);
         // Further details belong to events that this observer has missed, because it caused them.
         let missed = details.len() - events.iter().filter(|event| matches!(event, LockEvent::Ended { .. })).count();
         let mut details = details.into_iter().skip(missed);
@@ -122,7 +122,7 @@ impl Observer for LockMonitor {
     fn queue_left(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
         if let Some(attempts) = self.attempts.remove(db, key, owner) {
             let now = engine.replica.now;
-            engine.replica.recorder.lock_stats.count_wait(key, now.since(attempts.first), true, now);
+            engine.replica.recorder.lock_records.stats.count_wait(key, now.since(attempts.first), true, now);
         }
     }
 
@@ -140,7 +140,7 @@ impl Observer for LockMonitor {
 
     fn timers_run(&mut self, engine: &mut Engine) {
         let now = engine.replica.now;
-        engine.replica.recorder.lock_stats.advance(now);
+        engine.replica.recorder.lock_records.stats.advance(now);
         if self.next_sweep.is_some_and(|next| next <= now) {
             self.sweep(engine);
         }

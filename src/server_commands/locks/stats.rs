@@ -53,7 +53,7 @@ pub(super) fn stats(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerRes
     cx.engine.replica.recorder.touch_all();
     let waiters = waiters_by_name(cx.engine);
     let (replica, may_read) = (&cx.engine.replica, ReadableKeys::new(cx, "locks|stats").filter(cx.engine));
-    let (stats, wall_offset_ms) = (&replica.recorder.lock_stats, replica.state.wall_offset_ms());
+    let (stats, wall_offset_ms) = (&replica.recorder.lock_records.stats, replica.state.wall_offset_ms());
     let first_minute = stats.minute() + 1 - options.minutes;
     let mut found = Vec::new();
     for (name, row) in stats.rows().filter(|(name, _)| options.search.matches_key(name) && may_read(&any_key(name))) {
@@ -91,7 +91,8 @@ pub(super) fn stats(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerRes
 /// The number of owners that wait now. Each of these names has a row afterwards.
 fn waiters_by_name(engine: &mut Engine) -> AHashMap<Vec<u8>, usize> {
     let awaited: Vec<_> = with_monitor(engine, |engine, monitor| LockView { engine, monitor }.awaited().collect());
-    let (stats, now, mut by_name) = (&mut engine.replica.recorder.lock_stats, engine.replica.now, AHashMap::new());
+    let (stats, now, mut by_name) =
+        (&mut engine.replica.recorder.lock_records.stats, engine.replica.now, AHashMap::new());
     stats.advance(now);
     for ((_, key), waiters) in awaited {
         *by_name.entry(stats.name(&key, now).to_vec()).or_default() += waiters;
