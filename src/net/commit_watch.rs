@@ -1,5 +1,6 @@
-//! Follows what the journal has committed, without the lock of the engine, and lists the sessions that wait for it.
+//! Follows what the journal has committed, without the lock of the engine, and sends the replies that wait for it.
 
+use super::{BUSY_RETRY, Shared};
 use crate::engine::Engine;
 use crate::journal::{Callback, ReadCommitted, Ticket};
 use crate::session::Session;
@@ -51,7 +52,7 @@ impl CommitWatch {
     }
 
     /// Ready when the commit position has changed since it was last ready. Only one task may wait for it.
-    pub(crate) fn progress(&self) -> Notified<'_> {
+    fn progress(&self) -> Notified<'_> {
         self.on_progress.notified()
     }
 
@@ -90,14 +91,49 @@ impl CommitWatch {
         }
     }
 
-    /// The sessions with delayed output. The caller must pass them to [`super::Shared::send_scheduled`].
-    pub(crate) fn take_delayed_sessions(&self) -> Vec<Arc<Session>> {
+    /// The sessions with delayed output. The caller must pass them to [`Shared::send_scheduled`].
+    fn take_delayed_sessions(&self) -> Vec<Arc<Session>> {
         std::mem::take(&mut *self.delayed_sessions.lock())
     }
 
     /// Whether replies wait for the journal.
     fn delays_replies(&self) -> bool {
         self.delays_replies.load(Ordering::Acquire)
+    }
+}
+
+/// Sends delayed replies and messages when the journal has committed the entries that they depend on. Before that, it
+/// calls `follow` with the engine, unless that is busy. It runs as one task on the first I/O thread, and never ends.
+pub(crate) async fn send_committed_replies(shared: Arc<Shared>, follow: impl Fn(&mut Engine)) {
+    /// If the engine has taken longer than this to follow the journal, other tasks run first.
+    const SLICE_US: i64 = 1000;
+    /// Sending to this many sessions takes about a millisecond. Then other tasks run.
+    const SESSIONS_PER_SLICE: usize = 400;
+    let mut engine_followed = true;
+    loop {
+        let progress = shared.commits.progress();
+        if engine_followed {
+            progress.await;
+        } else {
+            // After the last entry no further notification comes, so the engine is tried again after a pause.
+            let _ = tokio::time::timeout(BUSY_RETRY, progress).await;
+        }
+        let start_us = shared.clock.now_us();
+        engine_followed = shared.follow_journal(!engine_followed, &follow);
+        if shared.clock.now_us() - start_us > SLICE_US {
+            // On a slow follower the next notification is always there already.
+            tokio::task::yield_now().await;
+        }
+        let delayed = shared.commits.take_delayed_sessions();
+        for sessions in delayed.chunks(SESSIONS_PER_SLICE) {
+            shared.send_scheduled(sessions);
+            if sessions.len() == SESSIONS_PER_SLICE {
+                tokio::task::yield_now().await;
+            }
+        }
+        if shared.cluster.is_some() && !delayed.is_empty() {
+            shared.event_loop(0).flush_after_next_requests(shared.clock.now_us());
+        }
     }
 }
 

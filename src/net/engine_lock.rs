@@ -14,6 +14,9 @@ use std::time::Duration;
 /// thread of each receiver sends them, a few in each round.
 const MAX_DIRECT_RECEIVERS: usize = 8;
 
+/// The pause between two attempts to lock the engine while a slow script holds it.
+pub(crate) const BUSY_RETRY: Duration = Duration::from_millis(5);
+
 /// What the thread that unlocks the engine must do afterwards.
 struct PendingWork {
     /// Sessions that have new output or were woken.
@@ -74,7 +77,7 @@ impl Shared {
     /// Lets the engine react to a new commit position, to a loss or to a failure of the journal. Returns false if the
     /// engine was locked; with `wait`, only if a slow script holds the lock. Calls `follow` once the engine has
     /// all committed entries.
-    pub(crate) fn follow_journal(&self, wait: bool, follow: impl FnOnce(&mut Engine)) -> bool {
+    pub(super) fn follow_journal(&self, wait: bool, follow: impl FnOnce(&mut Engine)) -> bool {
         let engine = if wait { self.lock() } else { self.engine.try_lock() };
         let Some(mut engine) = engine else { return false };
         if let Some(reason) = engine.journal_failure() {
@@ -127,7 +130,7 @@ impl Shared {
     }
 
     /// [Sends](Self::send) the output of sessions that were taken out of a list of sessions to flush.
-    pub(crate) fn send_scheduled(&self, sessions: &[Arc<Session>]) {
+    pub(super) fn send_scheduled(&self, sessions: &[Arc<Session>]) {
         let mut now = None;
         for session in sessions {
             // Cleared first, so that a message which arrives during the flush schedules another one.

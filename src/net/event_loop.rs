@@ -261,7 +261,7 @@ impl EventLoop {
 
     /// Like [`EventLoop::note_append`], between two rounds. The journal of a cluster has ignored the flushes while it
     /// waited for a commit, and the clients that have just got their replies may send their next requests.
-    pub(crate) fn flush_after_next_requests(&self, now_us: i64) {
+    pub(super) fn flush_after_next_requests(&self, now_us: i64) {
         self.update(|queues| queues.unwritten = UnwrittenEntries { since_us: Some(now_us), appended_this_round: true });
     }
 

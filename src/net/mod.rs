@@ -9,7 +9,8 @@
 //!   client. `resolver.rs` looks up host names.
 //! - A connection: `limiter.rs` admits it, and `dispatcher.rs` passes it to an I/O thread (`threads.rs`,
 //!   `event_loop.rs`). `connection.rs` reads it, `link.rs` writes to it, and `leaving.rs` gives it up to a new leader.
-//! - The engine: `engine_lock.rs` locks it, `commit_watch.rs` follows its journal, and `timer.rs` wakes it.
+//! - The engine: `engine_lock.rs` locks it, and `timer.rs` wakes it. `commit_watch.rs` follows its journal, and sends
+//!   the replies that have waited for a commit.
 
 mod checked_stream;
 mod commit_watch;
@@ -30,6 +31,9 @@ mod tcp_io;
 pub(crate) mod threads;
 pub(crate) mod timer;
 pub(crate) mod tls;
+
+pub(crate) use commit_watch::send_committed_replies;
+pub(crate) use engine_lock::BUSY_RETRY;
 
 use crate::engine::{BusyHandler, Engine, SharedAtomics};
 use crate::request::ClientId;

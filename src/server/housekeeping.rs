@@ -1,5 +1,5 @@
-//! Tasks that run without a request: expiry and time-outs, a check of all connections once a second, sending
-//! replies that the journal has committed, and starting the link to a source.
+//! Starts the tasks that run without a request. Two of them are here: expiry and timeouts, and a check of all
+//! connections once a second.
 
 use super::certificate_expiry;
 use super::following::start_links;
@@ -7,8 +7,8 @@ use crate::cluster::Cluster;
 use crate::config::OutputLimits;
 use crate::engine::Engine;
 use crate::limits::TLS_HANDSHAKE_TIMEOUT;
-use crate::net::Shared;
 use crate::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
+use crate::net::{BUSY_RETRY, Shared, send_committed_replies};
 use crate::server_commands::own_status;
 use crate::session::{SessionFlags, Verdict};
 use crate::time::{Clock, Millis};
@@ -23,8 +23,6 @@ const EXPIRE_SLICE_US: i64 = 1000;
 /// If slow commands have delayed the timer, it runs for a quarter of that delay instead, but at most for this time.
 /// Otherwise the expiry and snapshots would almost stand still.
 const LATE_SLICE_US_MAX: i64 = 25_000;
-/// The pause between two attempts to lock the engine while a slow script holds it.
-const BUSY_RETRY: Duration = Duration::from_millis(5);
 
 /// The time between two checks of all connections.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,7 +51,11 @@ pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>, link_re
         }
     });
     tokio::spawn(check_connections(Arc::clone(shared), cluster.clone()));
-    tokio::spawn(follow_journal(Arc::clone(shared), cluster));
+    tokio::spawn(send_committed_replies(Arc::clone(shared), move |engine| {
+        if let Some(cluster) = &cluster {
+            cluster.follow_journal(engine);
+        }
+    }));
     tokio::spawn(certificate_expiry::repeat_warnings(Arc::clone(shared)));
     tokio::spawn(start_links(Arc::clone(shared), link_requests));
     Ok(())
@@ -164,40 +166,4 @@ fn breaks_limit(shared: &Shared, link: &Link, limits: &OutputLimits, now: Millis
         tracing::debug!("Closing idle client {addr}");
     }
     true
-}
-
-/// Sends delayed output when the journal has committed the entries that it depends on.
-async fn follow_journal(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
-    /// Sending to this many sessions takes about a millisecond. Then other tasks run.
-    const SESSIONS_PER_SLICE: usize = 400;
-    let mut engine_followed = true;
-    loop {
-        let progress = shared.commits.progress();
-        if engine_followed {
-            progress.await;
-        } else {
-            // After the last entry no further notification comes, so the engine is tried again after a pause.
-            let _ = tokio::time::timeout(BUSY_RETRY, progress).await;
-        }
-        let start_us = shared.clock.now_us();
-        engine_followed = shared.follow_journal(!engine_followed, |engine| {
-            if let Some(cluster) = &cluster {
-                cluster.follow_journal(engine);
-            }
-        });
-        if shared.clock.now_us() - start_us > EXPIRE_SLICE_US {
-            // On a slow follower the next notification is always there already.
-            tokio::task::yield_now().await;
-        }
-        let delayed = shared.commits.take_delayed_sessions();
-        for sessions in delayed.chunks(SESSIONS_PER_SLICE) {
-            shared.send_scheduled(sessions);
-            if sessions.len() == SESSIONS_PER_SLICE {
-                tokio::task::yield_now().await;
-            }
-        }
-        if cluster.is_some() && !delayed.is_empty() {
-            shared.event_loop(0).flush_after_next_requests(shared.clock.now_us());
-        }
-    }
 }
