@@ -42,7 +42,7 @@ impl LogOutput {
     pub(super) fn start(file: Option<PathBuf>) -> io::Result<Arc<Self>> {
         let output = Arc::new(Self::default());
         let shared = Arc::clone(&output);
-        std::thread::Builder::new().name("log".to_owned()).spawn(move || shared.run(file.as_deref()))?;
+        std::thread::Builder::new().name("log output".to_owned()).spawn(move || shared.run(file.as_deref()))?;
         Ok(output)
     }
 

@@ -263,7 +263,7 @@ impl Log {
     ) -> io::Result<()> {
         assert!(self.background_sync.is_none(), "only one of two syncs would get an error");
         let mut file = self.segment.file.duplicate()?;
-        let thread = thread::Builder::new().name("log sync".to_owned()).spawn(move || sync(&mut *file))?;
+        let thread = thread::Builder::new().name("journal sync".to_owned()).spawn(move || sync(&mut *file))?;
         self.background_sync = Some(BackgroundSync { thread, at: self.segment.at, last: self.last() });
         Ok(())
     }
