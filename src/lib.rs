@@ -10,7 +10,7 @@
 //!    holds the lock, the [busy handler](engine::BusyHandler) replies instead: it runs a few commands, and refuses all
 //!    others with `BUSY`.
 //! 3. [`Engine::execute`](engine::Engine::execute) reads the clock and checks whether the request may run
-//!    (`engine/admission.rs`): whether the command exists, the arguments are valid, the user has the right, and there
+//!    (`engine/admission.rs`): whether the command exists, the arguments are valid, the user has permission, and there
 //!    is enough memory and disk space. After MULTI it queues the request; during CLIENT PAUSE it delays the request.
 //! 4. `engine/call.rs` runs the command. All commands run there, whether a client sent them, EXEC runs them or a script
 //!    calls them. It also measures the time.
@@ -27,7 +27,62 @@
 //! 8. The replies go into the outbox of the connection ([`session`]), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
 //! 9. When the thread has served all connections that had input (`net/event_loop.rs`), it starts writing the journal
-//!    and sends the replies that are safe, one write per connection.
+//!    and sends the replies that are safe, one write per connection. The others wait for the journal.
+//!
+//! # A `LOCK` on a cluster, and the way back
+//!
+//! The leader runs a command first and replicates its effects afterwards. It holds back the reply until a quorum has
+//! these effects on disk, so a client never sees a lock that a failover could undo.
+//!
+//! 1. The node accepts the connection (`server/acceptor.rs`). The leader passes it to an I/O thread. A follower copies
+//!    its bytes to the leader (`cluster/forwarding.rs`), which serves it like a connection of its own.
+//! 2. The request takes the steps above. `engine/lock/` parses it and asks the [`lock`] module whether the owner may
+//!    have the lock or has to wait. `command/lock/` then stores the hold and its fencing token, and records the effects.
+//! 3. `engine/finish.rs` appends the effects to the journal, which only queues them in memory. The reply goes into the
+//!    outbox with a [ticket](#journal-and-tickets) that names this entry.
+//! 4. At the end of its round, the I/O thread wakes the thread `replication`. This thread takes all queued entries as
+//!    one batch (`journal/wal/batcher.rs`) and proposes the batch as one Raft entry (`replication/proposer.rs`).
+//! 5. `replication/driver.rs` sends the Raft entry to the followers (`cluster/peers.rs`). At the same time, the thread
+//!    `journal` writes it to the local disk and calls fsync (`replication/disk_worker.rs`).
+//! 6. Each follower writes the entry in the same way, and acknowledges it after its own fsync.
+//! 7. The leader's thread `cluster` reads the acknowledgements and runs the driver. When a quorum has the entry, the
+//!    driver advances the commit position (`replication/state.rs`) and notifies `net/commit_watch.rs`.
+//! 8. There, `send_committed_replies` runs on the first I/O thread. It writes each reply whose ticket is now committed
+//!    to its socket (`net/link.rs`). If the client is connected to a follower, the follower copies the reply to it.
+//!
+//! A reply that changed nothing, such as the refusal of a `LOCK`, has no entry of its own. It waits until a quorum has
+//! confirmed that this node is still the leader (Raft's ReadIndex), and then also leaves in step 8. On a single server
+//! with `appendonly yes`, the thread `journal` replaces steps 4 to 7: it writes the batch and reports the commit.
+//!
+//! # Threads
+//!
+//! These are the names that `top -H` and a crash report show. Commands run one at a time, on the thread that holds the
+//! lock of the engine.
+//!
+//! | thread | runs | work |
+//! |---|---|---|
+//! | `holdfast` | always | Starts the server, and then waits for the shutdown. |
+//! | `io-0`, `io-1`, ... | always | Serves clients and runs their commands. `io-0` also runs the timers. |
+//! | `log output` | always | Writes the log lines for operators, so that no client waits for them. |
+//! | `lazy-free` | always | Frees large values. |
+//! | `shutdown` | always | Handles SIGTERM and SIGINT, even during a slow script. |
+//! | `reporter` | always | Writes a crash report after SIGABRT. |
+//! | `http` | with an HTTP port | Serves the dashboard, the metrics and the health checks. |
+//! | `journal` | with a journal | Writes the journal and calls fsync. |
+//! | `journal sync` | with `appendfsync everysec` | Calls fsync while `journal` continues to write. |
+//! | `replication` | in a cluster | Proposes batches, and drives Raft's timers. |
+//! | `cluster` | in a cluster | Exchanges Raft messages and status reports with the other nodes. |
+//! | `handshakes` | in a cluster | Authenticates other nodes, so that TLS handshakes delay no heartbeat. |
+//! | `forwarding` | in a cluster | Accepts clients, and on a follower forwards them to the leader. |
+//! | `sentinel` | in a cluster | Serves the Sentinel port. |
+//! | `operations` | in a cluster | Runs planned failovers and other operations of administrators. |
+//! | `certificates` | in a cluster | Reloads renewed certificates. |
+//! | `source`, `source-clock` | after REPLICAOF | Read the changes and the clock of a Redis server. |
+//! | `loading`, `early clients` | during the start | Load the data of a node, and accept the first clients. |
+//! | `background` | for one job | Writes a snapshot, opens a journal, or runs MIGRATE. |
+//! | `file removal`, `btrfs sync`, `migrate-timer` | for one job | Wait for the disk or for a timeout. |
+//!
+//! A thread that runs tokio tasks has a spare thread of the same name for blocking work (`net/threads.rs`).
 //!
 //! # Modules, in reading order
 //!
