@@ -37,7 +37,8 @@
 //! 1. The node accepts the connection (`server/acceptor.rs`). The leader passes it to an I/O thread. A follower copies
 //!    its bytes to the leader (`cluster/forwarding.rs`), which serves it like a connection of its own.
 //! 2. The request takes the steps above. `engine/lock/` parses it and asks the [`lock`] module whether the owner may
-//!    have the lock or has to wait. `command/lock/` then stores the hold and its fencing token, and records the effects.
+//!    have the lock or has to wait. `command/lock/` then stores the hold and its fencing token, and records the
+//!    effects.
 //! 3. `engine/finish.rs` appends the effects to the journal, which only queues them in memory. The reply goes into the
 //!    outbox with a [ticket](#journal-and-tickets) that names this entry.
 //! 4. At the end of its round, the I/O thread wakes the thread `replication`. This thread takes all queued entries as
@@ -65,7 +66,7 @@
 //! | `io-0`, `io-1`, ... | always | Serves clients and runs their commands. `io-0` also runs the timers. |
 //! | `log output` | always | Writes the log lines for operators, so that no client waits for them. |
 //! | `lazy-free` | always | Frees large values. |
-//! | `shutdown` | always | Handles SIGTERM and SIGINT, even during a slow script. |
+//! | `shutdown` | always | Saves the data and stops the server after SIGTERM or SIGINT. |
 //! | `reporter` | always | Writes a crash report after SIGABRT. |
 //! | `http` | with an HTTP port | Serves the dashboard, the metrics and the health checks. |
 //! | `journal` | with a journal | Writes the journal and calls fsync. |

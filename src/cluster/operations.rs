@@ -41,14 +41,8 @@ const OPERATIONS: &[Operation] = &[
         runs_on: RunsOn::Leader,
         run: sentinel_failover,
     },
-    Operation { name: &["CLUSTER", "INFO"], args: 0..=0, right: "cluster|info", runs_on: RunsOn::ThisNode, run: info },
-    Operation {
-        name: &["CLUSTER", "NODES"],
-        args: 0..=0,
-        right: "cluster|nodes",
-        runs_on: RunsOn::ThisNode,
-        run: nodes,
-    },
+    Operation { name: &["CLUSTER", "INFO"], args: 0..=0, right: "cluster|info", runs_on: RunsOn::Here, run: info },
+    Operation { name: &["CLUSTER", "NODES"], args: 0..=0, right: "cluster|nodes", runs_on: RunsOn::Here, run: nodes },
     Operation { name: &["CLUSTER", "MEET"], args: 2..=3, right: "cluster|meet", runs_on: RunsOn::Leader, run: meet },
     Operation { name: &["MEET"], args: 2..=3, right: "cluster|meet", runs_on: RunsOn::Leader, run: meet },
     Operation {
@@ -59,23 +53,17 @@ const OPERATIONS: &[Operation] = &[
         run: forget,
     },
     Operation { name: &["FORGET"], args: 1..=1, right: "cluster|forget", runs_on: RunsOn::Leader, run: forget },
-    Operation {
-        name: &["CLUSTER", "RESET"],
-        args: 0..=0,
-        right: "cluster|reset",
-        runs_on: RunsOn::ThisNode,
-        run: reset,
-    },
+    Operation { name: &["CLUSTER", "RESET"], args: 0..=0, right: "cluster|reset", runs_on: RunsOn::Here, run: reset },
     Operation {
         name: &["CLUSTER", "BOOTSTRAP"],
         args: 0..=0,
         right: "cluster|reset",
-        runs_on: RunsOn::ThisNode,
+        runs_on: RunsOn::Here,
         run: bootstrap,
     },
-    Operation { name: &["INFO", "NODES"], args: 0..=0, right: "info", runs_on: RunsOn::ThisNode, run: status },
-    Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, right: "debug", runs_on: RunsOn::ThisNode, run: digest },
-    Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", runs_on: RunsOn::ThisNode, run: shut_down },
+    Operation { name: &["INFO", "NODES"], args: 0..=0, right: "info", runs_on: RunsOn::Here, run: status },
+    Operation { name: &["DEBUG", "DIGEST"], args: 0..=0, right: "debug", runs_on: RunsOn::Here, run: digest },
+    Operation { name: &["SHUTDOWN"], args: 0..=0, right: "shutdown", runs_on: RunsOn::Here, run: shut_down },
 ];
 
 /// Another node sends these, on a connection that proves that it belongs to the cluster. No administrator can.
@@ -127,7 +115,7 @@ enum RunsOn {
     /// On the leader.
     Leader,
     /// On the node that the administrator is connected to.
-    ThisNode,
+    Here,
 }
 
 /// What an operation works with.
@@ -167,7 +155,7 @@ impl Operation {
 
     /// Runs the operation where it belongs, and returns the reply in RESP2.
     pub(super) async fn run(&self, argv: &[&[u8]], cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Vec<u8> {
-        if self.runs_on == RunsOn::ThisNode {
+        if self.runs_on == RunsOn::Here {
             return self.run_here(argv, cluster, shared).await;
         }
         match cluster.find_leader(&mut cluster.leadership(), Purpose::Operation).await {

@@ -115,8 +115,8 @@ impl ClosedLog {
         Ok(Parts::read(&*self.disk)?.map_or(StoredHardState::default(), |parts| parts.hard_state))
     }
 
-    /// Replaces the log by a snapshot that counts as the Raft entry `id`, and stores `hard_state` in the same write of the
-    /// manifest. `committed` is as for [`Contents::read`]. Does nothing and returns false if the log is empty, and
+    /// Replaces the log by a snapshot that counts as the Raft entry `id`, and stores `hard_state` in the same write of
+    /// the manifest. `committed` is as for [`Contents::read`]. Does nothing and returns false if the log is empty, and
     /// belongs to no node.
     pub(crate) fn replace_by_snapshot(
         &self,

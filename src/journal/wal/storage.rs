@@ -1,5 +1,5 @@
-//! The files of a log as a [`LogDriver`](super::replicated::LogDriver) uses them: batches, the hard state, and snapshots
-//! from and for other nodes.
+//! The files of a log as a [`LogDriver`](super::replicated::LogDriver) uses them: batches, the hard state, and
+//! snapshots from and for other nodes.
 
 use super::disk::{DiskFile, unless_full};
 use super::files::{Span, keep_snapshots, segment_name, snapshot_name};
