@@ -1,6 +1,6 @@
 //! holdfast: a lock server that speaks the Redis protocol and behaves like redis-server 7.0.15.
 //!
-//! This page is the map of the code. It takes ten minutes to read.
+//! This page is the map of the code. It takes a quarter of an hour to read.
 //!
 //! # From a socket to a reply
 //!
@@ -54,6 +54,9 @@
 //! A reply that changed nothing, such as the refusal of a `LOCK`, has no entry of its own. It waits until a quorum has
 //! confirmed that this node is still the leader (Raft's ReadIndex), and then also leaves in step 8. On a single server
 //! with `appendonly yes`, the thread `journal` replaces steps 4 to 7: it writes the batch and reports the commit.
+//!
+//! Only one kind of output does not wait for its commit: the message with which Redisson announces a release. It only
+//! makes the waiters try again, and the replies to these attempts do wait (`engine/subscriptions.rs`).
 //!
 //! # Threads
 //!
@@ -136,9 +139,9 @@
 //!
 //! ## Clients and the engine
 //!
-//! - [`acl`]: users and their rights. **Invariant:** no connections, no clock, no files.
+//! - [`acl`]: users and their permissions. **Invariant:** no connections, no clock, no files.
 //! - [`session`]: the state of a connection. **Invariant:** no sockets, no commands.
-//! - `planned_change`: the steps and the timeline of a transfer of the leadership, and of the stop of a node.
+//! - `planned_change`: the steps and the timeline of a planned failover, and of the stop of a node.
 //!   **Invariant:** no socket, no clock, no engine.
 //! - [`engine`]: runs all commands, one at a time. **Invariant:** no socket, no thread, and no disk access except
 //!   where Redis waits for the disk too (SAVE, CONFIG REWRITE). A test can drive the whole server and set its clock.
@@ -148,7 +151,7 @@
 //! ## Sockets and the process
 //!
 //! - `net`: sockets, TLS, I/O threads, and the lock of the engine. **Invariant:** it decides nothing about data.
-//! - `cluster`: one node: connections to other nodes, founding, forwarding, Sentinel, operations. **Invariant:** no
+//! - `cluster`: one node: connections to other nodes, bootstrap, forwarding, Sentinel, operations. **Invariant:** no
 //!   Raft decision; `net` knows it only through one trait.
 //! - [`server`]: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
 //!
@@ -212,7 +215,7 @@
 //! has it on disk. Replies that depend on no new entry wait until the other nodes have confirmed that the leader still
 //! leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
 //! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
-//! a planned change of the leader, the old leader sends all replies and ends its leadership itself, so that nothing is
+//! a planned failover, the old leader sends all replies and ends its leadership itself, so that nothing is
 //! lost (`planned_change/`). It hands its sessions to the successor, where their connections continue.
 //! Entries of the log also add and remove nodes (`replication/members.rs`).
 //! `cluster/` connects the nodes, and forwards clients of a follower to the leader. Clients of Redis Cluster see the
