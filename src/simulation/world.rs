@@ -431,10 +431,10 @@ impl World {
         match (!server.is_busy).then(|| server.stepper.next()) {
             Some(Next::Perform(task)) => {
                 server.is_busy = true;
-                let saves_ballot =
+                let saves_vote =
                     task == Task::Step && std::mem::replace(&mut server.stepped_term, status.term) < status.term;
                 done =
-                    Some((if task == Task::Sync || saves_ballot { sync_us } else { 20 }, Event::Done(id, start, task)));
+                    Some((if task == Task::Sync || saves_vote { sync_us } else { 20 }, Event::Done(id, start, task)));
             }
             Some(Next::Wait(time)) => {
                 node.stored_term = node.stored_term.max(status.term);
