@@ -4,16 +4,17 @@
 //!
 //! # From a socket to a reply
 //!
-//! 1. An I/O thread reads the bytes of a connection (`net/connection.rs`) and parses the first request ([`resp`]):
+//! 1. An I/O thread reads the bytes of a connection (`node/net/connection.rs`) and parses the first request ([`resp`]):
 //!    a list of borrowed slices ([`request`]).
 //! 2. The thread locks the [`engine`], once for all requests that have arrived on this connection. If a slow script
 //!    holds the lock, the [busy handler](engine::BusyHandler) replies instead: it runs a few commands, and refuses all
 //!    others with `BUSY`.
 //! 3. [`Engine::execute`](engine::Engine::execute) reads the clock and checks whether the request may run
-//!    (`engine/admission.rs`): whether the command exists, the arguments are valid, the user has permission, and there
-//!    is enough memory and disk space. After MULTI it queues the request; during CLIENT PAUSE it delays the request.
-//! 4. `engine/call.rs` runs the command. All commands run there, whether a client sent them, EXEC runs them or a script
-//!    calls them. It also measures the time.
+//!    (`execution/engine/admission.rs`): whether the command exists, the arguments are valid, the user has permission,
+//!    and there is enough memory and disk space. After MULTI it queues the request; during CLIENT PAUSE it delays the
+//!    request.
+//! 4. `execution/engine/call.rs` runs the command. All commands run there, whether a client sent them, EXEC runs them
+//!    or a script calls them. It also measures the time.
 //! 5. A *data command* ([`command`]) reads and changes the keys of one database through a
 //!    [`DbHandle`](keyspace::DbHandle) and writes its reply to a [`Sink`](reply::Sink). A *server command*
 //!    ([`server_commands`]) can also reach clients, scripts and settings. A few of them concern only their connection,
@@ -21,42 +22,44 @@
 //!    that the busy handler can run them, too.
 //! 6. The database handle records each change in the [`Recorder`](keyspace::Recorder). After each command the engine
 //!    notifies clients that watch, wait for or cache a changed key, and subscribers of keyspace events.
-//! 7. `engine/finish.rs` finishes the command, script or transaction: it appends one entry to the [`journal`] and puts
-//!    messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest first
-//!    (`engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
+//! 7. `execution/engine/finish.rs` finishes the command, script or transaction: it appends one entry to the [`journal`]
+//!    and puts messages into outboxes. Then the engine serves the clients that wait for a changed key, oldest first
+//!    (`execution/engine/waiters/`). For LOCK, the [`lock`] module chooses the next owner.
 //! 8. The replies go into the outbox of the connection ([`session`]), together with the journal position that they
 //!    depend on. The thread unlocks the engine.
-//! 9. When the thread has served all connections that had input (`net/event_loop.rs`), it starts writing the journal
-//!    and sends the replies that are safe, one write per connection. The others wait for the journal.
+//! 9. When the thread has served all connections that had input (`node/net/event_loop.rs`), it starts writing the
+//!    journal and sends the replies that are safe, one write per connection. The others wait for the journal.
 //!
 //! # A `LOCK` on a cluster, and the way back
 //!
 //! The leader runs a command first and replicates its effects afterwards. It holds back the reply until a quorum has
 //! these effects on disk, so a client never sees a lock that a failover could undo.
 //!
-//! 1. The node accepts the connection (`server/acceptor.rs`). The leader passes it to an I/O thread. A follower copies
-//!    its bytes to the leader (`cluster/forwarding.rs`), which serves it like a connection of its own.
-//! 2. The request takes the steps above. `engine/lock/` parses it and asks the [`lock`] module whether the owner may
-//!    have the lock or has to wait. `command/lock/` then stores the hold and its fencing token, and records the
-//!    effects.
-//! 3. `engine/finish.rs` appends the effects to the journal, which only queues them in memory. The reply goes into the
-//!    outbox with a [ticket](#journal-and-tickets) that names this entry.
+//! 1. The node accepts the connection (`node/server/acceptor.rs`). The leader passes it to an I/O thread. A follower
+//!    copies its bytes to the leader (`node/cluster/forwarding.rs`), which serves it like a connection of its own.
+//! 2. The request takes the steps above. `execution/engine/lock/` parses it and asks the [`lock`] module whether the
+//!    owner may have the lock or has to wait. `database/command/lock/` then stores the hold and its fencing token, and
+//!    records the effects.
+//! 3. `execution/engine/finish.rs` appends the effects to the journal, which only queues them in memory. The reply goes
+//!    into the outbox with a [ticket](#journal-and-tickets) that names this entry.
 //! 4. At the end of its round, the I/O thread wakes the thread `replication`. This thread takes all queued entries as
-//!    one batch (`journal/wal/batcher.rs`) and proposes the batch as one Raft entry (`replication/proposer.rs`).
-//! 5. `replication/driver.rs` sends the Raft entry to the followers (`cluster/peers.rs`). At the same time, the thread
-//!    `journal` writes it to the local disk and calls fsync (`replication/disk_worker.rs`).
+//!    one batch (`storage/journal/wal/batcher.rs`) and proposes the batch as one Raft entry
+//!    (`storage/replication/proposer.rs`).
+//! 5. `storage/replication/driver.rs` sends the Raft entry to the followers (`node/cluster/peers.rs`). At the same
+//!    time, the thread `journal` writes it to the local disk and calls fsync (`storage/replication/disk_worker.rs`).
 //! 6. Each follower writes the entry in the same way, and acknowledges it after its own fsync.
 //! 7. The leader's thread `cluster` reads the acknowledgements and runs the driver. When a quorum has the entry, the
-//!    driver advances the commit position (`replication/state.rs`) and notifies `net/commit_watch.rs`.
+//!    driver advances the commit position (`storage/replication/state.rs`) and notifies `node/net/commit_watch.rs`.
 //! 8. There, `send_committed_replies` runs on the first I/O thread. It writes each reply whose ticket is now committed
-//!    to its socket (`net/link.rs`). If the client is connected to a follower, the follower copies the reply to it.
+//!    to its socket (`node/net/link.rs`). If the client is connected to a follower, the follower copies the reply to
+//!    it.
 //!
 //! A reply that changed nothing, such as the refusal of a `LOCK`, has no entry of its own. It waits until a quorum has
 //! confirmed that this node is still the leader (Raft's ReadIndex), and then also leaves in step 8. On a single server
 //! with `appendonly yes`, the thread `journal` replaces steps 4 to 7: it writes the batch and reports the commit.
 //!
 //! Only one kind of output does not wait for its commit: the message with which Redisson announces a release. It only
-//! makes the waiters try again, and the replies to these attempts do wait (`engine/subscriptions.rs`).
+//! makes the waiters try again, and the replies to these attempts do wait (`execution/engine/subscriptions.rs`).
 //!
 //! # Threads
 //!
@@ -86,50 +89,64 @@
 //! | `background` | for one job | Writes a snapshot, opens a journal, or runs MIGRATE. |
 //! | `file removal`, `btrfs sync`, `migrate-timer` | for one job | Wait for the disk or for a timeout. |
 //!
-//! A thread that runs tokio tasks has a spare thread of the same name for blocking work (`net/threads.rs`).
+//! A thread that runs tokio tasks has a spare thread of the same name for blocking work (`node/net/threads.rs`).
 //!
 //! # Modules, in reading order
 //!
-//! A module uses only modules above it in this list. `tests/tidy/layers.rs` holds the exact table and checks it.
+//! Each heading is a folder of `src/`. A module uses only modules above it in this list, so a folder also uses only the
+//! folders above it. `tests/tidy/layers.rs` holds the exact table and checks it. Inside the crate, code imports a
+//! module by its folder (`crate::protocol::resp`); the public path has no folder (`holdfast::resp`).
 //!
-//! ## Base: numbers, time, protocol, settings
+//! ## `base/`: numbers, time and the operating system
 //!
 //! - `limits`: the fixed limits that a user can meet, each with its reason. Every module may use them.
 //! - [`number`]: numbers as text, as Redis reads and prints them; 80-bit sums for INCRBYFLOAT.
 //! - [`event`]: classes of keyspace events. [`glob`]: pattern matching. [`shrink`]: frees unused capacity.
 //! - `platform`: the calls that differ between Linux and macOS. **Invariant:** no other module depends on the system.
 //! - [`time`]: points in time, and the clock. **Invariant:** no other module reads a clock.
+//! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
+//!
+//! ## `protocol/`: requests and replies
+//!
 //! - [`reply`]: the parts of a reply. **Invariant:** no bytes, no protocol version, no client.
 //! - [`request`]: the arguments of a request, borrowed or owned.
 //! - [`resp`]: bytes to requests, replies to bytes. **Invariant:** no sockets; input may end after any byte.
+//!
+//! ## `config/`: settings
+//!
 //! - [`config`]: settings from redis.conf, the command line and CONFIG SET. **Invariant:** it only reads and checks
 //!   values; others apply them.
 //!
-//! ## Rules and structures, without a keyspace
+//! ## `data_types/`: values and their Redis encoding
 //!
-//! - [`wheel`]: the timer wheel. **Invariant:** no clock; the caller passes the time.
 //! - [`value`]: the data types. **Invariant:** no keys, no clock, no replies; encodings stay private.
-//! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
-//!   **Invariant:** events go in and decisions come out; no engine, no keyspace, no sockets.
-//! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
-//! - `status`: the nodes of a cluster as one of them sees them, as text and JSON. **Invariant:** it measures nothing.
-//! - [`script`]: Lua 5.1 as EVAL offers it. **Invariant:** it knows the server only as [`script::Host`]; `unsafe` is
-//!   allowed here only.
 //! - [`rdb`]: values in the format of DUMP and dump.rdb. **Invariant:** no keyspace, no clock; invalid bytes are
 //!   refused and never cost more memory than their length.
-//! - [`pubsub`]: the subscriptions. [`tracking`]: which client caches which key. **Invariant:** both only
-//!   determine which clients must get a message; they send nothing.
 //!
-//! ## The log
+//! ## `lock/`: the rules of locks
+//!
+//! - [`lock`]: formats, queue, deadlocks, sessions and tokens of locks, and the conventions of client libraries.
+//!   **Invariant:** events go in and decisions come out; no engine, no keyspace, no sockets.
+//!
+//! ## `script/`: Lua
+//!
+//! - [`script`]: Lua 5.1 as EVAL offers it. **Invariant:** it knows the server only as [`script::Host`]; `unsafe` is
+//!   allowed here only.
+//!
+//! ## `storage/`: the journal and Raft
 //!
 //! - [`journal`]: the log of effects. **Invariant:** no keys, no clients, no Raft decision; appending an entry never
 //!   waits for the disk.
 //! - `replication`: one Raft group on that log. **Invariant:** no sockets, no threads; only it uses the crate `raft`;
 //!   no heartbeat waits for a disk.
+//!
+//! ## `agent_protocol/`: requests that survive a failover
+//!
 //! - `agent_protocol`: how a request through `holdfast agent` runs once. **Invariant:** no sockets, no clock.
 //!
-//! ## The data set
+//! ## `database/`: keys and the commands on them
 //!
+//! - `quota`: which writes may run when memory or disk space is short. **Invariant:** it measures nothing.
 //! - [`keyspace`]: the databases. **Invariant:** no commands, no clients; every change goes through a database handle.
 //! - [`command`]: data commands, and how commands are declared. **Invariant:** they reach no client, no script, no
 //!   journal. Only `apply`, which replays entries, and `snapshot`, which makes them, know what an entry is.
@@ -137,8 +154,11 @@
 //!   deletes expired keys; a follower applies entries and decides nothing.
 //! - [`exchange`]: files of redis-server, read and written. **Invariant:** it never changes a file that it reads.
 //!
-//! ## Clients and the engine
+//! ## `execution/`: clients and the engine
 //!
+//! - `status`: the nodes of a cluster as one of them sees them, as text and JSON. **Invariant:** it measures nothing.
+//! - [`pubsub`]: the subscriptions. [`tracking`]: which client caches which key. **Invariant:** both only
+//!   determine which clients must get a message; they send nothing.
 //! - [`acl`]: users and their permissions. **Invariant:** no connections, no clock, no files.
 //! - [`session`]: the state of a connection. **Invariant:** no sockets, no commands.
 //! - `planned_change`: the steps and the timeline of a planned failover, and of the stop of a node.
@@ -148,37 +168,44 @@
 //! - [`server_commands`]: INFO, CLIENT, CONFIG, ACL and others, each family with its state. **Invariant:** the engine
 //!   does not depend on them; it notifies them as [observers](engine).
 //!
-//! ## Sockets and the process
+//! ## `node/`: sockets and the server process
 //!
 //! - `net`: sockets, TLS, I/O threads, and the lock of the engine. **Invariant:** it decides nothing about data.
 //! - `cluster`: one node: connections to other nodes, bootstrap, forwarding, Sentinel, operations. **Invariant:** no
 //!   Raft decision; `net` knows it only through one trait.
 //! - [`server`]: the process: start, ports, signals, HTTP, log. **Invariant:** it decides nothing about data.
 //!
-//! ## Programs
+//! ## `tools/`: the agent and the command line
 //!
 //! - `agent`: the process `holdfast agent`. **Invariant:** it moves bytes; `agent_protocol` decides.
 //! - [`cli`]: `holdfast lock`, and the subcommands for operators. **Invariant:** they are clients, and know a server
 //!   only by its replies.
 //! - `main.rs`: from the command line to a server or a subcommand. **Invariant:** only `main` prints results and exits.
 //!
+//! ## `testing/`: tools for tests
+//!
+//! - `fuzz`, `replay`, `simulation`, `transcript`: mutated input, random commands that are replayed, a simulated
+//!   cluster, and transcripts on a bare engine. **Invariant:** only tests compile them.
+//!
 //! # How to add a command
 //!
 //! You edit one file. Write a `const` with the declaration next to the function, in the file of its Redis group:
-//! `command/` if the command only needs keys, `server_commands/` if it needs clients, scripts or settings. Add the
-//! `const` to the `COMMANDS` slice of that file or of its `mod.rs`. COMMAND, COMMAND DOCS, ACL categories, arity, key
-//! positions and HELP derive from the declaration. A write also declares its cost, unless the default fits
-//! (`command/cost.rs`). Then write a transcript next to it: what a client sends, and what redis-server replies.
+//! `database/command/` if the command only needs keys, `execution/server_commands/` if it needs clients, scripts or
+//! settings. Add the `const` to the `COMMANDS` slice of that file or of its `mod.rs`. COMMAND, COMMAND DOCS, ACL
+//! categories, arity, key positions and HELP derive from the declaration. A write also declares its cost, unless the
+//! default fits (`database/command/cost.rs`). Then write a transcript next to it: what a client sends, and what
+//! redis-server replies.
 //!
 //! The tests report what is missing:
 //!
 //! - the entry in the slice: the compiler (dead code) and `tests/tidy`;
-//! - summary, version, syntax, or flags that contradict the keys: `server_commands/command_info/tests.rs`;
-//! - the feature level of the next release, `..Spec::new(..).needs_level(5)`: `engine/feature_level/tests.rs`. A
-//!   replicated setting needs the same call, and an effect that is no command a line in `command/levels.rs`. Code that
-//!   logs such an effect, or a new option of an old command, first calls `engine.levels().check(..)`;
+//! - summary, version, syntax, or flags that contradict the keys: `execution/server_commands/command_info/tests.rs`;
+//! - the feature level of the next release, `..Spec::new(..).needs_level(5)`:
+//!   `execution/engine/feature_level/tests.rs`. A replicated setting needs the same call, and an effect that is no
+//!   command a line in `database/command/levels.rs`. Code that logs such an effect, or a new option of an old command,
+//!   first calls `engine.levels().check(..)`;
 //! - the page in `docs/reference/`, which `make reference` writes;
-//! - a write that has no line in `replay/requests.txt`;
+//! - a write that has no line in `testing/replay/requests.txt`;
 //! - a write that is not recorded, or one that depends on the time or on chance and is logged as it was sent: tests run
 //!   the lines in that file with random arguments, and compare the replayed state.
 //!
@@ -211,28 +238,30 @@
 //! changes. [`command::apply`] reads no clock, uses no randomness and expires nothing, so the same entries always make
 //! the same State.
 //!
-//! The log can also be that of a Raft node (`replication/`): an entry is then committed once a majority of the nodes
-//! has it on disk. Replies that depend on no new entry wait until the other nodes have confirmed that the leader still
-//! leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
+//! The log can also be that of a Raft node (`storage/replication/`): an entry is then committed once a majority of the
+//! nodes has it on disk. Replies that depend on no new entry wait until the other nodes have confirmed that the leader
+//! still leads. Followers apply the entries of the leader. A new leader continues the server time of the one before
 //! ([`replica`]); while leases run, the leader logs the time each second. Every node compacts its log by itself. Before
 //! a planned failover, the old leader sends all replies and ends its leadership itself, so that nothing is
-//! lost (`planned_change/`). It hands its sessions to the successor, where their connections continue.
-//! Entries of the log also add and remove nodes (`replication/members.rs`).
-//! `cluster/` connects the nodes, and forwards clients of a follower to the leader. Clients of Redis Cluster see the
-//! nodes as one shard (`server_commands/cluster/`). `simulation/` runs three nodes with real engines.
+//! lost (`execution/planned_change/`). It hands its sessions to the successor, where their connections continue.
+//! Entries of the log also add and remove nodes (`storage/replication/members.rs`).
+//! `node/cluster/` connects the nodes, and forwards clients of a follower to the leader. Clients of Redis Cluster see
+//! the nodes as one shard (`execution/server_commands/cluster/`). `testing/simulation/` runs three nodes with real
+//! engines.
 //!
 //! In a cluster State also contains what clients expect of each new leader: their scripts, and the users and settings
-//! that ACL and CONFIG SET have changed (`engine/cluster_settings.rs`). Its *feature level* says which effects all
-//! members can apply (`engine/feature_level.rs`).
+//! that ACL and CONFIG SET have changed (`execution/engine/cluster_settings.rs`). Its *feature level* says which
+//! effects all members can apply (`execution/engine/feature_level.rs`).
 //!
 //! After REPLICAOF, State also names a *source*: a Redis server whose changes the leader logs, together with their
-//! offset. Meanwhile clients cannot write, and no key expires (`engine/following/`, `server/following/`).
+//! offset. Meanwhile clients cannot write, and no key expires (`execution/engine/following/`,
+//! `node/server/following/`).
 //!
 //! A *snapshot* is State at one moment: `dump.rdb`, or the entries that replace an older part of the log. It is taken
 //! while commands run: a timer scans the keys in slices of half a millisecond, a command that is about to change a key
-//! copies it for the snapshot first, and a thread encodes and writes the keys (`keyspace/snapshot_scan.rs`,
-//! `engine/persistence/`). CONFIG SET appendonly yes starts a log the same way: a restart uses the log only if it
-//! contains such a snapshot.
+//! copies it for the snapshot first, and a thread encodes and writes the keys (`database/keyspace/snapshot_scan.rs`,
+//! `execution/engine/persistence/`). CONFIG SET appendonly yes starts a log the same way: a restart uses the log only
+//! if it contains such a snapshot.
 //!
 //! # Decisions that may surprise
 //!
@@ -263,58 +292,35 @@
 //! - Deadlines that were given as Unix time have a second wheel, which runs in wall time. With one wheel, a step of the
 //!   wall clock would have to move millions of timers while clients wait.
 //! - A hash whose fields have deadlines has an encoding of its own, and its timers are outside of its item
-//!   (`keyspace/field_expiry.rs`). So these deadlines cost a lock no memory.
+//!   (`database/keyspace/field_expiry.rs`). So these deadlines cost a lock no memory.
 //! - The hash index is extendible hashing ordered by hash. The cursor of SCAN is a hash, so SCAN keeps its guarantee
 //!   when the table grows or shrinks, and growth never moves more than one segment.
-//!   Another leader has other hashes, and begins the scan again (`keyspace/scan_order.rs`).
+//!   Another leader has other hashes, and begins the scan again (`database/keyspace/scan_order.rs`).
 
-pub mod acl;
-mod agent;
 mod agent_protocol;
-pub mod cli;
-mod cluster;
-pub mod command;
+mod base;
 pub mod config;
-pub mod engine;
-pub mod event;
-pub mod exchange;
-pub mod glob;
-pub mod journal;
-pub mod keyspace;
-mod limits;
+mod data_types;
+mod database;
+mod execution;
 pub mod lock;
-mod net;
-pub mod number;
-mod planned_change;
-mod platform;
-pub mod pubsub;
-mod quota;
-pub mod rdb;
-pub mod replica;
-mod replication;
-pub mod reply;
-pub mod request;
-pub mod resp;
+mod node;
+mod protocol;
 pub mod script;
-pub mod server;
-pub mod server_commands;
-pub mod session;
-pub mod shrink;
-mod status;
-pub mod time;
-pub mod tracking;
-pub mod value;
-pub mod wheel;
+mod storage;
+#[cfg(test)]
+mod testing;
+mod tools;
+
+// The folders are private, so that each public module has one public path.
+pub use base::{event, glob, number, shrink, time, wheel};
+pub use data_types::{rdb, value};
+pub use database::{command, exchange, keyspace, replica};
+pub use execution::{acl, engine, pubsub, server_commands, session, tracking};
+pub use node::server;
+pub use protocol::{reply, request, resp};
+pub use storage::journal;
+pub use tools::cli;
 
 /// The Redis version that holdfast announces everywhere, error texts included. Behaviour is that of 7.0.15.
 pub const REDIS_VERSION: &str = "7.2.4";
-
-// Of tests only: mutated input, random commands replayed, a simulated cluster, and transcripts on a bare engine.
-#[cfg(test)]
-mod fuzz;
-#[cfg(test)]
-mod replay;
-#[cfg(test)]
-mod simulation;
-#[cfg(test)]
-mod transcript;

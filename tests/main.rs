@@ -39,7 +39,7 @@ mod saving;
 mod shell;
 mod status;
 mod systemd;
-#[path = "../src/transcript/text.rs"]
+#[path = "../src/testing/transcript/text.rs"]
 mod text;
 mod tls;
 mod upgrade;

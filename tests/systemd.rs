@@ -83,7 +83,8 @@ fn node_is_ready_only_with_the_data_of_the_leader() {
 /// Without the marker, cargo-deb cannot add the commands that restart and stop the service.
 #[test]
 fn scripts_of_the_debian_package_have_the_marker_of_cargo_deb() {
-    for script in [include_str!("../src/server/debian/postinst"), include_str!("../src/server/debian/postrm")] {
+    for script in [include_str!("../src/node/server/debian/postinst"), include_str!("../src/node/server/debian/postrm")]
+    {
         assert!(script.lines().any(|line| line == "#DEBHELPER#"));
     }
 }

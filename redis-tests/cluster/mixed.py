@@ -11,7 +11,7 @@ from lib import ROOT, releases
 from lib.nodes import Cluster
 from lib.waiting import wait_until
 
-REQUESTS = ROOT / "src" / "replay" / "requests.txt"
+REQUESTS = ROOT / "src" / "testing" / "replay" / "requests.txt"
 # How often each request is sent to each version, and after how many requests the nodes are compared.
 ROUNDS = 10
 BATCH = 10

@@ -4,9 +4,9 @@
 //! Agents and servers of different versions exchange them, so a change needs a new word.
 
 use super::frame::{ReplyFlags, Stamp};
-use crate::reply::Sink;
-use crate::request::Argv;
-use crate::resp::Encoder;
+use crate::protocol::reply::Sink;
+use crate::protocol::request::Argv;
+use crate::protocol::resp::Encoder;
 use borsh::{BorshDeserialize, BorshSerialize};
 use sha2::{Digest, Sha256};
 

@@ -17,12 +17,14 @@ mod saved_state;
 use super::Buffer;
 use super::control::{Attach, ConnectionId, Control, LinkOptions};
 use super::frame::{CloseReason, Leader, Member, Moved, ReplyFlags, Stamp};
-use crate::limits::{AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX};
-use crate::replication::mistake::{Mistake, is_made};
-use crate::reply::Sink;
-use crate::request::Argv;
-use crate::resp::Encoder;
-use crate::time::Millis;
+use crate::base::limits::{
+    AGENT_HALF_CLOSED_MS, AGENT_INPUT_BYTES_MAX, AGENT_WHOLE_REPLY_BYTES_MAX, LOGIN_INPUT_BYTES_MAX,
+};
+use crate::base::time::Millis;
+use crate::protocol::reply::Sink;
+use crate::protocol::request::Argv;
+use crate::protocol::resp::Encoder;
+use crate::storage::replication::mistake::{Mistake, is_made};
 use requests::Requests;
 use saved_state::SavedState;
 

@@ -8,8 +8,8 @@
 //! *survey*. Later it accepts other data only from an address that has had its own: that is a restart or a restore.
 
 use super::frame::{Leader, Refusal};
-use crate::limits::AGENT_SILENCE_MS;
-use crate::time::Millis;
+use crate::base::limits::AGENT_SILENCE_MS;
+use crate::base::time::Millis;
 use std::collections::BTreeMap;
 
 #[cfg(test)]

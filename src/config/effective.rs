@@ -8,7 +8,7 @@ use super::settings::{ClientCerts, ClientShare, Fsync, LogLevel, Permission, Sav
 use super::table::{I32, I64, Row, U32, checked, int, memory, one_of, row, text, yes_no};
 use super::title;
 use super::value::{Kind, Value};
-use crate::limits::{ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN};
+use crate::base::limits::{ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN};
 use std::path::PathBuf;
 
 /// The settings by topic.

@@ -3,7 +3,7 @@
 //! The setting keeps its value, because a cluster shares it, and each node can have another limit.
 
 use super::Config;
-use crate::limits::MEMORY_LIMIT_RESERVE_BYTES;
+use crate::base::limits::MEMORY_LIMIT_RESERVE_BYTES;
 
 /// The highest `maxmemory` that leaves enough room for buffers, compaction and the binary itself.
 fn safe_maxmemory(limit_bytes: u64) -> u64 {

@@ -40,7 +40,7 @@ mod transition;
 mod value;
 mod variables;
 
-use crate::reply::{before_nul, quoting};
+use crate::protocol::reply::{before_nul, quoting};
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::os::unix::ffi::OsStrExt;
@@ -171,7 +171,7 @@ impl Config {
         for pattern in patterns {
             if pattern.iter().any(|b| matches!(b, b'*' | b'?' | b'[')) {
                 for (index, row) in table::rows().filter(|(_, row)| !row.hidden) {
-                    for name in row.names().filter(|name| crate::glob::matches_nocase(pattern, name.as_bytes())) {
+                    for name in row.names().filter(|name| crate::base::glob::matches_nocase(pattern, name.as_bytes())) {
                         add(name.as_bytes(), index, row);
                     }
                 }

@@ -11,7 +11,7 @@ use super::error::reason;
 use super::source::Loader;
 use super::table::{self, Row};
 use super::{Config, ConfigError, text};
-use crate::limits::SECRET_FILE_BYTES_MAX;
+use crate::base::limits::SECRET_FILE_BYTES_MAX;
 
 const SUFFIX: &str = "-file";
 const ALTERNATE_PASSWORD: &str = "requirepass-alternate";

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use super::cluster::Cluster;
 use super::error::SourceLine;
-use crate::event::EventClasses;
-use crate::limits::HTTP_CONNECTIONS_MAX;
+use crate::base::event::EventClasses;
+use crate::base::limits::HTTP_CONNECTIONS_MAX;
 
 /// All settings that have an effect. [`Config`](super::Config) dereferences to them. Names are those of redis.conf,
 /// plus the unit.

@@ -13,8 +13,8 @@ use super::secrets::{self, SecretFile};
 use super::settings::{Rename, UserLine};
 use super::value::{Kind, Reason, Value};
 use super::{Config, ConfigError, eviction, other_versions, table, text};
-use crate::limits::{CONFIG_ERRORS_MAX, INCLUDE_DEPTH_MAX};
-use crate::resp::{quote, split_quoted};
+use crate::base::limits::{CONFIG_ERRORS_MAX, INCLUDE_DEPTH_MAX};
+use crate::protocol::resp::{quote, split_quoted};
 
 /// Loads text into a config. It skips invalid lines, and collects their errors.
 pub(super) struct Loader<'a> {
@@ -281,7 +281,7 @@ fn children(parent: &Path, pattern: &[u8], base: &Path) -> Vec<PathBuf> {
     let names = entries.filter_map(|entry| Some(entry.ok()?.file_name()));
     let wanted = names.filter(|name| {
         let name = name.as_bytes();
-        (!name.starts_with(b".") || pattern.starts_with(b".")) && crate::glob::matches(pattern, name)
+        (!name.starts_with(b".") || pattern.starts_with(b".")) && crate::base::glob::matches(pattern, name)
     });
     wanted.map(|name| parent.join(name)).collect()
 }

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use super::cluster::NodeAddress;
 use super::error::reason;
 use super::settings::{OutputLimit, OutputLimits};
-use crate::event::EventClasses;
-use crate::limits::BIND_ADDRESSES_MAX;
+use crate::base::event::EventClasses;
+use crate::base::limits::BIND_ADDRESSES_MAX;
 
 /// Why a value is invalid.
 pub(super) type Reason = Cow<'static, str>;

@@ -5,7 +5,7 @@
 
 use super::Name;
 use super::request::{LockRequest, Mode};
-use crate::time::Millis;
+use crate::base::time::Millis;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 

@@ -13,8 +13,8 @@
 use super::NAME_BYTES_MAX;
 use super::libraries::redisson::{as_redisson_owner, is_of_multi_lock, is_redisson_owner};
 use super::names::{LockNames, Origin};
-use crate::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX};
-use crate::value::{Hash, IntBuffer, Scalar, Value};
+use crate::base::limits::{LOCK_OWNERS_MAX, SHOWN_NAME_BYTES_MAX};
+use crate::data_types::value::{Hash, IntBuffer, Scalar, Value};
 use indexmap::IndexMap;
 
 pub(super) const MODE: &[u8] = b"mode";
@@ -198,8 +198,8 @@ pub(crate) fn kind_of(hash: &Hash) -> Option<LockKind> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::STRING_LOCK_OWNER_BYTES_MAX;
-    use crate::value::{EncodingLimits, StringValue};
+    use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
+    use crate::data_types::value::{EncodingLimits, StringValue};
 
     const OWNER: &str = "5b7c0c4e-9c5a-4f6e-8a3d-0f1e2d3c4b5a:47";
 

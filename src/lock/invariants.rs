@@ -2,7 +2,7 @@
 
 use super::LockName;
 use super::sessions::{SessionId, Sessions};
-use crate::time::Millis;
+use crate::base::time::Millis;
 use std::collections::BTreeMap;
 
 /// What keeps a hold.

@@ -2,8 +2,9 @@
 //! conventions of the client libraries.
 //!
 //! Events go in, and decisions come out. This module reads no clock, stores no key, and knows neither the engine nor a
-//! connection: a client is a number. `keyspace/locks/` connects it to the keys, and `command/lock/` changes them.
-//! `engine/lock/` has the commands, and carries out the decisions. `server_commands/locks/` has the view.
+//! connection: a client is a number. `database/keyspace/locks/` connects it to the keys, and `database/command/lock/`
+//! changes them. `execution/engine/lock/` has the commands, and carries out the decisions.
+//! `execution/server_commands/locks/` has the view.
 //!
 //! # Structures
 //!
@@ -40,15 +41,15 @@
 //!
 //! # Invariants
 //!
-//! In tests, and so in the simulator, `engine/lock/invariants.rs` asserts these after each entry. A debug build of the
-//! server asserts those of the places, while there are few.
+//! In tests, and so in the simulator, `execution/engine/lock/invariants.rs` asserts these after each entry. A debug
+//! build of the server asserts those of the places, while there are few.
 //!
 //! - A hold ends only by a command, by the end of its last session, or after its deadline has passed.
 //! - A later hold has a larger token than each earlier one, under any key.
 //! - Each call belongs to a place, and each place without a call has a timer or a contact.
 //! - An owner has at most one place in a queue, and two places have the same order in all queues.
-//! - Each hold of a session has a token with [`Token::session`](crate::keyspace::Token::session). The keyspace reports
-//!   each hold that it deletes or changes, so sessions never search for them.
+//! - Each hold of a session has a token with [`Token::session`](crate::database::keyspace::Token::session). The
+//!   keyspace reports each hold that it deletes or changes, so sessions never search for them.
 //!
 //! # Other libraries, and the view
 //!
@@ -82,7 +83,7 @@ pub(crate) use revocation::is_revoked;
 pub(crate) use sessions::HoldId;
 
 /// The longest key or owner of which LOCKS and the messages to waiting clients keep copies.
-pub const NAME_BYTES_MAX: usize = crate::limits::NAME_BYTES_MAX;
+pub const NAME_BYTES_MAX: usize = crate::base::limits::NAME_BYTES_MAX;
 
 /// The database and the key of a lock.
 pub(crate) type LockName = (usize, Box<[u8]>);

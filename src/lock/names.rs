@@ -4,8 +4,8 @@
 use super::libraries::key_names::is_library_lock;
 use super::libraries::redisson::UNLOCK_LATCH_PREFIX;
 use super::shared::is_nth_hold_key;
-use crate::glob;
-use crate::limits::STRING_LOCK_OWNER_BYTES_MAX;
+use crate::base::glob;
+use crate::base::limits::STRING_LOCK_OWNER_BYTES_MAX;
 
 /// The command that created a string.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

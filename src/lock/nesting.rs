@@ -3,7 +3,7 @@
 //! Only the search for deadlocks reads this convention, to report a cycle and to let a request overtake. For holds,
 //! renewals, releases and NODEADLOCK, these are two unrelated owners. So a client may guess the enclosing owner.
 
-use crate::limits::{ENCLOSING_OWNERS_MAX, NESTED_OWNER_BYTES_MAX};
+use crate::base::limits::{ENCLOSING_OWNERS_MAX, NESTED_OWNER_BYTES_MAX};
 
 /// Stands between the enclosing owner and the new part.
 pub(crate) const SEPARATOR: &str = "~~";

@@ -14,10 +14,10 @@
 //! After a restart or a failover, a session lock has no session. It gets one whole lease, in which its owner can take
 //! it again.
 
-use crate::limits::SESSIONS_PER_LOCK_MAX;
-use crate::request::ClientId;
-use crate::shrink::Shrink;
-use crate::time::{Deadline, Millis};
+use crate::base::limits::SESSIONS_PER_LOCK_MAX;
+use crate::base::shrink::Shrink;
+use crate::base::time::{Deadline, Millis};
+use crate::protocol::request::ClientId;
 use ahash::AHashMap;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::{BTreeSet, VecDeque};

@@ -6,7 +6,7 @@
 
 use super::format::MODE;
 use super::libraries::redisson::{key_of_name, without_owner};
-use crate::value::{Hash, IntBuffer, Value};
+use crate::data_types::value::{Hash, IntBuffer, Value};
 
 const INFIX: &[u8] = b":rwlock_timeout:";
 const SUFFIX: &[u8] = b":rwlock_timeout:1";

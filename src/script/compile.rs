@@ -7,7 +7,7 @@ use mlua::ffi::{self, lua_State};
 use super::stack::{bytes, check_bytes, is, push, raise_text, raise_with_position};
 use super::state::state;
 use super::{brackets, error};
-use crate::limits::SCRIPT_BYTES_MAX;
+use crate::base::limits::SCRIPT_BYTES_MAX;
 
 /// Lua gets a source in pieces of this size. Between them it can be interrupted.
 const PIECE_BYTES: usize = 16 << 10;

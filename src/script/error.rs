@@ -9,7 +9,7 @@ use super::number;
 use super::proxy::is_proxy;
 use super::stack::{add_text, bytes, is, push, push_field, set_field};
 use super::state::{State, state};
-use crate::reply::quoting;
+use crate::protocol::reply::quoting;
 
 /// Pushes the error table `{err = "ERR text"}`.
 pub(super) unsafe fn push_error(l: *mut lua_State, text: &[u8]) {

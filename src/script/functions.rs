@@ -18,7 +18,7 @@ use super::shebang::{self, Flags};
 use super::stack::bytes;
 use super::vm::{self, RunStatus, Vm};
 use super::{Host, Interrupt, Limits, bytecode, compile};
-use crate::reply::Sink;
+use crate::protocol::reply::Sink;
 
 /// A registered function. Valid for [`Functions::run`] until its library is replaced or deleted.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use super::stack::{add_function, bytes, check_bytes, is, push, set_field};
 use super::state::state;
 use super::vm::GLOBALS;
 use super::{Limits, error};
-use crate::reply::quoting;
+use crate::protocol::reply::quoting;
 
 /// The indexes of a registration's fields, both in its table and on the stack of `register_function`.
 pub(super) const NAME: c_int = 1;

@@ -8,7 +8,7 @@ use std::ptr;
 use super::error::call_hook_soon;
 use super::state::State;
 
-use crate::limits::SCRIPT_REPEATED_BYTES_MAX;
+use crate::base::limits::SCRIPT_REPEATED_BYTES_MAX;
 
 /// Lua's memory use and its limit.
 #[derive(Debug)]

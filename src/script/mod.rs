@@ -1,7 +1,7 @@
 //! Lua 5.1 as Redis 7.0 offers it to EVAL and to functions.
 //!
 //! [`Vm`] compiles, caches and runs scripts. A script reaches the server only through [`Host`]. This module uses no
-//! other module but [`crate::reply`] and the parser of quoted words. Only here is `unsafe` allowed.
+//! other module but [`crate::protocol::reply`] and the parser of quoted words. Only here is `unsafe` allowed.
 //!
 //! Reading order: `vm.rs` (one run from start to end), `compile.rs`, `call.rs` and `sink.rs` (`redis.call` and its
 //! reply), `return_value.rs` (from the script's return value to the client's reply), `sandbox.rs` (the globals that
@@ -47,8 +47,8 @@ mod vm;
 #[cfg(test)]
 mod tests;
 
-use crate::limits::EVAL_SCRIPTS_MAX;
-use crate::reply::Sink;
+use crate::base::limits::EVAL_SCRIPTS_MAX;
+use crate::protocol::reply::Sink;
 
 pub use functions::{Function, Functions, RestorePolicy};
 pub use shebang::{Flags, library_name};

@@ -10,7 +10,7 @@ use mlua::ffi::lua_State;
 use super::error::end_killed_script;
 use super::stack::raise_with_position;
 use super::state::{State, state};
-use crate::limits::{LUA_CAPTURES_MAX, PATTERN_PARTS_MAX};
+use crate::base::limits::{LUA_CAPTURES_MAX, PATTERN_PARTS_MAX};
 
 /// What a pair of parentheses has matched.
 #[derive(Clone, Copy)]
@@ -45,7 +45,7 @@ impl<'a> Matcher<'a> {
     /// # Safety
     /// A C function of `l` calls this and all methods, and no frame between owns memory.
     pub(super) unsafe fn new(l: *mut lua_State, subject: &'a [u8], pattern: &'a [u8]) -> Self {
-        let pattern = crate::reply::before_nul(pattern);
+        let pattern = crate::protocol::reply::before_nul(pattern);
         // SAFETY: by contract.
         let state = unsafe { state(l) };
         let captures = [const { MaybeUninit::uninit() }; LUA_CAPTURES_MAX];

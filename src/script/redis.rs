@@ -9,7 +9,7 @@ use super::sandbox::SandboxKind;
 use super::stack::{add_function, add_text, bytes, is, push, set_field};
 use super::state::state;
 use super::{Limits, LogLevel, call};
-use crate::reply::before_nul;
+use crate::protocol::reply::before_nul;
 
 /// Pushes the table.
 pub(super) unsafe fn push_redis(l: *mut lua_State, limits: &Limits, kind: SandboxKind) {

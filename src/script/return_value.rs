@@ -8,7 +8,7 @@ use super::error::is_counted;
 use super::number::to_integer;
 use super::stack::{bytes, is, push_field};
 use super::state::state;
-use crate::reply::{Sink, before_nul, one_line, quoting};
+use crate::protocol::reply::{Sink, before_nul, one_line, quoting};
 
 /// A table of which some items have been written. It is on the Lua stack; a map or set has its last key above it.
 enum Aggregate {

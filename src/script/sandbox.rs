@@ -12,7 +12,7 @@ use super::proxy::{is_proxy, push_for_proxy, unwrap_proxy};
 use super::stack::{add_function, add_text, bytes, is, push, push_field, raise_text, raise_with_position, set_field};
 use super::state::{STEPS_MAX, state};
 use super::{Limits, compile, deprecated, error, lib, library, random, redis, string_library, variadic};
-use crate::limits::LUA_PAUSE_PERCENT_MIN;
+use crate::base::limits::LUA_PAUSE_PERCENT_MIN;
 
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 

@@ -2,9 +2,9 @@
 
 use bitflags::bitflags;
 
-use crate::limits::SHEBANG_BYTES_MAX;
-use crate::reply::before_nul;
-use crate::resp::split_quoted;
+use crate::base::limits::SHEBANG_BYTES_MAX;
+use crate::protocol::reply::before_nul;
+use crate::protocol::resp::split_quoted;
 
 /// The error text for an invalid name of a library or a function (Redis 7.0 uses the same text for both).
 pub(super) const INVALID_NAME: &str = "Library names can only contain letters, numbers, or underscores(_) and must be \

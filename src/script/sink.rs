@@ -9,7 +9,7 @@ use super::error::{over_limit, push_command_error};
 use super::number;
 use super::stack::{add_text, array_capacity, push, set_field};
 use super::state::{State, state};
-use crate::reply::Sink;
+use crate::protocol::reply::Sink;
 
 /// Pushes one reply. Use it only while the allocator is infallible: then pushing raises no error.
 pub(super) struct LuaSink {

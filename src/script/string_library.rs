@@ -10,7 +10,7 @@ use super::error::count_steps;
 use super::pattern::{Capture, Matcher};
 use super::sandbox::{Original, original, replace_function};
 use super::stack::{add_function, bytes, check_bytes, push, raise_with_position};
-use crate::reply::before_nul;
+use crate::protocol::reply::before_nul;
 
 /// Replaces the functions in the table on top.
 pub(super) unsafe fn replace_functions(l: *mut lua_State) {

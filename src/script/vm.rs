@@ -16,7 +16,7 @@ use super::shebang::{self, Flags};
 use super::stack::{add_text, array_capacity, push, push_field, set_field};
 use super::state::State;
 use super::{Host, Limits, bytecode, error, memory, return_value, sandbox};
-use crate::reply::Sink;
+use crate::protocol::reply::Sink;
 
 /// The name of a script: the SHA-1 of its text in 40 lower-case hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

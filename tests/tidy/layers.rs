@@ -4,6 +4,23 @@ use crate::source::{File, Tree, line_of, words};
 use crate::{Rule, Sample};
 use std::collections::{BTreeSet, HashMap};
 
+/// The folders of `src/` in reading order, each with its modules. A folder without any is a module itself. `testing`
+/// is missing, because only tests compile it.
+const FOLDERS: &[(&str, &[&str])] = &[
+    ("base", &["limits", "number", "event", "glob", "shrink", "platform", "time", "wheel"]),
+    ("protocol", &["reply", "request", "resp"]),
+    ("config", &[]),
+    ("data_types", &["value", "rdb"]),
+    ("lock", &[]),
+    ("script", &[]),
+    ("storage", &["journal", "replication"]),
+    ("agent_protocol", &[]),
+    ("database", &["quota", "keyspace", "command", "replica", "exchange"]),
+    ("execution", &["status", "pubsub", "tracking", "acl", "session", "planned_change", "engine", "server_commands"]),
+    ("node", &["net", "cluster", "server"]),
+    ("tools", &["agent", "cli"]),
+];
+
 /// The modules in reading order, bottom to top, each with the modules that it may use. The table is exact: it must not
 /// allow a module that is not used.
 const MODULES: &[(&str, &[&str])] = &[
@@ -14,28 +31,25 @@ const MODULES: &[(&str, &[&str])] = &[
     ("shrink", &[]),
     ("platform", &[]),
     ("time", &["platform"]),
+    ("wheel", &[]),
     ("reply", &[]),
     ("request", &[]),
     ("resp", &["number", "reply"]),
     // `resp` splits a line into words: config files have the same quotes as inline requests.
     ("config", &["event", "glob", "reply", "resp"]),
-    ("wheel", &[]),
     ("value", &["number", "shrink"]),
-    ("lock", &["glob", "shrink", "time", "request", "value"]),
-    ("quota", &[]),
-    ("status", &["time"]),
     ("rdb", &["number", "value"]),
+    ("lock", &["glob", "shrink", "time", "request", "value"]),
     // `resp` splits the first line of a library into words, as in an inline request.
     ("script", &["reply", "resp"]),
-    ("pubsub", &["glob", "shrink", "request", "lock"]),
-    ("tracking", &["shrink", "reply", "request"]),
     ("journal", &["platform", "time"]),
     ("replication", &["time", "journal"]),
     // `replication` has the mistakes that the simulator plants.
     ("agent_protocol", &["time", "reply", "request", "resp", "replication"]),
+    ("quota", &[]),
     (
         "keyspace",
-        &["event", "shrink", "time", "request", "wheel", "value", "lock", "journal", "replication", "agent_protocol"],
+        &["event", "shrink", "time", "wheel", "request", "value", "lock", "journal", "replication", "agent_protocol"],
     ),
     // `journal` declares `Entry`, which `apply` runs as commands.
     (
@@ -48,16 +62,19 @@ const MODULES: &[(&str, &[&str])] = &[
             "reply",
             "request",
             "value",
-            "lock",
-            "quota",
             "rdb",
+            "lock",
             "journal",
             "replication",
+            "quota",
             "keyspace",
         ],
     ),
     ("replica", &["time", "value", "journal", "replication", "keyspace", "command"]),
     ("exchange", &["number", "time", "resp", "value", "rdb", "script", "journal", "keyspace", "command"]),
+    ("status", &["time"]),
+    ("pubsub", &["glob", "shrink", "request", "lock"]),
+    ("tracking", &["shrink", "reply", "request"]),
     // `resp` splits the rules in a selector into words.
     ("acl", &["glob", "time", "reply", "request", "resp", "command"]),
     ("session", &["time", "request", "config", "journal", "agent_protocol"]),
@@ -76,19 +93,19 @@ const MODULES: &[(&str, &[&str])] = &[
             "resp",
             "config",
             "value",
-            "lock",
-            "quota",
             "rdb",
+            "lock",
             "script",
-            "pubsub",
-            "tracking",
             "journal",
             "replication",
             "agent_protocol",
+            "quota",
             "keyspace",
             "command",
             "replica",
             "exchange",
+            "pubsub",
+            "tracking",
             "acl",
             "session",
             "planned_change",
@@ -97,8 +114,8 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "server_commands",
         &[
-            "number", "glob", "platform", "time", "reply", "request", "resp", "config", "value", "lock", "status",
-            "rdb", "pubsub", "tracking", "journal", "keyspace", "command", "exchange", "acl", "session", "engine",
+            "number", "glob", "platform", "time", "reply", "request", "resp", "config", "value", "rdb", "lock",
+            "journal", "keyspace", "command", "exchange", "status", "pubsub", "tracking", "acl", "session", "engine",
         ],
     ),
     (
@@ -127,10 +144,10 @@ const MODULES: &[(&str, &[&str])] = &[
             "request",
             "resp",
             "config",
-            "status",
             "journal",
             "replication",
             "command",
+            "status",
             "session",
             "planned_change",
             "engine",
@@ -147,12 +164,12 @@ const MODULES: &[(&str, &[&str])] = &[
             "resp",
             "config",
             "lock",
-            "quota",
-            "status",
             "journal",
+            "quota",
             "keyspace",
             "command",
             "exchange",
+            "status",
             "session",
             "engine",
             "server_commands",
@@ -164,7 +181,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("agent", &["time", "config", "agent_protocol", "planned_change", "net", "server"]),
     // `net` reads certificates, and `config` has the texts of system errors. `rdb` checks a backup, and `lock` has
     // conventions that clients share with the server.
-    ("cli", &["platform", "time", "config", "value", "lock", "status", "rdb", "net", "agent"]),
+    ("cli", &["platform", "time", "config", "value", "rdb", "lock", "status", "net", "agent"]),
     ("main", &["config", "server", "cli"]),
 ];
 
@@ -185,23 +202,35 @@ const RESTRICTED_WORDS: &[RestrictedWord] = &[
     RestrictedWord { word: "mlua", allowed_in: &["src/script/"], why: "the Lua module hides its VM" },
     RestrictedWord {
         word: "tokio",
-        allowed_in: &["src/net/", "src/cluster/", "src/server/", "src/agent/", "src/cli/"],
+        allowed_in: &["src/node/net/", "src/node/cluster/", "src/node/server/", "src/tools/agent/", "src/tools/cli/"],
         why: "all other modules run without an async runtime",
     },
-    RestrictedWord { word: "raft", allowed_in: &["src/replication/"], why: "no other module makes a Raft decision" },
+    RestrictedWord {
+        word: "raft",
+        allowed_in: &["src/storage/replication/"],
+        why: "no other module makes a Raft decision",
+    },
     RestrictedWord {
         word: "hyper",
-        allowed_in: &["src/server/http/", "src/agent/http.rs"],
+        allowed_in: &["src/node/server/http/", "src/tools/agent/http.rs"],
         why: "all other clients speak RESP",
     },
     RestrictedWord {
         word: "rustls",
-        allowed_in: &["src/net/tls/"],
+        allowed_in: &["src/node/net/tls/"],
         why: "the rest of the server reads and writes plain text",
     },
-    RestrictedWord { word: "Instant", allowed_in: &["src/time.rs"], why: "other modules get the time from `Clock`" },
-    RestrictedWord { word: "SystemTime", allowed_in: &["src/time.rs"], why: "other modules get the time from `Clock`" },
-    RestrictedWord { word: "jiff", allowed_in: &["src/time.rs"], why: "other modules get the time from `Clock`" },
+    RestrictedWord {
+        word: "Instant",
+        allowed_in: &["src/base/time.rs"],
+        why: "other modules get the time from `Clock`",
+    },
+    RestrictedWord {
+        word: "SystemTime",
+        allowed_in: &["src/base/time.rs"],
+        why: "other modules get the time from `Clock`",
+    },
+    RestrictedWord { word: "jiff", allowed_in: &["src/base/time.rs"], why: "other modules get the time from `Clock`" },
     RestrictedWord { word: "println", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
     RestrictedWord { word: "eprintln", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
     RestrictedWord { word: "print", allowed_in: &["src/main.rs"], why: "other modules use `tracing`" },
@@ -226,7 +255,7 @@ const FORBIDDEN_WORDS: &[(&str, &[&str])] = &[
 
 /// The starts of the paths of files that treat all clients alike.
 const WITHOUT_LIBRARIES: &[&str] =
-    &["src/net/", "src/session/", "src/cluster/forwarding", "src/cluster/planned_change/"];
+    &["src/node/net/", "src/execution/session/", "src/node/cluster/forwarding", "src/node/cluster/planned_change/"];
 const LIBRARIES: &[&str] = &["Redisson", "Lettuce", "Jedis", "ioredis", "go-redis", "redis-py", "redis-rs"];
 
 pub(crate) const RULES: &[Rule] = &[
@@ -235,37 +264,66 @@ pub(crate) const RULES: &[Rule] = &[
         why: "a reader who knows the modules below can understand, test and change a module",
         check: imports,
         bad: &[
-            &[("src/glob.rs", "use crate::engine::ServerContext;")],
-            &[("src/wheel/level.rs", "use crate::{time::Millis, wheel::Timer};")],
-            &[("src/value/list.rs", "fn f() { crate::keyspace::State::new() }")],
+            &[("src/base/glob.rs", "use crate::execution::engine::ServerContext;")],
+            &[("src/base/wheel/level.rs", "use crate::base::{time::Millis, wheel::Timer};")],
+            &[("src/base/wheel/level.rs", "use crate::{base::{wheel::Timer, time::Millis}};")],
+            &[("src/base/wheel/level.rs", "use crate::base;")],
+            &[("src/data_types/value/list.rs", "fn f() { crate::database::keyspace::State::new() }")],
             &[("src/main.rs", "use holdfast::engine::Engine;")],
             &[("src/attic/mod.rs", "")],
-            &[("src/journal/mod.rs", "pub use crate::replication::Members;")],
-            &[("src/journal/compat.rs", "pub use crate::replication::Members;\npub fn f() {}")],
+            &[("src/storage/journal/mod.rs", "pub use crate::storage::replication::Members;")],
+            &[("src/storage/journal/compat.rs", "pub use crate::storage::replication::Members;\npub fn f() {}")],
         ],
         good: &[
-            &[("src/resp/mod.rs", "use crate::reply::Sink; // not crate::server\nuse crate::resp::Parser;")],
-            &[("src/glob.rs", "#[cfg(test)]\nmod tests {\n use crate::transcript::check;\n}")],
-            &[("src/journal/compat.rs", "//! Old paths.\npub use crate::replication::{\n    Leader, Members,\n};")],
+            &[(
+                "src/protocol/resp/mod.rs",
+                "use crate::protocol::reply::Sink; // not crate::node::server\nuse crate::protocol::resp::Parser;",
+            )],
+            &[("src/base/glob.rs", "#[cfg(test)]\nmod tests {\n use crate::testing::transcript::check;\n}")],
+            &[(
+                "src/storage/journal/compat.rs",
+                "//! Old paths.\npub use crate::storage::replication::{\n    Leader, Members,\n};",
+            )],
+        ],
+    },
+    Rule {
+        name: "A module is in its folder and is imported by that path, and a folder only declares its modules",
+        why: "a listing of src/ and each import show the layers",
+        check: folders,
+        bad: &[
+            &[("src/engine/mod.rs", "")],
+            &[("src/base/engine.rs", "")],
+            &[("src/config/mod.rs", "use crate::glob;")],
+            &[("src/base/mod.rs", "pub mod glob;\npub(crate) use crate::execution::engine::Engine;")],
+        ],
+        good: &[
+            &[("src/config/mod.rs", "use crate::base::glob;"), ("src/main.rs", "use holdfast::{cli, server};")],
+            &[("src/base/mod.rs", "//! Base.\npub mod glob;\npub(crate) mod limits;"), ("src/base/glob.rs", "")],
         ],
     },
     Rule {
         name: "The table of modules does not allow a module that is not used",
         why: "readers learn from the table which module depends on which",
         check: unused_allowances,
-        bad: &[&[("src/config/mod.rs", "use crate::glob;")]],
-        good: &[&[("src/config/mod.rs", "use crate::{event, glob, reply};\nuse crate::resp::{a, b};")]],
+        bad: &[&[("src/config/mod.rs", "use crate::base::glob;")]],
+        good: &[&[(
+            "src/config/mod.rs",
+            "use crate::{base::{event, glob}, protocol::reply};\nuse crate::protocol::resp::{a, b};",
+        )]],
     },
     Rule {
         name: "`super` does not leave a module of the crate, and there is no `super::super`",
         why: "`crate::module::` shows readers and this test which module an import uses",
         check: supers,
         bad: &[
-            &[("src/glob.rs", "use super::engine::ServerContext;")],
-            &[("src/wheel/mod.rs", "use super::time::Millis;")],
-            &[("src/value/list.rs", "use super::super::time::Millis;")],
+            &[("src/base/glob.rs", "use super::engine::ServerContext;")],
+            &[("src/base/wheel/mod.rs", "use super::time::Millis;")],
+            &[("src/data_types/value/list.rs", "use super::super::time::Millis;")],
         ],
-        good: &[&[("src/value/list.rs", "use super::scalar::Scalar;\n#[cfg(test)]\nmod tests { use super::*; }")]],
+        good: &[&[(
+            "src/data_types/value/list.rs",
+            "use super::scalar::Scalar;\n#[cfg(test)]\nmod tests { use super::*; }",
+        )]],
     },
     Rule {
         name: "At most five files import each other in a cycle",
@@ -286,8 +344,11 @@ pub(crate) const RULES: &[Rule] = &[
         name: "Only the engine has methods of the engine",
         why: "a method could be called by the engine, which must not depend on server commands",
         check: engine_methods,
-        bad: &[&[("src/server_commands/a.rs", "impl Engine {}")]],
-        good: &[&[("src/engine/a.rs", "impl Engine {}"), ("src/server_commands/a.rs", "impl Observer for A {}")]],
+        bad: &[&[("src/execution/server_commands/a.rs", "impl Engine {}")]],
+        good: &[&[
+            ("src/execution/engine/a.rs", "impl Engine {}"),
+            ("src/execution/server_commands/a.rs", "impl Observer for A {}"),
+        ]],
     },
     Rule {
         name: "Some keywords, crates and macros are used only in certain modules",
@@ -295,8 +356,8 @@ pub(crate) const RULES: &[Rule] = &[
         check: restricted_words,
         bad: RESTRICTED_SAMPLES,
         good: &[
-            &[("src/time.rs", "use std::time::Instant;")],
-            &[("src/wheel/mod.rs", "// Not an Instant.\nfn print() {}")],
+            &[("src/base/time.rs", "use std::time::Instant;")],
+            &[("src/base/wheel/mod.rs", "// Not an Instant.\nfn print() {}")],
         ],
     },
     Rule {
@@ -305,22 +366,22 @@ pub(crate) const RULES: &[Rule] = &[
         check: forbidden_words,
         bad: &[
             &[("src/lock/table.rs", "fn grant(_: &mut Engine) {}")],
-            &[("src/lock/table.rs", "#[cfg(test)]\nmod tests {\n use crate::engine::Flow;\n}")],
+            &[("src/lock/table.rs", "#[cfg(test)]\nmod tests {\n use crate::execution::engine::Flow;\n}")],
             &[("src/lock/mod.rs", "use std::os::unix::net::UnixStream;")],
-            &[("src/replication/node.rs", "use std::net::SocketAddr;")],
-            &[("src/planned_change/stop.rs", "use crate::time::Clock;")],
+            &[("src/storage/replication/node.rs", "use std::net::SocketAddr;")],
+            &[("src/execution/planned_change/stop.rs", "use crate::base::time::Clock;")],
         ],
         good: &[
             &[("src/lock/table.rs", "// The Engine calls this.\nfn grant() {}")],
-            &[("src/server/listener.rs", "use std::net::TcpListener;")],
+            &[("src/node/server/listener.rs", "use std::net::TcpListener;")],
         ],
     },
     Rule {
         name: "The code for connections names no client library",
-        why: "all guesses about libraries stand in the table of src/planned_change/libraries.rs",
+        why: "all guesses about libraries stand in the table of src/execution/planned_change/libraries.rs",
         check: library_names,
-        bad: &[&[("src/session/mod.rs", "/// Whether the client may be Redisson.")]],
-        good: &[&[("src/planned_change/libraries.rs", "/// Whether the client may be Redisson.")]],
+        bad: &[&[("src/execution/session/mod.rs", "/// Whether the client may be Redisson.")]],
+        good: &[&[("src/execution/planned_change/libraries.rs", "/// Whether the client may be Redisson.")]],
     },
     Rule {
         name: "A SAFETY comment directly before each unsafe block explains why it is sound",
@@ -335,26 +396,44 @@ pub(crate) const RULES: &[Rule] = &[
 ];
 
 const RESTRICTED_SAMPLES: &[Sample] = &[
-    &[("src/value/blob.rs", "fn f() { unsafe { g() } }")],
-    &[("src/engine/scripting.rs", "use mlua::Lua;")],
-    &[("src/session/mod.rs", "use tokio::net::TcpStream;")],
-    &[("src/journal/wal/log.rs", "use raft::eraftpb::Entry;")],
-    &[("src/server/listener.rs", "use hyper::Request;")],
-    &[("src/server/listener.rs", "use rustls::ServerConfig;")],
-    &[("src/wheel/mod.rs", "fn f() { std::time::Instant::now() }")],
-    &[("src/session/mod.rs", "use std::time::{Duration, SystemTime};")],
-    &[("src/server/logging.rs", "fn f() { jiff::Zoned::now() }")],
-    &[("src/server/mod.rs", "fn f() { println!(\"x\") }")],
-    &[("src/server/mod.rs", "fn f() { eprintln!(\"x\") }")],
-    &[("src/server/mod.rs", "fn f() { print!(\"x\") }")],
-    &[("src/server/mod.rs", "fn f() { eprint!(\"x\") }")],
+    &[("src/data_types/value/blob.rs", "fn f() { unsafe { g() } }")],
+    &[("src/execution/engine/scripting.rs", "use mlua::Lua;")],
+    &[("src/execution/session/mod.rs", "use tokio::net::TcpStream;")],
+    &[("src/storage/journal/wal/log.rs", "use raft::eraftpb::Entry;")],
+    &[("src/node/server/listener.rs", "use hyper::Request;")],
+    &[("src/node/server/listener.rs", "use rustls::ServerConfig;")],
+    &[("src/base/wheel/mod.rs", "fn f() { std::time::Instant::now() }")],
+    &[("src/execution/session/mod.rs", "use std::time::{Duration, SystemTime};")],
+    &[("src/node/server/logging.rs", "fn f() { jiff::Zoned::now() }")],
+    &[("src/node/server/mod.rs", "fn f() { println!(\"x\") }")],
+    &[("src/node/server/mod.rs", "fn f() { eprintln!(\"x\") }")],
+    &[("src/node/server/mod.rs", "fn f() { print!(\"x\") }")],
+    &[("src/node/server/mod.rs", "fn f() { eprint!(\"x\") }")],
 ];
 
-/// The module of a file in `src/`; `None` for `lib.rs`, which only declares modules.
+/// Whether `name` is a folder that groups several modules.
+fn is_group(name: &str) -> bool {
+    FOLDERS.iter().any(|(folder, modules)| *folder == name && !modules.is_empty())
+}
+
+/// The folder that groups `module` with others.
+fn group_of(module: &str) -> Option<&'static str> {
+    FOLDERS.iter().find(|(_, modules)| modules.contains(&module)).map(|(folder, _)| *folder)
+}
+
+/// Where a module must be: its directory, or its file without `.rs`.
+fn module_path(module: &str) -> String {
+    group_of(module).map_or(format!("src/{module}"), |folder| format!("src/{folder}/{module}"))
+}
+
+/// The module of a file in `src/`; `None` for `lib.rs` and the `mod.rs` of a group, which only declare modules.
 fn module(path: &str) -> Option<&str> {
-    let rest = path.strip_prefix("src/")?;
-    let module = rest.split('/').next()?.trim_end_matches(".rs");
-    (module != "lib").then_some(module)
+    let mut names = path.strip_prefix("src/")?.trim_end_matches(".rs").split('/');
+    match names.next()? {
+        "lib" => None,
+        folder if is_group(folder) => names.next().filter(|name| *name != "mod"),
+        module => Some(module),
+    }
 }
 
 /// All files of modules, except files that are compiled for tests only.
@@ -362,31 +441,47 @@ fn module_files(tree: &Tree) -> impl Iterator<Item = (&str, &File)> {
     tree.rust().filter(|file| !file.test).filter_map(|file| Some((module(&file.path)?, file)))
 }
 
-/// The first name after each `crate::` (in `main.rs`, `holdfast::`) with its position in `code`. After `crate::{`, the
-/// first name of each element of the list.
+/// The first name of the path at the start of `code`, with the code after it. For a list in braces, that of each
+/// element.
+fn first_names(code: &str) -> Vec<(&str, &str)> {
+    let first_name = |from: usize| {
+        let (at, name) = words(&code[from..]).next()?;
+        Some((name, &code[from + at + name.len()..]))
+    };
+    if !code.starts_with('{') {
+        return first_name(0).into_iter().collect();
+    }
+    let (mut found, mut depth, mut is_first) = (Vec::new(), 0, true);
+    for (at, c) in code.char_indices().skip(1) {
+        match c {
+            '{' => depth += 1,
+            '}' if depth == 0 => break,
+            '}' => depth -= 1,
+            ',' if depth == 0 => is_first = true,
+            c if is_first && c.is_alphabetic() => {
+                found.extend(first_name(at));
+                is_first = false;
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+/// The [`first_names`] after each `crate::` (in `main.rs`, `holdfast::`), each with the position of that word.
+fn root_names(code: &str) -> impl Iterator<Item = (usize, &str, &str)> {
+    let roots = words(code).filter(|(_, word)| *word == "crate" || *word == "holdfast");
+    let paths = roots.filter_map(|(at, word)| Some((at, code[at + word.len()..].strip_prefix("::")?)));
+    paths.flat_map(|(at, path)| first_names(path).into_iter().map(move |(name, rest)| (at, name, rest)))
+}
+
+/// The modules and the items of the crate's root that `code` uses, each with its position.
 fn imported(code: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
-    for (at, word) in words(code).filter(|(_, word)| *word == "crate" || *word == "holdfast") {
-        let Some(rest) = code[at + word.len()..].strip_prefix("::") else { continue };
-        let start = at + word.len() + "::".len();
-        let Some(list) = rest.strip_prefix('{') else {
-            found.extend(words(&code[start..]).next().map(|(_, name)| (start, name)));
-            continue;
-        };
-        let mut depth = 0;
-        let mut first = true;
-        for (offset, c) in list.char_indices() {
-            match c {
-                '{' => depth += 1,
-                '}' if depth == 0 => break,
-                '}' => depth -= 1,
-                ',' if depth == 0 => first = true,
-                c if first && c.is_alphabetic() => {
-                    found.extend(words(&list[offset..]).next().map(|(_, name)| (start, name)));
-                    first = false;
-                }
-                _ => {}
-            }
+    for (at, name, rest) in root_names(code) {
+        match rest.strip_prefix("::").filter(|_| is_group(name)) {
+            Some(path) => found.extend(first_names(path).into_iter().map(|(module, _)| (at, module))),
+            None => found.push((at, name)),
         }
     }
     found
@@ -419,6 +514,29 @@ fn imports(tree: &Tree) -> Vec<String> {
     violations
 }
 
+fn folders(tree: &Tree) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (module, file) in module_files(tree) {
+        if !file.path.starts_with(&module_path(module)) {
+            violations.push(format!("{}: must be in {}", file.path, module_path(module)));
+        }
+        // `main.rs` is another crate, and sees only the public paths.
+        for (at, name, _) in root_names(&file.shipped).filter(|_| module != "main") {
+            if let Some(folder) = group_of(name) {
+                violations.push(format!("{}:{}: write `{folder}::{name}`", file.path, line_of(&file.shipped, at)));
+            }
+        }
+    }
+    let groups = FOLDERS.iter().filter(|(folder, _)| is_group(folder));
+    for file in groups.filter_map(|(folder, _)| tree.file(&format!("src/{folder}/mod.rs"))) {
+        let declares_module = |line: &str| line.ends_with(';') && words(line).any(|(_, word)| word == "mod");
+        if !file.shipped.lines().all(|line| line.trim().is_empty() || declares_module(line)) {
+            violations.push(format!("{}: may only declare modules", file.path));
+        }
+    }
+    violations
+}
+
 fn unused_allowances(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
     for (module, allowed) in MODULES {
@@ -433,7 +551,7 @@ fn unused_allowances(tree: &Tree) -> Vec<String> {
 fn supers(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
     for (module, file) in module_files(tree) {
-        let is_top = file.path == format!("src/{module}.rs") || file.path == format!("src/{module}/mod.rs");
+        let is_top = [".rs", "/mod.rs"].iter().any(|end| file.path == module_path(module) + end);
         let mut refuse =
             |at, what: &str| violations.push(format!("{}:{}: {what}", file.path, line_of(&file.shipped, at)));
         if is_top && let Some(at) = file.shipped.find("super::") {
@@ -574,6 +692,17 @@ fn each_module_comes_after_the_modules_that_it_may_use() {
             "{module}: its modules are not in the order of the table"
         );
     }
+}
+
+/// A module uses only earlier modules, so with this order a folder uses only earlier folders.
+#[test]
+fn modules_are_in_the_order_of_their_folders() {
+    let mut in_folders: Vec<&str> = Vec::new();
+    for (folder, modules) in FOLDERS {
+        in_folders.extend(if modules.is_empty() { std::slice::from_ref(folder) } else { modules });
+    }
+    in_folders.push("main");
+    assert_eq!(MODULES.iter().map(|(module, _)| *module).collect::<Vec<_>>(), in_folders);
 }
 
 #[test]

@@ -34,19 +34,19 @@ pub(crate) const RULES: &[Rule] = &[Rule {
     why: "there each of them has a second version for macOS",
     check: linux_uses,
     bad: &[
-        &[("src/net/timer.rs", "use nix::sys::timerfd::TimerFd;")],
-        &[("src/time.rs", "#[cfg(target_os = \"macos\")]\nfn f() {}")],
-        &[("src/time.rs", "fn f() { read(\"/proc/uptime\") }")],
+        &[("src/node/net/timer.rs", "use nix::sys::timerfd::TimerFd;")],
+        &[("src/base/time.rs", "#[cfg(target_os = \"macos\")]\nfn f() {}")],
+        &[("src/base/time.rs", "fn f() { read(\"/proc/uptime\") }")],
     ],
     good: &[
-        &[("src/platform/linux/clock.rs", "use nix::sys::timerfd::TimerFd;\nfn f() { read(\"/proc/uptime\") }")],
-        &[("src/time.rs", "// No timerfd.\n#[cfg(test)]\nmod tests {\n fn f() { read(\"/proc/uptime\") }\n}")],
+        &[("src/base/platform/linux/clock.rs", "use nix::sys::timerfd::TimerFd;\nfn f() { read(\"/proc/uptime\") }")],
+        &[("src/base/time.rs", "// No timerfd.\n#[cfg(test)]\nmod tests {\n fn f() { read(\"/proc/uptime\") }\n}")],
     ],
 }];
 
 fn linux_uses(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
-    for file in tree.rust().filter(|file| !file.test && !file.path.starts_with("src/platform/")) {
+    for file in tree.rust().filter(|file| !file.test && !file.path.starts_with("src/base/platform/")) {
         let lines = (1..).zip(file.shipped.lines().zip(file.text.lines()));
         for (number, (code, text)) in lines.filter(|(_, (code, _))| !code.trim().is_empty()) {
             let word = words(code).map(|(_, word)| word).find(|word| LINUX_WORDS.contains(word));

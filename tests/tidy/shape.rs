@@ -107,18 +107,18 @@ pub(crate) const RULES: &[Rule] = &[
         why: "clients cannot use a command that is in no slice",
         check: unlisted_commands,
         bad: &[
-            &[("src/command/a.rs", "const COMMANDS: &[DataCommand] = &[GET];\nconst SET: DataCommand = x();")],
-            &[("src/engine/a.rs", "fn f(words: &[u8]) { g() }\nconst PING: ServerCommand = x();")],
+            &[("src/database/command/a.rs", "const COMMANDS: &[DataCommand] = &[GET];\nconst SET: DataCommand = x();")],
+            &[("src/execution/engine/a.rs", "fn f(words: &[u8]) { g() }\nconst PING: ServerCommand = x();")],
             &[
-                ("src/command/a/mod.rs", "const COMMANDS: &[DataCommand] = &[b::GETEX];"),
-                ("src/command/a/b.rs", "const GET: DataCommand = x();"),
+                ("src/database/command/a/mod.rs", "const COMMANDS: &[DataCommand] = &[b::GETEX];"),
+                ("src/database/command/a/b.rs", "const GET: DataCommand = x();"),
             ],
         ],
         good: &[
-            &[("src/command/a.rs", "const COMMANDS: &[DataCommand] = &[GET];\nconst GET: DataCommand = x();")],
+            &[("src/database/command/a.rs", "const COMMANDS: &[DataCommand] = &[GET];\nconst GET: DataCommand = x();")],
             &[
-                ("src/command/a/mod.rs", "const COMMANDS: &[DataCommand] = &[b::GET];"),
-                ("src/command/a/b.rs", "const GET: DataCommand = x();"),
+                ("src/database/command/a/mod.rs", "const COMMANDS: &[DataCommand] = &[b::GET];"),
+                ("src/database/command/a/b.rs", "const GET: DataCommand = x();"),
             ],
         ],
     },
@@ -236,7 +236,9 @@ fn top_level(tree: &Tree) -> Vec<String> {
 
 fn unlisted_commands(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
-    for file in tree.rust().filter(|file| ["src/command/", "src/engine/"].iter().any(|dir| file.path.starts_with(dir)))
+    for file in tree
+        .rust()
+        .filter(|file| ["src/database/command/", "src/execution/engine/"].iter().any(|dir| file.path.starts_with(dir)))
     {
         let (dir, _) = file.path.rsplit_once('/').expect("a path with a directory");
         let head = tree.file(&format!("{dir}/mod.rs"));

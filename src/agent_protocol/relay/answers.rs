@@ -4,8 +4,8 @@ use super::{Errors, NO_LEADER, Phase, Relay};
 use crate::agent_protocol::frame::{
     CloseReason, HEADER_BYTES, Header, Kind, Leader, Moved, Received, Refusal, ReplyFlags,
 };
-use crate::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
-use crate::time::Millis;
+use crate::base::limits::AGENT_WHOLE_REPLY_BYTES_MAX;
+use crate::base::time::Millis;
 
 const AGENT_STOPS: &[u8] = b"-LOADING The agent stops, and has not executed the request. Send it again\r\n";
 

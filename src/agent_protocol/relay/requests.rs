@@ -1,10 +1,10 @@
 //! [`Requests`]: the input of a client, split into the requests that have no reply yet.
 
 use crate::agent_protocol::{Buffer, control};
-use crate::limits::{AGENT_OPEN_REQUEST_BYTES_MAX, AGENT_OPEN_REQUESTS_MAX};
-use crate::request::Argv;
-use crate::resp::{Limits, Parsed, Parser, ProtocolError};
-use crate::time::Millis;
+use crate::base::limits::{AGENT_OPEN_REQUEST_BYTES_MAX, AGENT_OPEN_REQUESTS_MAX};
+use crate::base::time::Millis;
+use crate::protocol::request::Argv;
+use crate::protocol::resp::{Limits, Parsed, Parser, ProtocolError};
 use std::collections::VecDeque;
 
 /// Replaces a request `AGENT ..` of a client. The server refuses it as an unknown command, in its order.

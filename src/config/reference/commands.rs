@@ -1,9 +1,9 @@
 //! The page of commands, from their declarations.
 
 use super::page::{Page, code_list};
-use crate::command::{Categories, Spec};
-use crate::engine::{Commands, Family, Row};
-use crate::server_commands::FAMILIES;
+use crate::database::command::{Categories, Spec};
+use crate::execution::engine::{Commands, Family, Row};
+use crate::execution::server_commands::FAMILIES;
 use std::collections::BTreeMap;
 
 const INTRODUCTION: &str = "\

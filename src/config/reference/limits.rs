@@ -1,8 +1,8 @@
 //! The page of limits, from the declarations in `limits.rs`.
 
 use super::page::Page;
-use crate::limits::{Limit, TOPICS};
-use crate::planned_change::timeline;
+use crate::base::limits::{Limit, TOPICS};
+use crate::execution::planned_change::timeline;
 
 const INTRODUCTION: &str = "\
 These limits are built into holdfast. Each row says what is limited, what happens when the limit is reached, and why.
@@ -11,7 +11,7 @@ such as `maxmemory`, see the [options](options.md).";
 
 #[test]
 fn page_is_current() {
-    let mut page = Page::new("Limits", "src/limits.rs and src/planned_change/timeline.rs");
+    let mut page = Page::new("Limits", "src/base/limits.rs and src/execution/planned_change/timeline.rs");
     page.block(INTRODUCTION);
     for (topic, limits) in TOPICS.iter().chain(timeline::TOPICS) {
         page.block(&format!("## {topic}"));

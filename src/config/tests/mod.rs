@@ -12,7 +12,7 @@ mod variables;
 use std::ffi::OsString;
 
 use super::*;
-use crate::event::EventClasses;
+use crate::base::event::EventClasses;
 
 const RECORDED: &str = include_str!("redis_7_0_15.txt");
 

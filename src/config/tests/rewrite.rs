@@ -103,7 +103,7 @@ fn user_lines_are_replaced_in_place() {
 
 #[test]
 fn rewritten_user_replaces_that_of_an_included_file() {
-    let dir = crate::transcript::Scratch::new();
+    let dir = crate::testing::transcript::Scratch::new();
     std::fs::write(dir.path().join("users.conf"), "user app on").expect("a file");
     let old = format!("user other on\ninclude {}/users.conf\n", dir.text());
     let new = from_text(&old).expect("valid").rewritten(old.as_bytes(), false, &[b"user app off".to_vec()]);
@@ -113,7 +113,7 @@ fn rewritten_user_replaces_that_of_an_included_file() {
 
 #[test]
 fn included_file_undoes_no_change() {
-    let dir = crate::transcript::Scratch::new();
+    let dir = crate::testing::transcript::Scratch::new();
     std::fs::write(dir.path().join("redis.conf"), "appendfsync everysec\nappendonly no\nsave 9 1\nhz 5")
         .expect("a file");
     let old = format!("appendonly no\nhz 6\ninclude {}/redis.conf\nhz 7\n", dir.text());

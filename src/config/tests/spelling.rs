@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::text::{normalize, with_line_ends_of};
-use crate::transcript::Scratch;
+use crate::testing::transcript::Scratch;
 use proptest::prelude::*;
 
 const LINES: &[(&str, &[&str])] = &[

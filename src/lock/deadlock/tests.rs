@@ -1,8 +1,8 @@
 //! The search, compared with its definition on random graphs.
 
 use super::*;
+use crate::data_types::value::{EncodingLimits, Hash};
 use crate::lock::request::Mode;
-use crate::value::{EncodingLimits, Hash};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! The conventions of Redisson: how it names owners, channels and the keys beside a lock.
 
+use crate::data_types::value::{Hash, Scalar};
 use crate::lock::NAME_BYTES_MAX;
-use crate::request::Argv;
-use crate::value::{Hash, Scalar};
+use crate::protocol::request::Argv;
 use smallvec::SmallVec;
 
 /// Redisson stores the result of a release under a key with this prefix.

@@ -6,10 +6,10 @@
 //! format decides.
 
 use super::redisson::UUID_BYTES;
-use crate::limits::NAME_BYTES_MAX;
-use crate::request::Argv;
-use crate::time::Millis;
-use crate::value::{IntBuffer, Value};
+use crate::base::limits::NAME_BYTES_MAX;
+use crate::base::time::Millis;
+use crate::data_types::value::{IntBuffer, Value};
+use crate::protocol::request::Argv;
 use indexmap::IndexMap;
 
 /// The list contains at least this many different keys, if so many were freed, and at most twice as many.

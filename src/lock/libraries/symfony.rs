@@ -3,8 +3,8 @@
 //! A lock is a sorted set of its owners, each with the end of its lease in Unix time. An exclusive lock also has the
 //! member `__write__`. Without it, the set looks like any set of digests.
 
-use crate::request::Argv;
-use crate::value::SortedSet;
+use crate::data_types::value::SortedSet;
+use crate::protocol::request::Argv;
 
 const EXCLUSIVE_MARK: &[u8] = b"__write__";
 

@@ -3,7 +3,7 @@
 //! Redisson counts the tokens of each lock with INCR in a separate key. With `lock-shared-tokens`, that INCR moves the
 //! counter to the next token of the server.
 
-use crate::limits::SHARED_TOKEN_MAX;
+use crate::base::limits::SHARED_TOKEN_MAX;
 use crate::lock::format::quoted;
 
 /// The number of keys for which the server remembers that LOCK has taken them.

@@ -3,8 +3,8 @@
 //! Redisson's clients have no places. They share one *turn*: for a moment, the lock is left free for them. Their turn
 //! alternates with grants to the queue. If they miss it, the next one comes after twice as many grants.
 
-use crate::limits::REDISSON_TURN_MS;
-use crate::time::Millis;
+use crate::base::limits::REDISSON_TURN_MS;
+use crate::base::time::Millis;
 
 /// At most 2^10 grants lie between two turns.
 const MISSED_MAX: u32 = 10;

@@ -10,10 +10,10 @@
 
 use super::channels::Awaited;
 use super::redisson::{fair_queue, redisson_keys, without_owner};
-use crate::limits::SEMAPHORE_MESSAGES_MAX;
+use crate::base::limits::SEMAPHORE_MESSAGES_MAX;
+use crate::data_types::value::{IntBuffer, Value};
 use crate::lock::format::{LockKind, kind_of};
 use crate::lock::{LockName, NAME_BYTES_MAX};
-use crate::value::{IntBuffer, Value};
 use indexmap::IndexSet;
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -2,11 +2,11 @@
 
 use super::Queues;
 use super::place::{Class, Place};
+use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::{Claim, Order};
 use crate::lock::request::{Action, LockRequest, Occupancy};
-use crate::request::ClientId;
-use crate::time::Millis;
+use crate::protocol::request::ClientId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

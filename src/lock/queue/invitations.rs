@@ -10,13 +10,13 @@
 
 use super::Queues;
 use super::place::{Contact, Place, Presence};
-use crate::limits::{LOCK_PLACE_KEPT_MS, LOCK_TURN_MS};
+use crate::base::limits::{LOCK_PLACE_KEPT_MS, LOCK_TURN_MS};
+use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::Order;
 use crate::lock::deadlock::Cycle;
 use crate::lock::request::LockRequest;
-use crate::request::ClientId;
-use crate::time::Millis;
+use crate::protocol::request::ClientId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -8,13 +8,13 @@
 //!             └── no subscriber ──────┴──> BetweenCalls ── a subscriber ──> Queued
 //! ```
 
-use crate::limits::LOCK_PLACE_KEPT_MS;
+use crate::base::limits::LOCK_PLACE_KEPT_MS;
+use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::Claim;
 use crate::lock::deadlock::Edge;
 use crate::lock::request::Mode;
-use crate::request::ClientId;
-use crate::time::Millis;
+use crate::protocol::request::ClientId;
 use std::collections::BTreeSet;
 
 /// Whether the owner of a place can get its locks now, and if not, how long the server waits for it.

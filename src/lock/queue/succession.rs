@@ -6,11 +6,11 @@
 use super::Queues;
 use super::place::{Contact, Place, Presence};
 use super::table::Table;
-use crate::limits::{LOCK_PLACE_AWAITED_MS, LOCK_PLACE_DURABLE_MS, NAME_BYTES_MAX};
+use crate::base::limits::{LOCK_PLACE_AWAITED_MS, LOCK_PLACE_DURABLE_MS, NAME_BYTES_MAX};
+use crate::base::time::Millis;
 use crate::lock::claim::{Claim, Order, StoredPlaces, number};
 use crate::lock::request::Mode;
-use crate::request::{ClientId, Owned};
-use crate::time::Millis;
+use crate::protocol::request::{ClientId, Owned};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::sync::Arc;
 

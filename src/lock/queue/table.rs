@@ -1,11 +1,11 @@
 //! [`Table`]: all places, indexed by order, key, channel and timer. It keeps these indexes equal, and decides nothing.
 
 use super::place::{Blocks, Class, Place};
+use crate::base::shrink::Shrink;
+use crate::base::time::Millis;
 use crate::lock::Name;
 use crate::lock::claim::Order;
 use crate::lock::libraries::turns::Turns;
-use crate::shrink::Shrink;
-use crate::time::Millis;
 use ahash::AHashMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeBounds;

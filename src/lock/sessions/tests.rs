@@ -1,7 +1,7 @@
 //! How long the holds of sessions last.
 
 use super::*;
-use crate::time::Clock;
+use crate::base::time::Clock;
 
 const TIMEOUT_MS: i64 = 10_000;
 

@@ -5,11 +5,11 @@
 
 use super::history::{EndedHold, HoldNote, Ring};
 use super::shown::OwnerSource;
-use crate::limits::EVENTS_PER_COMMAND_MAX;
+use crate::base::limits::EVENTS_PER_COMMAND_MAX;
+use crate::data_types::value::Value;
 use crate::lock::NAME_BYTES_MAX;
 use crate::lock::format::{LockKind, kind_of};
 use crate::lock::names::LockNames;
-use crate::value::Value;
 
 /// How a hold ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub enum LockEvent {
         key: Box<[u8]>,
         /// The owner that held the lock. Empty if Redisson has removed it before the key.
         owner: Vec<u8>,
-        /// [`LeaseInfo::client`](crate::keyspace::LeaseInfo::client).
+        /// [`LeaseInfo::client`](crate::database::keyspace::LeaseInfo::client).
         client: u64,
         /// The duration of the hold.
         held_ms: i64,

@@ -2,13 +2,13 @@
 //! two ways: they try again every few milliseconds, or they subscribe to a channel and try again after each message.
 //! None of them says when it gives up, so this module infers that, too.
 
-use crate::limits::{
+use crate::base::limits::{
     CONTENDED_REFUSALS_MIN, LOCK_PLACE_KEPT_MS, POLLING_WAITER_MS_MAX, REMEMBERED_CLIENTS_MAX,
     REMEMBERED_OWNER_BYTES_MAX,
 };
-use crate::request::ClientId;
-use crate::shrink::Shrink;
-use crate::time::Millis;
+use crate::base::shrink::Shrink;
+use crate::base::time::Millis;
+use crate::protocol::request::ClientId;
 use indexmap::IndexMap;
 
 /// The failed attempts of one owner to take one lock.

@@ -2,7 +2,7 @@
 
 use crate::lock::LockName;
 use crate::lock::format::quoted;
-use crate::request::ClientId;
+use crate::protocol::request::ClientId;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
 

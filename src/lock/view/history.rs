@@ -1,9 +1,9 @@
 //! [`Ring`]: the newest holds that have ended, in bounded memory. Each release of a lock adds one, so that needs
 //! neither an allocation nor a lookup.
 
-use crate::limits::{HISTORY_HOLDS_MAX, HISTORY_NAME_BYTES_MAX, NAME_BYTES_MAX};
-use crate::request::ClientId;
-use crate::time::Millis;
+use crate::base::limits::{HISTORY_HOLDS_MAX, HISTORY_NAME_BYTES_MAX, NAME_BYTES_MAX};
+use crate::base::time::Millis;
+use crate::protocol::request::ClientId;
 
 /// The name of the connections of `holdfast unlock`. Each release on such a connection is forced.
 pub(crate) const UNLOCK_CLIENT_NAME: &[u8] = b"holdfast-unlock";

@@ -1,7 +1,7 @@
 //! [`LeaseInfo`]: what LOCKS shows of a lock besides its key, value and deadline.
 
+use crate::base::time::{Deadline, Millis};
 use crate::lock::names::Origin;
-use crate::time::{Deadline, Millis};
 
 /// When the hold of a key began, which client has it, the length of its present lease, whether the key is a lock, and
 /// which command created it. Each item contains one, in eight bytes without alignment. A key has a hold if it has a

@@ -2,11 +2,13 @@
 //!
 //! A key is shown if its format is that of a lock, or if it is small and has the name of one.
 
-use crate::limits::{LOCK_OWNERS_MAX, NAMED_LOCK_BYTES_MAX, NAMED_LOCK_ELEMENTS_MAX, STRING_LOCK_OWNER_BYTES_MAX};
+use crate::base::limits::{
+    LOCK_OWNERS_MAX, NAMED_LOCK_BYTES_MAX, NAMED_LOCK_ELEMENTS_MAX, STRING_LOCK_OWNER_BYTES_MAX,
+};
+use crate::data_types::value::{Hash, Value};
 use crate::lock::format::{LockKind, MODE, Owners, kind_of, owners_of, shorten_owner};
 use crate::lock::libraries::{key_names, symfony};
 use crate::lock::names::{LockNames, Origin};
-use crate::value::{Hash, Value};
 
 /// Whether the view shows a key that has a deadline, or that `SET .. NX` created. O(length of the key).
 #[inline]

@@ -8,7 +8,7 @@ use nix::libc;
 
 use super::cjson::{Settings, settings};
 use super::{LibraryError, LibraryResult, check_memory};
-use crate::limits::JSON_DEPTH_MAX;
+use crate::base::limits::JSON_DEPTH_MAX;
 use crate::script::stack::{bytes, push};
 use crate::script::state::State;
 

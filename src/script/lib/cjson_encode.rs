@@ -6,7 +6,7 @@ use mlua::ffi::{self, lua_State};
 
 use super::cjson::{Settings, settings};
 use super::{Buffer, LibraryError, LibraryResult};
-use crate::limits::JSON_DEPTH_MAX;
+use crate::base::limits::JSON_DEPTH_MAX;
 use crate::script::number;
 use crate::script::proxy::unwrap_proxy;
 use crate::script::stack::{bytes, is, push};

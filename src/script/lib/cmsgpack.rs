@@ -8,7 +8,7 @@ use std::ffi::c_int;
 use mlua::ffi::{self, lua_State};
 
 use super::{Buffer, LibraryError, LibraryResult, check_killed, check_memory, guarded};
-use crate::limits::MSGPACK_DEPTH_MAX;
+use crate::base::limits::MSGPACK_DEPTH_MAX;
 use crate::script::number::to_integer;
 use crate::script::proxy::unwrap_proxy;
 use crate::script::stack::{add_function, add_text, bytes, check_bytes, is, push};

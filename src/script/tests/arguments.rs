@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::stub::Stub;
-use crate::reply::{Reply, Tree};
+use crate::protocol::reply::{Reply, Tree};
 use crate::script::{Limits, Sha, Vm};
 
 /// Scripts that cannot change a table.

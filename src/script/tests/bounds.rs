@@ -4,7 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::stub::Stub;
-use crate::reply::{Reply, Sink, Tree};
+use crate::protocol::reply::{Reply, Sink, Tree};
 use crate::script::{Host, Interrupt, Limits, LogLevel, Sha, Vm};
 
 pub(super) fn eval(vm: &mut Vm, host: &mut dyn Host, source: &str) -> Reply {

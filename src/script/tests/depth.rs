@@ -2,7 +2,7 @@
 
 use super::bounds::{error, eval};
 use super::stub::Stub;
-use crate::reply::{Reply, Sink};
+use crate::protocol::reply::{Reply, Sink};
 use crate::script::{Host, Interrupt, Limits, LogLevel, Vm};
 
 /// With 80 bytes for each level, unlimited recursion would overflow the stack.

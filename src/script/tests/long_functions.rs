@@ -4,7 +4,7 @@ use mlua::ffi;
 
 use super::bounds::{error, eval};
 use super::stub::Stub;
-use crate::reply::Reply;
+use crate::protocol::reply::Reply;
 use crate::script::{Limits, Vm};
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::reply::{Reply, Sink};
+use crate::protocol::reply::{Reply, Sink};
 use crate::script::{Host, Interrupt, LogLevel};
 
 #[derive(Debug, Clone)]

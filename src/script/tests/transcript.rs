@@ -1,7 +1,7 @@
 //! Runs transcripts: a line `A: COMMAND args` is a request, the line `A= reply` after it the expected reply.
 
 use super::stub::Stub;
-use crate::reply::{Reply, Sink, Tree};
+use crate::protocol::reply::{Reply, Sink, Tree};
 use crate::script::{Host, Limits, Sha, Vm};
 
 /// Runs every request of the transcript and compares every reply.

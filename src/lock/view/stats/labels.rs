@@ -2,7 +2,7 @@
 
 use super::naming::{ANY, label_of};
 use super::row::{Counts, Row};
-use crate::limits::{STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
+use crate::base::limits::{STATS_LABEL_CALLERS_MIN, STATS_LABELS_MAX, STATS_MINUTES_MAX};
 use std::collections::BTreeMap;
 
 const OTHER: &str = "other";

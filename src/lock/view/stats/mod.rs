@@ -15,9 +15,9 @@ mod tests;
 
 pub(crate) use row::{Counts, Period, Row};
 
-use crate::glob;
-use crate::limits::STATS_NAMES_MAX;
-use crate::time::Millis;
+use crate::base::glob;
+use crate::base::limits::STATS_NAMES_MAX;
+use crate::base::time::Millis;
 use indexmap::IndexMap;
 use labels::LabelTotals;
 use naming::{ANY, Name, families, mix, name_of, shape_hash};

@@ -2,7 +2,7 @@
 //!
 //! A key consists of *segments*, as in `shop:orders/42`, and a segment of *words*, as in `order_42_lock`.
 
-use crate::limits::STATS_NAME_BYTES_MAX;
+use crate::base::limits::STATS_NAME_BYTES_MAX;
 use smallvec::SmallVec;
 
 pub(crate) type Name = SmallVec<[u8; STATS_NAME_BYTES_MAX]>;
@@ -222,7 +222,7 @@ mod tests {
             let name = name_of(key.as_bytes());
             prop_assert!(name.len() <= STATS_NAME_BYTES_MAX);
             for pattern in families(&name).chain([label_of(&name), name.clone()]) {
-                prop_assert!(crate::glob::matches(&pattern, key.as_bytes()), "{}", text(pattern));
+                prop_assert!(crate::base::glob::matches(&pattern, key.as_bytes()), "{}", text(pattern));
             }
         }
 

@@ -1,6 +1,6 @@
 //! [`Row`]: the last hour of one name.
 
-use crate::limits::{SHOWN_NAME_BYTES_MAX, STATS_MINUTES_MAX, STATS_NAME_BYTES_MAX};
+use crate::base::limits::{SHOWN_NAME_BYTES_MAX, STATS_MINUTES_MAX, STATS_NAME_BYTES_MAX};
 use std::collections::BTreeMap;
 
 /// What has happened to the locks of one name.

@@ -1,7 +1,7 @@
 //! Floods of keys, and the passing of time.
 
 use super::*;
-use crate::limits::STATS_LABELS_MAX;
+use crate::base::limits::STATS_LABELS_MAX;
 use std::collections::BTreeMap;
 
 const NOW: Millis = Millis(1000 * MINUTE_MS);

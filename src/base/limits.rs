@@ -1,0 +1,574 @@
+//! The fixed limits that a user can meet. Each comment says what is limited, what happens at the limit, and why.
+//!
+//! `make reference` copies the comments to `docs/reference/limits.md`, so write them for users. Sizes of buffers,
+//! slices of work and other values that no client can observe stay beside their code. Limits that a setting changes are
+//! declared in `config`, and those of a planned change in its timeline. This module imports nothing from the crate.
+
+use std::time::Duration;
+
+const KB: usize = 1 << 10;
+const MB: usize = 1 << 20;
+
+/// Defines the constants, and for tests also `TOPICS`. `#[in_unit_tests(..)]` gives a limit a smaller value, so that a
+/// test reaches it with little memory. Derive no other limit from such a one.
+macro_rules! limits {
+    ($($topic:literal {$(
+        $(#[doc = $doc:literal])+
+        $(#[in_unit_tests($small:expr)])?
+        const $name:ident: $type:ty = $value:expr;
+    )+})+) => {
+        $($(
+            $(#[doc = $doc])+
+            pub(crate) const $name: $type = $(if cfg!(test) { $small } else)? { $value };
+        )+)+
+
+        /// All limits, by topic.
+        #[cfg(test)]
+        pub(crate) const TOPICS: &[(&str, &[$crate::base::limits::Limit])] = &[$(($topic, &[$(
+            $crate::base::limits::Limit {
+                name: stringify!($name),
+                value: &std::convert::identity::<$type>($value),
+                doc: concat!($($doc),+),
+            },
+        )+]),)+];
+    };
+}
+
+pub(crate) use limits;
+
+/// The declaration of a limit. The name contains the unit, unless the value is a count or a [`Duration`].
+#[cfg(test)]
+pub(crate) struct Limit {
+    pub(crate) name: &'static str,
+    /// The value outside of unit tests.
+    pub(crate) value: &'static dyn std::fmt::Debug,
+    pub(crate) doc: &'static str,
+}
+
+limits! {
+    "Base values" {
+        /// A string that a command creates, as in Redis. A command that would exceed it fails. It is also the default
+        /// of `proto-max-bulk-len`.
+        const STRING_BYTES_MAX: usize = 512 * MB;
+        /// The copies that one short request can cause, for example by naming a large value many times. Without a
+        /// limit, such a request could fill the memory. Several limits below have this value.
+        const COPIED_BYTES_MAX: usize = STRING_BYTES_MAX / 2;
+        /// A name of which the server keeps many copies. A longer name of a client or its library, a longer key of a
+        /// session lock, and a longer key or owner of `SHARED` or `MLOCK`, get an error.
+        /// `LOCKS LIST` omits longer keys, `LOCKS` cuts longer owners, and waiters of
+        /// Redisson and Spring Integration may get no message from the server when such a lock becomes free.
+        const NAME_BYTES_MAX: usize = 4 * KB;
+        /// A name that is only displayed: a key, owner or client in a log line or in a label of a metric, and the name
+        /// of a disconnected client in `LOCKS`. The rest is cut, so that logs and metrics stay small.
+        const SHOWN_NAME_BYTES_MAX: usize = 256;
+        /// The events of each kind that one command records: lock events for `LOCKS`, messages about free locks of
+        /// Spring Integration, and errors for `INFO errorstats`. The rest is dropped, because a short script can cause
+        /// millions.
+        const EVENTS_PER_COMMAND_MAX: usize = 1000;
+        /// One argument, and one inline request, of a client that must still log in, as in Redis. The client gets a
+        /// protocol error and is disconnected. Clients without a password must not take much memory or time.
+        const LOGIN_ARGUMENT_BYTES_MAX: usize = 16 * KB;
+    }
+
+    "Locks" {
+        /// The key, and the owner, of `LOCK`. A longer one gets an error, because the journal entry of a grant must fit
+        /// into the reserve of a full disk.
+        const LOCK_ARGUMENT_BYTES_MAX: usize = MB;
+        /// An owner keeps its place in the queue for this time after its last `LOCK` has ended, so that it can send the
+        /// next one. Later it starts at the end.
+        const LOCK_PLACE_KEPT_MS: i64 = 1000;
+        /// An owner that waits with `QUEUE` has this time to repeat its request when its turn comes. Then all places of
+        /// its channel are suspended, so that a process that hangs delays the others only once.
+        const LOCK_TURN_MS: i64 = 1000;
+        /// The channel of `QUEUE`. A longer one gets an error, because each place stores it.
+        const QUEUE_CHANNEL_BYTES_MAX: usize = 256;
+        /// A nested owner. The search for deadlocks treats a longer one as not nested, because it copies each enclosing
+        /// owner.
+        const NESTED_OWNER_BYTES_MAX: usize = KB;
+        /// The enclosing owners of one wait. The search for deadlocks ignores the outer ones, for the same reason.
+        const ENCLOSING_OWNERS_MAX: usize = 16;
+        /// The keys of one `MLOCK` or `MUNLOCK`. More get an error, because all are in one journal entry.
+        const MLOCK_KEYS_MAX: usize = 128;
+        /// A place in the queue is written to the journal when it is this old, so that short waits cost nothing. A
+        /// younger one is lost in a crash.
+        const LOCK_PLACE_DURABLE_MS: i64 = 1000;
+        /// After a failover or a restart, a free lock waits this long for the owners of the places in the journal. Then
+        /// others may take it, because these owners may be gone.
+        const LOCK_PLACE_AWAITED_MS: i64 = 2000;
+        /// The search for deadlocks ignores a younger wait, so that requests pay nothing for it.
+        const DEADLOCK_WAIT_MS_MIN: i64 = 1000;
+        /// The keys of all long waits, plus these locks and their holders. With more, the search for deadlocks logs a
+        /// warning and decides nothing, because it would delay other clients.
+        const DEADLOCK_STEPS_MAX: usize = 100_000;
+        /// A lock stays free for this time when it is the turn of Redisson's clients, which must first get a message.
+        /// Then the next waiter of `LOCK` gets it.
+        const REDISSON_TURN_MS: i64 = 20;
+        /// The messages that a new subscriber of one of Redisson's semaphores gets: one for each free permit, and each
+        /// wakes one waiter. Further waiters wake at the next release.
+        const SEMAPHORE_MESSAGES_MAX: i64 = 100;
+        /// With `lock-shared-tokens`, a counter of `RFencedLock` above this does not raise the tokens of the server.
+        /// Tokens pass through Lua, which is exact up to 2^53.
+        const SHARED_TOKEN_MAX: u64 = 1 << 52;
+        /// The server ignores a fencing token of this size or more in a backup, because the next ones might not fit
+        /// into a reply.
+        const RESTORED_TOKEN_MAX: u64 = 1 << 62;
+    }
+
+    "Observation of locks" {
+        /// The value of a string that `LOCKS` shows as a lock. A longer one counts as data, because the pattern
+        /// `*lock*` also matches the key `blockchain`.
+        const STRING_LOCK_OWNER_BYTES_MAX: usize = 256;
+        /// The elements of a collection that `LOCKS` shows because of its name. A larger one counts as data.
+        const NAMED_LOCK_ELEMENTS_MAX: usize = 32;
+        /// The memory of such a collection, for the same reason.
+        const NAMED_LOCK_BYTES_MAX: usize = 8 * KB;
+        /// The holders of one lock, and the waiters of one fair lock, that `LOCKS` reads. It does not count the others,
+        /// because any client can store a million fields that look like a lock.
+        const LOCK_OWNERS_MAX: usize = 1000;
+        /// The option `COUNT` of `LOCKS`. A greater one gets an error, because other clients wait for the reply.
+        const LOCKS_COUNT_MAX: i64 = 500;
+        /// The number of current holds, current waits and finished entries that `LOCKS SLOW` keeps. It omits the
+        /// others, so that its memory is bounded.
+        const SLOW_LOCKS_MAX: usize = 128;
+        /// The owners that failed to take a lock, and the disconnected clients, that `LOCKS` remembers. It does not
+        /// show further waiters, and forgets the oldest clients, because they count for `maxmemory`.
+        const REMEMBERED_CLIENTS_MAX: usize = 10_000;
+        /// The names of these owners and their keys together. `LOCKS` does not show further waiters.
+        const REMEMBERED_OWNER_BYTES_MAX: usize = 16 * MB;
+        /// The holds whose clients a leader passes on in a planned failover, apart from session locks. Those with
+        /// waiters come first. The clients of the others are unknown until their next renewal. The number is limited
+        /// because all requests wait during the failover.
+        const HANDED_HOLDS_MAX: usize = 25_000;
+        /// The keys of these holds together.
+        const HANDED_HOLD_BYTES_MAX: usize = 2 * MB;
+        /// The keys among which the leader searches for these holds.
+        const HANDOVER_SEARCHED_KEYS_MAX: usize = 500_000;
+        /// The number of unresolved and of refused deadlocks that `LOCKS DEADLOCKS` keeps. It omits the others, so that
+        /// its memory is bounded.
+        const DEADLOCKS_MAX: usize = 100;
+        /// `LOCKS DEADLOCKS` lists a deadlock for this time after a request got the error. Later it is only in the log.
+        const REFUSED_DEADLOCK_KEPT_MS: i64 = 60_000;
+        /// The waits of a cycle that the error `DEADLOCK` and the log name. They only count the others, so that a line
+        /// stays readable.
+        const DEADLOCK_WAITS_SHOWN_MAX: usize = 16;
+        /// An owner that polls for a lock stops counting as a waiter after this time without an attempt, because it has
+        /// probably given up.
+        const POLLING_WAITER_MS_MAX: i64 = 1000;
+        /// A string that `SET NX` created counts as a lock under any name after this many failed attempts by other
+        /// clients, each within `POLLING_WAITER_MS_MAX` of the previous one. Fewer attempts are probably duplicates,
+        /// which the key exists to refuse.
+        const CONTENDED_REFUSALS_MIN: usize = 3;
+        /// The holds of each of the five classes of `LOCKS HISTORY`. At the limit it forgets the older half of that
+        /// class, because they count for `maxmemory`.
+        const HISTORY_HOLDS_MAX: usize = 4096;
+        /// The keys and owners of these holds together, with the same effect.
+        const HISTORY_NAME_BYTES_MAX: usize = 512 * KB;
+        /// A hold of this length is long for `LOCKS HISTORY`, so that shorter ones do not replace it there.
+        const LONG_HOLD_MS_MIN: i64 = 1000;
+        /// The time series of `holdfast_slow_lock_seconds`. Further holds and waits are omitted, because Prometheus
+        /// stores each series.
+        const SLOW_LOCK_SERIES_MAX: usize = 60;
+        /// The names of `LOCKS STATS`. At the limit, rarely used names of one form merge, such as `user:alice` and
+        /// `user:bob` into `user:*`, so that the statistics need less than 5 MB.
+        const STATS_NAMES_MAX: usize = 100;
+        /// Such a name, and a key in `LOCKS STATS`. The rest of a name becomes `*`, and a key is cut.
+        const STATS_NAME_BYTES_MAX: usize = 128;
+        /// The minutes that `LOCKS STATS` keeps. It forgets older ones, for the same reason.
+        const STATS_MINUTES_MAX: i64 = 60;
+        /// The values of the label `name` in the metrics. Further names count as `other`, because Prometheus stores
+        /// each series. A value is dropped after an hour without use.
+        const STATS_LABELS_MAX: usize = 50;
+        /// A name counts as `other` in the metrics until it has had this many callers, so that random keys get no
+        /// label.
+        const STATS_LABEL_CALLERS_MIN: u64 = 10;
+    }
+
+    "Before the login" {
+        /// The arguments of one request, as in Redis. The client gets a protocol error and is disconnected.
+        const LOGIN_ARGUMENTS_MAX: usize = 10;
+        /// The requests of one client that have not run yet, for example during `CLIENT PAUSE`. The client is
+        /// disconnected. The longest valid request fits.
+        const LOGIN_INPUT_BYTES_MAX: usize = 16 * LOGIN_ARGUMENT_BYTES_MAX;
+        /// The pending requests of all clients that have not logged in, which could otherwise take more than a
+        /// gigabyte. Above it, `LOGIN_REDUCED_INPUT_BYTES_MAX` applies to each of them.
+        const LOGIN_TOTAL_INPUT_BYTES_MAX: usize = 64 * LOGIN_INPUT_BYTES_MAX;
+        /// The requests of one client while that total is exceeded. The client is disconnected. A usual login fits.
+        const LOGIN_REDUCED_INPUT_BYTES_MAX: usize = LOGIN_ARGUMENT_BYTES_MAX / 2;
+        /// The unread replies of one client. It is disconnected, because a login needs only short replies.
+        const LOGIN_OUTPUT_BYTES_MAX: usize = LOGIN_ARGUMENT_BYTES_MAX;
+        /// Each such client counts this much more for `maxmemory-clients`, for the buffers that its connection may
+        /// keep. Above that setting, the server closes the oldest of these clients first.
+        const LOGIN_COUNTED_BYTES: usize = 32 * KB;
+        /// The arguments of such a client in a line of `MONITOR`. The rest is cut, because quoting is slow.
+        const LOGIN_MONITOR_BYTES_MAX: usize = KB;
+        /// The refused requests during one slow script that `ACL LOG` gets afterwards. It omits the others, so that
+        /// they cannot fill the memory.
+        const DEFERRED_DENIALS_MAX: usize = 1000;
+        /// The log lines of each kind in a minute that anyone on the network can cause. The rest is omitted, so that
+        /// they cannot fill the disk.
+        const LOG_LINES_PER_MINUTE_MAX: u32 = 10;
+    }
+
+    "TLS" {
+        /// The handshake of a client. A slower client is disconnected, because it counts for `maxclients`.
+        const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+        /// What a client sends for its handshake. It is disconnected, because the server keeps up to three times as
+        /// much.
+        const TLS_HANDSHAKE_BYTES_MAX: usize = 32 * KB;
+        /// The intermediate certificates of a peer. The server ignores further ones, and uses only the first for each
+        /// subject, because it checks signatures on all paths through them while other clients wait.
+        const TLS_INTERMEDIATES_MAX: usize = 4;
+        /// A file with certificates or a key. The server refuses a larger one, because all clients wait while it reads.
+        const TLS_FILE_BYTES_MAX: u64 = 16 * MB as u64;
+        /// The remaining validity of the server's certificate, in days. With less, the log, the dashboard and `holdfast
+        /// status` warn, so that there is time to replace it.
+        const TLS_VALID_DAYS_MIN: i64 = 14;
+    }
+
+    "Requests and replies" {
+        /// The arguments of one request, as in Redis. The client gets a protocol error and is disconnected.
+        const ARGUMENTS_MAX: usize = i32::MAX as usize;
+        /// An inline request, as in Redis. The client gets a protocol error and is disconnected.
+        const INLINE_REQUEST_BYTES_MAX: usize = 64 * KB;
+        /// A client with more unread replies must read some before its next request runs, so that a pipeline cannot
+        /// fill the memory. Meanwhile it can send up to half of `client-query-buffer-limit`.
+        const UNREAD_REPLY_BYTES_MAX: usize = 64 * MB;
+        /// One reply before its last string, unless `client-output-buffer-limit normal` sets a limit. The client is
+        /// disconnected.
+        const REPLY_BYTES_MAX: usize = COPIED_BYTES_MAX;
+        /// The count of `SRANDMEMBER`, `HRANDFIELD` and `ZRANDMEMBER`. A lower one gets an error, because other clients
+        /// wait for tens of milliseconds while a million members are drawn.
+        const RANDOM_COUNT_MIN: i64 = -1_000_000;
+        /// The fields and values of one entry of a stream. A larger one gets an error, as in Redis, because `dump.rdb`
+        /// could not store it.
+        const STREAM_ENTRY_BYTES_MAX: usize = 1024 * MB;
+        /// A block of a stream with several entries, whatever `stream-node-max-bytes` says. The next entry begins a new
+        /// block, because `XDEL` moves the rest of its block, and a snapshot cannot split a block.
+        const STREAM_BLOCK_BYTES_MAX: usize = MB;
+        /// The entries that a blocked `XREAD` or `XREADGROUP` without `COUNT` gets, as in Redis. The next call returns
+        /// the others.
+        const STREAM_BLOCKED_COUNT_DEFAULT: usize = 1000;
+        /// The result of `SORT .. STORE`. A larger one gets an error, because `GET` can copy a large value once for
+        /// each element.
+        #[in_unit_tests(MB)]
+        const SORT_STORE_BYTES_MAX: usize = 2 * STRING_BYTES_MAX;
+        /// The memory of a value from `RESTORE`, plus 16 times the length of its payload. A larger value gets an error,
+        /// because a short compressed payload could fill the memory.
+        #[in_unit_tests(MB as u64)]
+        const RESTORE_BYTES_MAX: u64 = STRING_BYTES_MAX as u64;
+        /// A HyperLogLog in the sparse encoding, even if `hll-sparse-max-bytes` is higher. A longer one gets the dense
+        /// encoding of 12 KB. The limit is fixed, so that a restart and all nodes build the same string.
+        const SPARSE_HYPERLOGLOG_BYTES_MAX: usize = 3000;
+        /// The stars of a glob pattern (as in Redis), the bytes of one of its classes, and the quantifiers of a Lua
+        /// pattern. With more, a glob pattern does not match and a Lua function fails, because matching would take too
+        /// much time or stack.
+        const PATTERN_PARTS_MAX: usize = 1000;
+        /// `MIGRATE` ends with an error after this time, even if its timeout is longer, because clients cannot renew
+        /// their locks meanwhile.
+        const MIGRATE_MS_MAX: u64 = 2000;
+        /// The requests of `WATCH` and of transactions that all clients together send during one slow script. Further
+        /// ones get `BUSY`, because `maxmemory` cannot be checked meanwhile.
+        const BUSY_REQUEST_BYTES_MAX: usize = 512 * KB;
+    }
+
+    "Messages and client-side caching" {
+        /// The unread output of a client that gets a message, unless `client-output-buffer-limit` sets a hard limit.
+        /// The client is disconnected, because messages arrive whether or not it reads.
+        const UNREAD_MESSAGE_BYTES_MAX: u64 = STRING_BYTES_MAX as u64;
+        /// The messages of one command, script or transaction for all receivers together, because each receiver gets a
+        /// copy. Above it, `EXCESS_MESSAGE_BYTES_MAX` applies.
+        const COMMAND_MESSAGE_BYTES_MAX: usize = STRING_BYTES_MAX;
+        /// What each receiver may still get after that, so that the messages of others do not cost it its connection.
+        /// A client that would get more is disconnected.
+        const EXCESS_MESSAGE_BYTES_MAX: usize = 16 * KB;
+        /// The `keymiss` events of one command, and the arguments in one line of `MONITOR`. The rest is omitted: a
+        /// short `SORT` can look up millions of keys, and a quoted byte can take four.
+        #[in_unit_tests(MB)]
+        const REPORTED_BYTES_MAX: usize = COPIED_BYTES_MAX / 4;
+        /// The names of tracked keys, unless `tracking-table-max-keys` is 0: above it, the server invalidates keys.
+        /// Also the keys that one script, transaction or pipeline changes under the prefixes of `BCAST` (about two
+        /// million): above it, all clients in this mode get the message that all keys are invalid.
+        #[in_unit_tests(MB)]
+        const TRACKING_BYTES_MAX: usize = COPIED_BYTES_MAX;
+        /// A prefix of `CLIENT TRACKING`. A longer one gets an error, because each write searches the prefixes in a
+        /// time that is quadratic in their length.
+        const TRACKING_PREFIX_BYTES_MAX: usize = KB;
+        /// The writes and messages of one script or transaction. With more, all clients of `SYNC` are disconnected,
+        /// because each would get a copy.
+        #[in_unit_tests(MB)]
+        const SYNC_COMMAND_BYTES_MAX: usize = COPIED_BYTES_MAX;
+        /// The unread output of all clients of `SYNC` together. Above it, new ones and those that lag are disconnected.
+        #[in_unit_tests(MB)]
+        const SYNC_UNREAD_BYTES_MAX: usize = STRING_BYTES_MAX;
+    }
+
+    "Scripts" {
+        /// The scripts of `EVAL` that the server, and a new leader, know by their digest. Older ones give `NOSCRIPT`,
+        /// so that generated scripts cannot fill the memory.
+        const EVAL_SCRIPTS_MAX: usize = 500;
+        /// The scripts of `SCRIPT LOAD` that a new leader knows. Older ones give `NOSCRIPT` there.
+        const LOADED_SCRIPTS_MAX: usize = 10_000;
+        /// The texts of each of these two kinds in a cluster, or a sixteenth of `maxmemory` if that is less. A new
+        /// leader does not know older scripts. They must leave most memory to the keys, because a restart keeps them.
+        const STORED_SCRIPT_BYTES_MAX: usize = 64 * MB;
+        /// A small `maxmemory` does not lower that limit below this, so that the scripts of lock libraries fit.
+        const STORED_SCRIPT_BYTES_MIN: usize = MB;
+        /// The text of a script. A longer one gets an error, because Lua counts lines and the `=` of a long bracket in
+        /// 31 bits, and can crash when such a count overflows.
+        const SCRIPT_BYTES_MAX: usize = 2 * STRING_BYTES_MAX;
+        /// The line `#!lua` of a script. A longer one gets an error, because its words take many times their length.
+        const SHEBANG_BYTES_MAX: usize = INLINE_REQUEST_BYTES_MAX;
+        /// The compilation of a script of 16 KB or more. It fails after this time, because all clients wait.
+        const COMPILE_TIMEOUT_US: i64 = 1_000_000;
+        /// The top level of a library in `FUNCTION LOAD` or `FUNCTION RESTORE`. It fails after this time, as in Redis.
+        const FUNCTION_LOAD_TIMEOUT_US: i64 = 500_000;
+        /// By how much the arguments or the reply of a call in a script, also of a Lua function such as `math.max`, may
+        /// exceed the memory of Lua. The call fails. Lua stores equal strings once, so `lua-memory-limit` does not
+        /// count repetitions.
+        #[in_unit_tests(32 * MB)]
+        const SCRIPT_REPEATED_BYTES_MAX: usize = COPIED_BYTES_MAX;
+        /// A message of `redis.log`. The rest is cut, so that one call cannot flood the log.
+        const SCRIPT_LOG_BYTES_MAX: usize = 16 * KB;
+        /// The nesting in `cjson`, whatever its settings allow. The call fails, because the implementation recurses.
+        const JSON_DEPTH_MAX: i32 = 2000;
+        /// The nesting in `cmsgpack.pack`, as in Redis. Deeper tables become nil.
+        const MSGPACK_DEPTH_MAX: usize = 16;
+        /// The captures of a Lua pattern, as in Lua 5.1. The call fails.
+        const LUA_CAPTURES_MAX: usize = 32;
+        /// `collectgarbage('setpause')` sets at least this, because Lua would otherwise collect all the time.
+        const LUA_PAUSE_PERCENT_MIN: i32 = 120;
+    }
+
+    "Above maxmemory and on a full disk" {
+        /// The step between the levels of memory pressure: `tight` begins at `maxmemory`, and `critical` and
+        /// `exhausted` each this much higher. A script that has begun to write may exceed `maxmemory`, but a loop must
+        /// not fill the memory of the machine.
+        const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
+        /// `maxmemory` should be this much below three quarters of the memory limit of a container or service. If it
+        /// reaches the limit, the server uses that value instead, but at least a quarter of the limit.
+        const MEMORY_LIMIT_RESERVE_BYTES: u64 = 32 << 20;
+        /// The memory that a script or transaction may take for its journal entry and its messages, from the level
+        /// `critical` on. Its further writes get `OOM`.
+        const SCRIPT_MEMORY_BYTES_MAX: u64 = MEMORY_LEVEL_BYTES / 8;
+        /// The usual renewal or release, also as a transaction. A longer request cannot use the last part of the disk
+        /// reserve, and a longer transaction cannot read above `maxmemory`.
+        const SMALL_WRITE_BYTES: usize = 4 * KB;
+        /// The requests that a script or transaction may still make after a limit has refused one, so that it does not
+        /// end halfway. Its further writes fail. The journal keeps a margin of twice this size.
+        const ALLOWANCE_BYTES: usize = 256 * KB;
+        /// The token that a renewal with `SET` writes. A longer value counts as new data.
+        const TOKEN_BYTES_MAX: usize = SMALL_WRITE_BYTES / 4;
+        /// The value that a renewal with `HSET` writes: a number of holds, or the end of a lease. A longer one counts
+        /// as new data.
+        const NUMBER_BYTES_MAX: usize = 32;
+        /// The owner that gets a lock after a wait, from the memory level `critical` on. A longer one gets `OOM`. The
+        /// owners of usual lock libraries are shorter.
+        const SHORT_TOKEN_BYTES: usize = 128;
+        /// The connections that hold one session lock, from the memory level `critical` on. A further one gets `OOM`.
+        /// An owner may need several, because an interrupted connection counts until its timeout.
+        const SESSIONS_PER_LOCK_MAX: usize = 8;
+        /// A transaction at the memory level `tight`, because some clients renew many locks with one. A longer one gets
+        /// `OOM`.
+        const TRANSACTION_BYTES_MAX: usize = 4 * MB;
+        /// The memory for a blocked request, or for the first `WATCH` of a client, from the memory level `critical` on.
+        /// A larger request gets `OOM`.
+        const KEPT_BYTES_MAX: usize = 16 * KB;
+    }
+
+    "Journal" {
+        /// The changes of one command, script or transaction. Further writes get an error, because the journal stores
+        /// lengths in 32 bits.
+        const ENTRY_BYTES_MAX: usize = 2048 * MB;
+        /// The changes that wait for the disk. Above it, writes that add data are refused, so that a slow disk cannot
+        /// fill the memory.
+        #[in_unit_tests(8 * MB)]
+        const JOURNAL_QUEUE_BYTES_MAX: usize = 256 * MB;
+        /// The size of a cluster node's journal, unless its snapshot is larger. Above it, the node compacts the journal
+        /// regardless of its options, because it rereads the journal whenever it loses the leadership.
+        const CLUSTER_LOG_BYTES_MAX: u64 = 256 * MB as u64;
+        /// The changes that a follower has stored but not applied. Above it, the follower takes no more, because it can
+        /// be slower than its leader for any length of time.
+        const UNAPPLIED_BYTES_MAX: usize = 256 * MB;
+    }
+
+    "Cluster" {
+        /// The lowest `cluster-election-timeout`. With less, a busy machine would cause elections.
+        const ELECTION_TIMEOUT_MS_MIN: i64 = 200;
+        /// The highest `cluster-election-timeout`. With more, a planned failover that fails would delay requests for
+        /// too long.
+        const ELECTION_TIMEOUT_MS_MAX: i64 = 5000;
+        /// A request waits at least this long for a leader. Then it gets `READONLY`, and the connection closes. If the
+        /// leader has just failed, the request waits for the election: 1.5 times `cluster-election-timeout` and 300 ms.
+        const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
+        /// Before that error, the node waits this long for the first request over TLS, because it answers `INFO nodes`.
+        const STATUS_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+        /// A node that lacks more entries is `lagging`, and its cluster is `degraded`. The leader does not hand over
+        /// to such a node.
+        const NODE_LAG_ENTRIES_MAX: u64 = 1000;
+        /// `FAILOVER` without `TIMEOUT` waits this long for a slow script, or for a node that has all entries. Then it
+        /// fails, and the old leader continues.
+        const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
+        /// The option `TIMEOUT` of `FAILOVER`. A greater one gets an error, because the node that has passed the
+        /// command to the leader waits for a limited time.
+        const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+        /// Adding or removing a member (`holdfast members`, which sends `CLUSTER MEET` and `CLUSTER FORGET`) fails if a
+        /// quorum has not stored the change within this time.
+        const MEMBER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+        /// A node waits this long for the leader's reply to one of these commands. Then the command gets an error.
+        const CLUSTER_OPERATION_TIMEOUT: Duration = FAILOVER_TIMEOUT_MAX.saturating_mul(2);
+        /// How long `CLUSTER BOOTSTRAP` allows a new cluster. `holdfast members bootstrap` repeats it while it waits.
+        const BOOTSTRAP_PERMISSION_TIME: Duration = Duration::from_secs(20);
+        /// A connection between nodes closes if its handshake takes longer, so that strangers cannot keep it open.
+        const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+        /// A node counts as unreachable, and a disk as hung, if it has not answered for this time, or for twice
+        /// `cluster-election-timeout` if that is longer. A second later the connections to a silent machine close.
+        const PEER_SILENCE_MAX: Duration = Duration::from_secs(2);
+        /// The handshakes on the cluster port at the same time, for known addresses and again for others. One more ends
+        /// a random one, so that strangers cannot keep a node out.
+        const PEER_HANDSHAKES_MAX: usize = 64;
+        /// The arguments of a request on the Sentinel port. The client gets a protocol error and is disconnected. No
+        /// command of this port needs more.
+        const SENTINEL_ARGUMENTS_MAX: usize = 100;
+        /// One argument, and one inline request, on the Sentinel port, with the same result.
+        const SENTINEL_ARGUMENT_BYTES_MAX: usize = 4 * KB;
+        /// The channels and patterns of one client of the Sentinel port. More get an error; the port has few channels.
+        const SENTINEL_SUBSCRIPTIONS_MAX: usize = 100;
+    }
+
+    "holdfast agent" {
+        /// The receipts (replies that the agent has not confirmed yet) that the servers keep for one connection. If a
+        /// failure loses more, and one of these requests or a later one has written, the agent closes the connection.
+        const RECEIPT_BYTES_MAX: usize = 64 * KB;
+        /// Replaces `RECEIPT_BYTES_MAX` before a client has logged in, and while the disk is too full for new data, so
+        /// that releases still fit.
+        const RECEIPT_REDUCED_BYTES_MAX: usize = 256;
+        /// The servers keep the receipts of a connection for at least this time after its last write.
+        const RECEIPT_KEPT_MS: i64 = 60_000;
+        /// The receipts of all connections. Above this, the leader forgets the older half early.
+        const RECEIPTS_BYTES_MAX: usize = 32 * MB;
+        /// The receipts of all connections also take at most `maxmemory` divided by this.
+        const RECEIPTS_MAXMEMORY_DIVISOR: usize = 16;
+        /// The requests that restore a connection: about 50 bytes and the name for each channel and session lock. With
+        /// more, the connection closes after a failure.
+        const AGENT_STATE_BYTES_MAX: usize = RECEIPT_BYTES_MAX / 2;
+        /// The leader remembers up to this many connections that it has closed on purpose, so that no agent continues
+        /// them.
+        const DISMISSED_LINKS_MAX: usize = 1 << 16;
+        /// The number of requests per connection that can be in flight. Further ones wait.
+        const AGENT_OPEN_REQUESTS_MAX: usize = 1024;
+        /// Further requests also wait once those without a reply have this size.
+        const AGENT_OPEN_REQUEST_BYTES_MAX: usize = MB;
+        /// The input of a connection that waits in the agent. A longer request closes the connection.
+        const AGENT_INPUT_BYTES_MAX: usize = 1024 * MB;
+        /// The agent passes a longer reply on in parts. A failure before the last part closes the connection.
+        const AGENT_WHOLE_REPLY_BYTES_MAX: usize = MB;
+        /// The requests of a new client that has closed its sending side wait only this long for a leader, because the
+        /// client may have given up on them.
+        const AGENT_HALF_CLOSED_MS: i64 = 500;
+        /// The agent switches to another node if its current node has not responded for this long and the other one
+        /// responds.
+        const AGENT_SILENCE_MS: i64 = 300;
+    }
+
+    "Following a Redis server" {
+        /// The time to connect to the source of `REPLICAOF`, and for each step of the TLS handshake.
+        const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+        /// The server reconnects if the source sends nothing for this long. Redis sends `PING` every 10 seconds.
+        const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
+        /// The pause after a connection to the source has failed.
+        const SOURCE_RETRY: Duration = Duration::from_secs(1);
+    }
+
+    "HTTP" {
+        /// The connections to `http-port`. One more closes the oldest, so that idle ones cannot keep a health check
+        /// out.
+        const HTTP_CONNECTIONS_MAX: usize = 32;
+        /// The head of a request, and its body. A longer one is refused. Both have room for the name of a lock.
+        const HTTP_REQUEST_BYTES_MAX: usize = 16 * NAME_BYTES_MAX;
+        /// The replies of the commands for one request. With more, the request fails, because as JSON they can take six
+        /// times as much.
+        const HTTP_REPLY_BYTES_MAX: u64 = 8 * MB as u64;
+        /// The commands for one request. The request fails after this time, for example during `CLIENT PAUSE`.
+        const HTTP_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+        /// A client must send the head of a request, and read a response, within this time. Otherwise its connection
+        /// closes, because there are only a few.
+        const HTTP_CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+        /// After this time, a connection closes as soon as it has no request under way.
+        const HTTP_CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
+    }
+
+    "Subcommands" {
+        /// The time in which a server must answer `holdfast lock` or `holdfast status`, which otherwise exits with 69.
+        /// It is longer than an election. An owner that is already in the queue waits longer by `--ttl`.
+        const CLI_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+        /// The timeout for `holdfast locks`, whose request makes the server read all keys, and for `unlock` and
+        /// `backup`.
+        const CLI_LIST_TIMEOUT: Duration = Duration::from_secs(15);
+        /// How long a subcommand waits for its other URLs, to check that all belong to one cluster.
+        const CLI_SURVEY_TIME: Duration = Duration::from_secs(2);
+        /// `holdfast backup` fails if the server is silent for this time, and `members add` if the new node is.
+        const CLI_STALL_TIMEOUT: Duration = Duration::from_secs(300);
+        /// `holdfast members add` tries to reach the new node for this time, which outlasts the usual DNS caches.
+        const CLI_NEW_NODE_TIMEOUT: Duration = Duration::from_secs(60);
+        /// A shorter `--ttl` gets an error, because the lease could end before the command has started.
+        const CLI_TTL_MIN: Duration = Duration::from_millis(100);
+        /// After the command has ended by itself, its other processes have this time to finish. Then they get SIGTERM.
+        const CLI_HELPER_TIME: Duration = Duration::from_secs(2);
+        /// If a process of the command still runs this long after SIGKILL, the lock is not released.
+        const CLI_KILL_TIMEOUT: Duration = Duration::from_secs(3);
+    }
+    "Settings, statistics and log" {
+        /// The addresses in `bind`, as in Redis. More get an error.
+        const BIND_ADDRESSES_MAX: usize = 16;
+        /// The nesting of `include` in config files. With more, the server does not start: a file may include itself.
+        const INCLUDE_DEPTH_MAX: usize = 16;
+        /// The invalid lines of config files that holdfast lists. A file with more is probably no config file.
+        const CONFIG_ERRORS_MAX: usize = 100;
+        /// A file with a secret, such as `requirepass-file`. With a larger one, the server does not start: it is
+        /// probably another file.
+        const SECRET_FILE_BYTES_MAX: usize = 16 * KB;
+        /// A lower `maxmemory-clients` counts as this, as in Redis, because no client could change it again.
+        const MAXMEMORY_CLIENTS_BYTES_MIN: u64 = 128 * KB as u64;
+        /// The arguments of an entry of `SLOWLOG`, as in Redis. The entry says how many it omits.
+        const SLOWLOG_ARGUMENTS_MAX: usize = 32;
+        /// A word of a request that is quoted in `SLOWLOG` or in an error, as in Redis. The rest is cut.
+        const QUOTED_WORD_BYTES_MAX: usize = 128;
+        /// The samples of one event in `LATENCY HISTORY`, as in Redis. The oldest is dropped.
+        const LATENCY_SAMPLES_MAX: usize = 160;
+        /// The error codes in `INFO errorstats`. Further ones are not listed, because scripts can return any code.
+        const ERROR_CODES_MAX: usize = 128;
+        /// The log lines that wait for a slow disk or reader. Further lines are omitted, so that clients do not wait.
+        /// The log says later how many are missing.
+        const LOG_QUEUE_BYTES_MAX: usize = 64 * KB;
+        /// The size of that queue for error messages, which is larger because they may explain a crash.
+        const LOG_ERROR_QUEUE_BYTES_MAX: usize = 16 * LOG_QUEUE_BYTES_MAX;
+    }
+}
+
+// Names: what is displayed is a part of what is kept, which is a part of what LOCK accepts.
+const _: () = assert!(SHOWN_NAME_BYTES_MAX <= NAME_BYTES_MAX && NAME_BYTES_MAX <= LOCK_ARGUMENT_BYTES_MAX);
+const _: () = assert!(STRING_LOCK_OWNER_BYTES_MAX <= NAME_BYTES_MAX, "LOCKS shows the whole owner of a string");
+const _: () = assert!(2 * 6 * NAME_BYTES_MAX < HTTP_REQUEST_BYTES_MAX, "a key and an owner fit, escaped for JSON");
+const _: () = assert!(SLOW_LOCK_SERIES_MAX <= SLOW_LOCKS_MAX, "the metric is a part of LOCKS SLOW");
+const _: () = assert!(REDISSON_TURN_MS < LOCK_PLACE_KEPT_MS, "a place outlasts a turn of Redisson");
+const _: () = assert!(SHARED_TOKEN_MAX < 1 << f64::MANTISSA_DIGITS, "Lua can count on from a shared token");
+const _: () = assert!(SHARED_TOKEN_MAX < RESTORED_TOKEN_MAX, "a backup keeps a shared token");
+
+const _: () = assert!(SHORT_TOKEN_BYTES <= TOKEN_BYTES_MAX && SMALL_WRITE_BYTES < ALLOWANCE_BYTES);
+const _: () = assert!(ENTRY_BYTES_MAX < u32::MAX as usize, "the journal can store the length of an entry");
+
+const _: () = assert!(LOGIN_ARGUMENTS_MAX * LOGIN_ARGUMENT_BYTES_MAX < LOGIN_INPUT_BYTES_MAX, "a valid request fits");
+const _: () = assert!(LOGIN_ARGUMENT_BYTES_MAX <= INLINE_REQUEST_BYTES_MAX, "a login lowers no limit");
+const _: () = assert!(SENTINEL_ARGUMENT_BYTES_MAX <= LOGIN_ARGUMENT_BYTES_MAX, "it also applies before the login");
+const _: () = assert!((LOGIN_COUNTED_BYTES as u64) < MAXMEMORY_CLIENTS_BYTES_MIN, "a client can always log in");
+
+// A message does not disconnect a client only because it has not read the replies that it may request.
+const _: () = assert!(((UNREAD_REPLY_BYTES_MAX + REPLY_BYTES_MAX) as u64) < UNREAD_MESSAGE_BYTES_MAX);
+const _: () =
+    assert!(SYNC_COMMAND_BYTES_MAX <= SYNC_UNREAD_BYTES_MAX, "one client of SYNC can get the largest command");
+const _: () = assert!(SCRIPT_BYTES_MAX < i32::MAX as usize, "Lua can count the lines");
+const _: () = assert!(STORED_SCRIPT_BYTES_MIN <= STORED_SCRIPT_BYTES_MAX);
+
+// The leader replies before the node that has passed the command on gives up. CLUSTER FORGET may begin with a transfer.
+const _: () = assert!(FAILOVER_TIMEOUT.as_millis() <= FAILOVER_TIMEOUT_MAX.as_millis());
+const _: () = assert!(2 * MEMBER_CHANGE_TIMEOUT.as_millis() < CLUSTER_OPERATION_TIMEOUT.as_millis());

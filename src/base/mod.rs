@@ -1,0 +1,11 @@
+//! Small building blocks that know nothing about keys or clients: limits, numbers, patterns, time, timers and the
+//! calls that differ between operating systems.
+
+pub mod event;
+pub mod glob;
+pub(crate) mod limits;
+pub mod number;
+pub(crate) mod platform;
+pub mod shrink;
+pub mod time;
+pub mod wheel;

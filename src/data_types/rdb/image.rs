@@ -1,0 +1,411 @@
+//! Images of a whole data set: the content of `dump.rdb`, which replicas also receive.
+
+use super::foreign::{Foreign, skip_key_metadata, skip_module_data, skip_value};
+use super::object::{push_value, read_value, value_type};
+use super::read::{Error, Reader};
+use super::write::{Strings, push_length, push_string};
+use super::{CHECKSUM, FUNCTION, Format};
+use crate::data_types::value::{EncodingLimits, Value};
+use std::io::{self, Read, Write};
+
+/// The first bytes of all parts of an image except keys.
+pub(super) const KEY_METADATA: u8 = 243;
+/// Only in Valkey.
+const SLOT_IMPORT: u8 = 243;
+const SLOT_SIZES: u8 = 244;
+const OLD_FUNCTION: u8 = 246;
+const MODULE_AUX: u8 = 247;
+const IDLE: u8 = 248;
+const FREQUENCY: u8 = 249;
+const AUX: u8 = 250;
+const RESIZE: u8 = 251;
+const EXPIRE_MS: u8 = 252;
+const EXPIRE_S: u8 = 253;
+const SELECT: u8 = 254;
+const END: u8 = 255;
+
+/// A part of an image.
+#[derive(Debug, PartialEq)]
+pub enum Item {
+    /// A key, which may be expired.
+    Key {
+        /// The index of its database.
+        db: usize,
+        /// Its name.
+        name: Vec<u8>,
+        /// Its value, never an empty collection.
+        value: Value,
+        /// Its deadline as Unix time.
+        expires_ms: Option<i64>,
+        /// Seconds since its last access, if the image has it.
+        idle_s: Option<u64>,
+    },
+    /// A library of functions: its code.
+    Function(Vec<u8>),
+    /// A note of holdfast. Other servers ignore it.
+    Note {
+        /// Its name.
+        name: Vec<u8>,
+        /// Its value.
+        value: Vec<u8>,
+    },
+}
+
+/// The names of all notes begin with this.
+const NOTE_PREFIX: &[u8] = b"holdfast-";
+
+/// An error in an image, and its approximate position.
+#[derive(Debug, thiserror::Error)]
+#[error("{error} (near byte {at})")]
+pub struct ImageError {
+    /// The number of bytes read before the error.
+    pub at: u64,
+    /// The error.
+    pub error: Error,
+}
+
+/// Optional features of the format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ImageOptions {
+    /// How strings are written.
+    pub strings: Strings,
+    /// Whether there is a checksum at the end; if not, it is 0.
+    pub has_checksum: bool,
+}
+
+impl Default for ImageOptions {
+    fn default() -> Self {
+        Self { strings: Strings::Compressed, has_checksum: true }
+    }
+}
+
+/// Writes an image key by key. The caller writes all keys of a database together.
+pub struct ImageWriter<W> {
+    out: W,
+    checksum: crc::Digest<'static, u64>,
+    db: Option<usize>,
+    scratch: Vec<u8>,
+    form: ImageOptions,
+    format: Format,
+}
+
+impl<W: Write> ImageWriter<W> {
+    /// Begins an image for Redis 7.0; `out` should be buffered. `version` is the version of the server.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn new(out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
+        Self::with_format(Format::REDIS_7_0, out, version, form)
+    }
+
+    pub(crate) fn with_format(format: Format, out: W, version: &str, form: ImageOptions) -> io::Result<Self> {
+        let mut image = Self { out, checksum: CHECKSUM.digest(), db: None, scratch: Vec::new(), form, format };
+        image.scratch.extend_from_slice(format.header().as_bytes());
+        image.scratch.push(AUX);
+        push_string(&mut image.scratch, b"redis-ver", form.strings);
+        push_string(&mut image.scratch, version.as_bytes(), form.strings);
+        image.flush_scratch()?;
+        Ok(image)
+    }
+
+    /// Adds a note for holdfast. Its name must begin with `holdfast-`.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn note(&mut self, name: &[u8], value: &[u8]) -> io::Result<()> {
+        debug_assert!(name.starts_with(NOTE_PREFIX), "the reader skips all other notes");
+        self.scratch.push(AUX);
+        push_string(&mut self.scratch, name, self.form.strings);
+        push_string(&mut self.scratch, value, self.form.strings);
+        self.flush_scratch()
+    }
+
+    /// Adds a library of functions. Libraries must come before the keys.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn library(&mut self, code: &[u8]) -> io::Result<()> {
+        self.scratch.push(FUNCTION);
+        push_string(&mut self.scratch, code, self.form.strings);
+        self.flush_scratch()
+    }
+
+    /// Adds a key, with its deadline as Unix time.
+    ///
+    /// # Errors
+    /// Those of `out`, and one if the value needs a later format than the image has.
+    pub fn key(&mut self, db: usize, name: &[u8], value: &Value, expires_ms: Option<i64>) -> io::Result<()> {
+        if Format::for_value(value) > self.format {
+            return Err(io::Error::other(format!("key '{}' needs a later version of RDB", name.escape_ascii())));
+        }
+        let out = &mut self.scratch;
+        if self.db.replace(db) != Some(db) {
+            out.push(SELECT);
+            push_length(out, db as u64);
+        }
+        if let Some(expires_ms) = expires_ms {
+            out.push(EXPIRE_MS);
+            out.extend_from_slice(&expires_ms.to_le_bytes());
+        }
+        out.push(value_type(value));
+        push_string(out, name, self.form.strings);
+        push_value(out, value, self.form.strings);
+        self.flush_scratch()
+    }
+
+    /// Ends the image.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn finish(mut self) -> io::Result<W> {
+        self.scratch.push(END);
+        self.flush_scratch()?;
+        let checksum = if self.form.has_checksum { self.checksum.finalize() } else { 0 };
+        self.out.write_all(&checksum.to_le_bytes())?;
+        Ok(self.out)
+    }
+
+    fn flush_scratch(&mut self) -> io::Result<()> {
+        if self.form.has_checksum {
+            self.checksum.update(&self.scratch);
+        }
+        self.out.write_all(&self.scratch)?;
+        self.scratch.clear();
+        Ok(())
+    }
+}
+
+/// Counts bytes and computes their checksum while reading.
+struct ChecksumReader<R> {
+    source: R,
+    checksum: crc::Digest<'static, u64>,
+    at: u64,
+}
+
+impl<R: Read> Read for ChecksumReader<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.source.read(into)?;
+        self.checksum.update(&into[..count]);
+        self.at += count as u64;
+        Ok(count)
+    }
+}
+
+/// Reads an image from `source`, which should be buffered, and calls `take` with each part. Stops after the last byte
+/// of the image. Skips empty collections, as Redis does, and what modules store outside of values.
+///
+/// # Errors
+/// [`ImageError`]. The parts passed to `take` before must be discarded, because the checksum comes last.
+pub fn read_image(source: impl Read, limits: &EncodingLimits, mut take: impl FnMut(Item)) -> Result<(), ImageError> {
+    read_any_image(source, limits, |item| match item {
+        Ok(item) => {
+            take(item);
+            Ok(())
+        }
+        Err(Foreign::Key { name, type_name }) => {
+            Err(with_key_name(Error::Foreign(format!("the type {type_name}")), &name))
+        }
+        Err(Foreign::ModuleData { .. }) => Ok(()),
+    })
+}
+
+/// Like [`read_image`], but `take` also gets the data that holdfast cannot store, and can end the reading.
+pub(crate) fn read_any_image(
+    source: impl Read,
+    limits: &EncodingLimits,
+    take: impl FnMut(Result<Item, Foreign>) -> Result<(), Error>,
+) -> Result<(), ImageError> {
+    let mut reader = Reader::new(ChecksumReader { source, checksum: CHECKSUM.digest(), at: 0 });
+    let read = read_items(&mut reader, limits, take);
+    let at = reader.into_inner().at;
+    read.map_err(|error| ImageError { at, error })
+}
+
+/// The attributes that precede a key.
+#[derive(Default)]
+struct KeyAttributes {
+    expires_ms: Option<i64>,
+    idle_s: Option<u64>,
+}
+
+fn read_items<R: Read>(
+    reader: &mut Reader<ChecksumReader<R>>,
+    limits: &EncodingLimits,
+    mut take: impl FnMut(Result<Item, Foreign>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let format = read_format(reader)?;
+    reader.format = format;
+    let (mut db, mut attributes) = (0, KeyAttributes::default());
+    loop {
+        match reader.byte()? {
+            END => return if format < Format::WITH_CHECKSUM { Ok(()) } else { check_checksum(reader) },
+            SELECT => db = usize::try_from(reader.length()?).map_err(|_| Error::Corrupt("unknown database"))?,
+            EXPIRE_MS => attributes.expires_ms = Some(i64::from_le_bytes(reader.array()?)),
+            EXPIRE_S => attributes.expires_ms = Some(i64::from(i32::from_le_bytes(reader.array()?)) * 1000),
+            IDLE => attributes.idle_s = Some(reader.length()?),
+            // The access frequency, which holdfast does not use.
+            FREQUENCY => drop(reader.byte()?),
+            // The number of keys, and of keys with a deadline.
+            RESIZE => drop((reader.length()?, reader.length()?)),
+            AUX => {
+                let (name, value) = (reader.string()?, reader.string()?);
+                if name.starts_with(NOTE_PREFIX) {
+                    take(Ok(Item::Note { name, value }))?;
+                }
+            }
+            FUNCTION => take(Ok(Item::Function(reader.string()?)))?,
+            OLD_FUNCTION => return Err(Error::Foreign("a function of a release candidate of Redis 7.0".to_owned())),
+            // A slot of a cluster, and the same two numbers for it.
+            SLOT_SIZES => drop((reader.length()?, reader.length()?, reader.length()?)),
+            // The image has only some keys of the slots that another node was handing over.
+            SLOT_IMPORT if format.is_valkey() => {
+                return Err(Error::Foreign("an unfinished migration of slots".to_owned()));
+            }
+            KEY_METADATA => {
+                skip_key_metadata(reader)?;
+                take(Err(Foreign::ModuleData { module: "metadata of keys".to_owned() }))?;
+            }
+            MODULE_AUX => take(Err(Foreign::ModuleData { module: skip_module_data(reader)? }))?,
+            kind => {
+                let name = reader.string()?;
+                let KeyAttributes { expires_ms, idle_s } = std::mem::take(&mut attributes);
+                if let Some(type_name) = skip_value(kind, reader).map_err(|error| with_key_name(error, &name))? {
+                    take(Err(Foreign::Key { name, type_name }))?;
+                    continue;
+                }
+                let value = read_value(kind, reader, limits).map_err(|error| with_key_name(error, &name))?;
+                if value.can_be_stored() {
+                    take(Ok(Item::Key { db, name, value, expires_ms, idle_s }))?;
+                }
+            }
+        }
+    }
+}
+
+fn read_format<R: Read>(reader: &mut Reader<R>) -> Result<Format, Error> {
+    let format = Format::of_header(&reader.array()?).ok_or(Error::Corrupt("not an RDB image"))?;
+    if format.is_readable() { Ok(format) } else { Err(Error::Foreign(format!("version {} of RDB", format.0))) }
+}
+
+fn check_checksum<R: Read>(reader: &mut Reader<ChecksumReader<R>>) -> Result<(), Error> {
+    let checksum = reader.source().checksum.clone().finalize();
+    let written = u64::from_le_bytes(reader.array()?);
+    // 0 means that there is no checksum.
+    if written == 0 || written == checksum { Ok(()) } else { Err(Error::Corrupt("wrong checksum")) }
+}
+
+fn with_key_name(error: Error, name: &[u8]) -> Error {
+    match error {
+        Error::Foreign(what) => Error::Foreign(format!("{what} (key '{}')", name.escape_ascii())),
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_types::value::StringValue;
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+
+    fn read(bytes: &[u8]) -> Result<Vec<Item>, ImageError> {
+        let mut items = Vec::new();
+        read_image(bytes, &EncodingLimits::default(), |item| items.push(item))?;
+        Ok(items)
+    }
+
+    fn key(db: usize, name: &str, text: &str, expires_ms: Option<i64>) -> Item {
+        let value = Value::String(StringValue::new(text.as_bytes()));
+        Item::Key { db, name: name.into(), value, expires_ms, idle_s: None }
+    }
+
+    fn written() -> Vec<u8> {
+        let mut image = ImageWriter::new(Vec::new(), "7.0.15", ImageOptions::default()).expect("memory");
+        for item in [key(0, "a", "1", None), key(3, "b", "text", Some(-5)), key(3, "c", "", Some(1 << 50))] {
+            let Item::Key { db, name, value, expires_ms, .. } = item else { unreachable!("all are keys") };
+            image.key(db, &name, &value, expires_ms).expect("memory");
+        }
+        image.finish().expect("memory")
+    }
+
+    #[test]
+    fn image_round_trips() {
+        let mut image = written();
+        let expected = [key(0, "a", "1", None), key(3, "b", "text", Some(-5)), key(3, "c", "", Some(1 << 50))];
+        assert_eq!(read(&image).expect("what we wrote"), expected);
+        // The reader does not consume bytes after the image.
+        let length = image.len();
+        image.extend_from_slice(b"*1\r\n");
+        let mut rest = &image[..];
+        read_image(&mut rest, &EncodingLimits::default(), drop).expect("the same image");
+        assert_eq!(rest, &image[length..]);
+    }
+
+    #[test]
+    fn an_image_may_be_plain_and_without_a_checksum() {
+        let long = "again and ".repeat(50);
+        let image = |form| {
+            let mut image = ImageWriter::new(Vec::new(), "7.0.15", form).expect("memory");
+            image.key(0, b"k", &Value::String(StringValue::new(long.as_bytes())), None).expect("memory");
+            image.finish().expect("memory")
+        };
+        let (plain, packed) =
+            (image(ImageOptions { strings: Strings::Plain, has_checksum: false }), image(ImageOptions::default()));
+        assert!(plain.len() > long.len() && packed.len() < long.len() / 2);
+        assert!(plain.ends_with(&[END, 0, 0, 0, 0, 0, 0, 0, 0]) && !packed.ends_with(&[0; 8]));
+        assert_eq!(read(&plain).expect("sound"), read(&packed).expect("sound"));
+    }
+
+    #[test]
+    fn all_parts_of_an_image_are_read() {
+        let image = b"REDIS0011\xfa\x01x\x01y\xfe\x01\xfb\x02\x01\xf5\x0alibrary fn\
+            \xfd\x10\x00\x00\x00\xf9\x07\x00\x01k\x01v\xf8\x40\x64\x00\x01i\x01v\x02\x01e\x00\xff\0\0\0\0\0\0\0\0";
+        let idle = Item::Key {
+            db: 1,
+            name: b"i".to_vec(),
+            value: Value::String(StringValue::new(b"v")),
+            expires_ms: None,
+            idle_s: Some(100),
+        };
+        let expected = [Item::Function(b"library fn".to_vec()), key(1, "k", "v", Some(16_000)), idle];
+        assert_eq!(read(image).expect("an image"), expected);
+    }
+
+    #[test]
+    fn slots_and_data_of_modules_are_skipped() {
+        let aux = b"\xf7\x81\xbd\xe7\x2d\xa2\xbb\x1e\xb4\x00\x02\x02\x03abcd\x04abcdefgh\x00";
+        let (slot, metadata) = (b"\xf4\x41\x00\x01\x00", b"\xf3\x01abcd\x05\x01x\x00");
+        let end = b"\x00\x01k\x01v\xff\0\0\0\0\0\0\0\0";
+        for parts in [&[&b"REDIS0014"[..], aux, slot, metadata, end][..], &[b"VALKEY080", aux, slot, end]] {
+            assert_eq!(read(&parts.concat()).expect("an image"), [key(0, "k", "v", None)]);
+        }
+    }
+
+    #[test]
+    fn invalid_images_are_refused_with_a_reason() {
+        let cases: [(&[u8], &str); 8] = [
+            (b"REDIS0015\xff", "version 15 of RDB is not supported (near byte 9)"),
+            (b"VALKEY081\xff", "version 81 of RDB is not supported (near byte 9)"),
+            (b"VALKEY080\xf3", "an unfinished migration of slots is not supported (near byte 10)"),
+            (b"*1\r\n$4\r\nPING\r\n", "not an RDB image (near byte 9)"),
+            (b"REDIS0014\x1c\x01k\0\0", "the type array (key 'k') is not supported (near byte 14)"),
+            (b"REDIS0010\x13\x01k\x01", "cut short (near byte 13)"),
+            (b"REDIS0010\xffabcdefgh", "wrong checksum (near byte 18)"),
+            (b"REDIS0010\xff", "cut short (near byte 10)"),
+        ];
+        for (bytes, text) in cases {
+            assert_eq!(read(bytes).expect_err("no image").to_string(), text);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn truncated_or_changed_image_is_refused(place in any::<Index>(), bit in 0u8..8) {
+            let mut image = written();
+            let place = place.index(image.len());
+            prop_assert!(read(&image[..place]).is_err());
+            image[place] ^= 1 << bit;
+            prop_assert!(read(&image).is_err());
+        }
+    }
+}

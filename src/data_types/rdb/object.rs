@@ -1,0 +1,344 @@
+//! Values: a byte for type and encoding, followed by the data. Written as Redis 7.0 does for the result of
+//! [`Value::encoding`]; read in all encodings of Redis and Valkey.
+
+use super::expiring_hash;
+use super::foreign::skip_value;
+use super::listpack::{self, Listpack};
+use super::read::{Error, Reader};
+use super::stream::{StreamFormat, push_stream, read_stream};
+use super::write::{Strings, push_length, push_string};
+use super::ziplist::{self, Zipmap};
+use crate::base::number::{format_double, parse_double};
+use crate::data_types::value::{
+    EncodingLimits, Hash, Inserted, IntBuffer, List, Scalar, Set, SortedSet, StringValue, Value,
+};
+use std::io::Read;
+
+const STRING: u8 = 0;
+const LIST: u8 = 1;
+const SET: u8 = 2;
+const SORTED_SET_TEXT: u8 = 3;
+const HASH: u8 = 4;
+const SORTED_SET: u8 = 5;
+const HASH_ZIPMAP: u8 = 9;
+const LIST_ZIPLIST: u8 = 10;
+const SET_INTSET: u8 = 11;
+const SORTED_SET_ZIPLIST: u8 = 12;
+const HASH_ZIPLIST: u8 = 13;
+const QUICKLIST: u8 = 14;
+const HASH_LISTPACK: u8 = 16;
+const SORTED_SET_LISTPACK: u8 = 17;
+const QUICKLIST2: u8 = 18;
+const SET_LISTPACK: u8 = 20;
+
+/// The types of quicklist nodes.
+const PLAIN: u64 = 1;
+const PACKED: u64 = 2;
+/// The maximum bytes in one node of a list (`list-max-listpack-size -2`).
+const NODE: usize = 8 << 10;
+/// Redis stores larger data in no listpack.
+const LISTPACK_MAX: usize = 1 << 30;
+
+/// Whether a type byte stands for a string, a list, a set, a sorted set, or a hash without deadlines. All versions of
+/// holdfast read these.
+pub(crate) fn is_basic_type(kind: u8) -> bool {
+    matches!(kind, STRING..=QUICKLIST | HASH_LISTPACK..=QUICKLIST2 | SET_LISTPACK)
+}
+
+/// The type byte of a value. In the payload of DUMP the value follows immediately, in an image after the key.
+pub fn value_type(value: &Value) -> u8 {
+    let compact = fits_listpack(value);
+    match value {
+        Value::String(_) => STRING,
+        Value::List(_) => QUICKLIST2,
+        Value::Set(_) if value.encoding() == "intset" => SET_INTSET,
+        Value::Set(_) => SET,
+        Value::Hash(hash) if hash.has_deadlines() => expiring_hash::TABLE,
+        Value::Hash(_) if compact => HASH_LISTPACK,
+        Value::Hash(_) => HASH,
+        Value::SortedSet(_) if compact => SORTED_SET_LISTPACK,
+        Value::SortedSet(_) => SORTED_SET,
+        Value::Stream(_) => StreamFormat::Redis7 as u8,
+    }
+}
+
+/// Appends the data that follow the type byte of [`value_type`].
+pub fn push_value(out: &mut Vec<u8>, value: &Value, strings: Strings) {
+    let compact = fits_listpack(value);
+    match value {
+        Value::String(string) => push_scalar(out, string.scalar(), strings),
+        Value::List(list) => push_list(out, list, strings),
+        Value::Stream(stream) => push_stream(out, stream, strings),
+        Value::Set(set) if value.encoding() == "intset" => push_string(out, &intset(set), strings),
+        Value::Set(set) => {
+            push_length(out, set.len() as u64);
+            set.iter().for_each(|member| push_scalar(out, member, strings));
+        }
+        Value::Hash(hash) if hash.has_deadlines() => expiring_hash::push_hash(out, hash, strings),
+        Value::Hash(hash) if compact => {
+            let mut listpack = Listpack::new();
+            for (field, value) in hash.iter() {
+                listpack.push(Scalar::Bytes(field));
+                listpack.push(value);
+            }
+            push_string(out, &listpack.finish(), strings);
+        }
+        Value::Hash(hash) => {
+            push_length(out, hash.len() as u64);
+            for (field, value) in hash.iter() {
+                push_string(out, field, strings);
+                push_scalar(out, value, strings);
+            }
+        }
+        Value::SortedSet(set) if compact => {
+            let mut listpack = Listpack::new();
+            for (member, score) in set.iter() {
+                listpack.push(Scalar::Bytes(member));
+                listpack.push(Scalar::Bytes(&format_double(score)));
+            }
+            push_string(out, &listpack.finish(), strings);
+        }
+        Value::SortedSet(set) => {
+            push_length(out, set.len() as u64);
+            // The highest score comes first, as in Redis: then loading a skiplist inserts at its head.
+            for (member, score) in set.iter().rev() {
+                push_string(out, member, strings);
+                out.extend_from_slice(&score.to_le_bytes());
+            }
+        }
+    }
+}
+
+/// Whether a hash or sorted set is written as a listpack. This follows from its encoding, unless the configured limits
+/// are unreasonably high.
+fn fits_listpack(value: &Value) -> bool {
+    value.encoding() == "listpack" && value.memory_usage() < LISTPACK_MAX
+}
+
+fn push_scalar(out: &mut Vec<u8>, scalar: Scalar<'_>, strings: Strings) {
+    push_string(out, scalar.bytes(&mut IntBuffer::new()), strings);
+}
+
+fn push_list(out: &mut Vec<u8>, list: &List, strings: Strings) {
+    let mut nodes = 0;
+    let mut body = Vec::new();
+    let mut push_node = |kind: u64, node: &[u8]| {
+        nodes += 1;
+        push_length(&mut body, kind);
+        push_string(&mut body, node, strings);
+    };
+    let mut open = Listpack::new();
+    for element in list.iter() {
+        let length = element.len();
+        if !open.is_empty() && open.size_with(length) > NODE {
+            push_node(PACKED, &std::mem::replace(&mut open, Listpack::new()).finish());
+        }
+        if length >= LISTPACK_MAX {
+            push_node(PLAIN, element.bytes(&mut IntBuffer::new()));
+        } else {
+            open.push(element);
+        }
+    }
+    if !open.is_empty() {
+        push_node(PACKED, &open.finish());
+    }
+    push_length(out, nodes);
+    out.extend_from_slice(&body);
+}
+
+/// The size of an integer and the number of integers, each in 32 bits, followed by the integers in ascending order.
+fn intset(set: &Set) -> Vec<u8> {
+    let ints = || set.iter().filter_map(Scalar::as_int);
+    let width = match (ints().min(), ints().max()) {
+        (Some(min), Some(max)) if i32::try_from(min).is_err() || i32::try_from(max).is_err() => 8,
+        (Some(min), Some(max)) if i16::try_from(min).is_err() || i16::try_from(max).is_err() => 4,
+        _ => 2,
+    };
+    let mut out = Vec::with_capacity(8 + width * set.len());
+    out.extend_from_slice(&(width as u32).to_le_bytes());
+    out.extend_from_slice(&(set.len() as u32).to_le_bytes());
+    ints().for_each(|int| out.extend_from_slice(&int.to_le_bytes()[..width]));
+    out
+}
+
+/// Reads the data that follow the type byte `kind`. A collection may be empty; the caller decides whether that is
+/// valid.
+///
+/// # Errors
+/// [`Error`]
+pub fn read_value<R: Read>(kind: u8, from: &mut Reader<R>, limits: &EncodingLimits) -> Result<Value, Error> {
+    if let Some(format) = StreamFormat::of(kind) {
+        return read_stream(format, from).map(Value::Stream);
+    }
+    match kind {
+        STRING => Ok(Value::String(StringValue::new(&from.string()?))),
+        LIST => read_elements(from, List::new(), |list, from| push_back(list, Scalar::Bytes(&from.string()?)))
+            .map(Value::List),
+        SET => read_elements(from, Set::new(), |set, from| add(set, Scalar::Bytes(&from.string()?), limits))
+            .map(Value::Set),
+        HASH => read_elements(from, Hash::new(), |hash, from| {
+            let (field, value) = (from.string()?, from.string()?);
+            put(hash, Scalar::Bytes(&field), Scalar::Bytes(&value), limits)
+        })
+        .map(Value::Hash),
+        SORTED_SET | SORTED_SET_TEXT => read_elements(from, SortedSet::new(), |set, from| {
+            let member = from.string()?;
+            let score = if kind == SORTED_SET { f64::from_le_bytes(from.array()?) } else { read_score_text(from)? };
+            add_scored(set, Scalar::Bytes(&member), score, limits)
+        })
+        .map(Value::SortedSet),
+        QUICKLIST | QUICKLIST2 => quicklist(from, kind == QUICKLIST2).map(Value::List),
+        LIST_ZIPLIST => {
+            let mut list = List::new();
+            push_all(&mut list, ziplist::Elements::new(&from.string()?)?, from)?;
+            Ok(Value::List(list))
+        }
+        SET_INTSET => read_intset(&from.string()?, limits).map(Value::Set),
+        SET_LISTPACK => {
+            let mut set = Set::new();
+            for member in listpack::Elements::new(&from.string()?)? {
+                add(&mut set, member?, limits)?;
+            }
+            Ok(Value::Set(set))
+        }
+        HASH_ZIPMAP => read_hash(Zipmap::new(&from.string()?)?, limits),
+        HASH_ZIPLIST => read_hash(ziplist::Elements::new(&from.string()?)?, limits),
+        HASH_LISTPACK => read_hash(listpack::Elements::new(&from.string()?)?, limits),
+        SORTED_SET_ZIPLIST => read_sorted_set(ziplist::Elements::new(&from.string()?)?, limits),
+        SORTED_SET_LISTPACK => read_sorted_set(listpack::Elements::new(&from.string()?)?, limits),
+        _ if expiring_hash::TYPES.contains(&kind) => expiring_hash::read_hash(kind, from, limits).map(Value::Hash),
+        _ => match skip_value(kind, from)? {
+            Some(type_name) => Err(Error::Foreign(format!("the type {type_name}"))),
+            None => Err(Error::Corrupt("unknown value type")),
+        },
+    }
+}
+
+/// Reads a length and then this number of elements.
+fn read_elements<R: Read, T>(
+    from: &mut Reader<R>,
+    mut value: T,
+    read_one: impl Fn(&mut T, &mut Reader<R>) -> Result<(), Error>,
+) -> Result<T, Error> {
+    for _ in 0..from.length()? {
+        read_one(&mut value, from)?;
+    }
+    Ok(value)
+}
+
+fn quicklist<R: Read>(from: &mut Reader<R>, kinds: bool) -> Result<List, Error> {
+    read_elements(from, List::new(), |list, from| {
+        if !kinds {
+            return push_all(list, ziplist::Elements::new(&from.string()?)?, from);
+        }
+        match from.length()? {
+            PLAIN => push_back(list, Scalar::Bytes(&from.string()?)),
+            PACKED => push_all(list, listpack::Elements::new(&from.string()?)?, from),
+            _ => Err(Error::Corrupt("unknown type of list node")),
+        }
+    })
+}
+
+fn push_all<'a>(
+    list: &mut List,
+    mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>,
+    from: &mut Reader<impl Read>,
+) -> Result<(), Error> {
+    elements.try_for_each(|element| {
+        from.count_memory(List::ELEMENT_BYTES as u64)?;
+        push_back(list, element?)
+    })
+}
+
+fn push_back(list: &mut List, element: Scalar<'_>) -> Result<(), Error> {
+    list.push_back(element.bytes(&mut IntBuffer::new()));
+    Ok(())
+}
+
+fn add(set: &mut Set, member: Scalar<'_>, limits: &EncodingLimits) -> Result<(), Error> {
+    let new = set.insert(member.bytes(&mut IntBuffer::new()), limits);
+    if new { Ok(()) } else { Err(Error::Corrupt("duplicate member in a set")) }
+}
+
+fn put(hash: &mut Hash, field: Scalar<'_>, value: Scalar<'_>, limits: &EncodingLimits) -> Result<(), Error> {
+    let new = hash.insert(field.bytes(&mut IntBuffer::new()), value.bytes(&mut IntBuffer::new()), limits);
+    if new { Ok(()) } else { Err(Error::Corrupt("duplicate field in a hash")) }
+}
+
+fn add_scored(set: &mut SortedSet, member: Scalar<'_>, score: f64, limits: &EncodingLimits) -> Result<(), Error> {
+    if score.is_nan() {
+        return Err(Error::Corrupt("a score is not a number"));
+    }
+    match set.insert(member.bytes(&mut IntBuffer::new()), score, limits) {
+        Inserted::Added => Ok(()),
+        Inserted::Updated | Inserted::Unchanged => Err(Error::Corrupt("duplicate member in a sorted set")),
+    }
+}
+
+fn read_hash<'a>(
+    mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>,
+    limits: &EncodingLimits,
+) -> Result<Value, Error> {
+    let mut hash = Hash::new();
+    while let Some((field, value)) = pair(&mut elements)? {
+        put(&mut hash, field, value, limits)?;
+    }
+    Ok(Value::Hash(hash))
+}
+
+fn read_sorted_set<'a>(
+    mut elements: impl Iterator<Item = Result<Scalar<'a>, Error>>,
+    limits: &EncodingLimits,
+) -> Result<Value, Error> {
+    let mut set = SortedSet::new();
+    while let Some((member, score)) = pair(&mut elements)? {
+        let score = match score {
+            Scalar::Int(int) => int as f64,
+            Scalar::Bytes(text) => parse_double(text).ok_or(Error::Corrupt("a score is not a number"))?,
+        };
+        add_scored(&mut set, member, score, limits)?;
+    }
+    Ok(Value::SortedSet(set))
+}
+
+fn pair<'a>(
+    elements: &mut impl Iterator<Item = Result<Scalar<'a>, Error>>,
+) -> Result<Option<(Scalar<'a>, Scalar<'a>)>, Error> {
+    let Some(first) = elements.next().transpose()? else { return Ok(None) };
+    let second = elements.next().ok_or(Error::Corrupt("odd number of elements in a list of pairs"))?;
+    Ok(Some((first, second?)))
+}
+
+fn read_intset(bytes: &[u8], limits: &EncodingLimits) -> Result<Set, Error> {
+    let mut rest = Reader::new(bytes);
+    let (width, count) = (u32::from_le_bytes(rest.array()?), u32::from_le_bytes(rest.array()?));
+    if !matches!(width, 2 | 4 | 8) || rest.remaining() as u64 != u64::from(width) * u64::from(count) {
+        return Err(Error::Corrupt("wrong size of an intset"));
+    }
+    let mut set = Set::new();
+    for _ in 0..count {
+        let int = match width {
+            2 => i16::from_le_bytes(rest.array()?).into(),
+            4 => i32::from_le_bytes(rest.array()?).into(),
+            _ => i64::from_le_bytes(rest.array()?),
+        };
+        add(&mut set, Scalar::Int(int), limits)?;
+    }
+    Ok(set)
+}
+
+/// A score in the format up to version 7: a byte with the length of a text, or a byte for a special value.
+fn read_score_text<R: Read>(from: &mut Reader<R>) -> Result<f64, Error> {
+    match from.byte()? {
+        255 => Ok(f64::NEG_INFINITY),
+        254 => Ok(f64::INFINITY),
+        253 => Ok(f64::NAN),
+        length => {
+            let text = from.bytes(length.into())?;
+            parse_double(&text).ok_or(Error::Corrupt("a score is not a number"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,72 @@
+//! How a command declares its [`Cost`], which the [quota](crate::database::quota) needs near a limit.
+//!
+//! Without a declaration, a command with [`Flags::DENYOOM`](super::Flags::DENYOOM) counts as adding any amount of data,
+//! and other writes as adding none. If that is wrong, or if locks are renewed with the command, write a function next
+//! to the command, and add `COMMAND.costs(function)` to the `COSTS` slice of its file. `testing/replay.rs` checks that
+//! a request adds no data if its cost says so.
+//!
+//! The declaration is no field of [`Spec`], because a new field would break code that builds this public struct.
+
+use super::{Command, Group, Spec};
+use crate::database::keyspace::DbHandle;
+use crate::protocol::request::Argv;
+
+pub(crate) use crate::database::quota::{Added, Cost, Purpose};
+
+/// The input of a cost function.
+pub(crate) struct CostContext<'a> {
+    /// The database of the request. The function must change nothing, and delete no expired key: it must call
+    /// [`DbHandle::peek`] before any other method.
+    pub(crate) keys: DbHandle<'a>,
+    /// The request, name first. Only its arity has been checked.
+    pub(crate) args: Argv<'a>,
+    /// `KEYS` of the script that calls the command; `None` without a script.
+    pub(crate) script_keys: Option<Argv<'a>>,
+    /// Whether the script or transaction has changed data before this request.
+    pub(crate) has_changed_data: bool,
+}
+
+impl CostContext<'_> {
+    /// Whether the key at this position of the request exists.
+    pub(crate) fn exists(&self, at: usize) -> bool {
+        self.keys.peek(self.args[at]).is_some()
+    }
+
+    /// Whether the key at this position of the request exists, and has no deadline.
+    pub(crate) fn is_persistent(&mut self, at: usize) -> bool {
+        self.exists(at) && self.keys.deadline(self.args[at]) == Some(None)
+    }
+}
+
+/// Finds the cost of a request. It runs only near a limit, and may take as long as the command.
+pub(crate) type CostFunction = fn(&mut CostContext<'_>) -> Cost;
+
+/// A command with its cost function.
+pub(crate) struct DeclaredCost {
+    name: &'static str,
+    /// Tells a subcommand from a command with the same name.
+    group: Group,
+    function: CostFunction,
+}
+
+impl<F> Command<F> {
+    /// Declares the cost of this command, for a `COSTS` slice.
+    pub(crate) const fn costs(&self, function: CostFunction) -> DeclaredCost {
+        DeclaredCost { name: self.spec.name, group: self.spec.group, function }
+    }
+}
+
+/// The cost of a request for the command `spec`. `server_costs` are the declarations outside of this module.
+pub(crate) fn cost_of(spec: &Spec, server_costs: &[&[DeclaredCost]], cx: &mut CostContext<'_>) -> Cost {
+    let mut declared = super::COSTS.iter().copied().flatten().chain(server_costs).copied().flatten();
+    if let Some(found) = declared.find(|found| found.group == spec.group && found.name == spec.name) {
+        return (found.function)(cx);
+    }
+    let cost = if spec.may_grow(cx.args) { Cost::GROWTH } else { Cost::RELEASE };
+    if spec.logs_data { cost.logging(0) } else { cost }
+}
+
+/// The cost of a command that adds data, but does nothing if its first key is missing.
+pub(super) fn growth_if_key_exists(cx: &mut CostContext<'_>) -> Cost {
+    Cost::GROWTH.adding_if(cx.exists(1), Added::Unknown)
+}

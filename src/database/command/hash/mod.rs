@@ -1,0 +1,86 @@
+//! Hash commands: `write` changes fields, `read` returns them, `pick` has HSCAN and HRANDFIELD. `expiry`
+//! and `combined` have the commands for fields with deadlines.
+
+mod combined;
+mod expiry;
+mod field_args;
+mod field_change;
+mod pick;
+mod read;
+pub(super) mod stored_deadlines;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub(super) use field_change::DEADLINE_BYTES;
+
+use super::{Access, DataCommand, KeySpec};
+use crate::base::event::EventClasses;
+use crate::database::command::cost::DeclaredCost;
+use crate::database::keyspace::Event;
+
+pub(super) const COMMANDS: &[DataCommand] = &[
+    write::HSET,
+    write::HMSET,
+    write::HSETNX,
+    write::HDEL,
+    write::HINCRBY,
+    write::HINCRBYFLOAT,
+    read::HGET,
+    read::HMGET,
+    read::HGETALL,
+    read::HKEYS,
+    read::HVALS,
+    read::HLEN,
+    read::HSTRLEN,
+    read::HEXISTS,
+    pick::HSCAN,
+    pick::HRANDFIELD,
+    expiry::HEXPIRE,
+    expiry::HPEXPIRE,
+    expiry::HEXPIREAT,
+    expiry::HPEXPIREAT,
+    expiry::HTTL,
+    expiry::HPTTL,
+    expiry::HEXPIRETIME,
+    expiry::HPEXPIRETIME,
+    expiry::HPERSIST,
+    combined::HGETEX,
+    combined::HSETEX,
+    combined::HGETDEL,
+];
+
+pub(super) const COSTS: &[&[DeclaredCost]] = &[write::COSTS, expiry::COSTS, combined::COSTS];
+
+/// The hash is the first argument of every command here.
+const fn key(access: Access) -> [KeySpec; 1] {
+    [KeySpec::one(1, access)]
+}
+
+const fn event(name: &'static str) -> Event {
+    Event::new(EventClasses::HASH, name)
+}
+
+/// Requests for random tests of this group.
+#[cfg(test)]
+pub(crate) const TEMPLATES: &[&str] = &[
+    "HSET {key} {field} {value}",
+    "HSET {key} {field} {value} {field} {value}",
+    "HMSET {key} {field} {int}",
+    "HSETNX {key} {field} {value}",
+    "HDEL {key} {field}",
+    "HDEL {key} {field} {field}",
+    "HINCRBY {key} {field} {int}",
+    "HINCRBYFLOAT {key} {field} {float}",
+    "HGET {key} {field}",
+    "HMGET {key} {field} {field}",
+    "HGETALL {key}",
+    "HKEYS {key}",
+    "HVALS {key}",
+    "HLEN {key}",
+    "HSTRLEN {key} {field}",
+    "HEXISTS {key} {field}",
+    "HSCAN {key} 0 COUNT {count}",
+    "HRANDFIELD {key}",
+    "HRANDFIELD {key} {count} WITHVALUES",
+];

@@ -1,0 +1,32 @@
+//! The effect with which a snapshot stores the deadlines of fields: `FIELD-DEADLINES key field time ..`. With one
+//! HPEXPIREAT for each deadline, a snapshot would repeat the key for each field.
+
+use crate::base::number::parse_int;
+use crate::data_types::value::{FieldDeadline, Hash};
+use crate::database::keyspace::DbHandle;
+
+pub(in crate::database::command) const EFFECT: &[u8] = b"FIELD-DEADLINES";
+
+/// Precedes a Unix time. Other times are server time.
+const UNIX: &[u8] = b"@";
+
+/// Each field that has a deadline, with its time.
+pub(in crate::database::command) fn words(hash: &Hash) -> impl Iterator<Item = [Vec<u8>; 2]> {
+    hash.deadlines().map(|(field, deadline)| {
+        [
+            field.to_vec(),
+            [if deadline.is_unix() { UNIX } else { b"" }, deadline.at_ms().to_string().as_bytes()].concat(),
+        ]
+    })
+}
+
+/// Applies the effect with these words after the key; `None` if they are invalid.
+pub(in crate::database::command) fn apply(mut keys: DbHandle<'_>, key: &[u8], words: &[&[u8]]) -> Option<()> {
+    let (hash, (pairs, [])) = (keys.write_as::<Hash>(key).ok()??, words.as_chunks()) else { return None };
+    let outcome = pairs.iter().try_for_each(|[field, time]| {
+        let unix = time.strip_prefix(UNIX);
+        hash.set_deadline(field, FieldDeadline::new(parse_int(unix.unwrap_or(time))?, unix.is_some())).then_some(())
+    });
+    keys.field_deadlines_set(key);
+    outcome
+}

@@ -1,0 +1,179 @@
+//! Stores [shared holds](crate::lock::shared), and keeps the hash of a lock and its hold keys in agreement.
+//!
+//! Invariant: the hash does not expire before a hold of LOCK. Its deadline is at least that of each such hold, and each
+//! session that keeps a hold keeps the hash, too. The deadline may be later: the end of the last hold deletes the hash.
+
+use super::{FIELDS_SET, Terms, add_to_session, delete, set_deadline, set_lease};
+use crate::base::event::EventClasses;
+use crate::base::limits::LOCK_OWNERS_MAX;
+use crate::base::time::{Deadline, Millis};
+use crate::data_types::value::{EncodingLimits, Hash, StringValue, Value};
+use crate::database::command::CommandError;
+use crate::database::keyspace::{BrokenHold, DbHandle, Event, HoldPart, NewDeadline, Token};
+use crate::lock::request::{Action, Occupancy};
+use crate::lock::shared::{Reader, SHARED_MODE, as_shared, hold_key, nth_hold_key, owners};
+use crate::lock::{LockKind, kind_of};
+
+/// What has the name of a hold key.
+#[derive(PartialEq, Eq)]
+enum HoldKey {
+    Missing,
+    /// A string with a deadline that names the lock.
+    Ours,
+    Foreign,
+}
+
+fn find_hold_key(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> HoldKey {
+    let name = hold_key(key, owner);
+    let Some(value) = keys.peek(&name) else { return HoldKey::Missing };
+    let is_ours = Reader::ours(&name, value).is_some_and(|reader| reader.key == key);
+    if is_ours && keys.state.deadline_of(keys.db, &name).is_some() { HoldKey::Ours } else { HoldKey::Foreign }
+}
+
+/// The holds of a lock that exists, and that `owner` has not taken exclusively with LOCK.
+pub(super) fn occupancy(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> Occupancy {
+    // The deadline of a field could end a hold before its lease.
+    let shared = keys.peek(key).and_then(as_shared).filter(|hash| !hash.has_deadlines());
+    let Some(hash) = shared else { return Occupancy::Exclusive };
+    let has_field = hash.contains(owner);
+    if has_field && find_hold_key(keys, key, owner) == HoldKey::Ours {
+        Occupancy::Own { is_shared: true }
+    } else if matches!(kind_of(hash), Some(LockKind::Read | LockKind::Shared)) {
+        Occupancy::Shared(hash.len() - 1 - usize::from(has_field))
+    } else {
+        Occupancy::Exclusive
+    }
+}
+
+/// Checks that `owner` can have a hold key for the lock `key`.
+///
+/// # Errors
+/// Another key has that name.
+pub(crate) fn check_hold_key(keys: &DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<(), CommandError> {
+    const FOREIGN: &str = "ERR another key has the name that this shared hold needs; use another owner";
+    if find_hold_key(keys, key, owner) == HoldKey::Foreign { Err(CommandError::Text(FOREIGN)) } else { Ok(()) }
+}
+
+pub(super) fn store(
+    keys: &mut DbHandle<'_>,
+    key: &[u8],
+    action: Action,
+    terms: &Terms<'_>,
+    limits: &EncodingLimits,
+) -> u64 {
+    let (name, [mode, read]) = (hold_key(key, terms.owner), SHARED_MODE);
+    if action == Action::Take {
+        // A hold key without a field may be left from a backup. The new hold must not get its token.
+        delete(keys, &name);
+        repair_holds(keys);
+        let hash = keys.write_or_create::<Hash>(key).expect("the hold fits the lock");
+        // The keyspace counts only the first hold, which creates the lock.
+        let joins = !hash.insert(mode, read, limits);
+        hash.insert(terms.owner, b"1", limits);
+        if joins {
+            keys.recorder.count_joined_lock(key, keys.now);
+        }
+        keys.changed(key, FIELDS_SET);
+        keys.log(&[b"HSET", key, mode, read, terms.owner, b"1"]);
+        keys.put(&name, Value::String(StringValue::new(key)), NewDeadline::None);
+        keys.changed(&name, Event::new(EventClasses::STRING, "set"));
+        keys.log(&[b"SET", &name, key]);
+    }
+    let number = set_lease(keys, &name, key, terms);
+    let old = keys.deadline(key).flatten().map_or(terms.deadline.at, |old| old.at);
+    set_deadline(keys, key, server_deadline(old.max(terms.deadline.at)));
+    // The token of the hash is no fencing token. It marks the hash, and lets sessions keep it.
+    let old = keys.state.token(keys.db, key);
+    if old.is_none_or(|old| terms.session.is_some() && !old.session) {
+        keys.set_token(key, Token { number: old.map_or(number, |old| old.number), session: terms.session.is_some() });
+    }
+    if let Some(client) = terms.session {
+        add_to_session(keys, key, client);
+    }
+    number
+}
+
+/// A deadline that a step of the wall clock does not move, like those of the holds.
+fn server_deadline(at: Millis) -> Deadline {
+    Deadline { at, wall: false }
+}
+
+pub(super) fn release(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
+    let reported = keys.recorder.lock_records.broken_holds.len();
+    delete(keys, &hold_key(key, owner));
+    keys.recorder.lock_records.broken_holds.truncate(reported);
+    remove_field(keys, key, owner);
+}
+
+/// Removes the other part of each hold that has lost its field or its hold key.
+#[cold]
+pub(crate) fn repair_holds(keys: &mut DbHandle<'_>) {
+    let selected = keys.db;
+    while let Some(BrokenHold { db, key, owner, lost }) = keys.recorder.lock_records.broken_holds.pop() {
+        keys.db = db;
+        let has_field = keys.peek(&key).and_then(as_shared).is_some_and(|hash| hash.contains(&owner));
+        match lost {
+            HoldPart::HoldKey => remove_field(keys, &key, &owner),
+            // That reports the hold again, without its hold key.
+            HoldPart::Field if !has_field && keys.state.shared_hold(db, &key, &owner).is_some() => {
+                delete(keys, &hold_key(&key, &owner));
+            }
+            HoldPart::Field => {}
+        }
+    }
+    keys.db = selected;
+}
+
+/// Removes the field of a hold that has ended. After the last hold of LOCK, the others decide when the hash ends.
+fn remove_field(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) {
+    if !keys.exists(key) || keys.peek(key).and_then(as_shared).is_none() {
+        return;
+    }
+    let is_last = keys.state.shared_holds(keys.db, key).next().is_none();
+    let others_end = if is_last { end_of_other_holds(keys, key) } else { None };
+    if is_last && others_end.is_none() {
+        return delete(keys, key);
+    }
+    if let Some(Value::Hash(hash)) = keys.write(key)
+        && hash.remove(owner)
+    {
+        keys.changed(key, Event::new(EventClasses::HASH, "hdel"));
+        keys.log(&[b"HDEL", key, owner]);
+    }
+    if let Some(end) = others_end {
+        set_deadline(keys, key, server_deadline(end));
+        if let Some(token) = keys.state.token(keys.db, key).filter(|token| token.session) {
+            keys.set_token(key, Token { session: false, ..token });
+        }
+    }
+}
+
+/// The latest deadline of the hold keys of all owners, as Redisson computes it; `None` if none has a hold key.
+fn end_of_other_holds(keys: &DbHandle<'_>, key: &[u8]) -> Option<Millis> {
+    let holds = owners(keys.peek(key).and_then(as_shared)?).flat_map(|(owner, count)| {
+        (1..=count.min(LOCK_OWNERS_MAX as i64)).map(move |nth| nth_hold_key(key, owner, nth))
+    });
+    let deadlines = holds.filter_map(|name| keys.state.deadline_of(keys.db, &name));
+    deadlines.filter(|deadline| !deadline.passed(keys.now)).map(|deadline| deadline.at).max()
+}
+
+/// Whether the key has the lease of a hold of LOCK .. SHARED. Only LOCK changes that lease: Redisson's watchdog would
+/// shorten it, or keep the hold of a dead owner.
+pub(crate) fn is_shared_hold_key(keys: &DbHandle<'_>, key: &[u8]) -> bool {
+    keys.state.lock_of_hold_key(keys.db, key).is_some()
+}
+
+/// The deadline that EXPIRE gives to a key instead of `wanted`, so that it changes no shared hold; `None` if it must
+/// leave the key as it is.
+#[cold]
+pub(crate) fn allowed_deadline(keys: &DbHandle<'_>, key: &[u8], wanted: Deadline) -> Option<Deadline> {
+    if keys.state.token(keys.db, key).is_none() {
+        return Some(wanted);
+    }
+    if is_shared_hold_key(keys, key) {
+        return None;
+    }
+    let longest = keys.state.shared_holds(keys.db, key).map(|hold| hold.deadline.at).max();
+    // A hold lasts through the millisecond of its deadline, but EXPIRE deletes a key with that deadline.
+    Some(longest.map_or(wanted, |longest| server_deadline(wanted.at.max(longest).max(Millis(keys.now.0 + 1)))))
+}

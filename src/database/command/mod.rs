@@ -1,0 +1,227 @@
+//! Data commands: one file for each group of the Redis manual. Each command is a `const` declaration next to its
+//! function.
+//!
+//! They get a [`DataContext`] and a sink, and reach no client, Lua VM or journal. To add a command, edit one file:
+//! write the declaration and the function, and add the `const` to the `COMMANDS` slice of the file. Commands that need
+//! more (MULTI, EVAL, SUBSCRIBE, BLPOP, CLIENT) are in `execution/engine/` and `execution/server_commands/`. `cost.rs`
+//! says when a write must also declare its cost.
+
+pub mod args;
+mod bitmap;
+mod compare;
+pub(crate) mod cost;
+pub mod error;
+mod expire;
+mod generic;
+mod geo;
+mod growth;
+pub(crate) mod hash;
+mod hyperloglog;
+mod levels;
+pub(crate) mod list;
+pub(crate) mod lock;
+mod packed_keys;
+mod scan;
+pub(crate) mod set;
+pub(crate) mod slot;
+mod snapshot;
+pub(crate) mod sorted_set;
+pub mod spec;
+pub(crate) mod stream;
+mod string;
+pub mod syntax;
+#[cfg(test)]
+mod tests;
+
+pub use error::{CLIPPED_MAX, CommandError, clip_word};
+pub use growth::data_bytes;
+pub(crate) use growth::data_bytes_in;
+pub(crate) use levels::{LEVEL_EFFECT, effect_level, fits_level, own_effect_level, payload_level};
+pub(crate) use snapshot::KeyFormat;
+pub use snapshot::{Packer, snapshot};
+pub use spec::{Access, Categories, Command, Flags, Group, KeySpec, Spec, keys_with_access, migrate_options};
+
+use crate::base::time::Millis;
+use crate::data_types::value::EncodingLimits;
+use crate::database::keyspace::{
+    DbHandle, Garbage, LibraryChange, Recorder, RecorderMode, ScriptChange, SettingChange, State,
+};
+use crate::protocol::reply::{Sink, Tree};
+use crate::protocol::request::Argv;
+use crate::storage::journal::Entry;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use smallvec::SmallVec;
+use std::sync::LazyLock;
+
+/// The input of a data command.
+pub struct DataContext<'a> {
+    /// The selected database.
+    pub keys: DbHandle<'a>,
+    /// The request, name first. Arity has been checked.
+    pub args: Argv<'a>,
+    /// The random number generator. A command must log its random choices.
+    pub random: &'a mut SmallRng,
+    /// The limits of compact encodings.
+    pub limits: &'a EncodingLimits,
+    /// Whether the user may read every key. If not, only the rights for the keys in the request have been checked.
+    pub reads_all: bool,
+    /// Whether a script calls the command. If so, replies without a defined order are sorted.
+    pub scripted: bool,
+}
+
+/// The result of a command. On `Err` the command has written no reply and changed nothing.
+pub type CommandResult = Result<(), CommandError>;
+
+/// The function of a data command.
+pub type Run = fn(&mut DataContext<'_>, &mut dyn Sink) -> CommandResult;
+
+/// A declared data command.
+pub type DataCommand = Command<Run>;
+
+/// The command lists of all groups.
+pub const FAMILIES: &[&[DataCommand]] = &[
+    string::COMMANDS,
+    generic::COMMANDS,
+    expire::COMMANDS,
+    compare::COMMANDS,
+    hash::COMMANDS,
+    list::COMMANDS,
+    set::COMMANDS,
+    sorted_set::COMMANDS,
+    bitmap::COMMANDS,
+    hyperloglog::COMMANDS,
+    geo::COMMANDS,
+    stream::COMMANDS,
+];
+
+/// The declared costs of all groups.
+pub(crate) const COSTS: &[&[&[cost::DeclaredCost]]] = &[
+    string::COSTS,
+    generic::COSTS,
+    &[expire::COSTS],
+    hash::COSTS,
+    list::COSTS,
+    set::COSTS,
+    sorted_set::COSTS,
+    bitmap::COSTS,
+    geo::COSTS,
+    stream::COSTS,
+];
+
+/// Writes the reply of HELP for a container command, from the declarations of its subcommands, in the layout of Redis
+/// 7.0.
+pub fn help<'a>(container: &str, subcommands: impl Iterator<Item = &'a Spec>, out: &mut dyn Sink) {
+    let container = container.to_ascii_uppercase();
+    let mut lines = vec![format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")];
+    for sub in subcommands {
+        let name = sub.name.to_ascii_uppercase();
+        lines.push(format!("{name} {}", syntax::strip_names(sub.syntax)).trim_end().to_owned());
+        lines.push(format!("    {}", sub.summary));
+    }
+    out.array(lines.len());
+    lines.iter().for_each(|line| out.status(line));
+}
+
+/// Applies one journal entry, after a restart or on a follower. It reads no clock, uses no randomness and expires no
+/// keys.
+///
+/// # Errors
+/// Describes the effect that failed: an unknown command, or one that returned an error. The State must then be
+/// discarded.
+pub fn apply(state: &mut State, entry: &Entry, limits: &EncodingLimits) -> Result<(), String> {
+    let mut recorder = Recorder::new(false);
+    recorder.mode = RecorderMode::Applying;
+    apply_effects(state, &mut recorder, entry.effects.borrowed(), entry.at, limits, drop)
+}
+
+/// Like [`apply`], for the effects of an entry with the time `at`. `recorder` must be in the mode for that. `discard`
+/// gets the large values that the effects drop. The effect that fails changes nothing, and is the last one taken.
+pub(crate) fn apply_effects<'a>(
+    state: &mut State,
+    recorder: &mut Recorder,
+    effects: impl Iterator<Item = (usize, SmallVec<[&'a [u8]; 6]>)>,
+    at: Millis,
+    limits: &EncodingLimits,
+    mut discard: impl FnMut(Garbage),
+) -> Result<(), String> {
+    let mut random = SmallRng::seed_from_u64(0);
+    let mut reply = Tree::new(false);
+    for (db, argv) in effects {
+        if db >= state.databases() {
+            return Err(format!("the setting `databases` must be at least {}", db + 1));
+        }
+        if let [b"CLOCK", offset] = argv[..] {
+            let offset_ms = crate::base::number::parse_int(offset).ok_or("CLOCK without a number")?;
+            state.set_wall_offset(offset_ms);
+            continue;
+        }
+        if let [LEVEL_EFFECT, level] = argv[..] {
+            levels::apply_level(state, level)?;
+            continue;
+        }
+        if state.apply_token(db, &argv) || state.places.apply(db, &argv) || state.apply_source(&argv) {
+            continue;
+        }
+        if state.receipts.apply(&argv) {
+            continue;
+        }
+        if let [packed_keys::EFFECT, records] = argv[..] {
+            packed_keys::apply(state.db_handle(recorder, db, at), records, limits).ok_or("invalid records of keys")?;
+            continue;
+        }
+        if let [packed_keys::RESERVE_EFFECT, count] = argv[..] {
+            packed_keys::reserve(state, db, count).ok_or("an invalid number of keys")?;
+            continue;
+        }
+        if let [hash::stored_deadlines::EFFECT, key, words @ ..] = &argv[..] {
+            let keys = state.db_handle(recorder, db, at);
+            hash::stored_deadlines::apply(keys, key, words).ok_or("invalid deadlines of fields")?;
+            continue;
+        }
+        if let Some(change) = LibraryChange::from_effect(&argv) {
+            state.change_libraries(recorder, change);
+            continue;
+        }
+        if let Some(change) = ScriptChange::from_effect(&argv) {
+            state.scripts.change(recorder, change);
+            continue;
+        }
+        if let Some(change) = SettingChange::from_effect(&argv) {
+            state.cluster_settings.change(recorder, change);
+            continue;
+        }
+        let name = argv.first().ok_or("an effect without a name")?;
+        let command = find(name).ok_or_else(|| format!("unknown effect '{}'", String::from_utf8_lossy(name)))?;
+        let is_named = |sub: &&DataCommand| argv.get(1).is_some_and(|word| args::is(word, sub.spec.name));
+        let command = command.subcommands.iter().find(is_named).unwrap_or(command);
+        if !command.spec.accepts(argv.len()) {
+            return Err(format!("effect '{}' has a wrong number of arguments", command.spec.name));
+        }
+        let keys = state.db_handle(recorder, db, at);
+        let mut cx = DataContext { keys, args: &argv, random: &mut random, limits, reads_all: true, scripted: false };
+        (command.run)(&mut cx, &mut reply)
+            .map_err(|error| format!("effect '{}' refused: {error}", String::from_utf8_lossy(name)))?;
+        recorder.garbage.drain(..).for_each(&mut discard);
+        reply.clear();
+    }
+    Ok(())
+}
+
+/// The declaration of the data command that applies this effect; `None` if there is none with so many arguments.
+pub(crate) fn effect_spec(argv: Argv<'_>) -> Option<&'static Spec> {
+    find(argv.first()?).map(|command| &command.spec).filter(|spec| spec.accepts(argv.len()))
+}
+
+fn find(name: &[u8]) -> Option<&'static DataCommand> {
+    /// A restart looks up millions of names.
+    static BY_FIRST_LETTER: LazyLock<[Vec<&DataCommand>; 256]> = LazyLock::new(|| {
+        let mut lists = [const { Vec::new() }; 256];
+        for command in FAMILIES.iter().copied().flatten().chain(stream::EFFECTS).chain(slot::EFFECTS) {
+            lists[usize::from(command.spec.name.as_bytes()[0])].push(command);
+        }
+        lists
+    });
+    let commands = &BY_FIRST_LETTER[usize::from(name.first()?.to_ascii_lowercase())];
+    commands.iter().copied().find(|command| name.eq_ignore_ascii_case(command.spec.name.as_bytes()))
+}

@@ -1,0 +1,298 @@
+//! Converts a State to the journal entries that rebuild it. A snapshot in the log consists of such entries.
+
+use super::LEVEL_EFFECT;
+use super::args::log_words;
+use super::hash::stored_deadlines;
+use super::packed_keys::{self, PackedKeys};
+use super::stream::push_stream;
+use super::string::LONGEST;
+use crate::base::number::format_double;
+use crate::base::time::{Deadline, Millis};
+use crate::data_types::value::{IntBuffer, Scalar, Value};
+use crate::database::keyspace::{LibraryChange, ScriptChange, Source, State, StoredScript, Token};
+use crate::lock::Origin;
+use crate::storage::journal::{Effects, Entry};
+use crate::storage::replication::FeatureLevel;
+
+/// The approximate number of bytes in one entry.
+const ENTRY_BYTES: usize = 1 << 20;
+
+/// Calls `take` with entries that rebuild `state` from an empty State, in order. They include expired keys. O(size of
+/// the data set); it copies the data of one entry at a time.
+pub fn snapshot(state: &State, at: Millis, take: impl FnMut(Entry)) {
+    Packer::begin(state, at).add_all(state, take);
+}
+
+/// How a snapshot stores keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeyFormat {
+    /// As the commands that create them.
+    Commands,
+    /// As [records](packed_keys).
+    Packed,
+}
+
+impl KeyFormat {
+    /// The best format that programs of this level can read.
+    pub(crate) fn of_level(level: FeatureLevel) -> Self {
+        if super::own_effect_level(packed_keys::EFFECT) <= Some(level) { Self::Packed } else { Self::Commands }
+    }
+}
+
+/// Converts a data set to entries, one key at a time.
+pub struct Packer {
+    at: Millis,
+    effects: Effects,
+    /// They are copied last, because that may take time, and the engine waits for [`Packer::begin`].
+    scripts: Vec<StoredScript>,
+    /// The effects of the entries with the receipts.
+    receipts: Vec<Effects>,
+    /// The databases that have keys, each with the number of its keys.
+    key_counts: Vec<(usize, usize)>,
+    /// See [`Packer::up_to`].
+    level: FeatureLevel,
+    /// `None` with [`KeyFormat::Commands`].
+    packed: Option<PackedKeys>,
+}
+
+impl Packer {
+    /// Adds the parts of `state` that are not keys.
+    pub fn begin(state: &State, at: Millis) -> Self {
+        let mut effects = Effects::default();
+        if state.feature_level > FeatureLevel::ZERO {
+            effects.push(0, &[LEVEL_EFFECT, state.feature_level.to_string().as_bytes()]);
+        }
+        effects.push(0, &[b"CLOCK", state.wall_offset_ms().to_string().as_bytes()]);
+        effects.push(0, &[b"TOKEN", state.last_token().to_string().as_bytes()]);
+        for (name, code) in state.libraries() {
+            effects.push(0, &LibraryChange::Load { name, code }.to_effect());
+        }
+        state.cluster_settings.changes().for_each(|change| effects.push(0, &change.to_effect()));
+        state.places.iter().for_each(|(order, claim)| claim.log(order, |effect| effects.push(claim.db, effect)));
+        if let Some(source) = &state.source {
+            Source::log(Some(source), |effect| effects.push(0, effect));
+        }
+        let mut receipts = Vec::<Effects>::new();
+        state.receipts.log_all(|effect| {
+            if receipts.last().is_none_or(|last| last.as_bytes().len() >= ENTRY_BYTES) {
+                receipts.push(Effects::default());
+            }
+            receipts.last_mut().expect("it was just added").push(0, effect);
+        });
+        let key_counts = (0..state.databases()).map(|db| (db, state.db(db).len())).filter(|(_, count)| *count > 0);
+        Self {
+            at,
+            effects,
+            scripts: state.scripts.all(),
+            receipts,
+            key_counts: key_counts.collect(),
+            ..Self::for_keys()
+        }
+    }
+
+    /// Omits the marks of keys and the receipts if they need a higher level. They are no data.
+    pub(crate) fn up_to(self, level: FeatureLevel) -> Self {
+        Self { level, ..self }
+    }
+
+    /// Chooses another format than [`KeyFormat::Commands`]. Must be called before the first key.
+    pub(crate) fn with_format(self, format: KeyFormat) -> Self {
+        Self { packed: (format == KeyFormat::Packed).then(PackedKeys::default), ..self }
+    }
+
+    /// Announces that all keys will be added, if the format allows that, so that they load faster.
+    pub(crate) fn announce(&mut self) {
+        for (db, count) in self.key_counts.iter().filter(|_| self.packed.is_some()) {
+            self.effects.push(*db, &[packed_keys::RESERVE_EFFECT, count.to_string().as_bytes()]);
+        }
+    }
+
+    /// Adds all keys of `state`, and finishes.
+    pub(crate) fn add_all(mut self, state: &State, mut take: impl FnMut(Entry)) {
+        self.announce();
+        for (key, value, deadline, token) in state.all_with_marks() {
+            self.add_of_origin(key, value, deadline, token, &mut take);
+        }
+        self.finish().for_each(take);
+    }
+
+    /// A packer for keys that belong to no State. Its entries have no time.
+    pub(crate) fn for_keys() -> Self {
+        Self {
+            at: Millis::default(),
+            effects: Effects::default(),
+            scripts: Vec::new(),
+            receipts: Vec::new(),
+            key_counts: Vec::new(),
+            level: FeatureLevel::SUPPORTED,
+            packed: None,
+        }
+    }
+
+    /// The size of the effects that are in no entry yet.
+    pub(crate) fn bytes(&self) -> usize {
+        self.effects.as_bytes().len()
+    }
+
+    /// Adds a key, in any order. Calls `take` with each entry that is full; a large value fills several.
+    pub fn add(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &Value,
+        deadline: Option<Deadline>,
+        token: Option<Token>,
+        take: impl FnMut(Entry),
+    ) {
+        self.add_of_origin((db, key, Origin::Unknown), value, deadline, token, take);
+    }
+
+    /// [`Packer::add`] for a key with its origin.
+    pub(crate) fn add_of_origin(
+        &mut self,
+        (db, key, origin): (usize, &[u8], Origin),
+        value: &Value,
+        deadline: Option<Deadline>,
+        token: Option<Token>,
+        mut take: impl FnMut(Entry),
+    ) {
+        let origin = if origin == Origin::Plain && self.level < FeatureLevel::TWO { Origin::Unknown } else { origin };
+        let mut take_if_full = |effects: &mut Effects| {
+            if effects.as_bytes().len() >= ENTRY_BYTES {
+                take(Entry { at: self.at, effects: std::mem::take(effects) });
+            }
+        };
+        let mut push = |words: &[&[u8]]| {
+            self.effects.push(db, words);
+            take_if_full(&mut self.effects);
+        };
+        let is_packed = self.packed.is_some() && packed_keys::fits(value);
+        if !is_packed {
+            push_value(key, value, origin, &mut push);
+        }
+        let Some(packed) = &mut self.packed else {
+            deadline.into_iter().for_each(|deadline| log_words(&[b"PEXPIREAT", key], deadline, &mut push));
+            return token.into_iter().for_each(|token| token.log(key, &mut push));
+        };
+        if is_packed || deadline.is_some() || token.is_some() {
+            packed.add((db, key, origin), is_packed.then_some(value), deadline, token, &mut self.effects);
+            take_if_full(&mut self.effects);
+        }
+    }
+
+    /// Returns the last entries. The only one may be empty.
+    pub fn finish(self) -> impl Iterator<Item = Entry> {
+        let Self { at, mut effects, scripts, receipts, level, packed, .. } = self;
+        packed.into_iter().for_each(|mut packed| packed.flush(&mut effects));
+        let receipts = receipts.into_iter().filter(move |_| level >= FeatureLevel::THREE);
+        let mut scripts = scripts.into_iter();
+        let mut is_finished = false;
+        std::iter::from_fn(move || {
+            if is_finished {
+                return None;
+            }
+            while !is_finished && effects.as_bytes().len() < ENTRY_BYTES {
+                match scripts.next() {
+                    Some(StoredScript { sha, text, source }) => {
+                        effects.push(0, &ScriptChange::Add { sha: &sha, text: &text, source }.to_effect());
+                    }
+                    None => is_finished = true,
+                }
+            }
+            Some(Entry { at, effects: std::mem::take(&mut effects) })
+        })
+        .chain(receipts.map(move |effects| Entry { at, effects }))
+    }
+}
+
+/// Calls `push` with the effects that create the value.
+pub(super) fn push_value(key: &[u8], value: &Value, origin: Origin, mut push: impl FnMut(&[&[u8]])) {
+    match value {
+        Value::String(string) if (ENTRY_BYTES..=LONGEST).contains(&string.len()) => {
+            if let Some(word) = origin.word() {
+                push(&[b"SET", key, b"", word]);
+            }
+            let piece_bytes = effect_bytes(key);
+            // The last piece first, so that the string is allocated once.
+            for (nth, piece) in string.scalar().bytes(&mut IntBuffer::new()).chunks(piece_bytes).enumerate().rev() {
+                push(&[b"SETRANGE", key, (nth * piece_bytes).to_string().as_bytes(), piece]);
+            }
+        }
+        Value::String(string) => match origin.word() {
+            Some(word) => push(&[b"SET", key, string.bytes(&mut IntBuffer::new()), word]),
+            None => push(&[b"SET", key, string.bytes(&mut IntBuffer::new())]),
+        },
+        Value::List(list) => push_elements(b"RPUSH", key, list.iter().map(|element| [element.to_vec()]), push),
+        Value::Set(set) => push_elements(b"SADD", key, set.iter().map(|member| [member.to_vec()]), push),
+        Value::Hash(fields) => {
+            let pairs = fields.iter().map(|(field, value)| [field.to_vec(), Scalar::to_vec(value)]);
+            push_elements(b"HSET", key, pairs, &mut push);
+            push_elements(stored_deadlines::EFFECT, key, stored_deadlines::words(fields), push);
+        }
+        Value::SortedSet(set) => {
+            let pairs = set.iter().map(|(member, score)| [format_double(score).to_vec(), member.to_vec()]);
+            push_elements(b"ZADD", key, pairs, push);
+        }
+        Value::Stream(stream) => push_stream(key, stream, push),
+    }
+}
+
+/// The approximate memory for the data of one effect. Each effect repeats the key, so one with a long key has more.
+fn effect_bytes(key: &[u8]) -> usize {
+    key.len().max(1024) * 32
+}
+
+/// Calls `push` with effects that have the command, the key, and some of the elements each.
+pub(super) fn push_elements<const N: usize>(
+    command: &[u8],
+    key: &[u8],
+    elements: impl Iterator<Item = [Vec<u8>; N]>,
+    mut push: impl FnMut(&[&[u8]]),
+) {
+    const WORD_BYTES: usize = size_of::<Vec<u8>>();
+    let mut elements = elements.peekable();
+    let (mut words, mut bytes) = (Vec::new(), 0);
+    while let Some(element) = elements.next() {
+        bytes += element.iter().map(|word| WORD_BYTES + word.len()).sum::<usize>();
+        words.extend(element);
+        if bytes >= effect_bytes(key) || elements.peek().is_none() {
+            push(&[command, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect::<Vec<_>>());
+            words.clear();
+            bytes = 0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::transcript::Stage;
+
+    #[test]
+    fn mark_of_a_plain_set_needs_its_level() {
+        let value = Value::String(crate::data_types::value::StringValue::new(b"x"));
+        for (level, words) in [(FeatureLevel::ZERO, 3), (FeatureLevel::TWO, 4)] {
+            let mut packer = Packer::for_keys().up_to(level);
+            packer.add_of_origin((0, &b"blocklist"[..], Origin::Plain), &value, None, None, drop);
+            let entry = packer.finish().next().expect("an entry");
+            assert!(entry.effects.borrowed().map(|(_, argv)| argv.len()).eq([words]));
+        }
+    }
+
+    /// Otherwise a compaction and a start would need several copies of the value.
+    #[test]
+    fn large_value_is_split_into_entries() {
+        let mut stage = Stage::new();
+        for words in
+            ["'RPUSH', 'list'", "'SADD', 'set'", "'HSET', 'hash', i", "'ZADD', 'sorted', i", "'XADD', 'stream', '*', i"]
+        {
+            let script = format!("for i = 1, 30 do redis.call({words}, i .. ('x'):rep(100000)) end");
+            stage.play(&format!("A: EVAL \"{script}\" 0\nA= nil"));
+        }
+        stage.play("A: EVAL \"redis.call('SET', 'string', ('abc'):rep(1e6))\" 0\nA= nil");
+        stage.play("A: PEXPIRE hash 1000\nA= :1");
+        let replica = &stage.engine.replica;
+        snapshot(&replica.state, replica.now, |entry| assert!(entry.effects.as_bytes().len() < 2 * ENTRY_BYTES));
+        assert!(replica.copy_state().is_ok_and(|copy| copy == replica.state));
+    }
+}

@@ -1,0 +1,517 @@
+//! SET, the older commands with the same effect, and the commands that also read. This is the hottest path of a lock
+//! server: SET allocates only the value, and a failed SET NX is one lookup.
+
+use super::{WRITE, WRITE_FAST, event, has_digest, write_string};
+use crate::base::event::EventClasses;
+use crate::base::limits::TOKEN_BYTES_MAX;
+use crate::base::time::Deadline;
+use crate::data_types::value::{StringValue, Value};
+use crate::database::command::args::{self, TimeUnit, is};
+use crate::database::command::cost::{Added, Cost, CostContext, DeclaredCost, Purpose};
+use crate::database::command::lock::is_shared_hold_key;
+use crate::database::command::lock::log_session_lease;
+use crate::database::command::{
+    Access, Command, CommandError, CommandResult, DataCommand, DataContext, Flags, Group, KeySpec, Spec,
+};
+use crate::database::keyspace::{DbHandle, Event, NewDeadline, RecorderMode};
+use crate::lock::{Origin, UNLOCK_LATCH_PREFIX};
+use crate::protocol::reply::Sink;
+
+pub(super) const COSTS: &[DeclaredCost] = &[
+    SET.costs(set_cost),
+    SETNX.costs(setnx_cost),
+    SETEX.costs(set_for_cost),
+    PSETEX.costs(set_for_cost),
+    GETSET.costs(getset_cost),
+    GETEX.costs(getex_cost),
+];
+
+const SET_EVENT: Event = event("set");
+const EXPIRE_EVENT: Event = Event::new(EventClasses::GENERIC, "expire");
+const PERSIST_EVENT: Event = Event::new(EventClasses::GENERIC, "persist");
+
+pub(super) const SET: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE).union(Access::VARIABLE_FLAGS))],
+        replaces_with: &["XX", "IFEQ", "IFDEQ"],
+        summary: "Sets the string value of a key, optionally with a condition and an expiration time.",
+        syntax: "key value condition=[NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] \
+                 expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | \
+                 KEEPTTL]",
+        history: &[
+            ("2.6.12", "Accepts a `condition`, `EX` and `PX`."),
+            ("6.0.0", "Accepts `KEEPTTL`."),
+            ("6.2.0", "Accepts `GET`, `EXAT` and `PXAT`."),
+            ("7.0.0", "Accepts GET with NX."),
+            ("8.4.0", "Accepts `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
+        ],
+        ..Spec::new("set", -3, Group::String, WRITE)
+    },
+    set,
+);
+
+/// The condition of SET. `Equal` and `Different` are IFEQ and IFNE of Redis 8.4 (IFEQ also of Valkey 8.1);
+/// IFDEQ and IFDNE compare the digest instead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition<'a> {
+    Always,
+    Missing,
+    Present,
+    Equal(&'a [u8]),
+    Different(&'a [u8]),
+    EqualDigest(&'a [u8]),
+    DifferentDigest(&'a [u8]),
+}
+
+impl Condition<'_> {
+    /// # Errors
+    /// WRONGTYPE if the option compares a value that is not a string; a digest has the wrong length.
+    #[inline(always)]
+    pub(super) fn holds(self, keys: &mut DbHandle<'_>, key: &[u8]) -> Result<bool, CommandError> {
+        Ok(match self {
+            Self::Always => true,
+            Self::Missing => !keys.exists(key),
+            Self::Present => keys.exists(key),
+            Self::Equal(value) => equals(keys, key, value)? == Some(true),
+            Self::Different(value) => equals(keys, key, value)? != Some(true),
+            Self::EqualDigest(digest) => digest_equals(keys, key, digest)?,
+            Self::DifferentDigest(digest) => !digest_equals(keys, key, digest)?,
+        })
+    }
+}
+
+/// Whether the string at `key` equals `value`; `None` if the key does not exist.
+fn equals(keys: &mut DbHandle<'_>, key: &[u8], value: &[u8]) -> Result<Option<bool>, CommandError> {
+    Ok(keys.write_as::<StringValue>(key)?.map(|there| there.scalar() == *value))
+}
+
+/// Whether `key` exists, and its string has this digest.
+fn digest_equals(keys: &mut DbHandle<'_>, key: &[u8], digest: &[u8]) -> Result<bool, CommandError> {
+    keys.write_as::<StringValue>(key)?.map_or(Ok(false), |there| has_digest(there, digest))
+}
+
+pub(super) struct Options<'a> {
+    pub(super) condition: Condition<'a>,
+    pub(super) answers_old: bool,
+    keeps_deadline: bool,
+    lifetime: Option<(TimeUnit, &'a [u8])>,
+    wall: bool,
+    /// Only in an entry: a plain SET has changed the origin of the key.
+    is_plain: bool,
+}
+
+impl<'a> Options<'a> {
+    /// Redis 7.0: if a time option is repeated with the same unit, the last one counts; another unit is an error.
+    #[inline(always)]
+    pub(super) fn parse(argv: &[&'a [u8]], keys: &DbHandle<'_>) -> Result<Self, CommandError> {
+        let mut options = Self {
+            condition: Condition::Always,
+            answers_old: false,
+            keeps_deadline: false,
+            lifetime: None,
+            wall: false,
+            is_plain: false,
+        };
+        let mut rest = argv.iter().copied();
+        while let Some(word) = rest.next() {
+            if let Some(unit) = time_unit(word) {
+                let time = rest.next().ok_or(CommandError::Syntax)?;
+                if options.keeps_deadline || options.lifetime.is_some_and(|(other, _)| other != unit) {
+                    return Err(CommandError::Syntax);
+                }
+                options.lifetime = Some((unit, time));
+            } else if is(word, "get") {
+                options.answers_old = true;
+            } else if is(word, "keepttl") && options.lifetime.is_none() {
+                options.keeps_deadline = true;
+            } else if args::is_wall(word, keys) {
+                options.wall = true;
+            } else if word == b"PLAIN" && keys.recorder.mode == RecorderMode::Applying {
+                options.is_plain = true;
+            } else {
+                options.add_condition(word, &mut rest)?;
+            }
+        }
+        Ok(options)
+    }
+
+    /// The deadline that the options give to a key.
+    #[inline(always)]
+    pub(super) fn new_deadline(&self, keys: &DbHandle<'_>, command: &'static str) -> Result<NewDeadline, CommandError> {
+        Ok(match self.lifetime {
+            Some((unit, time)) => {
+                let mut until = deadline(keys, unit, time, command)?;
+                until.wall |= self.wall;
+                NewDeadline::At(until)
+            }
+            None if self.keeps_deadline => NewDeadline::Unchanged,
+            None => NewDeadline::None,
+        })
+    }
+
+    fn add_condition(&mut self, word: &[u8], rest: &mut impl Iterator<Item = &'a [u8]>) -> CommandResult {
+        let condition = if is(word, "nx") {
+            Condition::Missing
+        } else if is(word, "xx") {
+            Condition::Present
+        } else if is(word, "ifeq") {
+            Condition::Equal(rest.next().ok_or(CommandError::Syntax)?)
+        } else if is(word, "ifne") {
+            Condition::Different(rest.next().ok_or(CommandError::Syntax)?)
+        } else if is(word, "ifdeq") {
+            Condition::EqualDigest(rest.next().ok_or(CommandError::Syntax)?)
+        } else if is(word, "ifdne") {
+            Condition::DifferentDigest(rest.next().ok_or(CommandError::Syntax)?)
+        } else {
+            return Err(CommandError::Syntax);
+        };
+        let again = matches!(condition, Condition::Missing | Condition::Present) && self.condition == condition;
+        if self.condition != Condition::Always && !again {
+            return Err(CommandError::Syntax);
+        }
+        self.condition = condition;
+        Ok(())
+    }
+}
+
+fn time_unit(word: &[u8]) -> Option<TimeUnit> {
+    match word.len() {
+        2 if is(word, "px") => Some(TimeUnit::Millis),
+        2 if is(word, "ex") => Some(TimeUnit::Seconds),
+        4 if is(word, "pxat") => Some(TimeUnit::UnixMillis),
+        4 if is(word, "exat") => Some(TimeUnit::UnixSeconds),
+        _ => None,
+    }
+}
+
+/// The deadline for an option of SET or GETEX, or for the argument of SETEX.
+fn deadline(keys: &DbHandle<'_>, unit: TimeUnit, time: &[u8], command: &'static str) -> Result<Deadline, CommandError> {
+    let value = args::int(time)?;
+    if value <= 0 && keys.recorder.mode == RecorderMode::Executing {
+        return Err(CommandError::InvalidExpire(command));
+    }
+    unit.deadline(value, keys, command)
+}
+
+fn set(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    let (key, value) = (cx.args[1], cx.args[2]);
+    let options = Options::parse(&cx.args[3..], &cx.keys)?;
+    let keep = options.new_deadline(&cx.keys, "set")?;
+    let holds = options.condition.holds(&mut cx.keys, key)?;
+    if options.answers_old {
+        write_string(cx.keys.read_as(key)?, out);
+    }
+    if !holds {
+        if matches!(options.condition, Condition::Missing) {
+            cx.keys.count_refused_lock(key, value);
+        }
+        if !options.answers_old {
+            out.nil();
+        }
+        return Ok(());
+    }
+    if options.keeps_deadline {
+        log_session_lease(&mut cx.keys, key);
+    }
+    let by = match options.condition {
+        Condition::Missing => Origin::Nx,
+        Condition::Always if options.is_plain => Origin::Plain,
+        Condition::Always => unconditional(cx),
+        _ => Origin::Unknown,
+    };
+    store_by(cx, key, value, keep, by);
+    if matches!(options.condition, Condition::EqualDigest(_) | Condition::DifferentDigest(_)) {
+        // Without the condition, which a node of an older version does not know.
+        match keep {
+            NewDeadline::None => cx.keys.log(&[b"SET", key, value]),
+            NewDeadline::Unchanged => cx.keys.log(&[b"SET", key, value, b"KEEPTTL"]),
+            NewDeadline::At(_) => {}
+        }
+    }
+    if !options.answers_old {
+        out.status("OK");
+    }
+    Ok(())
+}
+
+fn set_cost(cx: &mut CostContext<'_>) -> Cost {
+    let (key, value) = (cx.args[1], cx.args[2]);
+    let only_replaces = !SET.spec.may_grow(cx.args);
+    let purpose = match only_replaces {
+        true if value.len() <= TOKEN_BYTES_MAX => Purpose::Release,
+        true => Purpose::Replacement,
+        false => store_purpose(cx, value),
+    };
+    // Each release of Redisson stores its result for some seconds.
+    let is_latch =
+        cx.has_changed_data && matches!(cx.args[2..], [[_], b"px", _]) && key.starts_with(UNLOCK_LATCH_PREFIX);
+    let options = Options::parse(&cx.args[3..], &cx.keys).ok().filter(|_| !is_latch);
+    // A script that renews several locks sends a write without effect for each lock that it has lost.
+    let effective = options.filter(|options| match cx.exists(1) {
+        true => options.condition.holds(&mut cx.keys, key).unwrap_or(false),
+        false => !only_replaces,
+    });
+    Cost::new(purpose, effective.map_or(Added::Nothing, |options| store_adds(cx, value, options.lifetime.is_some())))
+}
+
+/// To store the token that a lock already has is a renewal.
+fn store_purpose(cx: &mut CostContext<'_>, value: &[u8]) -> Purpose {
+    let is_same = matches!(cx.keys.peek(cx.args[1]), Some(Value::String(held)) if held.scalar() == *value);
+    if is_same && value.len() <= TOKEN_BYTES_MAX && !cx.is_persistent(1) { Purpose::Release } else { Purpose::Growth }
+}
+
+/// What [`store_by`] adds to the data.
+fn store_adds(cx: &mut CostContext<'_>, value: &[u8], sets_deadline: bool) -> Added {
+    match cx.keys.peek(cx.args[1]) {
+        Some(Value::String(old)) if old.len() >= value.len() => {
+            if sets_deadline && cx.is_persistent(1) {
+                Added::Attribute
+            } else {
+                Added::Nothing
+            }
+        }
+        _ => Added::Arguments,
+    }
+}
+
+/// The origin of a string that a command stores without a condition. A script may have checked one itself.
+fn unconditional(cx: &DataContext<'_>) -> Origin {
+    if cx.scripted || cx.keys.recorder.mode == RecorderMode::Applying { Origin::Unknown } else { Origin::Plain }
+}
+
+/// Stores the value with events `set` and `expire`. With a deadline it logs SET .. PXAT, else the command itself. The
+/// effect names the origin if that has changed.
+pub(super) fn store_by(cx: &mut DataContext<'_>, key: &[u8], value: &[u8], keep: NewDeadline, by: Origin) {
+    let keys = &mut cx.keys;
+    let has_new_origin = keys.put_by(key, Value::String(StringValue::new(value)), keep, by);
+    keys.changed(key, SET_EVENT);
+    match (keep, by.word().filter(|_| has_new_origin)) {
+        (NewDeadline::At(until), origin) => {
+            keys.notify(key, EXPIRE_EVENT);
+            match origin {
+                Some(word) => args::log_until(keys, &[b"SET", key, value, word, b"PXAT"], until),
+                None => args::log_until(keys, &[b"SET", key, value, b"PXAT"], until),
+            }
+        }
+        (NewDeadline::None, Some(word)) if by == Origin::Plain => keys.log(&[b"SET", key, value, word]),
+        (NewDeadline::Unchanged, Some(word)) if by == Origin::Plain => {
+            keys.log(&[b"SET", key, value, word, b"KEEPTTL"])
+        }
+        _ => {}
+    }
+}
+
+/// [`store_by`] without a deadline. An existing key keeps its origin.
+fn store(cx: &mut DataContext<'_>, key: &[u8], value: &[u8]) {
+    store_by(cx, key, value, NewDeadline::None, Origin::Unknown);
+}
+
+pub(super) const SETNX: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::one(1, Access::OW.union(Access::INSERT))],
+        summary: "Sets the string value of a key if the key does not exist, and returns whether it did.",
+        syntax: "key value",
+        ..Spec::new("setnx", 3, Group::String, WRITE_FAST)
+    },
+    setnx,
+);
+
+fn setnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    let free = !cx.keys.exists(cx.args[1]);
+    if free {
+        store_by(cx, cx.args[1], cx.args[2], NewDeadline::None, Origin::Nx);
+    } else {
+        cx.keys.count_refused_lock(cx.args[1], cx.args[2]);
+    }
+    out.int(i64::from(free));
+    Ok(())
+}
+
+fn setnx_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::GROWTH.adding_if(!cx.exists(1), Added::Arguments)
+}
+
+pub(super) const SETEX: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::one(1, Access::OW.union(Access::UPDATE))],
+        since: "2.0.0",
+        summary: "Sets the string value of a key and its time to live in seconds.",
+        syntax: "key seconds value",
+        ..Spec::new("setex", 4, Group::String, WRITE)
+    },
+    |cx, out| set_for(cx, out, TimeUnit::Seconds, "setex"),
+);
+
+pub(super) const PSETEX: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::one(1, Access::OW.union(Access::UPDATE))],
+        since: "2.6.0",
+        summary: "Sets the string value of a key and its time to live in milliseconds.",
+        syntax: "key milliseconds value",
+        ..Spec::new("psetex", 4, Group::String, WRITE)
+    },
+    |cx, out| set_for(cx, out, TimeUnit::Millis, "psetex"),
+);
+
+fn set_for(cx: &mut DataContext<'_>, out: &mut dyn Sink, unit: TimeUnit, command: &'static str) -> CommandResult {
+    let until = deadline(&cx.keys, unit, cx.args[2], command)?;
+    store_by(cx, cx.args[1], cx.args[3], NewDeadline::At(until), unconditional(cx));
+    out.status("OK");
+    Ok(())
+}
+
+fn set_for_cost(cx: &mut CostContext<'_>) -> Cost {
+    let value = cx.args[3];
+    Cost::new(store_purpose(cx, value), store_adds(cx, value, true))
+}
+
+pub(super) const GETSET: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE))],
+        summary: "Sets the string value of a key and returns the old value.",
+        syntax: "key value",
+        replaced_by: Some(("6.2.0", "`SET key value GET`")),
+        ..Spec::new("getset", 3, Group::String, WRITE_FAST)
+    },
+    getset,
+);
+
+fn getset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    write_string(cx.keys.read_as(cx.args[1])?, out);
+    store(cx, cx.args[1], cx.args[2]);
+    Ok(())
+}
+
+fn getset_cost(cx: &mut CostContext<'_>) -> Cost {
+    Cost::new(Purpose::Growth, store_adds(cx, cx.args[2], false))
+}
+
+pub(super) const GETEX: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::UPDATE))],
+        since: "6.2.0",
+        summary: "Returns the string value of a key and changes its expiration time.",
+        syntax: "key expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | \
+                 PERSIST]",
+        ..Spec::new("getex", -2, Group::String, Flags::WRITE.union(Flags::FAST))
+    },
+    getex,
+);
+
+fn getex(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    let (mut lifetime, mut persist) = (None, false);
+    let mut rest = cx.args[2..].iter();
+    while let Some(word) = rest.next() {
+        match time_unit(word) {
+            Some(unit) if !persist && lifetime.is_none_or(|(other, _)| other == unit) => {
+                lifetime = Some((unit, *rest.next().ok_or(CommandError::Syntax)?));
+            }
+            None if is(word, "persist") && lifetime.is_none() => persist = true,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    let key = cx.args[1];
+    if cx.keys.read_as::<StringValue>(key)?.is_none() {
+        out.nil();
+        return Ok(());
+    }
+    let until = lifetime.map(|(unit, time)| deadline(&cx.keys, unit, time, "getex")).transpose()?;
+    write_string(cx.keys.peek_as(key)?, out);
+    match until {
+        _ if is_shared_hold_key(&cx.keys, key) => {}
+        // Redis 7.0 checks only Unix times; a relative time cannot have passed.
+        Some(until) if until.is_too_late(cx.keys.now) => {
+            cx.keys.delete(key);
+            cx.keys.log(&[b"DEL", key]);
+        }
+        Some(until) => {
+            cx.keys.set_deadline(key, until);
+            cx.keys.changed(key, EXPIRE_EVENT);
+            args::log_until(&mut cx.keys, &[b"PEXPIREAT", key], until);
+        }
+        None if persist && cx.keys.clear_deadline(key) => {
+            cx.keys.changed(key, PERSIST_EVENT);
+            cx.keys.log(&[b"PERSIST", key]);
+        }
+        None => {}
+    }
+    Ok(())
+}
+
+fn getex_cost(cx: &mut CostContext<'_>) -> Cost {
+    let sets_deadline = cx.args[2..].iter().any(|word| time_unit(word).is_some());
+    Cost::RELEASE.adding_if(sets_deadline && cx.is_persistent(1), Added::Attribute)
+}
+
+pub(super) const GETDEL: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::one(1, Access::RW.union(Access::ACCESS).union(Access::DELETE))],
+        since: "6.2.0",
+        summary: "Returns the string value of a key and deletes the key.",
+        syntax: "key",
+        ..Spec::new("getdel", 2, Group::String, Flags::WRITE.union(Flags::FAST))
+    },
+    getdel,
+);
+
+fn getdel(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    let key = cx.args[1];
+    write_string(cx.keys.read_as(key)?, out);
+    if cx.keys.delete(key) {
+        cx.keys.log(&[b"DEL", key]);
+    }
+    Ok(())
+}
+
+pub(super) const MSET: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::range(1, -1, 2, Access::OW.union(Access::UPDATE))],
+        since: "1.0.1",
+        summary: "Sets the string values of several keys.",
+        complexity: "O(N) where N is the number of keys.",
+        syntax: "key value [key value ...]",
+        tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        ..Spec::new("mset", -3, Group::String, WRITE)
+    },
+    mset,
+);
+
+fn mset(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    store_pairs(cx, &MSET.spec)?;
+    out.status("OK");
+    Ok(())
+}
+
+pub(super) const MSETNX: DataCommand = Command::new(
+    Spec {
+        keys: &[KeySpec::range(1, -1, 2, Access::OW.union(Access::INSERT))],
+        since: "1.0.1",
+        summary: "Sets the string values of several keys if none of them exists, and returns whether it did.",
+        complexity: "O(N) where N is the number of keys.",
+        syntax: "key value [key value ...]",
+        tips: &["request_policy:multi_shard", "response_policy:agg_min"],
+        ..Spec::new("msetnx", -3, Group::String, WRITE)
+    },
+    msetnx,
+);
+
+fn msetnx(cx: &mut DataContext<'_>, out: &mut dyn Sink) -> CommandResult {
+    let whole = cx.args.len() % 2 == 1;
+    if whole && cx.args[1..].iter().step_by(2).any(|key| cx.keys.exists(key)) {
+        out.int(0);
+        return Ok(());
+    }
+    store_pairs(cx, &MSETNX.spec)?;
+    out.int(1);
+    Ok(())
+}
+
+fn store_pairs(cx: &mut DataContext<'_>, spec: &Spec) -> CommandResult {
+    let (pairs, []) = cx.args[1..].as_chunks() else {
+        return Err(args::arity(spec));
+    };
+    for [key, value] in pairs {
+        store(cx, key, value);
+    }
+    Ok(())
+}

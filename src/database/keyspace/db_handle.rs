@@ -1,0 +1,553 @@
+//! [`DbHandle`]: how a command reads and changes the keys of one database.
+
+use super::db::{Db, Garbage, Item};
+use super::locks::Renewer;
+use super::recorder::{Change, ChangeKind, Event, Recorder, RecorderMode};
+use super::state::State;
+use super::typed::{Typed, WrongType};
+use crate::base::event::EventClasses;
+use crate::base::time::{Deadline, Millis};
+use crate::data_types::value::Value;
+use crate::lock::Origin;
+use crate::lock::view::activity::HoldEnd;
+use crate::storage::journal::Effects;
+use rand::rngs::SmallRng;
+
+/// The deadline of a key after its value is replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NewDeadline {
+    /// The old deadline (KEEPTTL, INCR, SORT .. STORE onto itself).
+    Unchanged,
+    /// The key becomes persistent.
+    None,
+    /// This deadline (SET .. PX). It may already have passed.
+    At(Deadline),
+}
+
+const EXPIRED: Event = Event::new(EventClasses::EXPIRED, "expired");
+pub(super) const DELETED: Event = Event::new(EventClasses::GENERIC, "del");
+const CREATED: Event = Event::new(EventClasses::NEW_KEY, "new");
+
+/// Access to one database. `now` does not change while a command, script or transaction runs.
+pub struct DbHandle<'a> {
+    /// The data set.
+    pub state: &'a mut State,
+    /// Collects the effects of the command.
+    pub recorder: &'a mut Recorder,
+    /// The index of the database. Commands that use another one (COPY, MOVE) change it temporarily.
+    pub db: usize,
+    /// Server time.
+    pub now: Millis,
+}
+
+impl DbHandle<'_> {
+    fn db_mut(&mut self) -> &mut Db {
+        &mut self.state.dbs[self.db]
+    }
+
+    /// Copies an item that is about to change for a snapshot that has not visited it yet.
+    pub(super) fn capture_before_change(&mut self, handle: u32) {
+        if self.state.dbs[self.db].snapshot.is_some() {
+            self.state.capture_before_change(self.db, handle);
+        }
+    }
+
+    /// The item of `key`. An expired item counts as missing; [`Recorder::expired_keys`] says whether it is deleted.
+    fn find(&mut self, key: &[u8]) -> (u64, Option<u32>) {
+        let hash = self.state.hash(key);
+        self.recorder.touch(hash);
+        let db = &self.state.dbs[self.db];
+        let found = db.find(hash, key);
+        if let Some(handle) = found
+            && self.recorder.mode == RecorderMode::Executing
+            && self.state.is_expired(self.db, handle, self.now)
+        {
+            if !self.recorder.keeps_expired() {
+                self.expire(handle);
+            }
+            return (hash, None);
+        }
+        if db.field_expiry.is_some() {
+            return (hash, found.filter(|&handle| self.hide_expired_fields(handle)));
+        }
+        (hash, found)
+    }
+
+    /// Whether an item counts as missing: it has expired, or all its fields have.
+    fn is_gone(&self, handle: u32) -> bool {
+        self.state.is_expired(self.db, handle, self.now)
+            || self.state.dbs[self.db].has_only_expired_fields(handle, self.now)
+    }
+
+    /// Deletes an item for which [`DbHandle::is_gone`] is true.
+    fn delete_gone(&mut self, handle: u32) {
+        if self.state.is_expired(self.db, handle, self.now) {
+            self.expire(handle);
+        } else {
+            self.expire_fields(handle, usize::MAX);
+        }
+    }
+
+    pub(super) fn expire(&mut self, handle: u32) {
+        self.expire_as(handle, ChangeKind::Expired);
+    }
+
+    /// Deletes an expired key; `kind` is the kind of change for clients that watch it.
+    fn expire_as(&mut self, handle: u32, kind: ChangeKind) {
+        let hash = self.state.hash(self.state.dbs[self.db].items[handle].key.as_bytes());
+        if let Some(deadline) = self.state.deadline(self.db, handle) {
+            assert!(deadline.passed(self.now), "a lock is held until its deadline has passed");
+            // A key lives through the millisecond of its deadline.
+            self.recorder.stats.expiry_lag.record(self.now.since(deadline.at) - 1);
+        }
+        let end = self.end_of_lease(handle);
+        let Item { key, value, .. } = self.remove_item(hash, handle, end);
+        self.discard(value);
+        self.recorder.stats.expired += 1;
+        self.recorder.log_expiry(self.db, &[b"DEL", key.as_bytes()]);
+        self.recorder.write(hash);
+        self.recorder.record(self.db, key.as_bytes(), Some(EXPIRED), kind);
+    }
+
+    /// The item of `key`. Counts a hit or a miss.
+    fn find_and_count(&mut self, key: &[u8]) -> Option<u32> {
+        let (_, found) = self.find(key);
+        if found.is_some() {
+            self.recorder.stats.hits += 1;
+        } else {
+            self.recorder.record_miss(self.db, key);
+        }
+        found
+    }
+
+    /// The value of `key`. Counts a hit or a miss and updates the access time; an expired key is a miss.
+    pub fn read(&mut self, key: &[u8]) -> Option<&Value> {
+        let handle = self.find_and_count(key)?;
+        let seconds = self.now.seconds();
+        let stamp = !self.recorder.no_touch;
+        let db = self.db_mut();
+        if stamp {
+            db.items[handle].key.set_accessed(seconds);
+        }
+        Some(db.visible_value(handle))
+    }
+
+    /// Like [`DbHandle::read`], but returns the deadline too and does not update the access time: for commands about
+    /// the key rather than its value (TTL, TYPE, EXISTS).
+    pub fn inspect(&mut self, key: &[u8]) -> Option<(&Value, Option<Deadline>)> {
+        let handle = self.find_and_count(key)?;
+        Some((self.state.dbs[self.db].visible_value(handle), self.state.deadline(self.db, handle)))
+    }
+
+    /// [`DbHandle::read`] for a command that works on one type.
+    ///
+    /// # Errors
+    /// [`WrongType`] when the key holds another.
+    pub fn read_as<T: Typed>(&mut self, key: &[u8]) -> Result<Option<&T>, WrongType> {
+        self.read(key).map(|value| T::of(value).ok_or(WrongType)).transpose()
+    }
+
+    /// The value of `key` for a write command: counts no hit or miss.
+    pub fn write(&mut self, key: &[u8]) -> Option<&mut Value> {
+        let (_, found) = self.find(key);
+        let handle = found?;
+        self.capture_before_change(handle);
+        let seconds = self.now.seconds();
+        let item = &mut self.db_mut().items[handle];
+        item.key.set_accessed(seconds);
+        Some(&mut item.value)
+    }
+
+    /// [`DbHandle::write`] for a command that works on one type.
+    ///
+    /// # Errors
+    /// [`WrongType`] when the key holds another.
+    pub fn write_as<T: Typed>(&mut self, key: &[u8]) -> Result<Option<&mut T>, WrongType> {
+        self.write(key).map(|value| T::of_mut(value).ok_or(WrongType)).transpose()
+    }
+
+    /// The value of `key`, or a new empty one. The caller must fill it or call [`DbHandle::remove_if_empty`].
+    ///
+    /// # Errors
+    /// [`WrongType`] when the key holds another type.
+    pub fn write_or_create<T: Typed>(&mut self, key: &[u8]) -> Result<&mut T, WrongType> {
+        let (hash, found) = self.find(key);
+        let handle = found.unwrap_or_else(|| self.create(hash, key, T::empty()));
+        self.capture_before_change(handle);
+        T::of_mut(&mut self.db_mut().items[handle].value).ok_or(WrongType)
+    }
+
+    fn create(&mut self, hash: u64, key: &[u8], value: Value) -> u32 {
+        debug_assert!(!self.recorder.keeps_expired(), "an expired item may have this key");
+        // A snapshot has one command for each key, and repeats the key for its deadline.
+        self.recorder.count_unlogged(Effects::bytes_of(&[key]));
+        let now = self.now;
+        let handle = self.db_mut().insert(hash, key, value, now);
+        self.recorder.record(self.db, key, Some(CREATED), ChangeKind::EventOnly);
+        handle
+    }
+
+    /// The deadline for a TTL; `None` after an overflow. Even in a slow script, a lease begins with its command (Redis
+    /// 7.0).
+    pub fn deadline_after(&self, ttl_ms: i64) -> Option<Deadline> {
+        Deadline::after(self.now, if ttl_ms > 0 { ttl_ms.checked_add(self.recorder.elapsed_ms)? } else { ttl_ms })
+    }
+
+    /// Stores `value` under `key` and replaces an existing value.
+    pub fn put(&mut self, key: &[u8], value: Value, deadline: NewDeadline) {
+        self.put_by(key, value, deadline, Origin::Unknown);
+    }
+
+    /// [`DbHandle::put`] for a command of the kind `by`. Returns whether the origin of the key has changed.
+    pub(crate) fn put_by(&mut self, key: &[u8], value: Value, deadline: NewDeadline, by: Origin) -> bool {
+        let (hash, found) = self.find(key);
+        let has_field_deadlines = value.has_field_deadlines();
+        let (handle, has_new_origin) = match found {
+            None => {
+                let handle = self.create(hash, key, value);
+                let origin = self.next_origin(key, Origin::Unknown, by, false);
+                if origin != Origin::Unknown {
+                    self.db_mut().items[handle].lease.set_origin(origin);
+                }
+                (handle, origin != Origin::Unknown)
+            }
+            Some(handle) => {
+                self.capture_before_change(handle);
+                self.remove_item_token(handle);
+                let item = &self.db_mut().items[handle];
+                let loses_deadline = deadline == NewDeadline::None && item.has_deadline();
+                let has_new_origin = self.before_replacing(handle, &value, by, loses_deadline);
+                if loses_deadline {
+                    self.recorder.has_removed_deadline |= self.db_mut().clear_deadline(handle);
+                }
+                let seconds = self.now.seconds();
+                let item = &mut self.db_mut().items[handle];
+                item.key.set_accessed(seconds);
+                let old = std::mem::replace(&mut item.value, value);
+                self.discard(old);
+                (handle, has_new_origin)
+            }
+        };
+        if has_field_deadlines {
+            self.set_field_timers(handle);
+        }
+        if let NewDeadline::At(deadline) = deadline {
+            self.set_item_deadline(handle, deadline, Renewer::Holder);
+        } else if found.is_some() || by == Origin::Nx {
+            self.begin_hold_without_new_deadline(handle);
+        }
+        has_new_origin
+    }
+
+    pub(super) fn set_item_deadline(&mut self, handle: u32, deadline: Deadline, by: Renewer) {
+        self.capture_before_change(handle);
+        self.update_lease(handle, deadline, by);
+        let wake = self.db_mut().set_deadline(handle, deadline);
+        self.recorder.next_wakeup = Some(self.recorder.next_wakeup.map_or(wake, |next_wakeup| next_wakeup.min(wake)));
+    }
+
+    /// Removes and returns the value, without an event. The caller calls [`DbHandle::changed`].
+    pub fn take(&mut self, key: &[u8]) -> Option<(Value, Option<Deadline>)> {
+        let (hash, found) = self.find(key);
+        let handle = found?;
+        let deadline = self.state.deadline(self.db, handle);
+        Some((self.remove_item(hash, handle, HoldEnd::Released).value, deadline))
+    }
+
+    /// Deletes the key with event `del`; returns false if it does not exist.
+    pub fn delete(&mut self, key: &[u8]) -> bool {
+        let Some((value, _)) = self.take(key) else {
+            return false;
+        };
+        self.discard(value);
+        self.changed(key, DELETED);
+        true
+    }
+
+    /// Deletes the key with event `del` if its value has become empty, without counting another change.
+    pub fn remove_if_empty(&mut self, key: &[u8]) -> bool {
+        let (hash, found) = self.find(key);
+        let Some(handle) = found.filter(|&handle| self.state.dbs[self.db].items[handle].value.is_empty()) else {
+            return false;
+        };
+        self.remove_item(hash, handle, HoldEnd::Released);
+        self.recorder.write(hash);
+        self.recorder.record(self.db, key, Some(DELETED), ChangeKind::Modified);
+        true
+    }
+
+    /// Whether the key exists. Counts no hit or miss and does not update the access time.
+    pub fn exists(&mut self, key: &[u8]) -> bool {
+        self.find(key).1.is_some()
+    }
+
+    /// Like [`DbHandle::exists`], but returns the value, and whether the key has a deadline.
+    pub(crate) fn find_value(&mut self, key: &[u8]) -> Option<(&Value, bool)> {
+        let handle = self.find(key).1?;
+        let item = &self.state.dbs[self.db].items[handle];
+        Some((&item.value, item.has_deadline()))
+    }
+
+    /// The value without any side effect; `None` if the key is expired. For commands that need several values at once:
+    /// they first call [`DbHandle::read`] for each.
+    pub fn peek(&self, key: &[u8]) -> Option<&Value> {
+        let db = &self.state.dbs[self.db];
+        let handle = db.find(self.state.hash(key), key)?;
+        let expired = self.recorder.mode == RecorderMode::Executing && self.is_gone(handle);
+        (!expired).then(|| db.visible_value(handle))
+    }
+
+    /// [`DbHandle::peek`] for a command that works on one type.
+    ///
+    /// # Errors
+    /// [`WrongType`] when the key holds another.
+    pub fn peek_as<T: Typed>(&self, key: &[u8]) -> Result<Option<&T>, WrongType> {
+        self.peek(key).map(|value| T::of(value).ok_or(WrongType)).transpose()
+    }
+
+    /// The deadline: `None` if the key does not exist, `Some(None)` if it is persistent.
+    pub fn deadline(&mut self, key: &[u8]) -> Option<Option<Deadline>> {
+        let (_, found) = self.find(key);
+        found.map(|handle| self.state.deadline(self.db, handle))
+    }
+
+    /// Sets the deadline of a key; returns false if the key does not exist. If the deadline has already passed, the
+    /// caller must delete the key instead. Records no event and no change.
+    pub fn set_deadline(&mut self, key: &[u8], deadline: Deadline) -> bool {
+        let (_, found) = self.find(key);
+        if let Some(handle) = found {
+            self.set_item_deadline(handle, deadline, Renewer::Anyone);
+        }
+        found.is_some()
+    }
+
+    /// Makes the key persistent; returns false if it does not exist or has no deadline. Records no event and no change.
+    pub fn clear_deadline(&mut self, key: &[u8]) -> bool {
+        let (_, found) = self.find(key);
+        found.is_some_and(|handle| {
+            self.capture_before_change(handle);
+            if self.db_mut().items[handle].lease.origin() != Origin::Nx {
+                self.end_hold(handle, HoldEnd::Released);
+            }
+            let had_deadline = self.db_mut().clear_deadline(handle);
+            self.recorder.has_removed_deadline |= had_deadline;
+            self.restore_session_lease(handle);
+            had_deadline
+        })
+    }
+
+    /// Seconds since the last access; `None` if the key does not exist.
+    pub fn idle_seconds(&mut self, key: &[u8], now: Millis) -> Option<u32> {
+        let (_, found) = self.find(key);
+        let now = now.seconds();
+        found.map(|handle| now.saturating_sub(self.db_mut().items[handle].key.accessed()))
+    }
+
+    /// Sets the time since the last access (RESTORE .. IDLETIME). Does nothing if the key does not exist.
+    pub fn set_idle(&mut self, key: &[u8], idle_s: u64) {
+        let (_, found) = self.find(key);
+        let now = self.now.seconds();
+        if let Some(handle) = found {
+            let idle_s = u32::try_from(idle_s).unwrap_or(u32::MAX);
+            self.db_mut().items[handle].key.set_accessed(now.saturating_sub(idle_s));
+        }
+    }
+
+    /// The memory of the key with its value, its timer and its share of the table; `None` if the key does not exist.
+    /// O(size of the value).
+    pub fn memory_usage(&mut self, key: &[u8]) -> Option<usize> {
+        let (_, found) = self.find(key);
+        found.map(|handle| self.db_mut().item_bytes(handle))
+    }
+
+    /// Records that the command changed `key`, and the event. Every write command calls this.
+    pub fn changed(&mut self, key: &[u8], event: Event) {
+        self.changed_by(key, Some(event), 1);
+    }
+
+    /// Like [`DbHandle::changed`], for commands that count several changes or none, or have no event.
+    #[inline(always)]
+    pub fn changed_by(&mut self, key: &[u8], event: Option<Event>, dirty: u64) {
+        self.recorder.dirty += dirty;
+        if self.recorder.is_recording() {
+            let hash = self.state.hash(key);
+            self.recorder.write(hash);
+        }
+        self.recorder.record(self.db, key, event, ChangeKind::Modified);
+    }
+
+    /// Like [`DbHandle::changed_by`], for a change that breaks no watch, invalidates no cache and serves no blocked
+    /// client: the bookkeeping of a stream and its groups (Redis 7.0).
+    pub(crate) fn changed_unobserved(&mut self, key: &[u8], event: Option<Event>, dirty: u64) {
+        self.recorder.dirty += dirty;
+        if self.recorder.is_recording() {
+            let hash = self.state.hash(key);
+            self.recorder.write(hash);
+        }
+        self.recorder.record(self.db, key, event, ChangeKind::EventOnly);
+    }
+
+    /// Publishes an event without a change (`expire` after `set`).
+    pub fn notify(&mut self, key: &[u8], event: Event) {
+        self.recorder.record(self.db, key, Some(event), ChangeKind::EventOnly);
+    }
+
+    /// Logs `argv` instead of the running command.
+    pub fn log(&mut self, argv: &[&[u8]]) {
+        self.recorder.log(self.db, argv);
+    }
+
+    /// Drops a value; a large one is freed by another thread.
+    pub fn discard(&mut self, value: Value) {
+        // Smaller values are cheaper to free than to pass to another thread. A string is a single allocation.
+        let large_len = if matches!(value, Value::String(_)) { 64 << 10 } else { 64 };
+        if value.len() > large_len {
+            self.recorder.garbage.push(Garbage::Value(value));
+        }
+    }
+
+    /// The number of keys in this database.
+    pub fn len(&self) -> usize {
+        self.state.db(self.db).len()
+    }
+
+    /// Whether this database has no keys.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Makes the reply wait for the newest change of any key, because it depends on the whole database.
+    pub fn touch_all(&mut self) {
+        self.recorder.touch_all();
+    }
+
+    /// Visits all keys that are not expired, in no defined order (KEYS).
+    pub fn for_each(&mut self, mut visit: impl FnMut(&[u8], &Value)) {
+        self.recorder.touch_all();
+        let db = &self.state.dbs[self.db];
+        for handle in db.handles() {
+            let item = &db.items[handle];
+            if !self.is_gone(handle) {
+                visit(item.key.as_bytes(), &item.value);
+            }
+        }
+    }
+
+    /// One step of SCAN: visits keys from `cursor` on, at least `count` unless fewer are left. Returns the next
+    /// cursor; 0 at the end. A key that exists during the whole scan is visited at least once. Expired keys are
+    /// deleted if [`Recorder::expired_keys`] allows it.
+    pub fn scan(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], &Value)) -> u64 {
+        self.recorder.touch_all();
+        let db = &self.state.dbs[self.db];
+        let mut expired = Vec::new();
+        let next = db.scan(cursor, count, |handle| {
+            let item = &db.items[handle];
+            if self.is_gone(handle) {
+                expired.push(handle);
+            } else {
+                visit(item.key.as_bytes(), &item.value);
+            }
+        });
+        for handle in expired {
+            if self.recorder.mode == RecorderMode::Executing && !self.recorder.keeps_expired() {
+                self.delete_gone(handle);
+            }
+        }
+        next
+    }
+
+    /// A random key, each equally likely. Deletes the expired keys that it finds. If they must stay, it returns the
+    /// hundredth one, as a replica of Redis does: a search for another key would be O(number of keys).
+    pub fn random_key(&mut self, random: &mut SmallRng) -> Option<Vec<u8>> {
+        self.recorder.touch_all();
+        let mut tries_left = 100;
+        loop {
+            let db = &self.state.dbs[self.db];
+            let handle = db.random(random)?;
+            if tries_left == 1 || !self.is_gone(handle) {
+                return Some(db.items[handle].key.as_bytes().to_vec());
+            }
+            if self.recorder.keeps_expired() {
+                tries_left -= 1;
+            } else {
+                self.delete_gone(handle);
+            }
+        }
+    }
+
+    /// Empties database `db`. Returns the number of deleted keys, each of which counts as a change. Watches of existing
+    /// keys break, those of missing keys do not (Redis 7.0); all client-side caches become stale, even if the database
+    /// was empty. Records no event.
+    pub fn flush(&mut self, db: usize) -> usize {
+        let now = self.now;
+        self.recorder.touch_all();
+        self.record_replaced(&[db]);
+        self.recorder.record(db, b"", None, ChangeKind::Flushed);
+        self.report_flushed_locks(db);
+        let dropped = self.state.take_db(db, now);
+        let count = dropped.len();
+        if count > 0 {
+            self.recorder.dirty += count as u64;
+            self.recorder.write_all();
+            let free = self.state.keep_for_snapshot(dropped);
+            self.recorder.garbage.extend(free.map(|db| Garbage::Db(Box::new(db))));
+        }
+        count
+    }
+
+    /// Exchanges two databases, which counts as one change unless both are empty or the same. In both, watches of all
+    /// keys break and clients blocked on them try again. Records no event.
+    ///
+    /// An expired key counts as missing: it breaks only the watch in its old database, and is deleted in its new one
+    /// (Redis 7.0).
+    pub fn swap(&mut self, a: usize, b: usize) {
+        self.recorder.touch_all();
+        if a == b || (self.state.db(a).is_empty() && self.state.db(b).is_empty()) {
+            return;
+        }
+        let mut expired = Vec::new();
+        if self.recorder.has_listeners && self.recorder.mode == RecorderMode::Executing {
+            self.recorder.log(self.db, &[b"SWAPDB", a.to_string().as_bytes(), b.to_string().as_bytes()]);
+            for (from, to) in [(a, b), (b, a)] {
+                while let Some(handle) = self.state.dbs[from].pop_due(self.now) {
+                    if !self.state.is_expired(from, handle, self.now) {
+                        continue;
+                    }
+                    self.recorder.record(
+                        from,
+                        self.state.dbs[from].items[handle].key.as_bytes(),
+                        None,
+                        ChangeKind::Expired,
+                    );
+                    expired.push((to, handle));
+                }
+            }
+        }
+        if self.recorder.mode == RecorderMode::Executing {
+            let locks = self.state.session_locks().into_iter().filter(|(db, ..)| [a, b].contains(db));
+            self.recorder.moved_session_locks.extend(locks.map(|(db, key, token)| (a + b - db, key, token)));
+        }
+        self.state.capture_tokens(a);
+        self.state.capture_tokens(b);
+        self.state.swap(a, b);
+        self.recorder.dirty += 1;
+        self.recorder.write_all();
+        for (db, handle) in expired {
+            let previous_db = std::mem::replace(&mut self.db, db);
+            self.expire_as(handle, ChangeKind::EventOnly);
+            self.db = previous_db;
+        }
+        // Clients that watch or wait for a key in either database see another value from now on.
+        self.record_replaced(&[a, b]);
+    }
+
+    /// Records a change of the [listened keys](Recorder::listened_keys) of these databases that any of them contains.
+    fn record_replaced(&mut self, replaced: &[usize]) {
+        let Recorder { listened_keys, changes, .. } = self.recorder;
+        for (db, key) in listened_keys.extract_if(.., |(db, _)| replaced.contains(db)) {
+            if replaced.iter().any(|&db| self.state.value(db, &key).is_some()) {
+                changes.push(Change { db, key, event: None, kind: ChangeKind::Replaced });
+            }
+        }
+    }
+}

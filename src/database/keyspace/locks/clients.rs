@@ -1,0 +1,56 @@
+//! Which client a hold belongs to: the one that took it or renewed it last.
+//!
+//! The journal does not name clients. So after a restart or a crash, a hold has no client until its next renewal.
+
+use crate::data_types::value::Value;
+use crate::database::keyspace::db::Item;
+use crate::database::keyspace::{Recorder, RecorderMode, State};
+use crate::lock::shared::is_hold_key;
+use crate::lock::{LockKind, kind_of};
+use crate::protocol::request::ClientId;
+
+/// Who gives a key a new deadline.
+#[derive(Clone, Copy)]
+pub(in crate::database::keyspace) enum Renewer {
+    /// A client that has named the owner.
+    Holder,
+    /// A command such as PEXPIRE, which an operator may send, too.
+    Anyone,
+    /// No client.
+    Server,
+}
+
+impl Item {
+    /// Notes that the hold is renewed, and that the running command is not one of its client.
+    #[cold]
+    pub(super) fn note_other_client(&mut self, by: Renewer, recorder: &Recorder) {
+        // The script of a library checks the owner first. But those of Redisson also renew what other owners hold.
+        let is_checked = || recorder.is_scripted && !self.is_part_of_shared_lock();
+        let replaces = match by {
+            Renewer::Holder => true,
+            // A former leader forgets the client, which may have another connection by now.
+            Renewer::Anyone => self.lease.client() == 0 || recorder.mode == RecorderMode::Applying || is_checked(),
+            Renewer::Server => false,
+        };
+        if replaces {
+            self.lease.set_client(recorder.author);
+        }
+    }
+
+    fn is_part_of_shared_lock(&self) -> bool {
+        match &self.value {
+            Value::Hash(hash) => matches!(kind_of(hash), Some(LockKind::Read | LockKind::Shared | LockKind::Multi)),
+            _ => is_hold_key(self.key.as_bytes()),
+        }
+    }
+}
+
+impl State {
+    /// Gives the hold of `key` to a client. No effect if the key has no hold.
+    pub(crate) fn set_client(&mut self, db: usize, key: &[u8], client: ClientId) {
+        let (hash, db) = (self.hash(key), &mut self.dbs[db]);
+        if let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun()) {
+            db.items[handle].lease.set_client(client);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Failed attempts to take a key, and the strings that are locks only because clients wait for them.
+
+use crate::base::shrink::Shrink;
+use crate::base::time::{Deadline, Millis};
+use crate::data_types::value::Value;
+use crate::database::keyspace::{DbHandle, LockEvent, Recorder, State};
+use crate::lock::libraries::registry::{is_registry_lock, registry_attempt};
+use crate::lock::libraries::symfony;
+use crate::lock::shared::is_hold_key;
+use crate::lock::view::history::HoldNote;
+use crate::lock::{self, LockKind, LockName, LockNames, Origin};
+use crate::protocol::request::Argv;
+use ahash::AHashMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The unusual holds of one database, by the handles of their items.
+#[derive(Default)]
+pub(in crate::database::keyspace) struct Contention {
+    /// The holds for which an owner has waited, or whose sessions have ended.
+    notes: AHashMap<u32, HoldNote>,
+    /// The strings that are locks only while clients wait for them. Each has a note.
+    promoted: BTreeSet<u32>,
+    /// The deadlines that `LOCK .. FINAL` has set. Each of these holds has a note.
+    pub(super) final_deadlines: BTreeMap<u32, Deadline>,
+}
+
+impl Contention {
+    /// Forgets a hold that ends.
+    #[inline]
+    pub(super) fn remove(&mut self, handle: u32) -> Option<HoldNote> {
+        if self.notes.is_empty() { None } else { self.remove_note(handle) }
+    }
+
+    #[inline(never)]
+    fn remove_note(&mut self, handle: u32) -> Option<HoldNote> {
+        let note = self.notes.remove(&handle)?;
+        self.notes.shrink_if_sparse();
+        self.promoted.remove(&handle);
+        self.final_deadlines.remove(&handle);
+        Some(note)
+    }
+
+    /// The note of an item whose hold has begun.
+    pub(super) fn note(&mut self, handle: u32) -> &mut HoldNote {
+        self.notes.entry(handle).or_default()
+    }
+
+    pub(super) fn is_promoted(&self, handle: u32) -> bool {
+        self.promoted.contains(&handle)
+    }
+}
+
+impl Recorder {
+    /// Counts a further holder of a shared lock.
+    pub(crate) fn count_joined_lock(&mut self, key: &[u8], now: Millis) {
+        self.locks.taken += 1;
+        self.lock_records.stats.count_grant(key, now);
+    }
+}
+
+impl DbHandle<'_> {
+    /// Counts that a client tried to take the lock `key` for `owner`, but another owner holds it. `owner` is empty
+    /// if a script has read the deadline of the lock. No effect if the key is not a lock, unless `SET .. NX` created it
+    /// and other clients keep trying.
+    pub fn count_refused_lock(&mut self, key: &[u8], owner: &[u8]) {
+        let (hash, db) = (self.state.hash(key), &self.state.dbs[self.db]);
+        let Some(item) = db.find(hash, key).map(|handle| &db.items[handle]) else { return };
+        let is_refusal = match &item.value {
+            // Redisson's scripts read the deadline only if they did not get the lock, except that of the multi-lock.
+            // Scripts of other libraries may read the deadline of a string for other reasons.
+            Value::Hash(hash) if owner.is_empty() => {
+                item.lease.is_lock() && lock::kind_of(hash).is_some_and(|kind| kind != LockKind::Multi)
+            }
+            _ if owner.is_empty() => false,
+            Value::String(holder) if !item.lease.is_lock() => {
+                // The threads of a program share its connections.
+                let is_other = || !item.lease.is_client(self.recorder.author) || holder.scalar() != *owner;
+                item.lease.origin() == Origin::Nx
+                    && is_other()
+                    && self.recorder.lock_records.refusals.is_repeated(hash ^ self.db as u64, self.now)
+            }
+            _ => item.lease.is_lock(),
+        };
+        if is_refusal {
+            self.recorder.locks.count_refused(self.db, key, owner);
+        }
+    }
+
+    /// Counts that LOCK did not get the lock `key` for `owner`.
+    pub fn count_refused_owner(&mut self, key: &[u8], owner: &[u8]) {
+        self.recorder.locks.count_refused(self.db, key, owner);
+    }
+
+    /// Counts a script that has changed nothing, if a registry or Symfony has tried to take a lock with it.
+    pub(crate) fn count_refused_script(&mut self, keys: Argv<'_>, args: Argv<'_>) {
+        if let Some((key, owner)) = registry_attempt(keys, args)
+            && matches!(self.peek(key), Some(Value::String(holder)) if holder.scalar() != *owner)
+        {
+            self.recorder.locks.count_refused(self.db, key, owner);
+        }
+        if let Some((key, owner)) = symfony::attempt(keys, args)
+            && matches!(self.peek(key), Some(Value::SortedSet(set)) if symfony::has_format(set) && !set.contains(owner))
+        {
+            self.count_refused_lock(key, owner);
+        }
+    }
+
+    /// Reports the locks of a database that is about to be emptied. Each string of `SET .. NX` may be one.
+    pub(in crate::database::keyspace) fn report_flushed_locks(&mut self, db: usize) {
+        let count = self.state.dbs[db].lock_count + self.state.dbs[db].unlisted_nx_count;
+        if count > 0 {
+            self.recorder.locks.events.push(LockEvent::Flushed { db, count });
+        }
+    }
+}
+
+impl State {
+    /// Notes that an owner waits for `key`, or that its holder has waited for `waited_ms`. A string that `SET .. NX` or
+    /// a registry took is a lock from now on, until [`State::demote_lock`].
+    pub(crate) fn note_contention(&mut self, db: usize, key: &[u8], waited_ms: Option<i64>) {
+        let (hash, db) = (self.hash(key), &mut self.dbs[db]);
+        let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun()) else { return };
+        let item = &db.items[handle];
+        if !item.lease.is_lock() && (item.lease.origin() == Origin::Nx || is_registry_lock(key, &item.value)) {
+            db.set_lock(handle, true);
+            db.contention.promoted.insert(handle);
+        }
+        if db.items[handle].lease.is_lock() || is_hold_key(key) {
+            let note = db.contention.note(handle);
+            note.waited_ms = waited_ms.unwrap_or(note.waited_ms);
+        }
+    }
+
+    /// The strings that [`State::note_contention`] has made locks.
+    pub(crate) fn promoted_locks(&self) -> impl Iterator<Item = LockName> {
+        self.dbs.iter().enumerate().flat_map(|(index, db)| {
+            db.contention.promoted.iter().map(move |handle| (index, db.items[*handle].key.as_bytes().into()))
+        })
+    }
+
+    /// No client waits for one of the [`State::promoted_locks`] any more.
+    pub(crate) fn demote_lock(&mut self, db: usize, key: &[u8], names: &LockNames) {
+        let (hash, db) = (self.hash(key), &mut self.dbs[db]);
+        if let Some(handle) = db.find(hash, key)
+            && db.contention.promoted.remove(&handle)
+            && !db.items[handle].looks_like_lock(names)
+        {
+            db.set_lock(handle, false);
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! How commands and the journal read and set fencing tokens.
+
+use crate::base::time::Millis;
+use crate::data_types::value::Value;
+use crate::database::keyspace::{DbHandle, RecorderMode, State, Token};
+use crate::lock::HoldId;
+use crate::lock::libraries::redisson::{is_token_counter, token_counter};
+use crate::lock::libraries::token_sharing::shared_token;
+use crate::lock::shared::is_hold_key;
+use crate::lock::tokens::next_token;
+
+impl State {
+    /// The largest fencing token so far.
+    pub fn last_token(&self) -> u64 {
+        self.last_token
+    }
+
+    /// Makes all later tokens greater than `number`.
+    pub fn raise_last_token(&mut self, number: u64) {
+        self.last_token = self.last_token.max(number);
+    }
+
+    /// The token for the next lock: greater than all before, and at least the Unix time in microseconds.
+    pub fn next_token(&self, now: Millis) -> u64 {
+        next_token(self.last_token, now.0.saturating_add(self.wall_offset_ms()))
+    }
+
+    /// The token of a key; `None` if the key is not a lock that LOCK took.
+    pub fn token(&self, db: usize, key: &[u8]) -> Option<Token> {
+        let db = &self.dbs[db];
+        if db.tokens.is_empty() {
+            return None;
+        }
+        db.tokens.get(db.find(self.hash(key), key)?)
+    }
+
+    /// Applies an effect of the form `TOKEN last` or `TOKEN key number [SESSION]`. Returns false for any other effect.
+    pub fn apply_token(&mut self, db: usize, effect: &[&[u8]]) -> bool {
+        let number = |word: &[u8]| str::from_utf8(word).ok()?.parse().ok();
+        match effect {
+            [b"TOKEN", last] => number(last).map(|last| self.raise_last_token(last)).is_some(),
+            [b"TOKEN", key, word, rest @ ..] => {
+                let token = number(word).map(|number| Token { number, session: rest == [b"SESSION"] });
+                token.map(|token| self.set_token(db, key, token)).is_some()
+            }
+            _ => false,
+        }
+    }
+
+    /// Copies the locks of a database that is about to lose its tokens for a snapshot that has not visited them yet.
+    pub(in crate::database::keyspace) fn capture_tokens(&mut self, db: usize) {
+        if self.dbs[db].snapshot.is_some() {
+            let handles: Vec<_> = self.dbs[db].tokens.handles().collect();
+            handles.into_iter().for_each(|handle| self.capture_before_change(db, handle));
+        }
+    }
+
+    /// Sets the token of a key. Does nothing if the key is missing.
+    pub fn set_token(&mut self, db: usize, key: &[u8], token: Token) {
+        self.raise_last_token(token.number);
+        let hash = self.hash(key);
+        if let Some(handle) = self.dbs[db].find(hash, key) {
+            self.dbs[db].tokens.set(handle, token);
+            self.has_shared_holds |= is_hold_key(key);
+            if !token.session {
+                // The key has just got a lease of its own.
+                self.sessions.remove_hold(HoldId::new(db, handle));
+            }
+        }
+    }
+}
+
+impl DbHandle<'_> {
+    /// Sets the token of a key that exists, and logs it.
+    pub fn set_token(&mut self, key: &[u8], token: Token) {
+        self.state.set_token(self.db, key, token);
+        token.log(key, |words| self.log(words));
+    }
+
+    /// Removes the token of a lock that loses its owner.
+    pub fn remove_token(&mut self, key: &[u8]) {
+        if self.state.token(self.db, key).is_some()
+            && let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
+        {
+            self.remove_item_token(handle);
+        }
+    }
+
+    /// Removes the token of an item that stays. It no longer belongs to any session.
+    #[inline]
+    pub(in crate::database::keyspace) fn remove_item_token(&mut self, handle: u32) {
+        if !self.state.dbs[self.db].tokens.is_empty() {
+            self.break_shared_holds(handle);
+            self.leave_sessions(handle);
+            self.state.dbs[self.db].tokens.remove(handle);
+        }
+    }
+
+    /// Identifies the counter with this hash among those of all databases.
+    fn counter_id(&self, hash: u64) -> u64 {
+        hash ^ self.db as u64
+    }
+
+    /// The token for a new owner that takes the lock `key` with LOCK.
+    pub(crate) fn next_lock_token(&mut self, key: &[u8]) -> u64 {
+        let counter = token_counter(key);
+        let (hash, db) = (self.state.hash(&counter), &self.state.dbs[self.db]);
+        let count = db.find(hash, &counter).and_then(|handle| match &db.items[handle].value {
+            Value::String(count) => count.as_int(),
+            _ => None,
+        });
+        let next = self.state.next_token(self.now);
+        if self.recorder.settings.shares_tokens {
+            return count.and_then(|count| shared_token(next, count)).unwrap_or(next);
+        }
+        let id = self.counter_id(hash);
+        self.recorder.lock_records.mixed_tokens.remember(id);
+        if count.is_some() {
+            self.recorder.lock_records.mixed_tokens.warn_if_mixed(id, &counter);
+        }
+        next
+    }
+
+    /// Whether INCR must set `key` to a token of the server. Warns if `key` counts tokens that LOCK does not share.
+    pub(crate) fn check_token_counter(&mut self, key: &[u8]) -> bool {
+        if !is_token_counter(key) || self.recorder.mode == RecorderMode::Applying {
+            return false;
+        }
+        if !self.recorder.settings.shares_tokens {
+            let id = self.counter_id(self.state.hash(key));
+            self.recorder.lock_records.mixed_tokens.warn_if_mixed(id, key);
+        }
+        self.recorder.settings.shares_tokens
+    }
+
+    /// The next token of the server that is greater than `count`; `None` if `count` is too large.
+    pub(crate) fn token_after(&self, count: i64) -> Option<u64> {
+        shared_token(self.state.next_token(self.now), count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::storage::journal::Memory;
+    use crate::testing::transcript::{Stage, check, config_of, replay_with};
+
+    const SHARED: &[&str] = &["--lock-shared-tokens", "yes"];
+
+    #[test]
+    fn tokens_of_both_kinds_rise_within_one_millisecond() {
+        let mut stage = Stage::with_journal(config_of(SHARED), Box::new(Memory::keeping()));
+        let first = stage.engine.replica.state.next_token(stage.engine.replica.now);
+        let increment = r#"EVAL "return redis.call('incr', KEYS[1])" 1 redisson_lock_token:{l}"#;
+        for (request, token) in [increment, "LOCK l a PX 100", increment, increment].into_iter().zip(first..) {
+            stage.play(&format!("A: {request}\nA= :{token}"));
+        }
+        stage.play("A: INCR redisson_lock_tokens\nA= :1");
+        stage.assert_replays();
+        stage.assert_reloads();
+        assert_eq!(stage.engine.replica.state.last_token(), first + 3);
+    }
+
+    #[test]
+    fn tokens_continue_after_a_larger_counter() {
+        replay_with(
+            SHARED,
+            r#"
+            A: SET redisson_lock_token:{l} 4000000000000000 PX 5000
+            A= +OK
+            A: LOCK l a PX 100
+            A= :4000000000000001
+            A: INCR redisson_lock_token:{l}
+            A= :4000000000000002
+            A: PTTL redisson_lock_token:{l}
+            A= :5000
+            A: MSET redisson_lock_token:{huge} 9000000000000000000 redisson_lock_token:{text} x
+            A= +OK
+            A: INCR redisson_lock_token:{huge}
+            A~ -ERR the counter is too large
+            A: INCR redisson_lock_token:{text}
+            A~ -ERR value is not an integer
+            A: LOCK huge a PX 100
+            A= :4000000000000003
+            "#,
+        );
+    }
+
+    #[test]
+    fn redisson_counts_from_one_by_default() {
+        check("A: LOCK l a PX 100\nA~ :\nA: INCR redisson_lock_token:{l}\nA= :1");
+    }
+}

@@ -1,0 +1,28 @@
+//! `LOCK .. XX FINAL`: the holder has finished, and lets its lease end on purpose. The view counts that as a release.
+//!
+//! The journal does not contain this, so the lease counts as expired after a restart or a change of the leader.
+
+use crate::database::keyspace::{DbHandle, HoldEnd};
+
+impl DbHandle<'_> {
+    /// Notes that the present deadline of `key` is planned. A later renewal sets another one, which is not.
+    pub(crate) fn mark_lease_final(&mut self, key: &[u8]) {
+        let (hash, db) = (self.state.hash(key), &mut self.state.dbs[self.db]);
+        if let Some(handle) = db.find(hash, key).filter(|handle| db.items[*handle].lease.has_begun())
+            && let Some(deadline) = db.deadline(handle)
+        {
+            db.contention.note(handle);
+            db.contention.final_deadlines.insert(handle, deadline);
+        }
+    }
+
+    /// How the hold of an item ends whose deadline has passed.
+    pub(in crate::database::keyspace) fn end_of_lease(&mut self, handle: u32) -> HoldEnd {
+        let db = &mut self.state.dbs[self.db];
+        if db.contention.final_deadlines.get(&handle).is_none_or(|planned| db.deadline(handle) != Some(*planned)) {
+            return HoldEnd::Expired;
+        }
+        db.contention.note(handle).is_planned = true;
+        HoldEnd::Released
+    }
+}

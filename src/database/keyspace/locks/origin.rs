@@ -1,0 +1,76 @@
+//! The [`Origin`] of strings: how commands set it, and how images restore it.
+//!
+//! A string keeps its origin until it is deleted, or until a plain SET stores another value. So each way to renew a
+//! lock keeps it.
+
+use crate::data_types::value::Value;
+use crate::database::keyspace::{DbHandle, HoldEnd, State};
+use crate::lock::{Origin, has_default_name};
+use crate::storage::replication::FeatureLevel;
+
+impl State {
+    /// The origin of a key; [`Origin::Unknown`] if it is missing.
+    pub(crate) fn origin(&self, db: usize, key: &[u8]) -> Origin {
+        let handle = self.dbs[db].find(self.hash(key), key);
+        handle.map_or(Origin::Unknown, |handle| self.dbs[db].items[handle].lease.origin())
+    }
+}
+
+impl DbHandle<'_> {
+    /// Sets the origin of a string as an image states it. Does nothing for other keys.
+    pub(crate) fn restore_origin(&mut self, key: &[u8], origin: Origin) {
+        if origin != Origin::Unknown
+            && let Some(handle) = self.state.dbs[self.db].find(self.state.hash(key), key)
+            && matches!(self.state.dbs[self.db].items[handle].value, Value::String(_))
+        {
+            self.capture_before_change(handle);
+            self.end_hold(handle, HoldEnd::Released);
+            self.state.dbs[self.db].items[handle].lease.set_origin(origin);
+            self.begin_hold_without_new_deadline(handle);
+        }
+    }
+
+    /// The origin of `key` after a command of the kind `by` has stored a value. It had the origin `old`, and `is_same`
+    /// says whether it had that value.
+    #[inline]
+    pub(in crate::database::keyspace) fn next_origin(
+        &self,
+        key: &[u8],
+        old: Origin,
+        by: Origin,
+        is_same: bool,
+    ) -> Origin {
+        let level = || self.recorder.usable_level(self.state);
+        match by {
+            Origin::Nx => Origin::Nx,
+            Origin::Plain if !(old == Origin::Nx && is_same) && level() >= FeatureLevel::TWO => {
+                if has_default_name(key) { Origin::Plain } else { Origin::Unknown }
+            }
+            _ => old,
+        }
+    }
+
+    /// Prepares an item for a new value: sets its origin, and ends its hold unless the value renews it. Returns
+    /// whether the origin has changed.
+    pub(in crate::database::keyspace) fn before_replacing(
+        &mut self,
+        handle: u32,
+        value: &Value,
+        by: Origin,
+        loses_deadline: bool,
+    ) -> bool {
+        let item = &self.state.dbs[self.db].items[handle];
+        let old = item.lease.origin();
+        let has_owner = item.lease.is_lock() || old == Origin::Nx;
+        let is_same = has_owner && item.value == *value;
+        let new = match value {
+            Value::String(_) => self.next_origin(item.key.as_bytes(), old, by, is_same),
+            _ => Origin::Unknown,
+        };
+        if new != old || has_owner && !is_same || loses_deadline && new != Origin::Nx {
+            self.end_hold(handle, HoldEnd::Released);
+            self.state.dbs[self.db].items[handle].lease.set_origin(new);
+        }
+        new != old
+    }
+}

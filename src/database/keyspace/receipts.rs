@@ -1,0 +1,151 @@
+//! [`Receipts`]: for each connection through an agent, the replies that the agent may lack (`agent_protocol/`).
+//!
+//! A connection registers nowhere. Each receipt gets the next *stamp*, and rows are forgotten in the order of their
+//! stamps, up to the *horizon*. So a missing row means that no request has written, if the agent has seen a stamp that
+//! is not before the horizon.
+
+use crate::agent_protocol::control::{Attach, IdHash};
+use crate::agent_protocol::replies::{Replies, RepliesRef};
+use crate::base::limits::RECEIPT_BYTES_MAX;
+use crate::base::shrink::Shrink;
+use crate::storage::replication::mistake::{Mistake, is_made};
+use ahash::AHashMap;
+
+/// `RECEIPT head frames` adds replies to a row. The head has the hash of the id, the number of the last reply that the
+/// agent has confirmed, that of the last frame, and the stamp.
+pub(crate) const RECEIPT_EFFECT: &[u8] = b"RECEIPT";
+/// `FORGET-RECEIPTS head` removes the rows up to a new horizon. The head has the history, the count and the horizon.
+pub(crate) const FORGET_EFFECT: &[u8] = b"FORGET-RECEIPTS";
+
+/// The approximate memory of a row without its frames.
+const ROW_BYTES: usize = 128;
+
+#[derive(Default, PartialEq)]
+struct Row {
+    replies: Replies,
+    stamp: u64,
+}
+
+/// All receipts. Each function that changes them passes its effect to `log`.
+#[derive(Default, PartialEq)]
+pub(crate) struct Receipts {
+    rows: AHashMap<IdHash, Row>,
+    frame_bytes: usize,
+    /// Random, so that data from a backup have another one. 0 until the first agent has come.
+    history: u64,
+    /// The newest stamp.
+    count: u64,
+    horizon: u64,
+}
+
+impl Receipts {
+    pub(crate) fn history(&self) -> u64 {
+        self.history
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub(crate) fn horizon(&self) -> u64 {
+        self.horizon
+    }
+
+    /// The approximate size, in memory and in a snapshot.
+    pub(crate) fn bytes(&self) -> usize {
+        self.rows.len() * ROW_BYTES + self.frame_bytes
+    }
+
+    /// The frames that the agent lacks, and the number of the last request that has run. `None` if either is unknown.
+    pub(crate) fn missing_replies(&self, id: IdHash, attach: &Attach) -> Option<(&[u8], u64)> {
+        let Some(Row { replies, .. }) = self.rows.get(&id) else {
+            let is_certain = attach.sent == attach.answered || self.horizon <= attach.stamp.count;
+            return (is_certain || is_made(Mistake::IgnoreHorizon)).then_some((&[], attach.answered));
+        };
+        let frames = replies.frames_after(attach.answered).or(is_made(Mistake::AcceptGap).then(|| replies.frames()));
+        Some((frames?, replies.last().max(attach.answered)))
+    }
+
+    pub(crate) fn begin_history(&mut self, history: u64, log: impl FnOnce(&[&[u8]])) {
+        self.history = history;
+        self.log_horizon(log);
+    }
+
+    /// Adds `newer` to the row of `id`, and drops the replies up to `confirmed`.
+    #[inline]
+    pub(crate) fn add(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, log: impl FnOnce(&[&[u8]])) {
+        self.store(id, confirmed, newer, self.count + 1);
+        log_receipt(id, confirmed, newer, self.count, log);
+    }
+
+    /// Removes the rows with a stamp up to `horizon`. O(rows).
+    pub(crate) fn forget(&mut self, horizon: u64, log: impl FnOnce(&[&[u8]])) {
+        self.horizon = horizon;
+        self.rows.retain(|_, row| row.stamp > horizon);
+        self.rows.shrink_if_sparse();
+        self.frame_bytes = self.rows.values().map(|row| row.replies.frames().len()).sum();
+        self.log_horizon(log);
+    }
+
+    /// The lowest horizon after which at most `bytes_max` are left. O(rows log rows).
+    pub(crate) fn horizon_for(&self, bytes_max: usize) -> u64 {
+        let mut rows: Vec<_> = self.rows.values().map(|row| (row.stamp, row.replies.frames().len())).collect();
+        rows.sort_unstable();
+        let mut kept_bytes = 0;
+        let newest_dropped = rows.into_iter().rfind(|(_, frame_bytes)| {
+            kept_bytes += ROW_BYTES + frame_bytes;
+            kept_bytes > bytes_max
+        });
+        newest_dropped.map_or(self.horizon, |(stamp, _)| stamp)
+    }
+
+    /// Passes the effects that rebuild all receipts to `log`; none if no agent has ever come.
+    pub(crate) fn log_all(&self, mut log: impl FnMut(&[&[u8]])) {
+        if self.history != 0 || self.count != 0 {
+            self.log_horizon(&mut log);
+            self.rows.iter().for_each(|(id, row)| log_receipt(*id, 0, row.replies.borrowed(), row.stamp, &mut log));
+        }
+    }
+
+    /// Applies an effect. Returns false for an effect of another kind, and for an invalid one.
+    pub(crate) fn apply(&mut self, effect: &[&[u8]]) -> bool {
+        match *effect {
+            [RECEIPT_EFFECT, head, frames] => {
+                let Ok((id, confirmed, last, stamp)) = borsh::from_slice(head) else { return false };
+                RepliesRef::parse(last, frames).map(|newer| self.store(id, confirmed, newer, stamp)).is_some()
+            }
+            [FORGET_EFFECT, head] => {
+                let Ok((history, count, horizon)) = borsh::from_slice(head) else { return false };
+                (self.history, self.count) = (history, count);
+                self.forget(horizon, |_| ());
+                true
+            }
+            _ => false,
+        }
+    }
+
+    #[inline]
+    fn store(&mut self, id: IdHash, confirmed: u64, newer: RepliesRef<'_>, stamp: u64) {
+        let row = self.rows.entry(id).or_default();
+        self.frame_bytes -= row.replies.frames().len();
+        row.replies.drop_through(confirmed);
+        row.replies.append(newer);
+        row.replies.limit(RECEIPT_BYTES_MAX);
+        self.frame_bytes += row.replies.frames().len();
+        (row.stamp, self.count) = (stamp, self.count.max(stamp));
+    }
+
+    fn log_horizon(&self, log: impl FnOnce(&[&[u8]])) {
+        log(&[FORGET_EFFECT, [self.history, self.count, self.horizon].map(u64::to_le_bytes).as_flattened()]);
+    }
+}
+
+#[inline]
+fn log_receipt(id: IdHash, confirmed: u64, replies: RepliesRef<'_>, stamp: u64, log: impl FnOnce(&[&[u8]])) {
+    let mut head = [0; 40];
+    head[..16].copy_from_slice(&id.to_le_bytes());
+    head[16..24].copy_from_slice(&confirmed.to_le_bytes());
+    head[24..32].copy_from_slice(&replies.last.to_le_bytes());
+    head[32..].copy_from_slice(&stamp.to_le_bytes());
+    log(&[RECEIPT_EFFECT, &head, replies.frames]);
+}

@@ -1,0 +1,176 @@
+//! A scan over all keys in slices while commands run. It returns each key as it was when the scan began.
+//!
+//! The scan visits each database in the order of its memory. Before a command changes an item that the scan has not
+//! visited, a copy of the item goes to the snapshot, and the scan skips the item later. It also skips items that were
+//! created after it began. A database that is emptied is kept until the scan has visited it.
+//!
+//! While no scan runs, a command checks one pointer of its database and does nothing else.
+
+use super::db::{Db, Garbage};
+use super::snapshot_progress::SnapshotProgress;
+use super::state::State;
+use crate::base::time::Deadline;
+use crate::data_types::value::Value;
+use crate::lock::sessions::Sessions;
+use crate::lock::tokens::Token;
+use crate::lock::{HoldId, Origin};
+
+/// A key as it was when the snapshot began.
+#[derive(Debug)]
+pub struct SnapshotItem {
+    /// The index that its database had then.
+    pub db: usize,
+    /// The key.
+    pub key: Box<[u8]>,
+    /// Its value.
+    pub value: Value,
+    /// Its deadline; it may have passed.
+    pub deadline: Option<Deadline>,
+    /// Its fencing token.
+    pub token: Option<Token>,
+}
+
+/// A [`SnapshotItem`] with the origin of its key.
+#[derive(Debug)]
+pub(crate) struct CapturedItem {
+    item: SnapshotItem,
+    pub(crate) origin: Origin,
+}
+
+impl std::ops::Deref for CapturedItem {
+    type Target = SnapshotItem;
+
+    fn deref(&self) -> &SnapshotItem {
+        &self.item
+    }
+}
+
+/// One step of the scan ends when the [lengths](Value::len) of the copied values exceed this. A skipped
+/// handle counts as one.
+const LENGTH_PER_STEP: usize = 16 * 1024;
+
+/// The data of a scan that does not belong to a single database.
+#[derive(Default)]
+pub(super) struct SnapshotScan {
+    /// Copies of items that were about to change before the scan reached them.
+    captured: Vec<CapturedItem>,
+    /// Emptied databases that the scan has not finished.
+    flushed_dbs: Vec<Db>,
+}
+
+/// The sessions, and the present index of a database; `None` for an emptied one, whose items belong to no session.
+type Holders<'a> = Option<(&'a Sessions, usize)>;
+
+impl Db {
+    fn capture(&self, snapshot: &SnapshotProgress, handle: u32, holders: Holders<'_>) -> CapturedItem {
+        let item = &self.items[handle];
+        let seen = |stored| holders.map_or(stored, |(sessions, db)| sessions.deadline(HoldId::new(db, handle), stored));
+        let deadline = item.deadline(snapshot.wall_offset_ms).map(seen);
+        let token = self.tokens.get(handle);
+        let (key, value, origin) = (item.key.as_bytes().into(), item.value.clone(), item.lease.origin());
+        CapturedItem { item: SnapshotItem { db: snapshot.db, key, value, deadline, token }, origin }
+    }
+
+    /// Copies an item that is about to change, if the scan still has to visit it.
+    fn capture_before_change(&mut self, handle: u32, holders: Holders<'_>) -> Option<CapturedItem> {
+        let snapshot = self.snapshot.as_ref()?;
+        if handle < snapshot.next || snapshot.done.contains(handle) {
+            return None;
+        }
+        let captured = self.capture(snapshot, handle, holders);
+        self.snapshot.as_mut()?.done.insert(handle);
+        Some(captured)
+    }
+
+    /// Visits about `count` more keys, fewer if their values are large; false when none are left.
+    fn scan_snapshot(&mut self, count: usize, out: &mut Vec<CapturedItem>, holders: Holders<'_>) -> bool {
+        let Some(mut snapshot) = self.snapshot.take() else { return false };
+        let (len_max, mut length) = (out.len().saturating_add(count), 0);
+        while snapshot.next < snapshot.done.end() {
+            if out.len() >= len_max || length > LENGTH_PER_STEP {
+                self.snapshot = Some(snapshot);
+                return true;
+            }
+            let handle = snapshot.next;
+            snapshot.next += 1;
+            if snapshot.done.contains(handle) || self.items.get(handle).is_none() {
+                length += 1;
+            } else {
+                let item = self.capture(&snapshot, handle, holders);
+                length += item.value.len();
+                out.push(item);
+            }
+        }
+        false
+    }
+}
+
+impl State {
+    /// Begins a scan over all keys. A scan that runs ends.
+    pub fn begin_snapshot_scan(&mut self) {
+        let wall_offset_ms = self.wall_offset_ms();
+        for (index, db) in self.dbs.iter_mut().enumerate() {
+            db.snapshot = (!db.is_empty()).then(|| SnapshotProgress::begin(index, &db.items, wall_offset_ms));
+        }
+        self.snapshot_scan = Some(Box::default());
+    }
+
+    /// Visits about `count` more keys, fewer if their values are large, and adds those of the snapshot to `out`, in no
+    /// order. False when the scan is complete. Emptied databases that it has finished go to `garbage`.
+    pub fn scan_snapshot(&mut self, count: usize, out: &mut Vec<SnapshotItem>, garbage: &mut Vec<Garbage>) -> bool {
+        let mut captured = Vec::new();
+        let has_more = self.capture_next(count, &mut captured, garbage);
+        out.extend(captured.into_iter().map(|captured| captured.item));
+        has_more
+    }
+
+    /// [`State::scan_snapshot`] with the origins of the keys.
+    pub(crate) fn capture_next(
+        &mut self,
+        count: usize,
+        out: &mut Vec<CapturedItem>,
+        garbage: &mut Vec<Garbage>,
+    ) -> bool {
+        let Some(scan) = &mut self.snapshot_scan else { return false };
+        out.append(&mut scan.captured);
+        if let Some(mut db) = scan.flushed_dbs.pop() {
+            if db.scan_snapshot(count, out, None) {
+                scan.flushed_dbs.push(db);
+            } else {
+                garbage.push(Garbage::Db(Box::new(db)));
+            }
+            return true;
+        }
+        match self.dbs.iter_mut().enumerate().find(|(_, db)| db.snapshot.is_some()) {
+            Some((index, db)) => drop(db.scan_snapshot(count, out, Some((&self.sessions, index)))),
+            None => self.snapshot_scan = None,
+        }
+        self.snapshot_scan.is_some()
+    }
+
+    /// Ends the scan before it is complete.
+    pub fn end_snapshot_scan(&mut self, garbage: &mut Vec<Garbage>) {
+        self.dbs.iter_mut().for_each(|db| db.snapshot = None);
+        let flushed_dbs = self.snapshot_scan.take().map(|scan| scan.flushed_dbs).unwrap_or_default();
+        garbage.extend(flushed_dbs.into_iter().map(|db| Garbage::Db(Box::new(db))));
+    }
+
+    /// Copies an item of database `db` that is about to change, if a scan still has to visit it.
+    #[cold]
+    pub(super) fn capture_before_change(&mut self, db: usize, handle: u32) {
+        if let (Some(captured), Some(scan)) =
+            (self.dbs[db].capture_before_change(handle, Some((&self.sessions, db))), &mut self.snapshot_scan)
+        {
+            scan.captured.push(captured);
+        }
+    }
+
+    /// Keeps a database that was emptied if the scan has not finished it; gives it back otherwise.
+    pub(super) fn keep_for_snapshot(&mut self, flushed_dbs: Db) -> Option<Db> {
+        match &mut self.snapshot_scan {
+            Some(scan) if flushed_dbs.snapshot.is_some() => scan.flushed_dbs.push(flushed_dbs),
+            _ => return Some(flushed_dbs),
+        }
+        None
+    }
+}

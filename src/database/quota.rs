@@ -1,0 +1,241 @@
+//! The quota: which writes may run when memory or disk space is short.
+//!
+//! Memory and disk each have a [`Level`]. Each write has a [`Cost`], which names the highest level that admits it. The
+//! engine cannot undo changes, so a script or transaction that has begun continues from the [`Allowance`] when a limit
+//! refuses one of its writes.
+//!
+//! This module is only the rule. It measures nothing, and knows no command: `database/command/cost.rs` finds the cost
+//! of a request, and `execution/engine/quota/` finds the levels.
+
+use crate::base::limits::{ALLOWANCE_BYTES, MEMORY_LEVEL_BYTES, SMALL_WRITE_BYTES};
+use std::collections::HashSet;
+
+/// The number of scripts that the [`Allowance`] remembers. A client can send a new text each time.
+pub(crate) const GROWING_SCRIPTS_MAX: usize = 10_000;
+/// The journal has reserved space for smaller entries. For larger ones, the engine asks it before each write.
+pub(crate) const LARGE_ENTRY_BYTES: usize = 1 << 20;
+/// The data that COPY, SETRANGE and similar commands may add to those in their entry, whatever space the disk has. The
+/// engine decides about such small changes before the first write, so that no script ends halfway.
+pub(crate) const UNLOGGED_BYTES_MIN: usize = 64 << 10;
+
+/// How short the memory or the disk space is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Level {
+    /// All writes run.
+    #[default]
+    Normal,
+    /// No client can add data or take a lock. The server exceeds `maxmemory`, or the journal uses its reserve or has
+    /// reached its limit for data.
+    Tight,
+    /// Writes that look like renewals cannot add data either. The server exceeds `maxmemory` by
+    /// [`MEMORY_LEVEL_BYTES`], or the journal has used up most of its reserve or its margin for updates.
+    Critical,
+    /// For memory, twice as far above `maxmemory`: the allowance admits no more data. For the disk: only deletions run.
+    Exhausted,
+}
+
+impl Level {
+    /// The level of a server that exceeds `maxmemory` by `excess_bytes`.
+    pub(crate) fn of_memory(excess_bytes: u64) -> Self {
+        match excess_bytes.div_ceil(MEMORY_LEVEL_BYTES) {
+            0 => Self::Normal,
+            1 => Self::Tight,
+            2 => Self::Critical,
+            _ => Self::Exhausted,
+        }
+    }
+
+    /// As INFO shows it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Normal => "normal",
+            Self::Tight => "tight",
+            Self::Critical => "critical",
+            Self::Exhausted => "exhausted",
+        }
+    }
+}
+
+/// The levels of a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Levels {
+    pub(crate) memory: Level,
+    pub(crate) disk: Level,
+}
+
+impl Levels {
+    pub(crate) fn highest(self) -> Level {
+        self.memory.max(self.disk)
+    }
+}
+
+/// What a write means for locks. The quota refuses writes in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Purpose {
+    /// It stores data, for example a new lock.
+    Growth,
+    /// It replaces a value with one that is longer than a token, and creates no key.
+    Replacement,
+    /// It overwrites a number or a score. Some libraries renew a lock in this way, but so do many other clients.
+    Update,
+    /// It renews or releases a lock, or it only removes or moves data.
+    Release,
+    /// It deletes whole keys. After that, a compaction may free the disk.
+    Deletion,
+}
+
+/// What a write can add to a snapshot, besides the digits of a number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Added {
+    Nothing,
+    /// A deadline or a fencing token for a key that has none. It takes no memory, but a snapshot repeats the key.
+    Attribute,
+    /// At most the arguments of the request.
+    Arguments,
+    /// Any amount.
+    Unknown,
+}
+
+/// The sender of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// A client, also with a transaction.
+    Client,
+    /// A script that has changed nothing yet. It `may_hold_lock` if all keys of the write exist, or if its first key is
+    /// a held lock: python-redis-lock creates a key to notify its waiters, and then releases the lock.
+    Script { may_hold_lock: bool },
+}
+
+/// What a request needs, with the data as they are before it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Cost {
+    pub(crate) purpose: Purpose,
+    pub(crate) added: Added,
+    /// If the journal entry contains stored data, although the request is short: their size, as far as it is known.
+    pub(crate) logged_bytes: Option<usize>,
+}
+
+impl Cost {
+    /// The cost of a write about which nothing is known.
+    pub(crate) const GROWTH: Self = Self::new(Purpose::Growth, Added::Unknown);
+    pub(crate) const UPDATE: Self = Self::new(Purpose::Update, Added::Nothing);
+    pub(crate) const RELEASE: Self = Self::new(Purpose::Release, Added::Nothing);
+    pub(crate) const DELETION: Self = Self::new(Purpose::Deletion, Added::Nothing);
+
+    pub(crate) const fn new(purpose: Purpose, added: Added) -> Self {
+        Self { purpose, added, logged_bytes: None }
+    }
+
+    /// This cost, but with `added` if `adds` is true, and otherwise with nothing added.
+    pub(crate) const fn adding_if(self, adds: bool, added: Added) -> Self {
+        Self { added: if adds { added } else { Added::Nothing }, ..self }
+    }
+
+    /// This cost, for a request whose entry contains `bytes` of stored data.
+    pub(crate) const fn logging(self, bytes: usize) -> Self {
+        Self { logged_bytes: Some(bytes), ..self }
+    }
+
+    /// The highest level of memory that admits the write. If `maxmemory` applied to renewals, a full server would end
+    /// leases early, and reentrant locks could not be released.
+    pub(crate) fn memory_level(self) -> Level {
+        match (self.purpose, self.added) {
+            (Purpose::Growth | Purpose::Replacement, _) => Level::Normal,
+            // Without a limit, such writes could make each of a million small values long.
+            (_, Added::Arguments | Added::Unknown) => Level::Tight,
+            (_, Added::Nothing | Added::Attribute) => Level::Exhausted,
+        }
+    }
+
+    /// The highest level of the disk that admits the write, if it fits into the journal's limit for data.
+    pub(crate) fn disk_level(self, caller: Caller) -> Level {
+        match (self.purpose, caller) {
+            _ if self.logged_bytes.is_some() => Level::Normal,
+            (Purpose::Growth | Purpose::Update, Caller::Client) => Level::Normal,
+            (Purpose::Growth, Caller::Script { may_hold_lock: false }) => Level::Normal,
+            (Purpose::Growth | Purpose::Update | Purpose::Replacement, _) => Level::Tight,
+            (Purpose::Release, _) | (Purpose::Deletion, Caller::Script { .. }) => Level::Critical,
+            (Purpose::Deletion, Caller::Client) => Level::Exhausted,
+        }
+    }
+
+    /// Whether the write may give a deadline to a lock that its script has taken, and that would never expire.
+    fn completes_lock(self) -> bool {
+        self.purpose == Purpose::Release && self.added == Added::Attribute
+    }
+}
+
+/// Identifies a script, and how one of its runs begins. One script may both add data and renew a lock, but these runs
+/// begin differently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct RunId(pub(crate) u64);
+
+/// The writes that scripts and transactions may make beyond a limit, so that they do not end halfway. It counts the
+/// sizes of their requests.
+///
+/// Each script or transaction has its own [`ALLOWANCE_BYTES`]. But data that exceed the journal's limit stay, so for
+/// those all share one allowance, until the disk has space again. A script that has used it is refused at its first
+/// write from then on. Otherwise its runs would use up the allowance, and then all end halfway.
+#[derive(Debug, Default)]
+pub(crate) struct Allowance {
+    /// What the running script or transaction has used.
+    own_bytes: usize,
+    /// What all have added beyond the journal's limit for data.
+    shared_bytes: usize,
+    growing_scripts: HashSet<RunId>,
+}
+
+impl Allowance {
+    /// Gives the next request its own allowance.
+    pub(crate) fn begin_request(&mut self) {
+        self.own_bytes = 0;
+    }
+
+    /// Gives back the shared allowance.
+    pub(crate) fn refill(&mut self) {
+        *self = Self { own_bytes: self.own_bytes, ..Self::default() };
+    }
+
+    /// Whether a request of `bytes` may run, although the level of `memory` or the size of its entry forbids that. The
+    /// more a lock needs a write, the longer the write is admitted. So a loop of other writes cannot prevent it.
+    pub(crate) fn take(&mut self, cost: Cost, bytes: usize, memory: Level) -> bool {
+        let total_bytes = self.own_bytes + bytes;
+        let fits = if cost.completes_lock() {
+            // The key may have any length.
+            self.own_bytes < 2 * ALLOWANCE_BYTES
+        } else if cost.memory_level() == Level::Exhausted {
+            total_bytes <= ALLOWANCE_BYTES
+        } else {
+            // For example, Redisson stores the result of a release in a new key.
+            cost.added != Added::Unknown && memory < Level::Exhausted && total_bytes <= SMALL_WRITE_BYTES
+        };
+        if fits {
+            self.own_bytes = total_bytes;
+        }
+        fits
+    }
+
+    /// Whether a request of `bytes` may add data beyond the journal's limit. `run` is `None` for a transaction, whose
+    /// requests the engine checks before the first one runs.
+    pub(crate) fn take_shared(&mut self, run: Option<RunId>, cost: Cost, bytes: usize) -> bool {
+        if self.growing_scripts.len() < GROWING_SCRIPTS_MAX {
+            self.growing_scripts.extend(run);
+        }
+        // Small scripts have a second half, so that a loop or repeated transactions do not make them fail.
+        let is_small = run.is_some() && self.own_bytes + bytes <= SMALL_WRITE_BYTES;
+        if self.shared_bytes + bytes > if is_small { 2 * ALLOWANCE_BYTES } else { ALLOWANCE_BYTES } {
+            return cost.completes_lock() && self.take(cost, bytes, Level::Normal);
+        }
+        self.own_bytes += bytes;
+        self.shared_bytes += bytes;
+        true
+    }
+
+    /// Whether an earlier run like this one has needed the shared allowance.
+    pub(crate) fn is_growing(&self, run: RunId) -> bool {
+        self.growing_scripts.contains(&run)
+    }
+}
+
+#[cfg(test)]
+mod tests;

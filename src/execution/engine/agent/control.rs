@@ -1,0 +1,190 @@
+//! Answers the requests `AGENT ..`.
+
+use super::close;
+use crate::agent_protocol::control::{Attach, Control, IdHash, LinkOptions};
+use crate::agent_protocol::frame::{CloseReason, Kind, Leader, Refusal, ReplyFlags, Stamp, write_note};
+use crate::config::Fsync;
+use crate::execution::engine::{Engine, Flow};
+use crate::execution::session::{Client, Session, SessionFlags};
+use crate::protocol::reply::Sink;
+use crate::protocol::request::Argv;
+use crate::protocol::resp::Encoder;
+use crate::storage::journal::WriteClass;
+use crate::storage::replication::FeatureLevel;
+use crate::storage::replication::mistake::{Mistake, is_made};
+use rand::Rng;
+use std::sync::Arc;
+
+/// Runs a request of a link that needs no engine. Returns false for any other one.
+#[inline]
+pub(super) fn run_on_link(session: &Session, control: &Control<'_>) -> bool {
+    match control {
+        Control::Ack(answered) if session.is_link() => {
+            let mut link = session.link();
+            link.confirmed = *answered;
+            link.unlogged.drop_through(*answered);
+        }
+        Control::Bye if session.is_link() => session.set_flags(SessionFlags::CLIENT_LEFT),
+        _ => return false,
+    }
+    true
+}
+
+/// Whether all output of the connection can have frames from now on.
+pub(super) fn can_become_link(client: &Client) -> bool {
+    let listens = SessionFlags::SUBSCRIBED | SessionFlags::MONITOR | SessionFlags::SYNC_STREAM;
+    client.reply.is_empty() && !client.session.is_link() && !client.session.has(listens)
+}
+
+impl Engine {
+    #[inline]
+    pub(super) fn run_control(&mut self, client: &mut Client, argv: Argv<'_>) -> Flow {
+        match Control::parse(argv) {
+            Some(control) if run_on_link(&client.session, &control) => Flow::Next,
+            control => self.run_rare_control(client, control),
+        }
+    }
+
+    #[cold]
+    fn run_rare_control(&mut self, client: &mut Client, control: Option<Control<'_>>) -> Flow {
+        if self.is_stale() {
+            return Flow::Close;
+        }
+        self.read_clock();
+        // The answer must wait until the other nodes have confirmed that this one still leads.
+        self.has_just_appended = false;
+        let is_link = client.session.is_link();
+        let is_restoring = is_link && client.session.link().is_restoring;
+        let error = match control {
+            Some(Control::Hold(hold)) if is_restoring => return self.restore_hold(client, hold),
+            Some(Control::Resume(resume)) if is_restoring => return self.resume_link(client, resume),
+            Some(Control::Move) if is_link => {
+                self.move_link(&client.session);
+                return Flow::Next;
+            }
+            _ if is_link => return close(&mut client.reply, CloseReason::Protocol),
+            Some(Control::Drain(ms, ids)) => {
+                self.drain_links(ms, ids);
+                return Flow::Next;
+            }
+            Some(Control::Leader) => {
+                let answer = self.describe_leader(client, ReplyFlags::empty());
+                client.reply.extend(answer);
+                return Flow::Next;
+            }
+            Some(Control::Attach(attach, options)) if can_become_link(client) => match self.prepare_receipts() {
+                Ok(()) => return self.attach(client, &attach, options),
+                Err(error) => error,
+            },
+            _ => Refusal::UNKNOWN_REQUEST,
+        };
+        Encoder::new(&mut client.reply, client.resp3).error(error.as_bytes());
+        Flow::Next
+    }
+
+    pub(super) fn has_receipts(&self) -> bool {
+        self.replica.recorder.usable_level(&self.replica.state) >= FeatureLevel::THREE
+    }
+
+    /// Logs the history when the first agent comes.
+    pub(super) fn prepare_receipts(&mut self) -> Result<(), &'static str> {
+        if !self.has_receipts() {
+            return Err(Refusal::LEVEL_TOO_LOW);
+        }
+        if self.replica.state.receipts.history() == 0 {
+            self.journal.check_space(WriteClass::Release).map_err(|_| "TRYAGAIN The disk is full")?;
+            let (history, replica) = (self.local.random.random_range(1..=u64::MAX), &mut self.replica);
+            replica.state.receipts.begin_history(history, |effect| replica.recorder.log_before_command(0, effect));
+            self.finish_command();
+        }
+        Ok(())
+    }
+
+    /// The present stamp. Its history also changes with a new cluster, and with each start of a single server that may
+    /// have lost acknowledged entries.
+    pub(super) fn stamp(&self) -> Stamp {
+        let (config, links, receipts) = (&self.local.config, &self.local.links, &self.replica.state.receipts);
+        let is_durable = config.appendonly && config.appendfsync == Fsync::Always && !config.repair;
+        let origin = if self.replica.term() > 0 || is_durable { links.cluster } else { links.run };
+        Stamp { history: receipts.history() ^ origin, count: receipts.count() }
+    }
+
+    /// The frames that end the answers to LEADER and ATTACH.
+    pub(super) fn describe_leader(&mut self, client: &Client, flags: ReplyFlags) -> Vec<u8> {
+        if self.local.links.members.is_empty() {
+            self.update_members();
+        }
+        let leader = Leader {
+            cluster: self.local.links.cluster,
+            term: self.replica.term(),
+            run: self.local.links.run,
+            is_forwarded: client.session.info.lock().forwarded_by.is_some(),
+            has_receipts: self.has_receipts(),
+            must_log_in: self.must_log_in(client),
+            awaits_links: self.local.clients.awaits_connections(),
+        };
+        let mut frames = Vec::new();
+        if !leader.must_log_in {
+            self.write_members(&client.session, &mut frames);
+        }
+        leader.write(flags, &mut frames);
+        frames
+    }
+
+    /// Sends the replies that the agent lacks, and makes the connection a link. The later requests of the client have
+    /// not run, and no earlier link can run them any more.
+    fn attach(&mut self, client: &mut Client, attach: &Attach, options: Option<LinkOptions>) -> Flow {
+        let id = attach.id.hash();
+        if options.and_then(|it| it.handover).is_some_and(|handover| self.join_session(client, id, handover)) {
+            return Flow::Next;
+        }
+        let leader = self.describe_leader(client, ReplyFlags::empty());
+        self.close_earlier_link(id);
+        let (stamp, mut answer) = (self.stamp(), Vec::new());
+        let flow = match self.replica.state.receipts.missing_replies(id, attach) {
+            _ if self.local.links.dismissed.contains(&id) => close(&mut answer, CloseReason::Server),
+            _ if attach.sent > 0 && attach.stamp.history != stamp.history => close(&mut answer, CloseReason::DataLoss),
+            None => close(&mut answer, CloseReason::NoReceipt),
+            Some((frames, last)) => {
+                if is_made(Mistake::StampFirst) {
+                    write_note(&mut answer, Kind::Stamp, &stamp);
+                }
+                answer.extend_from_slice(frames);
+                write_note(&mut answer, Kind::Stamp, &stamp);
+                answer.extend(leader);
+                client.session.become_link(attach, options, last, stamp);
+                let earlier = self.local.links.open.insert(id, Arc::clone(&client.session));
+                debug_assert!(earlier.is_none() || is_made(Mistake::KeepEarlierLink), "the earlier link is closed");
+                Flow::Next
+            }
+        };
+        self.replica.recorder.touch_all();
+        let newest = self.replica.recorder.take_ticket();
+        let position = if is_made(Mistake::SendUncommittedReceipts) { self.committed() } else { newest };
+        let ticket = self.pending_ticket(position).filter(|_| !is_made(Mistake::AttachUnconfirmed));
+        // Not as a reply, because receipts may exceed the limit for output before the login.
+        client.session.outbox.lock().push_raw(&answer, ticket);
+        self.wake(&client.session);
+        flow
+    }
+
+    /// Makes sure that no link with this id runs a request that is still on its way.
+    fn close_earlier_link(&mut self, id: IdHash) {
+        if let Some(earlier) = self.local.links.open.get(&id).cloned().filter(|_| !is_made(Mistake::KeepEarlierLink)) {
+            self.local.links.remove(&earlier);
+            self.kill(&earlier);
+            self.local.clients.drop_if_detached(&earlier);
+        }
+    }
+
+    /// Registers a link that has begun during a slow script, or on the leader before.
+    pub(in crate::execution::engine) fn add_link(&mut self, session: Arc<Session>) {
+        if !self.has_receipts() {
+            return self.kill(&session);
+        }
+        let id = session.link().id;
+        self.close_earlier_link(id);
+        self.local.links.open.insert(id, session);
+        self.local.links.is_stamp_due = true;
+    }
+}

@@ -1,0 +1,114 @@
+//! Forgets old receipts, and tells the links of new stamps and members.
+
+use crate::agent_protocol::frame::{Kind, write_note};
+use crate::base::limits::{RECEIPT_KEPT_MS, RECEIPTS_BYTES_MAX, RECEIPTS_MAXMEMORY_DIVISOR};
+use crate::base::shrink::Shrink;
+use crate::execution::engine::Engine;
+use crate::execution::session::{AgentLink, Session, SessionFlags};
+use crate::storage::journal::WriteClass;
+
+/// The time between two stamps on a link. They keep an idle or blocked connection ahead of the horizon.
+const STAMP_INTERVAL_MS: i64 = 10_000;
+const _: () = assert!(3 * STAMP_INTERVAL_MS < RECEIPT_KEPT_MS, "a link gets a stamp long before it is the horizon");
+
+impl Engine {
+    /// Must be called once a second.
+    pub(in crate::execution::engine) fn tend_links(&mut self) {
+        // Only after an agent has asked.
+        let has_new_members = !self.local.links.members.is_empty() && self.update_members();
+        let (links, receipts, now) = (&mut self.local.links, &self.replica.state.receipts, self.replica.now);
+        if links.open.is_empty() && receipts.bytes() == 0 {
+            return;
+        }
+        links.open.shrink_if_sparse();
+        let is_due = links.counts.back().is_none_or(|(at, _)| now.since(*at) >= STAMP_INTERVAL_MS);
+        if is_due {
+            links.counts.push_back((now, receipts.count()));
+        }
+        let old_count = links.counts.partition_point(|(at, _)| now.since(*at) >= RECEIPT_KEPT_MS);
+        let horizon = links.counts.drain(..old_count).next_back().map_or(0, |(_, count)| count);
+        if (is_due || has_new_members || links.is_stamp_due) && self.prepare_receipts().is_ok() {
+            self.send_stamps();
+        }
+        if horizon > self.replica.state.receipts.horizon() && self.has_receipts() && self.can_log(WriteClass::Expiry) {
+            self.forget_receipts(horizon);
+            self.finish_command();
+        }
+    }
+
+    /// Forgets the oldest receipts if all together are too large.
+    #[inline]
+    pub(super) fn limit_receipts(&mut self) {
+        let bytes_max = match self.local.config.effective_maxmemory_bytes() {
+            0 => RECEIPTS_BYTES_MAX,
+            bytes => RECEIPTS_BYTES_MAX.min(bytes as usize / RECEIPTS_MAXMEMORY_DIVISOR),
+        };
+        if self.replica.state.receipts.bytes() > bytes_max {
+            self.forget_receipts(self.replica.state.receipts.horizon_for(bytes_max / 2));
+            self.local.links.is_stamp_due = true;
+        }
+    }
+
+    /// Adds the effect to the entry that is appended next.
+    #[cold]
+    pub(crate) fn forget_receipts(&mut self, horizon: u64) {
+        let replica = &mut self.replica;
+        replica.state.receipts.forget(horizon, |effect| replica.recorder.log_before_command(0, effect));
+    }
+
+    /// A stamp follows all replies so far, so the later requests of its link get later receipts.
+    fn send_stamps(&mut self) {
+        self.local.links.is_stamp_due = false;
+        self.update_members();
+        let (stamp, sessions) = (self.stamp(), self.local.links.open.values().cloned().collect::<Vec<_>>());
+        let mut receivers = Vec::new();
+        for session in sessions {
+            let (mut link, mut frames) = (session.link(), Vec::new());
+            if std::mem::replace(&mut link.stamp, stamp) != stamp {
+                write_note(&mut frames, Kind::Stamp, &stamp);
+            }
+            self.write_new_members(&session, &mut link, &mut frames);
+            drop(link);
+            if !frames.is_empty() {
+                session.outbox.lock().push_raw(&frames, None);
+                receivers.push(session);
+            }
+        }
+        self.local.clients.flush_first(receivers);
+    }
+
+    /// Returns whether the members have changed.
+    pub(super) fn update_members(&mut self) -> bool {
+        let links = &mut self.local.links;
+        let Some((cluster, mut members)) = links.describe_cluster.as_ref().and_then(|describe| describe()) else {
+            return false;
+        };
+        members.sort_unstable();
+        let has_changed = members != links.members;
+        (links.cluster, links.members) = (cluster, members);
+        links.members_version += u64::from(has_changed);
+        has_changed
+    }
+
+    /// Writes the members, unless the link has them or its client has not logged in.
+    #[inline]
+    pub(super) fn write_new_members(&self, session: &Session, link: &mut AgentLink, out: &mut Vec<u8>) {
+        if link.members_version != self.local.links.members_version && !session.has(SessionFlags::NOT_LOGGED_IN) {
+            link.members_version = self.local.links.members_version;
+            self.write_members(session, out);
+        }
+    }
+
+    #[cold]
+    pub(super) fn write_members(&self, session: &Session, out: &mut Vec<u8>) {
+        let (config, mut members) = (&self.local.config, self.local.links.members.clone());
+        if session.has(SessionFlags::TLS) {
+            // As in CLUSTER NODES, the two ports of each node have the same distance.
+            let distance = config.tls.port.wrapping_sub(config.main_port());
+            members.iter_mut().for_each(|(_, port)| *port = port.wrapping_add(distance));
+        }
+        if !members.is_empty() {
+            write_note(out, Kind::Members, &members);
+        }
+    }
+}

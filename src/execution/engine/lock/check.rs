@@ -1,0 +1,164 @@
+//! LOCKCHECK and LOCKWATCH: ask which owner holds a lock, without a place in its queue.
+
+use crate::data_types::value::{Hash, StringValue, Value};
+use crate::database::command::args::{self, is};
+use crate::database::command::{Access, CommandError, DataContext, Flags, Group, KeySpec, Spec};
+use crate::database::keyspace::DbHandle;
+use crate::execution::acl::Origin;
+use crate::execution::engine::blocking::timeout_ms;
+use crate::execution::engine::commands::{Context, Flow, ServerCommand, ServerContext, ServerResult};
+use crate::execution::engine::transaction::selected_db;
+use crate::execution::engine::waiters::{ANY_STATE, Wait};
+use crate::execution::engine::{Engine, rights};
+use crate::execution::session::Client;
+use crate::lock::libraries::redisson::{WRITER_SUFFIX, token_counter};
+use crate::lock::shared::{as_shared, hold_key, owners};
+use crate::lock::{Holder, LockKind, is_revoked, is_valid_owner, kind_of};
+use crate::protocol::reply::{Reply, Sink};
+use crate::protocol::request::{Argv, Owned};
+
+const READ: &[KeySpec] = &[KeySpec::one(1, Access::RO.union(Access::ACCESS))];
+
+pub(super) const LOCKCHECK: ServerCommand = ServerCommand::engine(
+    Spec {
+        keys: READ,
+        since: "7.2.4",
+        summary: "Fails with NOTHELD unless the owner holds the lock. In a transaction, that discards all commands.",
+        syntax: "key owner [TOKEN token]",
+        ..Spec::new("lockcheck", -3, Group::Generic, Flags::READONLY.union(Flags::FAST)).needs_level(2)
+    },
+    |cx, out| {
+        // EXEC has checked before its first command, and a later one may have released the lock.
+        if cx.context != Context::Exec {
+            check(&mut cx.engine.replica.db_handle(cx.client.db), cx.args)?;
+        }
+        out.status("OK");
+        Ok(Flow::Next)
+    },
+);
+
+fn check(keys: &mut DbHandle<'_>, argv: Argv<'_>) -> Result<(), CommandError> {
+    let (key, owner, wanted) = match argv[1..] {
+        [key, owner] => (key, owner, None),
+        [key, owner, word, token] if is(word, "token") => (key, owner, Some(args::int(token)?)),
+        _ => return Err(CommandError::Syntax),
+    };
+    match held_token(keys, key, owner) {
+        None => Err(CommandError::Text("NOTHELD the owner does not hold the lock")),
+        Some(token) if wanted.is_some() && token != wanted => {
+            Err(CommandError::Text("NOTHELD the hold of the owner does not have this token"))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// `None` unless `owner` holds the lock in any format; otherwise the fencing token, if the hold has one.
+fn held_token(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Option<Option<i64>> {
+    // The reply waits for the last change of each key that it looks up.
+    let has_deadline = keys.deadline(key)?.is_some();
+    let token_of = |keys: &DbHandle<'_>, key: &[u8]| keys.state.token(keys.db, key).map(|token| token.number as i64);
+    let value = keys.peek(key)?;
+    let hash = match value {
+        Value::String(holder) => return (holder.scalar() == *owner).then_some(None),
+        Value::Hash(hash) if has_deadline && is_valid_owner(owner) => hash,
+        _ => return None,
+    };
+    let kind = kind_of(hash);
+    if kind == Some(LockKind::Write) && hash.contains(&[owner, WRITER_SUFFIX].concat()) {
+        return Some(None);
+    }
+    // The fields of a group of `getMultiLock` are many locks, not owners.
+    (hash.contains(owner) && kind != Some(LockKind::Multi)).then_some(())?;
+    if as_shared(value).is_some() {
+        let hold_key = hold_key(key, owner);
+        return keys.exists(&hold_key).then(|| token_of(keys, &hold_key));
+    }
+    if kind != Some(LockKind::Redisson) {
+        let is_lock = kind.is_some() || Holder::of(value, owner) != Some(Holder::OtherOwner);
+        return is_lock.then(|| token_of(keys, key));
+    }
+    let counter = token_counter(key);
+    keys.exists(&counter);
+    Some(keys.peek_as::<StringValue>(&counter).ok().flatten().and_then(StringValue::as_int))
+}
+
+/// Evaluates each LOCKCHECK of a transaction, before any of its commands runs.
+///
+/// # Errors
+/// The reply of EXEC. It is not nil, because clients repeat a transaction after nil.
+pub(in crate::execution::engine) fn check_queued_locks(
+    engine: &mut Engine,
+    client: &Client,
+    queue: &[Owned],
+) -> Result<(), CommandError> {
+    let mut db = client.db;
+    for argv in queue.iter().map(Owned::argv) {
+        let Ok(row) = engine.lookup(&argv) else { continue };
+        if row.spec.name == LOCKCHECK.spec.name {
+            let allowed = engine.check_rights(client, row, &argv, Origin::Multi);
+            let allowed = allowed.map_err(|denied| CommandError::Owned(rights::exec_refusal(denied)));
+            allowed.and_then(|()| check(&mut engine.replica.db_handle(db), &argv)).map_err(|error| {
+                CommandError::quoting(&[b"EXECABORT Transaction discarded because of: ", &error.wire_text()])
+            })?;
+        }
+        db = selected_db(row, &argv).filter(|db| *db < engine.replica.state.databases()).unwrap_or(db);
+    }
+    Ok(())
+}
+
+pub(super) const LOCKWATCH: ServerCommand = ServerCommand::engine(
+    Spec {
+        keys: READ,
+        since: "7.2.4",
+        summary: "Returns the token and the owner of an exclusive lock if its token is not the given one. With BLOCK, \
+                  waits for that.",
+        syntax: "key token [BLOCK milliseconds]",
+        ..Spec::new("lockwatch", -3, Group::Generic, Flags::READONLY.union(Flags::BLOCKING)).needs_level(2)
+    },
+    watch,
+);
+
+fn watch(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let ttl_ms = match cx.args[3..] {
+        [] => None,
+        [word, ms] if is(word, "block") => Some(timeout_ms(ms)?),
+        _ => return Err(CommandError::Syntax),
+    };
+    let key = cx.args[1];
+    if let Some(ttl_ms) = ttl_ms {
+        let (keys, attempt) = (vec![key.into()], Some(reply_if_changed as _));
+        return cx.serve_or_wait(Wait { keys, attempt, wanted_type: ANY_STATE, ttl_ms, on_timeout: Reply::Nil }, out);
+    }
+    if !reply_if_changed(&mut cx.engine.data_context(cx.client.db, cx.args, false, false), key, out)? {
+        out.nil();
+    }
+    Ok(Flow::Next)
+}
+
+/// Compares states, not events. So an observer can miss a holder, but never the present one.
+fn reply_if_changed(cx: &mut DataContext<'_>, key: &[u8], out: &mut dyn Sink) -> Result<bool, CommandError> {
+    let known = args::int(cx.args[2])?;
+    let token = cx.keys.exists(key).then(|| cx.keys.state.token(cx.keys.db, key)).flatten();
+    let value = cx.keys.peek(key);
+    let holder = match value {
+        Some(value @ Value::Hash(hash)) => exclusive_owner(value, hash).zip(token),
+        _ => None,
+    };
+    let number = holder.map_or(0, |(_, token)| token.number as i64);
+    if number == known {
+        return Ok(false);
+    }
+    out.array(2);
+    out.int(number);
+    match holder {
+        Some((owner, _)) => out.bulk(owner),
+        None => out.nil(),
+    }
+    Ok(true)
+}
+
+/// A revoked owner no longer leads an election.
+fn exclusive_owner<'a>(value: &Value, hash: &'a Hash) -> Option<&'a [u8]> {
+    let (owner, _) = owners(hash).next()?;
+    (Holder::of(value, owner) == Some(Holder::Owner) && !is_revoked(owner)).then_some(owner)
+}

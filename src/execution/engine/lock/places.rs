@@ -1,0 +1,45 @@
+//! Writes the places of long waits to the journal, and restores them when this server begins to lead.
+
+use crate::database::replica::Replica;
+use crate::execution::engine::Engine;
+use crate::storage::replication::FeatureLevel;
+
+impl Engine {
+    fn is_queue_durable(&self) -> bool {
+        let level = self.replica.recorder.usable_level(&self.replica.state);
+        self.local.config.is_lock_queue_durable() && level >= FeatureLevel::TWO
+    }
+
+    /// Adds the changes of durable places to the next entry. So the end of a place is in the entry of its grant.
+    #[cold]
+    pub(in crate::execution::engine) fn write_places(&mut self) {
+        if self.is_stale() || !self.may_grant_locks() {
+            return self.local.waiters.locks_mut().postpone_places();
+        }
+        let is_enabled = self.journal.records() && self.is_queue_durable();
+        let Replica { state, recorder, .. } = &mut self.replica;
+        let log = |db, effect: &[&[u8]]| recorder.log_before_command(db, effect);
+        self.local.waiters.locks_mut().write_places(&mut state.places, is_enabled, log);
+    }
+
+    /// Makes the next entry correct all places that differ from the queues, for example after a change of
+    /// `lock-queue-durable`.
+    pub(in crate::execution::engine) fn review_places(&mut self) {
+        let queues = self.local.waiters.locks_mut();
+        queues.postpone_places();
+        queues.review_places(&self.replica.state.places);
+    }
+
+    /// This server begins to lead, or has rebuilt its State. The owners that hold a session lock or had a place get
+    /// time to connect. No effect on a follower.
+    pub(in crate::execution::engine) fn await_lock_owners(&mut self) {
+        self.replica.restart_session_locks();
+        if !self.replica.leads() {
+            return;
+        }
+        let (now, kept_ms) = (self.replica.now, self.local.config.lock_session_timeout_ms);
+        let is_enabled = self.is_queue_durable();
+        self.local.waiters.locks_mut().restore(&self.replica.state.places, is_enabled, now, kept_ms);
+        self.local.timer.request_any(self.local.waiters.locks().next_timer());
+    }
+}

@@ -1,0 +1,95 @@
+//! LOCKREVOKE: replaces a hold by a [placeholder](crate::lock::revocation) that lasts for the rest of its lease.
+
+use super::parse::{self, Form};
+use super::{RELEASES, mark_leases_final};
+use crate::base::time::Deadline;
+use crate::data_types::value::Value;
+use crate::database::command::lock::{self, Releasable, Terms};
+use crate::database::command::{CommandError, Flags, Group, KeySpec, Spec};
+use crate::database::keyspace::DbHandle;
+use crate::database::replica::Replica;
+use crate::execution::engine::commands::{Flow, ServerCommand, ServerContext, ServerResult};
+use crate::execution::engine::quota::LockChange;
+use crate::lock::request::{Acquire, Action, Lease, LockRequest, Mode, Occupancy};
+use crate::lock::revocation::{NOT_REVOCABLE, is_revoked, placeholder};
+use crate::lock::{LockKind, kind_of};
+use crate::protocol::reply::Sink;
+
+pub(super) const LOCKREVOKE: ServerCommand = ServerCommand::engine(
+    Spec {
+        keys: &[KeySpec::one(1, RELEASES)],
+        since: "7.2.4",
+        summary: "Ends the hold of an owner, whose renewals then fail, and keeps the lock taken for the rest of its \
+                  lease. Returns that time in milliseconds.",
+        syntax: "key owner",
+        ..Spec::new("lockrevoke", 3, Group::Generic, Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
+            .needs_level(5)
+    },
+    revoke,
+);
+
+/// A lease of LOCK.
+#[derive(Clone, Copy)]
+struct Hold {
+    deadline: Deadline,
+    is_shared: bool,
+}
+
+fn revoke(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let (keys, owner) = parse::release(Form::OneKey, cx.args)?;
+    let (mut database, placeholder) = (cx.engine.replica.db_handle(cx.client.db), placeholder(owner));
+    let hold = find_hold(&mut database, keys[0], owner)?.filter(|_| !is_revoked(owner));
+    let earlier = find_hold(&mut database, keys[0], &placeholder)?;
+    // An owner that has shared the lock again gets one placeholder for both holds.
+    let Some(longest) = hold.into_iter().chain(earlier).max_by_key(|hold| hold.deadline.at) else {
+        out.nil();
+        return Ok(Flow::Next);
+    };
+    let left_ms = longest.deadline.at.since(database.now);
+    if hold.is_some() {
+        let Hold { deadline, is_shared } = longest;
+        if is_shared {
+            lock::check_hold_key(&database, keys[0], &placeholder)?;
+        }
+        let request = LockRequest {
+            db: cx.client.db,
+            keys,
+            owner: &placeholder,
+            mode: if is_shared { Mode::SHARED } else { Mode::Exclusive },
+            lease: Lease::Ms(left_ms),
+            acquire: Acquire::Granted,
+            refuses_deadlock: false,
+        };
+        cx.engine.check_lock_change(LockChange::Take, &request)?;
+        let Replica { state, recorder, limits, now, .. } = &mut cx.engine.replica;
+        recorder.begin_command();
+        let mut database = state.db_handle(recorder, request.db, *now);
+        // The queue is served after the command, so it never sees the lock between these two steps.
+        lock::release(&mut database, keys[0], owner, if is_shared { Releasable::SharedHold } else { Releasable::Lock });
+        let action = if earlier.is_some() { Action::Renew } else { Action::Take };
+        let terms = Terms { owner: &placeholder, is_shared, deadline, session: None };
+        lock::store(&mut database, keys[0], action, &terms, limits);
+        mark_leases_final(cx, &request);
+    }
+    out.int(left_ms);
+    Ok(Flow::Next)
+}
+
+/// `None` if `owner` certainly does not hold the lock `key`. Deletes its hold if that has expired.
+///
+/// # Errors
+/// The key is no lock of LOCK, or `owner` holds it with a session or with Redisson.
+fn find_hold(keys: &mut DbHandle<'_>, key: &[u8], owner: &[u8]) -> Result<Option<Hold>, CommandError> {
+    let occupancy = lock::occupancy(keys, key, owner).map_err(|_| CommandError::Text(NOT_REVOCABLE))?;
+    if let Occupancy::Own { is_shared } = occupancy
+        && let Some(deadline) = keys.state.revocable_lease(keys.db, key, owner)
+    {
+        return Ok(Some(Hold { deadline, is_shared }));
+    }
+    let is_known = |hash| matches!(kind_of(hash), Some(LockKind::Lock | LockKind::Shared | LockKind::Read));
+    match keys.peek(key) {
+        None => Ok(None),
+        Some(Value::Hash(hash)) if is_known(hash) && !hash.contains(owner) => Ok(None),
+        Some(_) => Err(CommandError::Text(NOT_REVOCABLE)),
+    }
+}

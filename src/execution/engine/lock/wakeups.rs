@@ -1,0 +1,102 @@
+//! Sends the [wake-ups](crate::lock::libraries::wakeups) to the clients that wait for a lock on a channel.
+
+use crate::database::keyspace::DbHandle;
+use crate::execution::acl::AclRequest;
+use crate::execution::engine::clients::messages::{Departure, EncodedMessage, PendingMessages};
+use crate::execution::engine::local::Local;
+use crate::execution::pubsub::Kind;
+use crate::execution::session::{Session, SessionFlags};
+use crate::lock::libraries::channels::Awaited;
+use crate::lock::libraries::registry::registries_of;
+use crate::lock::libraries::wakeups::{Wakeup, missed_message};
+use crate::lock::queue::CHANNEL_PREFIX;
+use std::sync::Arc;
+
+/// One subscription of one client.
+#[derive(Clone, Copy)]
+struct Subscription<'a> {
+    session: &'a Arc<Session>,
+    kind: Kind,
+    /// The channel, or a pattern whose final `*` stands for the message.
+    name: &'a [u8],
+}
+
+impl Subscription<'_> {
+    /// Sends `message` so many times, after the reply to a running request of the client.
+    fn send(self, messages: &mut PendingMessages, message: &[u8], count: i64) {
+        let words: &[&[u8]] = match self.kind {
+            Kind::Channel => &[b"message", self.name, message],
+            Kind::Shard => &[b"smessage", self.name, message],
+            Kind::Pattern => &[b"pmessage", self.name, &[&self.name[..self.name.len() - 1], message].concat(), message],
+        };
+        let mut texts = EncodedMessage::default();
+        for _ in (0..count).take_while(|_| !self.session.has(SessionFlags::KILLED)) {
+            messages.post(self.session, &mut texts, true, |out| {
+                out.push(words.len());
+                words.iter().for_each(|word| out.bulk(word));
+            });
+        }
+    }
+}
+
+impl Local {
+    /// Publishes each message, also to subscribers of shard channels. Subscribers of patterns get none: Redisson uses
+    /// no patterns, and matching a million freed locks takes too long.
+    pub(super) fn send_wakeups(&mut self, wakeups: &[Wakeup]) {
+        for (channel, message) in wakeups {
+            for kind in [Kind::Channel, Kind::Shard] {
+                self.clients.publish_without_patterns(kind, Departure::AfterCommit, channel, message);
+            }
+        }
+    }
+
+    /// Sends a new subscriber of `channel` the messages that it may have missed.
+    pub(in crate::execution::engine) fn send_missed_messages(
+        &mut self,
+        keys: &DbHandle<'_>,
+        kind: Kind,
+        channel: &[u8],
+        session: &Arc<Session>,
+    ) {
+        if kind == Kind::Channel && channel.starts_with(CHANNEL_PREFIX) {
+            self.waiters.locks_mut().subscribed(channel);
+            return self.timer.request_any(self.waiters.locks().next_timer());
+        }
+        let Some((awaited, name)) = Awaited::of_subscription(channel, kind == Kind::Pattern) else { return };
+        let to = Subscription { session, kind, name: channel };
+        let unix_ms = keys.now.0.saturating_add(keys.state.wall_offset_ms());
+        if let Some((message, count)) = missed_message((awaited, name), unix_ms, |key| keys.peek(key)) {
+            to.send(self.clients.messages_mut(), message, count);
+        } else if kind != Kind::Shard {
+            // Of all databases, as PUBLISH would.
+            for (db, key) in keys.state.freed_locks.recent(keys.now) {
+                if registries_of(key).any(|registry| registry == name) && keys.state.value(db, key).is_none() {
+                    self.name_free_lock(to, key);
+                }
+            }
+        }
+    }
+
+    /// Tells the subscribers of its registry that a lock has expired, or was deleted without a message.
+    pub(in crate::execution::engine) fn announce_registry_lock(&mut self, key: &[u8]) {
+        for format in Awaited::Registry.formats() {
+            let kind = if format.is_pattern() { Kind::Pattern } else { Kind::Channel };
+            for name in registries_of(key).map(|registry| format.subscription(registry)) {
+                let sessions: Vec<_> = self.clients.pubsub().receivers(kind, &name).cloned().collect();
+                for session in &sessions {
+                    self.name_free_lock(Subscription { session, kind, name: &name }, key);
+                }
+            }
+        }
+    }
+
+    /// Sends the key of a free lock to the subscriber of a registry, if its user may read that key.
+    fn name_free_lock(&mut self, to: Subscription<'_>, key: &[u8]) {
+        if let Some(get) = self.commands.by_full_name(b"get")
+            && let Some(user) = { self.rights.users.of(to.session.info.lock().user.as_deref()) }
+            && user.check(&AclRequest::new(get.id, get.spec, &[b"get", key])).is_ok()
+        {
+            to.send(self.clients.messages_mut(), key, 1);
+        }
+    }
+}

@@ -1,0 +1,362 @@
+//! Loads the data: at the start of the server, from a backup or the files of redis-server, and for DEBUG RELOAD. Gives
+//! leases the time in which no holder could renew them.
+
+use super::image::image_path;
+use super::opening::{aof_files, has_log_files, setting};
+use crate::base::time::{Deadline, Millis};
+use crate::database::command::{CommandError, args, snapshot};
+use crate::database::exchange::{Import, ImportError, KeyCount, Loaded, Unsupported, export_aof};
+use crate::database::keyspace::{ClusterSettings, LibraryChange};
+use crate::database::replica::Replica;
+use crate::execution::engine::Engine;
+use crate::execution::engine::scripts::functions::Libraries;
+use crate::protocol::request::Argv;
+use crate::storage::journal::WriteClass;
+use std::io;
+use std::path::Path;
+
+/// Warns that the server starts without the data in `file`.
+fn warn_if_exists(file: &Path, reason: &str) {
+    if file.exists() {
+        tracing::warn!("{} is not loaded, because {reason}", file.display());
+    }
+}
+
+/// The most expired keys that the server deletes at its start. The timer deletes the others, because leases run while
+/// clients cannot connect.
+const EXPIRIES_AT_START_MAX: usize = 10_000;
+
+impl Engine {
+    /// Completes the start, after [`Engine::new`] has replayed the journal. Loads `dump.rdb` or imports the log of
+    /// redis-server if the settings say so, extends leases by `restart-lease-grace`, and deletes expired keys.
+    /// `replay_us` is the duration of the replay.
+    ///
+    /// # Errors
+    /// The file that cannot be loaded, and the reason. The server must not start without these data.
+    pub fn finish_startup(&mut self, replay_us: i64) -> Result<(), String> {
+        if self.local.config.is_clustered() {
+            // The leader decides about the data, and it has no other source than the log.
+            return Ok(());
+        }
+        if !self.local.config.appendonly {
+            if has_log_files(&self.local.config) {
+                let log_dir = self.local.config.log_dir();
+                tracing::warn!("The journal in {} is not loaded, because appendonly is no", log_dir.display());
+            }
+            self.load_image().map_err(|error| format!("Cannot load the data: {error}"))?;
+            self.keep_image_current();
+        } else if self.journal.last().index > 0 || self.journal.status().is_some_and(|log| log.snapshot_bytes > 0) {
+            tracing::info!("DB loaded from append only file: {:.3} seconds", replay_us as f64 / 1e6);
+            self.count_loaded_data();
+            for file in aof_files(&self.local.config) {
+                warn_if_exists(&file, "holdfast has its own journal. Any later changes by redis-server are missing");
+            }
+        } else if self.import_aof()?.is_none() {
+            warn_if_exists(&self.local.config.dir.join(&self.local.config.dbfilename), "appendonly is yes");
+        }
+        self.replica.read_clock();
+        self.apply_wall_clock_step();
+        // The owners of session locks could not connect while the data were loaded.
+        let start = self.replica.clock.now();
+        self.await_lock_owners();
+        self.rewind_clock(start);
+        let grace_ms = self.local.config.restart_lease_grace_ms;
+        if grace_ms > 0 {
+            self.extend_leases(grace_ms);
+            // Otherwise the first renewals would wait until the disk has these entries.
+            let start = self.replica.clock.now();
+            self.journal.wait_until_durable();
+            self.rewind_clock(start);
+        }
+        for _ in 0..EXPIRIES_AT_START_MAX {
+            if self.defers_expiry() || !self.replica.expire_one() {
+                break;
+            }
+            self.notify_of_changes(None);
+            self.finish_command();
+        }
+        self.local.timer.request(self.replica.now);
+        Ok(())
+    }
+
+    /// Moves the deadline of each key to `grace_ms` after the old deadline, but at most to `grace_ms` after now. Never
+    /// shortens a lease. Then sets the clock back by the duration of this call: a million leases take seconds.
+    pub(in crate::execution::engine) fn extend_leases(&mut self, grace_ms: i64) {
+        self.extend_leases_at(self.replica.now, grace_ms);
+    }
+
+    /// Repeats the last [`Engine::extend_leases`] unless its time has ended. After a loss, the journal may lack
+    /// the extensions.
+    pub(in crate::execution::engine) fn repeat_lease_extension(&mut self) {
+        if let Some((at, grace_ms)) =
+            self.local.persistence.lease_extension.filter(|(at, ms)| self.replica.now.since(*at) < *ms)
+        {
+            self.extend_leases_at(at, grace_ms);
+        }
+    }
+
+    fn extend_leases_at(&mut self, now: Millis, grace_ms: i64) {
+        let start = self.replica.clock.now();
+        self.local.persistence.lease_extension = Some((now, grace_ms));
+        let extended = |deadline: Deadline| {
+            let at = Millis(deadline.at.0.min(now.0).saturating_add(grace_ms));
+            (at > deadline.at).then_some(Deadline { at, ..deadline })
+        };
+        let extended = self.replica.state.map_deadlines(extended);
+        let count = extended.len();
+        // Otherwise the holds would get the client of the last command.
+        (self.replica.recorder.author, self.replica.recorder.is_scripted) = (0, false);
+        for (db, key, deadline) in extended {
+            // With this time, the handle also finds keys whose deadline has passed.
+            let mut keys = self.replica.state.db_handle(&mut self.replica.recorder, db, Millis(i64::MIN));
+            keys.set_deadline(&key, deadline);
+            keys.changed_by(&key, None, 1);
+            if self.journal.check_space(WriteClass::Update).is_ok() && self.check_entry_size(key.len()).is_ok() {
+                // If this is not logged, the next start extends the lease again.
+                args::log_words(&[b"PEXPIREAT", &key], deadline, |words| self.replica.recorder.log(db, words));
+            }
+            self.notify_of_changes(None);
+            // Not `finish_command`: serving blocked clients would advance the time.
+            self.finish_changes();
+        }
+        if count > 0 {
+            tracing::info!("Extended {count} leases by up to {grace_ms} ms");
+        }
+        self.rewind_clock(start);
+    }
+
+    /// DEBUG LOADAOF: rebuilds State from the log, as a restart does. Sends no notifications about changed keys. In
+    /// a cluster, or if the log lacks changes, copies State instead.
+    ///
+    /// # Errors
+    /// The reason why the log cannot be read. The server then ends, as in Redis, because State is incomplete.
+    pub(crate) fn reload_log(&mut self) -> Result<(), String> {
+        // The log lacks the changes of the running transaction.
+        let is_incomplete = self.local.persistence.is_starting_log() || !self.replica.recorder.effects.is_empty();
+        // A leader could lose its leadership while it reads the log, and would not notice that.
+        let reads_log = self.journal.status().is_some() && self.replica.term() == 0;
+        if !reads_log || is_incomplete || !self.journal.wait_until_durable() {
+            let mut copy = self.replica.copy_state()?;
+            copy.attach_sessions(self.replica.state.detach_sessions());
+            self.storage().replace_state(copy);
+            Libraries::of(self).reload();
+        } else if !self.journal.is_lost() {
+            // After a loss the end of the turn rebuilds State, when it has closed all connections.
+            self.storage().finish_snapshot_scan();
+            self.rebuild().inspect_err(|error| self.end_without_data(error))?;
+        }
+        self.local.timer.request(self.replica.now);
+        Ok(())
+    }
+
+    /// Loads `dump.rdb` if it exists. No client may be connected yet.
+    ///
+    /// # Errors
+    /// The path, the position and the reason. The server must not start without these data.
+    pub fn load_image(&mut self) -> Result<(), ImportError> {
+        let start_us = self.replica.clock.now_us();
+        self.replica.read_clock();
+        self.apply_wall_clock_step();
+        match self.load_into_state(true) {
+            Err(ImportError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+            Ok(()) => {
+                let (saves, took_us) = (&self.local.persistence.saves, self.replica.clock.now_us() - start_us);
+                tracing::info!("Done loading RDB, keys loaded: {}, keys expired: {}.", saves.loaded, saves.expired);
+                tracing::info!("DB loaded from disk: {:.3} seconds", took_us as f64 / 1e6);
+                Ok(())
+            }
+        }
+    }
+
+    /// If the server has started from an image and `save` was not given, uses the save points of Redis. Otherwise each
+    /// restart would return to the data in that image.
+    fn keep_image_current(&mut self) {
+        let (path, mut config) = (image_path(&self.local.config), self.local.config.clone());
+        if !path.exists() {
+            return;
+        }
+        let Some(points) = config.imply_save_points() else { return };
+        let path = path.display();
+        match self.storage().lock_directories(&config) {
+            Ok(guard) => self.storage().keep_directories(guard),
+            Err(error) => {
+                return tracing::warn!("This server has loaded {path}, but will not save its changes there: {error}");
+            }
+        }
+        self.set_config(config);
+        tracing::warn!(
+            "This server has loaded {path}, so it uses the save points of Redis: `save {points}`. `save \"\"` turns \
+             them off. Only `appendonly yes` keeps all changes after a crash"
+        );
+    }
+
+    /// DEBUG RELOAD: saves all data and loads them again, as a restart does. Sends no notifications about changed keys.
+    ///
+    /// # Errors
+    /// If an option is unknown, or if the file cannot be written or read. State is unchanged then.
+    pub(crate) fn reload_image(&mut self, options: Argv<'_>) -> Result<(), CommandError> {
+        let (mut saves, mut flushes, mut merges) = (true, true, false);
+        for option in options {
+            match option {
+                word if args::is(word, "NOSAVE") => saves = false,
+                word if args::is(word, "NOFLUSH") => flushes = false,
+                word if args::is(word, "MERGE") => merges = true,
+                _ => {
+                    return Err(CommandError::Text(
+                        "ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.",
+                    ));
+                }
+            }
+        }
+        if saves {
+            self.storage().save_image().map_err(|_| CommandError::Text("ERR"))?;
+        }
+        let target = if flushes {
+            let mut empty = self.replica.empty_state();
+            empty.set_wall_offset(self.replica.state.wall_offset_ms());
+            empty
+        } else {
+            self.replica.copy_state().map_err(|error| CommandError::Owned(format!("ERR {error}")))?
+        };
+        let before = self.storage().replace_state(target);
+        if let Err(error) = self.load_into_state(merges) {
+            tracing::warn!("{error}");
+            self.replica.state = before;
+            return Err(CommandError::Text("ERR Error trying to load the RDB dump"));
+        }
+        self.replica.state.keep_unsaved_data(before);
+        self.replica.find_locks();
+        tracing::warn!("DB reloaded by DEBUG RELOAD");
+        if flushes {
+            self.local.clients.invalidate_all();
+        }
+        self.log_state();
+        // The new State has a new timer wheel.
+        self.local.timer.request(self.replica.now);
+        Ok(())
+    }
+
+    /// Imports the append-only file of redis-server in `dir`/`appenddirname`, if it exists, and writes the data into
+    /// the journal. The journal must be empty, and no client may be connected yet. Does not change the files of
+    /// redis-server.
+    ///
+    /// # Errors
+    /// The file that cannot be loaded, or the error of the journal. The server must not start without these data.
+    pub fn import_aof(&mut self) -> Result<Option<Loaded>, String> {
+        self.replica.read_clock();
+        // Only the snapshot logs a new offset: after a failed import the journal must be empty, so that the next start
+        // tries again.
+        let logged_offset_ms = self.replica.state.wall_offset_ms();
+        self.replica.state.set_wall_offset(self.replica.stepped_wall_offset_ms().unwrap_or(logged_offset_ms));
+        let dir = self.local.config.log_dir();
+        let may_be_torn = setting(&self.local.config, b"aof-load-truncated") == "yes";
+        let name = setting(&self.local.config, b"appendfilename");
+        let loaded = self.begin_import().aof(&dir, &name, may_be_torn).map_err(|error| error.to_string())?;
+        if let Some(Loaded { files, commands, torn }) = loaded {
+            self.drop_settings_if_single();
+            Libraries::of(self).reload();
+            self.journal_state()
+                .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))?;
+            let torn = if torn { "; skipped an incomplete command at the end" } else { "" };
+            let keys = self.replica.state.key_count();
+            tracing::info!("Imported {keys} keys from an append-only file: {files} files, {commands} commands{torn}");
+        } else {
+            self.replica.state.set_wall_offset(logged_offset_ms);
+        }
+        Ok(loaded)
+    }
+
+    /// Like [`Engine::import_aof`], but imports `dump.rdb` if there is no append-only file.
+    pub(crate) fn import_backup(&mut self) -> Result<(), String> {
+        if self.import_aof()?.is_none() {
+            // As there, only the snapshot logs the offset.
+            if let Some(offset_ms) = self.replica.stepped_wall_offset_ms() {
+                self.replica.state.set_wall_offset(offset_ms);
+            }
+            self.load_into_state(true).map_err(|error| error.to_string())?;
+            self.journal_state()
+                .map_err(|error| format!("Cannot write the imported data into the journal: {error}"))?;
+        }
+        let (keys, stored) = (self.replica.state.key_count(), &self.replica.state.cluster_settings);
+        let (users, settings) = (stored.users.len(), stored.values.len());
+        tracing::info!("Loaded a backup for a new cluster: {keys} keys, {users} users, {settings} settings");
+        Ok(())
+    }
+
+    /// A single server uses only its files. If it kept the users of a backup, they would return unexpectedly when it
+    /// founds a cluster.
+    fn drop_settings_if_single(&mut self) {
+        let stored = &mut self.replica.state.cluster_settings;
+        if !self.local.config.is_clustered() && std::mem::take(stored) != ClusterSettings::default() {
+            tracing::warn!("The backup has users or settings of a cluster. Only a node with `cluster-nodes` uses them");
+        }
+    }
+
+    /// Writes State into the journal as a snapshot, or as one entry if the journal supports no snapshots.
+    fn journal_state(&mut self) -> io::Result<()> {
+        let Some(mut journal_snapshot) = self.journal.begin_snapshot() else {
+            self.log_state();
+            self.finish_command();
+            return Ok(());
+        };
+        tracing::info!("Writing {} imported keys into the journal", self.replica.state.key_count());
+        let mut outcome = Ok(());
+        self.storage().begin_packer().add_all(&self.replica.state, |entry| {
+            if outcome.is_ok() {
+                outcome = journal_snapshot.push(&entry);
+            }
+        });
+        outcome?;
+        journal_snapshot.finish()
+    }
+
+    /// Writes all data into the directory `dir` as an append-only file of redis-server. Returns the number of keys.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn export_aof(&mut self, dir: &Path) -> io::Result<usize> {
+        self.apply_wall_clock_step();
+        export_aof(&self.replica.state, dir, &setting(&self.local.config, b"appendfilename"))?;
+        Ok(self.replica.state.key_count())
+    }
+
+    /// What happens to data of Redis that holdfast cannot store.
+    pub(crate) fn unsupported_data(&self) -> Unsupported {
+        Unsupported::new(setting(&self.local.config, b"import-skip-unsupported") == "yes")
+    }
+
+    fn begin_import(&mut self) -> Import<'_> {
+        let unsupported = self.unsupported_data();
+        let Replica { state, limits, now, .. } = &mut self.replica;
+        Import::new(state, *now, limits, unsupported)
+    }
+
+    /// Adds the keys of `dump.rdb` to State. `replaces` allows that a key already exists.
+    fn load_into_state(&mut self, replaces: bool) -> Result<(), ImportError> {
+        let file = image_path(&self.local.config);
+        let clock = self.replica.clock.anchor();
+        let KeyCount { loaded, expired } = self.begin_import().rdb(&file, replaces, clock)?;
+        self.local.persistence.saves.loaded = loaded;
+        self.local.persistence.saves.expired = expired;
+        self.drop_settings_if_single();
+        Libraries::of(self).reload();
+        Ok(())
+    }
+
+    /// Logs the complete State as one entry, because it has changed without entries.
+    fn log_state(&mut self) {
+        if !self.replica.recorder.is_recording() {
+            return;
+        }
+        let flush = LibraryChange::Flush.to_effect().iter().map(|word| word.to_vec()).collect();
+        let mut effects = vec![(0, vec![b"FLUSHALL".to_vec()]), (0, flush)];
+        snapshot(&self.replica.state, self.replica.now, |entry| {
+            effects.extend(entry.effects.iter().map(|effect| (effect.db, effect.argv)));
+        });
+        for (db, argv) in effects {
+            self.replica.recorder.log(db, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        }
+        self.replica.recorder.write_all();
+    }
+}

@@ -1,0 +1,407 @@
+//! Starts, compacts, replaces and closes the journal while the server runs: CONFIG SET appendonly, and a new log after
+//! someone has deleted files of the old one.
+//!
+//! A thread opens the log. Then the log receives all entries, and a thread writes a first snapshot of the data while
+//! commands run. A restart ignores the log until this snapshot is complete, so until then replies do not wait for the
+//! disk, and the client of CONFIG SET gets no reply. With its reply, the log contains the effects of all earlier
+//! replies, and each later reply waits for the disk.
+
+use super::compaction::Situation;
+use super::directory::{DirectoryGuard, DirectoryLocks};
+use super::opening::{fsync_policy, open_log, warn_of_early_replies};
+use super::{Persistence, Purpose};
+use crate::base::time::Millis;
+use crate::config::Config;
+use crate::execution::engine::commands::{Context, Flow, ServerContext};
+use crate::execution::engine::local::Local;
+use crate::execution::engine::{Engine, ServerResult, WaitId};
+use crate::protocol::reply::{Reply, Sink};
+use crate::storage::journal::{Callback, Journal, Memory, Wal, WriteClass};
+use std::io;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+
+/// How often the timer checks the thread that opens the log.
+const POLL_INTERVAL_MS: i64 = 1;
+
+/// A log that is being started.
+pub(super) struct LogStart {
+    phase: Phase,
+    /// The clients that wait for the reply of CONFIG SET.
+    clients: Vec<WaitId>,
+    next_poll: Millis,
+}
+
+enum Phase {
+    /// The thread of a cancelled start has not ended yet.
+    Waiting,
+    /// A thread opens the log.
+    Opening(Receiver<Result<Wal, String>>),
+    /// The log is open, and waits until another snapshot has ended.
+    Open(Box<Wal>),
+    /// The log receives the entries, and a thread writes its first snapshot.
+    Snapshot,
+}
+
+impl LogStart {
+    /// When [`Engine::continue_log_start`] has work.
+    pub(super) fn next(&self) -> Millis {
+        self.next_poll
+    }
+}
+
+impl ServerContext<'_> {
+    /// Blocks the client of CONFIG SET until the log has all data, or cannot be started. In a transaction it gets its
+    /// reply at once, as in Redis.
+    pub(crate) fn await_log_start(&mut self, out: &mut dyn Sink) -> ServerResult {
+        if self.context != Context::Direct {
+            tracing::info!(
+                "AOF was enabled during a transaction. An AOF background was scheduled to start when possible"
+            );
+            out.status("OK");
+            return Ok(Flow::Next);
+        }
+        let wait = self.wait_for_reply(Reply::Error("ERR The log is still being started".to_owned()));
+        if let Some(start) = &mut self.engine.local.persistence.log_start {
+            start.clients.push(wait);
+        }
+        Ok(Flow::Blocked)
+    }
+}
+
+impl Engine {
+    /// Starts the log at the place that is configured.
+    pub(crate) fn start_log(&mut self) {
+        self.local.timer.request(self.replica.now);
+        self.local.persistence.log_start =
+            Some(LogStart { phase: Phase::Waiting, clients: Vec::new(), next_poll: self.replica.now });
+        self.open_log_in_background();
+    }
+
+    /// Ends [`Phase::Waiting`] if no other thread opens a log. So starts that are cancelled at once leave one thread.
+    fn open_log_in_background(&mut self) {
+        let replaces_deleted = self.local.persistence.log_is_deleted;
+        let Local { persistence, config, env, .. } = &mut self.local;
+        let Persistence { log_start: Some(start), log_opener, directory_guard, .. } = persistence else {
+            return;
+        };
+        let Phase::Waiting = start.phase else { return };
+        let Some(opener) = log_opener.try_lock_arc() else { return };
+        let (config, guard, term) = (Config::clone(config), directory_guard.clone(), self.journal.last().term + 1);
+        let (sender, opened) = channel();
+        let spawned = env.run_in_background(Box::new(move || {
+            let _opener = opener;
+            // An error means that the start was cancelled; then this closes the log again.
+            let _ = sender.send(open_log(&config, &guard, term, replaces_deleted));
+        }));
+        if let Err(error) = spawned {
+            // `continue_log_start` sees the closed channel and ends the start.
+            tracing::warn!("Cannot start a thread to open the journal: {error}");
+        }
+        start.phase = Phase::Opening(opened);
+    }
+
+    /// If someone has deleted or replaced files that a restart needs, starts a new log. All data are in memory, so
+    /// nothing is lost. If there can be no new log, refuses all writes and tries again with the next call. In a cluster
+    /// the journal fails instead.
+    pub(in crate::execution::engine) fn replace_deleted_log(&mut self) {
+        if self.local.persistence.is_starting_log() {
+            return;
+        }
+        if !self.local.persistence.log_is_deleted {
+            let Some(file) = self.journal.deleted_file() else { return };
+            tracing::error!(
+                "{file} was deleted or replaced. The server writes a new journal; until that is complete, a crash \
+                 loses locks"
+            );
+            self.local.persistence.log_is_deleted = true;
+            self.drop_log(None);
+        }
+        // If this fails, the log cannot be started, which reports the error.
+        let _ = std::fs::create_dir_all(self.local.config.log_dir());
+        match self.storage().use_directories().and_then(|()| self.local.persistence.directory_guard.lock_files()) {
+            Ok(()) => {
+                self.local.pause.start_for_new_log(self.replica.now);
+                self.start_log();
+            }
+            Err(error) => {
+                self.fail_log_start(&error.to_string());
+                // Another attempt would overwrite the log of the other server as soon as that server stops.
+                self.local.persistence.log_is_deleted = error.kind() != io::ErrorKind::ResourceBusy;
+            }
+        }
+    }
+
+    /// Whether the engine may make a change that no write command has asked for: the server is not shutting down,
+    /// the disk has space for the change, and no deleted log is being replaced.
+    pub(in crate::execution::engine) fn can_log(&self, class: WriteClass) -> bool {
+        !self.halted && self.local.pause.new_log_since().is_none() && self.journal.check_space(class).is_ok()
+    }
+
+    /// Stops the log, or cancels its start. All entries for which the disk had space are on it then.
+    pub(crate) fn stop_log(&mut self) {
+        self.extend_delayed_leases();
+        self.end_log_start(&Reply::Error("ERR appendonly was set to no while the log was being started".to_owned()));
+        self.drop_log(None);
+        self.local.persistence.log_is_deleted = false;
+        self.serve_disk_waits();
+    }
+
+    /// Continues without a log. Refuses all writes if there is a `refusal`.
+    fn drop_log(&mut self, refusal: Option<String>) {
+        if self.journal.records() || refusal.is_some() || self.journal.check_space(WriteClass::Release).is_err() {
+            if self.local.persistence.running_snapshot() == Some(Purpose::Journal) {
+                self.storage().cancel_snapshot();
+            }
+            let term = self.journal.last().term + 1;
+            let journal = refusal.map_or_else(|| Memory::of_term(term), |error| Memory::refusing(term, error));
+            drop(self.replace_journal(Box::new(journal)));
+        }
+    }
+
+    /// Continues the start of a log when its thread or another snapshot has ended.
+    pub(in crate::execution::engine) fn continue_log_start(&mut self) {
+        self.open_log_in_background();
+        let Some(start) = &mut self.local.persistence.log_start else { return };
+        start.next_poll = Millis(self.replica.now.0 + POLL_INTERVAL_MS);
+        if let Phase::Opening(opened) = &start.phase {
+            match opened.try_recv() {
+                Ok(Ok(log)) => start.phase = Phase::Open(Box::new(log)),
+                Ok(Err(error)) => return self.fail_log_start(&error),
+                Err(TryRecvError::Disconnected) => {
+                    return self.fail_log_start("the thread that opens it ended without a result");
+                }
+                Err(TryRecvError::Empty) => {}
+            }
+        }
+        if self.local.persistence.snapshot.is_none()
+            && let Phase::Open(_) = start.phase
+            && let Phase::Open(mut log) = std::mem::replace(&mut start.phase, Phase::Snapshot)
+        {
+            log.set_fsync(fsync_policy(self.local.config.appendfsync));
+            self.replace_journal(log);
+            if let Err(error) = self.compact() {
+                self.fail_log_start(&error.to_string());
+            }
+        }
+    }
+
+    /// If the snapshot that has ended is the first one of a log, finishes the start of the log.
+    pub(in crate::execution::engine) fn first_snapshot_ended(&mut self, outcome: &io::Result<()>) {
+        match outcome {
+            _ if !self.writes_first_snapshot() => {}
+            Ok(()) => {
+                self.local.persistence.log_is_deleted = false;
+                let was_paused = self.extend_delayed_leases();
+                self.end_log_start(&Reply::Status("OK".to_owned()));
+                if was_paused {
+                    self.resume_deferred();
+                }
+            }
+            Err(error) => self.fail_log_start(&error.to_string()),
+        }
+    }
+
+    /// If writes have waited for the replacement of a deleted log, extends the leases by that time, because no holder
+    /// could renew them. Returns whether writes have waited.
+    fn extend_delayed_leases(&mut self) -> bool {
+        let Some(since) = self.local.pause.new_log_since() else { return false };
+        self.extend_leases(self.replica.now.since(since));
+        true
+    }
+
+    /// The error after which the journal can commit nothing more. The server must then end at once. If a log fails that
+    /// is still being started, the server continues without it, and this returns `None`.
+    pub fn journal_failure(&mut self) -> Option<String> {
+        let failure = self.journal.failure()?;
+        if !self.writes_first_snapshot() {
+            return Some(failure);
+        }
+        self.fail_log_start(&failure);
+        None
+    }
+
+    /// Sets `appendonly` to no again, because the log cannot be started. If it was to replace a deleted one, refuses
+    /// all writes instead: clients expect that their locks are on disk.
+    fn fail_log_start(&mut self, error: &str) {
+        if self.local.persistence.log_is_deleted {
+            tracing::warn!(limited = true, "The deleted log cannot be replaced, so all writes are refused: {error}");
+            self.drop_log(Some(error.to_owned()));
+            return self.end_log_start(&Reply::Error("ERR Unable to turn on AOF. Check server logs.".to_owned()));
+        }
+        tracing::warn!("The log cannot be started, so appendonly is no again: {error}");
+        self.drop_log(None);
+        let mut config = self.config().clone();
+        config.set(&[(b"appendonly", b"no")], false).expect("a value of the setting");
+        self.set_config(config);
+        // Releases the directory of the log. If this fails, the next save reports the error.
+        let _ = self.storage().use_directories();
+        let text = "ERR Unable to turn on AOF, so appendonly is no again. Check server logs.";
+        self.end_log_start(&Reply::Error(text.to_owned()));
+        self.serve_disk_waits();
+    }
+
+    fn writes_first_snapshot(&self) -> bool {
+        let writes = matches!(&self.local.persistence.log_start, Some(LogStart { phase: Phase::Snapshot, .. }));
+        debug_assert!(!writes || self.journal.records(), "the log that is being started receives the entries");
+        writes
+    }
+
+    fn end_log_start(&mut self, reply: &Reply) {
+        let clients = self.local.persistence.log_start.take().map_or(Vec::new(), |start| start.clients);
+        for wait in clients {
+            self.reply_to_blocked_client(wait, reply);
+        }
+        if let Some(delayed) = self.local.pause.end_for_new_log() {
+            for session in delayed {
+                self.wake(&session);
+            }
+            self.local.timer.request(self.replica.now);
+        }
+    }
+
+    /// Starts a new log if someone has just deleted files of the present one.
+    pub(in crate::execution::engine) fn check_log_files(&mut self) {
+        if self.journal.records() {
+            self.journal.check_files();
+            self.replace_deleted_log();
+        }
+    }
+}
+
+/// Compactions.
+impl Engine {
+    /// Starts to compact the log.
+    pub(in crate::execution::engine) fn compact(&mut self) -> io::Result<()> {
+        self.report_used_memory();
+        let is_full = self.journal.check_space(WriteClass::Growth).is_err() && self.defers_expiry();
+        let omits_expired_keys = is_full && self.replica.has_expired_keys();
+        self.storage().compact(omits_expired_keys)
+    }
+
+    /// Starts to compact the log if that is [due](super::compaction::Compactions::is_due).
+    pub(in crate::execution::engine) fn compact_if_due(&mut self) {
+        self.report_used_memory();
+        let (replica, Persistence { compactions, snapshot, .. }) = (&self.replica, &mut self.local.persistence);
+        let keys = replica.state.key_count();
+        compactions.note_check(keys, snapshot.is_some());
+        if snapshot.is_some() {
+            return;
+        }
+        let status = self.journal.status();
+        let log = status.as_ref();
+        if log.is_some_and(|log| log.has_snapshot_under_way) {
+            return;
+        }
+        if log.is_none_or(|log| log.write_error.is_none()) {
+            self.local.quota.refill();
+        }
+        // Only a single server omits expired keys from its snapshots.
+        let omits_keys = replica.has_expired_keys() && replica.term() == 0;
+        let (config, leads, now) = (&*self.local.config, replica.leads(), replica.clock.now());
+        if compactions.is_due(&Situation { log, config, keys, leads, omits_keys, now }) {
+            // After an error, which is logged, the next tick tries again.
+            let _ = self.compact();
+        }
+    }
+
+    /// Continues the running snapshot for about `budget_us`.
+    pub(in crate::execution::engine) fn snapshot_slice(&mut self, budget_us: i64) {
+        match self.storage().continue_snapshot(budget_us) {
+            Some((Purpose::Journal, outcome)) => self.first_snapshot_ended(&outcome),
+            // At once, so that clients which repeat BGSAVE or SYNC cannot prevent the snapshots of the log.
+            Some(_) => {
+                self.continue_log_start();
+                self.compact_if_due();
+            }
+            None => {}
+        }
+    }
+}
+
+/// The journal itself.
+impl Engine {
+    /// Keeps the locks that the process has taken at startup. `guard` is the one for the settings.
+    pub fn keep_locks(&mut self, locks: DirectoryLocks, guard: DirectoryGuard) {
+        (self.local.persistence.directory_locks, self.local.persistence.directory_guard) = (locks, guard);
+    }
+
+    /// Calls `on_progress` after each advance of the commit position, also if the journal is replaced. The callback
+    /// runs on a thread of the journal and must not lock the engine.
+    pub fn set_on_progress(&mut self, on_progress: Callback) {
+        self.journal.set_on_progress(Callback::clone(&on_progress));
+        self.local.persistence.on_progress = Some(on_progress);
+    }
+
+    /// A function that reads the greatest ticket whose output can be sent, without the engine; `None` if the journal
+    /// commits every entry at once.
+    pub fn read_committed(&self) -> Option<crate::storage::journal::ReadCommitted> {
+        self.journal.read_committed()
+    }
+
+    /// A function that makes the journal write appended entries, without the engine; `None` if the journal always does
+    /// so itself.
+    pub fn journal_flush(&self) -> Option<Callback> {
+        self.journal.flush()
+    }
+
+    /// Whether the engine has appended entries since the last call. If so, the caller must call
+    /// [`Engine::journal_flush`] soon; it may collect more entries before.
+    pub fn take_appended(&mut self) -> bool {
+        std::mem::take(&mut self.local.persistence.appended)
+    }
+
+    /// Replaces the journal, and returns the old one.
+    pub(crate) fn replace_journal(&mut self, mut journal: Box<dyn Journal>) -> Box<dyn Journal> {
+        if let Some(on_progress) = &self.local.persistence.on_progress {
+            journal.set_on_progress(Callback::clone(on_progress));
+        }
+        journal.keep_anchor(self.replica.clock.anchor());
+        let before = std::mem::replace(&mut self.journal, journal);
+        self.local.persistence.journals_changed += 1;
+        self.replica.recorder.set_recording(self.wants_entries());
+        debug_assert!(!self.journal.records() || self.replica.recorder.is_recording(), "the journal gets all changes");
+        before
+    }
+
+    /// This server has become a node of a cluster: uses the log that `open` returns from now on.
+    ///
+    /// # Errors
+    /// The error of `open`, or the log cannot be read.
+    pub fn join_cluster(
+        &mut self,
+        open: impl FnOnce(&Config, &DirectoryGuard) -> Result<Wal, String>,
+    ) -> Result<(), String> {
+        let log = open(&self.local.config, &self.local.persistence.directory_guard)?;
+        drop(self.replace_journal(Box::new(log)));
+        self.rebuild()
+    }
+
+    /// CONFIG SET appendfsync.
+    pub(crate) fn apply_fsync(&mut self) {
+        if self.journal.status().is_some() {
+            warn_of_early_replies(&self.local.config);
+        }
+        self.journal.set_fsync(fsync_policy(self.local.config.appendfsync));
+    }
+
+    /// Writes and syncs all entries, closes the journal and releases the locks on the directories. No command runs
+    /// after that.
+    ///
+    /// # Errors
+    /// Why the newest entries may not be on the disk. Replies that wait for them are not sent, and the
+    /// directories stay locked.
+    pub fn close_journal(&mut self) -> Result<(), String> {
+        self.halted = true;
+        self.replica.read_clock();
+        self.log_time();
+        self.local.persistence.log_start = None;
+        self.journal.close()?;
+        self.journal = Box::new(Memory::refusing(self.journal.last().term, "the server ends".to_owned()));
+        self.local.persistence.directory_guard = DirectoryGuard::default();
+        self.storage().release_unused_directories();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

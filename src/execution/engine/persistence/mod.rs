@@ -1,0 +1,184 @@
+//! [`Persistence`]: all that the server does with files. It appends to the journal, slows down writers, writes
+//! snapshots, and locks directories.
+//!
+//! Its work needs State and the journal, so it runs on a [`Storage`], which borrows those and cannot reach a client or
+//! a script. Only two files use the whole engine: `load.rs` replaces the data, and `log_control.rs` the journal.
+
+mod backpressure;
+pub(crate) mod compaction;
+mod directory;
+pub(crate) mod image;
+mod load;
+mod log_control;
+mod omitted_keys;
+mod opening;
+mod snapshot;
+mod stream;
+
+pub use directory::{DirectoryGuard, DirectoryLocks};
+pub use image::unfinished_image;
+pub use opening::{EarlierData, open_journal, open_member_log};
+
+pub(super) use opening::setting;
+pub(crate) use snapshot::Purpose;
+pub(super) use snapshot::SLICE_US;
+pub(crate) use stream::SnapshotStream;
+
+use super::Environment;
+use super::timer_state::Timer;
+use crate::base::time::{Clock, Millis};
+use crate::config::Config;
+use crate::database::command::CommandError;
+use crate::database::replica::Replica;
+use crate::storage::journal::{Callback, Entry, Journal, Position};
+use backpressure::Backpressure;
+use compaction::Compactions;
+use image::Saves;
+use log_control::LogStart;
+use omitted_keys::LastOmission;
+use snapshot::RunningSnapshot;
+use std::sync::Arc;
+
+/// The state of the work with files.
+pub(crate) struct Persistence {
+    snapshot: Option<RunningSnapshot>,
+    saves: Saves,
+    compactions: Compactions,
+    last_omission: LastOmission,
+    /// The number of started background saves and compactions. Redis counts the processes that it forks for them.
+    background_jobs: u64,
+    /// The log that CONFIG SET appendonly yes is starting.
+    log_start: Option<LogStart>,
+    /// Locked by the thread that opens a log.
+    log_opener: Arc<parking_lot::Mutex<()>>,
+    /// Someone has deleted files of the log, and the server still tries to write a new log with all data.
+    log_is_deleted: bool,
+    /// When the engine last extended all leases, and by how many milliseconds.
+    lease_extension: Option<(Millis, i64)>,
+    directory_locks: DirectoryLocks,
+    /// Keeps the directories of the settings locked.
+    directory_guard: DirectoryGuard,
+    /// See [`Engine::set_on_progress`](super::Engine::set_on_progress).
+    on_progress: Option<Callback>,
+    journals_changed: u64,
+    /// See [`Engine::take_appended`](super::Engine::take_appended).
+    appended: bool,
+    backpressure: Backpressure,
+}
+
+/// [`Persistence`] with what its work needs.
+pub(crate) struct Storage<'a> {
+    own: &'a mut Persistence,
+    replica: &'a mut Replica,
+    journal: &'a mut dyn Journal,
+    config: &'a Config,
+    env: &'a dyn Environment,
+    timer: &'a mut Timer,
+}
+
+impl Persistence {
+    pub(super) fn new(clock: &Clock) -> Self {
+        Self {
+            snapshot: None,
+            saves: Saves::new(clock),
+            compactions: Compactions::default(),
+            last_omission: LastOmission::default(),
+            background_jobs: 0,
+            log_start: None,
+            log_opener: Arc::default(),
+            log_is_deleted: false,
+            lease_extension: None,
+            directory_locks: DirectoryLocks::default(),
+            directory_guard: DirectoryGuard::default(),
+            on_progress: None,
+            journals_changed: 0,
+            appended: false,
+            backpressure: Backpressure::default(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn with<'a>(
+        &'a mut self,
+        replica: &'a mut Replica,
+        journal: &'a mut dyn Journal,
+        config: &'a Config,
+        env: &'a dyn Environment,
+        timer: &'a mut Timer,
+    ) -> Storage<'a> {
+        Storage { own: self, replica, journal, config, env, timer }
+    }
+
+    pub(crate) fn saves(&self) -> &Saves {
+        &self.saves
+    }
+
+    pub(crate) fn compactions(&self) -> &Compactions {
+        &self.compactions
+    }
+
+    /// A compaction starts when no other snapshot is running.
+    pub(crate) fn schedule_compaction(&mut self) {
+        self.compactions.scheduled = true;
+    }
+
+    pub(crate) fn background_jobs(&self) -> u64 {
+        self.background_jobs
+    }
+
+    /// CONFIG RESETSTAT.
+    pub(crate) fn reset_counters(&mut self) {
+        self.background_jobs = 0;
+    }
+
+    pub(super) fn journals_changed(&self) -> u64 {
+        self.journals_changed
+    }
+
+    /// Whether CONFIG SET appendonly yes has not finished.
+    pub(crate) fn is_starting_log(&self) -> bool {
+        self.log_start.is_some()
+    }
+
+    /// Whether the server should have a log with all data, and has none yet.
+    pub(in crate::execution::engine) fn is_log_incomplete(&self) -> bool {
+        self.is_starting_log() || self.log_is_deleted
+    }
+
+    /// Whether expired keys and the locks of ended sessions must wait until the journal has written more.
+    pub(super) fn throttles_cleanup(&self) -> bool {
+        self.backpressure.throttles_cleanup()
+    }
+
+    /// Refuses writes that add data while the server cannot store them as its settings promise.
+    #[inline]
+    pub(super) fn check_growth(&self, config: &Config) -> Result<(), CommandError> {
+        if self.log_is_deleted {
+            return Err(CommandError::Text("MISCONF The log was deleted, and the new one is not complete yet"));
+        }
+        self.saves.check_writes(config)
+    }
+
+    /// When a snapshot or the start of a log must continue.
+    pub(super) fn next_timer(&self) -> Option<Millis> {
+        self.next_slice().into_iter().chain(self.log_start.as_ref().map(LogStart::next)).min()
+    }
+}
+
+impl Storage<'_> {
+    /// Appends an entry to the journal, and counts it for all that depends on the size of the log.
+    #[inline]
+    pub(super) fn append(&mut self, entry: &Entry) -> Position {
+        let (bytes, unlogged_bytes) =
+            (entry.effects.as_bytes().len(), std::mem::take(&mut self.replica.recorder.unlogged_bytes));
+        self.journal.count_unlogged(unlogged_bytes);
+        let at = self.journal.append(entry);
+        self.replica.newest_entry = entry.at;
+        self.own.backpressure.count_entry(at, bytes);
+        if self.own.compactions.count_entry(bytes + unlogged_bytes) {
+            self.timer.request(self.replica.now);
+        }
+        self.own.appended = true;
+        at
+    }
+}

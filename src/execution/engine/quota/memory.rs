@@ -1,0 +1,67 @@
+//! Measures the memory usage of the server, and compares it with `maxmemory`.
+//!
+//! Used memory is what the allocator has given out, as in Redis: keys, clients, scripts and the server's own tables.
+//! INFO also reports the resident set, which includes the program's code and the allocator's free memory.
+//!
+//! The log that a node of a cluster keeps in memory does not count for `maxmemory`, as Redis does not count its
+//! replication buffers. Otherwise taking and releasing locks would fill an empty server.
+
+use crate::database::quota::Level;
+use crate::protocol::request::Argv;
+use crate::storage::journal::Journal;
+use cap::Cap;
+#[cfg(not(tsan))]
+use mimalloc::MiMalloc as Allocator;
+/// The thread sanitizer (`redis-tests/threads`) supports only the system's allocator.
+#[cfg(tsan)]
+use std::alloc::System as Allocator;
+
+/// The allocator of the process, also used by Lua. It counts the allocated bytes, without a limit.
+#[global_allocator]
+static ALLOCATOR: Cap<Allocator> = Cap::new(Allocator, usize::MAX);
+
+/// From now on, the process aborts if it allocates more than this in total.
+#[cfg(test)]
+pub(crate) fn limit_allocator(bytes: usize) {
+    ALLOCATOR.set_limit(bytes).expect("less is allocated");
+}
+
+/// Measures the used memory, and remembers its peak.
+#[derive(Debug)]
+pub(super) struct MemoryMeter {
+    pub(super) peak_bytes: u64,
+    /// What the process used before it loaded any data.
+    pub(super) startup_bytes: u64,
+}
+
+impl MemoryMeter {
+    /// Measures a server without data.
+    pub(super) fn at_start() -> Self {
+        let bytes = ALLOCATOR.allocated() as u64;
+        Self { peak_bytes: bytes, startup_bytes: bytes }
+    }
+
+    /// Allocated bytes. Also updates the peak.
+    pub(super) fn used_bytes(&mut self) -> u64 {
+        let bytes = ALLOCATOR.allocated() as u64;
+        self.peak_bytes = self.peak_bytes.max(bytes);
+        bytes
+    }
+
+    /// The level after the server has allocated `added_bytes` more. `limit_bytes` is `maxmemory`.
+    #[inline(always)]
+    pub(super) fn level(&mut self, limit_bytes: u64, journal: &dyn Journal, added_bytes: usize) -> Level {
+        if limit_bytes == 0 {
+            return Level::Normal;
+        }
+        match (self.used_bytes() + added_bytes as u64).saturating_sub(limit_bytes) {
+            0 => Level::Normal,
+            excess_bytes => Level::of_memory(excess_bytes.saturating_sub(journal.memory_bytes())),
+        }
+    }
+}
+
+/// The memory for a copy of the request.
+pub(crate) fn request_bytes(argv: Argv<'_>) -> usize {
+    argv.iter().map(|word| size_of::<Vec<u8>>() + word.len()).sum()
+}

@@ -1,0 +1,137 @@
+//! Finds the scripts of clients, and replicates them.
+//!
+//! The leader of a cluster adds the scripts of its clients to State, so that the next leader knows them too, and no
+//! client gets NOSCRIPT after a change of the leader. A new leader compiles a script when a client first runs it.
+//!
+//! A single server does not do this: it forgets its scripts when it ends, as Redis does.
+
+use crate::base::limits::{COMPILE_TIMEOUT_US, STORED_SCRIPT_BYTES_MAX, STORED_SCRIPT_BYTES_MIN};
+use crate::database::command::Flags;
+use crate::database::keyspace::{ScriptChange, ScriptSource};
+use crate::database::replica::Replica;
+use crate::execution::engine::commands::Row;
+use crate::execution::engine::local::Local;
+use crate::execution::engine::scripts::functions::LoadingHost;
+use crate::execution::engine::{Engine, ServerContext};
+use crate::protocol::request::Argv;
+use crate::script::{self, Script, Sha, Vm};
+use crate::storage::journal::WriteClass;
+
+impl ServerContext<'_> {
+    /// Adds a script that the client has sent, and that was compiled, to State. If the disk is almost full, only this
+    /// leader knows the script: the client may need it to release a lock.
+    pub(super) fn replicate_script(&mut self, sha: &Sha, text: &[u8], source: ScriptSource) {
+        let engine = &mut *self.engine;
+        if ScriptCache::of(engine).are_replicated() {
+            engine.replica.recorder.touch_libraries();
+            if engine.check_journal(WriteClass::Growth).is_ok() && engine.check_new_data(text.len()).is_ok() {
+                let bytes_max = ScriptCache::of(engine).stored_bytes_max();
+                engine.replica.state.scripts.add(&mut engine.replica.recorder, &sha.0, text, source, bytes_max);
+            }
+        }
+    }
+}
+
+/// The scripts that this server knows: compiled in its VM, or as texts in State. No script may be running.
+pub(in crate::execution::engine) struct ScriptCache<'a> {
+    local: &'a mut Local,
+    replica: &'a mut Replica,
+    /// The server time when the request began.
+    now_us: i64,
+}
+
+impl<'a> ScriptCache<'a> {
+    #[inline(always)]
+    pub(in crate::execution::engine) fn of(engine: &'a mut Engine) -> Self {
+        Self { local: &mut engine.local, replica: &mut engine.replica, now_us: engine.read_us }
+    }
+
+    fn are_replicated(&self) -> bool {
+        self.replica.term() > 0
+    }
+
+    fn vm(&mut self) -> &mut Vm {
+        self.local.scripts.vm.as_deref_mut().expect("no script runs")
+    }
+
+    /// Finds or compiles the script of a client.
+    pub(super) fn load(&mut self, source: &[u8], keep: bool) -> Result<Script, Vec<u8>> {
+        let vm = self.local.scripts.vm.as_deref_mut().expect("no script runs");
+        let until_us = self.now_us + COMPILE_TIMEOUT_US;
+        vm.load_with_host(source, keep, &mut LoadingHost::new(&self.replica.clock, until_us, "it takes too long"))
+    }
+
+    /// The flags of the command. For EVAL, FCALL and their variants, the flags that the script or function declares, if
+    /// it declares any (Redis 7.0).
+    pub(in crate::execution::engine) fn request_flags(&mut self, row: &Row, argv: Argv<'_>) -> Flags {
+        let declared = match (row.spec.name, argv) {
+            ("eval" | "eval_ro", [_, source, ..]) => self.load(source, false).ok().map(|script| script.flags),
+            ("evalsha" | "evalsha_ro", [_, sha, ..]) => {
+                Sha::parse(sha).and_then(|sha| self.find(&sha)).map(|script| script.flags)
+            }
+            ("fcall" | "fcall_ro", [_, name, ..]) => {
+                let functions = self.local.scripts.functions.as_ref();
+                functions.and_then(|functions| functions.find(name)).map(|function| function.flags)
+            }
+            _ => None,
+        };
+        let Some(declared) = declared.filter(|flags| !flags.contains(script::Flags::COMPAT)) else {
+            return row.spec.flags;
+        };
+        let mut flags = row.spec.flags - Flags::MAY_REPLICATE;
+        if !declared.contains(script::Flags::NO_WRITES) {
+            flags |= Flags::WRITE;
+            flags.set(Flags::DENYOOM, !declared.contains(script::Flags::ALLOW_OOM));
+        }
+        flags
+    }
+
+    /// The limit for the texts of each [`ScriptSource`]. Scripts must leave most of `maxmemory` to the keys, because
+    /// a restart does not remove them.
+    fn stored_bytes_max(&self) -> usize {
+        match self.local.config.effective_maxmemory_bytes() as usize {
+            0 => STORED_SCRIPT_BYTES_MAX,
+            limit => (limit / 16).clamp(STORED_SCRIPT_BYTES_MIN, STORED_SCRIPT_BYTES_MAX),
+        }
+    }
+
+    /// The compiled script with this SHA-1.
+    #[inline]
+    pub(super) fn find(&mut self, sha: &Sha) -> Option<Script> {
+        let compiled = self.vm().find(sha);
+        if !self.are_replicated() {
+            return compiled;
+        }
+        self.replica.recorder.touch_libraries();
+        let stored = self.replica.state.scripts.find(&sha.0);
+        if compiled.is_some() {
+            return compiled;
+        }
+        let (text, source) = stored?;
+        let vm = self.local.scripts.vm.as_deref_mut().expect("no script runs");
+        // If it does not fit into the memory limit of this server, the client sends the text and gets that error.
+        vm.load(text, source == ScriptSource::Load).ok()
+    }
+
+    /// Whether a script with this SHA-1 is known. Does not count as a use.
+    pub(super) fn contains(&mut self, sha: &Sha) -> bool {
+        if !self.are_replicated() {
+            return self.vm().contains(sha);
+        }
+        self.replica.recorder.touch_libraries();
+        self.vm().contains(sha) || self.replica.state.scripts.contains(&sha.0)
+    }
+
+    /// Removes all scripts.
+    pub(super) fn flush(&mut self) {
+        self.vm().flush();
+        if !self.replica.state.scripts.is_empty() {
+            self.replica.state.scripts.change(&mut self.replica.recorder, ScriptChange::Flush);
+        }
+    }
+
+    /// Removes the compiled scripts, for a server that begins to lead: another leader may have removed some of them.
+    pub(in crate::execution::engine) fn forget_compiled(&mut self) {
+        self.vm().flush();
+    }
+}

@@ -1,0 +1,336 @@
+//! Blocks clients in blocking commands, and serves them.
+//!
+//! A blocking command first tries each of its keys. If none can serve it, the client becomes a [`BlockedClient`]. After
+//! each command, script or transaction that has changed one of the keys, the engine tries again, for the oldest client
+//! first. As in Redis 7.0, the key that changed first serves the client, not the first one in the request. Serving one
+//! client costs O(log n) for n blocked clients. The queues of LOCK come before all others.
+
+use super::acknowledgements::{Acknowledgements, Outcome};
+use super::{ANY_STATE, Attempt, BlockedClient, Wait, WaitId, Waiters};
+use crate::base::time::Millis;
+use crate::data_types::value::Value;
+use crate::database::command::CommandError;
+use crate::execution::engine::commands::{Context, Flow, ServerContext};
+use crate::execution::engine::{Engine, ServerResult};
+use crate::execution::session::{Session, SessionFlags};
+use crate::lock::request::LockRequest;
+use crate::protocol::reply::{Reply, Sink};
+use crate::protocol::request::{Argv, ClientId, Owned};
+use crate::protocol::resp::Encoder;
+use crate::storage::journal::{Position, WriteClass};
+use std::sync::Arc;
+
+impl ServerContext<'_> {
+    /// Tries each key in order. If none can serve the request, blocks the client. Inside a script or transaction, which
+    /// cannot block, writes the reply for a timeout instead.
+    pub(crate) fn serve_or_wait(&mut self, wait: Wait, out: &mut dyn Sink) -> ServerResult {
+        if let Some(attempt) = wait.attempt {
+            for key in &wait.keys {
+                if self.engine.attempt(self.client.db, self.args, attempt, key, out)? {
+                    return Ok(Flow::Next);
+                }
+            }
+        }
+        if self.context != Context::Direct {
+            wait.on_timeout.replay(out);
+            return Ok(Flow::Next);
+        }
+        self.wait(wait);
+        Ok(Flow::Blocked)
+    }
+
+    /// Blocks the client until [`Engine::reply_to_blocked_client`]. CLIENT UNBLOCK sends `on_timeout` instead.
+    pub(crate) fn wait_for_reply(&mut self, on_timeout: Reply) -> WaitId {
+        debug_assert_eq!(self.context, Context::Direct, "scripts and transactions cannot wait");
+        self.wait(Wait { keys: Vec::new(), attempt: None, wanted_type: "", ttl_ms: None, on_timeout })
+    }
+
+    /// Blocks the client until the queues of the locks serve it.
+    pub(in crate::execution::engine) fn wait_for_locks(&mut self, request: &LockRequest<'_>, ttl_ms: Option<i64>) {
+        let local = &mut self.engine.local;
+        local.waiters.locks.begin_call(self.client.session.id, request, self.engine.replica.now);
+        local.timer.request_any(local.waiters.locks.next_timer());
+        self.engine.expect_long_wait();
+        let keys = request.keys.iter().map(|key| Box::from(*key)).collect();
+        self.wait(Wait { keys, attempt: None, wanted_type: "", ttl_ms, on_timeout: Reply::Nil });
+    }
+
+    /// Blocks the client. Each attempt, and the next leader after a handover, gets `self.args` as the request.
+    pub(in crate::execution::engine) fn wait(&mut self, wait: Wait) -> WaitId {
+        self.client.session.set_blocked(crate::execution::engine::quota::request_bytes(self.args), &wait.keys);
+        let local = &mut self.engine.local;
+        let deadline = wait.ttl_ms.and_then(|ttl_ms| self.engine.replica.now.checked_add(ttl_ms));
+        if let Some(deadline) = deadline {
+            local.timer.request(deadline);
+        }
+        local.waiters.last_order += 1;
+        local.waiters.add(BlockedClient {
+            session: Arc::clone(&self.client.session),
+            order: local.waiters.last_order,
+            db: self.client.db,
+            resp3: self.client.resp3,
+            silent: self.client.is_muted(),
+            request: Owned::new(self.args),
+            keys: wait.keys,
+            attempt: wait.attempt,
+            wanted_type: wait.wanted_type,
+            deadline,
+            on_timeout: wait.on_timeout,
+            seen: self.engine.replica.recorder.ticket(),
+        });
+        WaitId { client: self.client.session.id, order: local.waiters.last_order }
+    }
+}
+
+impl Engine {
+    /// Tries to serve a request with one key; see [`Attempt`].
+    fn attempt(
+        &mut self,
+        db: usize,
+        args: Argv<'_>,
+        attempt: Attempt,
+        key: &[u8],
+        out: &mut dyn Sink,
+    ) -> Result<bool, CommandError> {
+        let dirty = self.replica.recorder.begin_command();
+        let served = attempt(&mut self.data_context(db, args, true, false), key, out);
+        debug_assert!(
+            self.replica.recorder.is_recorded(dirty) || !self.replica.recorder.is_recording(),
+            "a blocking command logs its effects itself"
+        );
+        served
+    }
+
+    /// Serves the clients that wait for changed keys, and then those that wait for keys changed by that, until no key
+    /// can serve a client. If the disk is full, stops; [`Engine::tick`] tries again.
+    pub(crate) fn serve_blocked_clients(&mut self) {
+        // A key that has expired while the command ran serves no client (Redis 7.0).
+        self.replica.read_clock();
+        self.local.clients.serve(Some(0));
+        while self.can_log(WriteClass::Release) {
+            if let Some((db, key)) = self.local.waiters.locks_mut().next_changed() {
+                self.serve_lock(db, &key);
+            } else if let Some((db, key)) = self.local.waiters.next_signalled() {
+                self.serve_queue(db, &key);
+            } else {
+                break;
+            }
+        }
+        self.announce_freed_locks();
+        self.local.publish_invitations();
+        // Expired keys may have been deleted meanwhile.
+        self.notify_of_changes(None);
+        self.finish_changes();
+        self.local.clients.serve(None);
+        if !self.replica.recorder.locks.events.is_empty() {
+            self.report_lock_events(None);
+        }
+    }
+
+    /// Serves the clients that wait for `key`, oldest first: those that wait for any change, and those that wait for
+    /// the type that it has.
+    fn serve_queue(&mut self, db: usize, key: &[u8]) {
+        let mut after = 0;
+        // Deletes the key if it has expired.
+        self.replica.db_handle(db).exists(key);
+        loop {
+            let kinds = self.replica.db_handle(db).peek(key).map(Value::type_name).into_iter().chain([ANY_STATE]);
+            let waiting = kinds.filter_map(|kind| self.local.waiters.next_waiting(db, key, kind, after));
+            let Some((order, id)) = waiting.min() else { return };
+            if self.journal.check_space(WriteClass::Release).is_err() {
+                self.local.waiters.signal(db, key);
+                return;
+            }
+            self.serve(id, db, key);
+            after = order;
+        }
+    }
+
+    /// Tries to serve a client from `key`. An error ends the wait too, for example if BLMOVE moves to a key of another
+    /// type.
+    fn serve(&mut self, id: ClientId, db: usize, key: &[u8]) {
+        let Some(blocked) = self.local.waiters.by_client.get_mut(&id) else { return };
+        // A client that is being closed must not take an element.
+        let Some(attempt) = blocked.attempt.filter(|_| !blocked.session.has(SessionFlags::KILLED)) else { return };
+        self.replica.recorder.author = id;
+        let mut reply = Vec::new();
+        let mut out = Encoder::new(&mut reply, blocked.resp3);
+        // Moved out, because the attempt borrows the engine.
+        let request = std::mem::take(&mut blocked.request);
+        let fits = self
+            .check_entry_size(request.memory_usage())
+            .and_then(|()| self.check_destination(db, &request.argv()))
+            .and_then(|()| self.check_deliveries(db, &request.argv(), key));
+        let outcome = fits.and_then(|()| self.attempt(db, &request.argv(), attempt, key, &mut out));
+        match outcome {
+            Ok(false) => {
+                if let Some(blocked) = self.local.waiters.by_client.get_mut(&id) {
+                    blocked.request = request;
+                }
+                return;
+            }
+            Ok(true) => {}
+            Err(error) => {
+                let text = error.wire_text();
+                self.local.stats.error(&text);
+                if let Ok(row) = self.lookup(&request.argv()) {
+                    self.local.stats.calls[row.id].failed += 1;
+                }
+                out.error(&text);
+            }
+        }
+        self.end_wait_with_messages(id, &reply);
+    }
+
+    /// Ends the wait of a client that was served: appends the effects to the journal, and sends the reply and all
+    /// messages that the changes cause.
+    pub(in crate::execution::engine) fn end_wait_with_messages(&mut self, id: ClientId, reply: &[u8]) {
+        let Some(blocked) = self.local.waiters.by_client.get(&id) else { return };
+        let (session, reply) = (Arc::clone(&blocked.session), if blocked.silent { &[] } else { reply });
+        let reply = self.late_reply(&session, reply, true);
+        self.local.clients.serve(Some(id));
+        self.notify_of_changes(Some(id));
+        self.finish_changes();
+        let ticket = self.replica.recorder.ticket();
+        let served = self.local.clients.serve(Some(0));
+        self.send_to_blocked_client(&session, &served.before_reply, ticket);
+        self.end_wait(id, &reply, ticket);
+        self.send_to_blocked_client(&session, &served.after_reply, ticket);
+    }
+
+    /// Sends output that waits for `ticket`.
+    fn send_to_blocked_client(&mut self, session: &Session, output: &[u8], ticket: Position) {
+        if !output.is_empty() {
+            let is_running = session.id == self.local.clients.running();
+            debug_assert!(!is_running || ticket <= self.replica.recorder.ticket(), "its turn waits for this ticket");
+            let ticket = if is_running { None } else { self.pending_ticket(ticket) };
+            self.local.clients.send_to_blocked(session, output, ticket);
+        }
+    }
+
+    /// Ends a wait and sends the result of [`Engine::late_reply`], which waits for `ticket`.
+    fn end_wait(&mut self, id: ClientId, reply: &[u8], ticket: Position) {
+        let Some(blocked) = self.local.waiters.remove(id, self.replica.now, &mut self.local.timer) else {
+            return;
+        };
+        self.send_to_blocked_client(&blocked.session, reply, ticket);
+        blocked.session.clear_flags(SessionFlags::BLOCKED);
+        self.wake(&blocked.session);
+        if self.local.clients.count_late_reply(&blocked.session, reply.len()) {
+            self.evict_clients(None);
+        }
+    }
+
+    /// Ends a wait with `reply`. No effect if it has ended.
+    pub(crate) fn reply_to_blocked_client(&mut self, wait: WaitId, reply: &Reply) {
+        if self.local.waiters.wait_of(wait.client) == Some(wait) {
+            if let Reply::Error(text) = reply {
+                self.local.stats.error(text.as_bytes());
+            }
+            self.end_wait_with(wait.client, |_, out| reply.replay(out));
+        }
+    }
+
+    /// Ends the wait of a client with the reply that `write` writes. No effect if the client is not blocked.
+    pub(in crate::execution::engine) fn end_wait_with(
+        &mut self,
+        id: ClientId,
+        write: impl FnOnce(&BlockedClient, &mut dyn Sink),
+    ) {
+        let Some(blocked) = self.local.waiters.by_client.get(&id) else {
+            return;
+        };
+        let mut reply = Vec::new();
+        if !blocked.silent {
+            write(blocked, &mut Encoder::new(&mut reply, blocked.resp3));
+        }
+        let (session, seen) = (Arc::clone(&blocked.session), blocked.seen);
+        let reply = self.late_reply(&session, &reply, false);
+        self.end_wait(id, &reply, seen);
+    }
+
+    /// Sends the replies of all waits that have timed out, and ends the pauses that have timed out.
+    pub(crate) fn end_expired_waits(&mut self) {
+        while let Some(&(at, id)) = self.local.waiters.timeouts.first() {
+            if at > self.replica.now {
+                break;
+            }
+            self.end_wait_with(id, |blocked, out| blocked.on_timeout.replay(out));
+        }
+        if self.local.pause.until().is_some_and(|until| until <= self.replica.now) {
+            self.end_pause();
+        }
+        if self.local.drains.end_due_delays(self.replica.now) {
+            let delayed = self.local.pause.unmark_clients();
+            self.resume_paused(&delayed);
+        }
+    }
+
+    /// Ends the waits for entries that are on disk now: those of WAIT and WAITAOF, of throttled clients and of the
+    /// cleanup. The server calls this after each progress of the journal.
+    pub fn serve_disk_waits(&mut self) {
+        for session in self.storage().resume_throttled() {
+            self.wake(&session);
+        }
+        if self.local.waiters.disk_waits.is_empty() || self.local.pause.is_transferring() {
+            return;
+        }
+        for wait in std::mem::take(&mut self.local.waiters.disk_waits) {
+            let outcome = Acknowledgements::of(self).outcome(&wait);
+            let Waiters { by_client, disk_waits, .. } = &mut self.local.waiters;
+            let Some(blocked) = by_client.get_mut(&wait.id.client).filter(|it| it.order == wait.id.order) else {
+                continue;
+            };
+            match outcome {
+                Outcome::Ended(reply) => self.reply_to_blocked_client(wait.id, &reply),
+                Outcome::Stalled(reply) => blocked.on_timeout = reply,
+                Outcome::Open(reply) => {
+                    blocked.on_timeout = reply;
+                    disk_waits.push(wait);
+                }
+            }
+        }
+    }
+
+    /// Ends CLIENT PAUSE, and wakes all paused clients.
+    pub(crate) fn end_pause(&mut self) {
+        let paused = self.local.pause.end();
+        self.resume_paused(&paused);
+    }
+
+    fn resume_paused(&mut self, sessions: &[Arc<Session>]) {
+        sessions.iter().for_each(|session| self.wake(session));
+        self.local.timer.request(self.replica.now);
+    }
+
+    /// CLIENT UNBLOCK: ends the wait of another client with the reply for a timeout, or with an error. Returns false if
+    /// the client is not blocked.
+    pub(crate) fn unblock(&mut self, id: ClientId, with_error: bool) -> bool {
+        const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+        let blocked = self.local.waiters.by_client.get(&id);
+        let waits = blocked.is_some();
+        if let Some(blocked) = blocked.filter(|_| with_error) {
+            let row = self.lookup(&blocked.request.argv()).ok();
+            self.local.stats.error(UNBLOCKED.as_bytes());
+            if let Some(row) = row {
+                self.local.stats.calls[row.id].failed += 1;
+            }
+        }
+        self.end_wait_with(id, |blocked, out| {
+            if with_error {
+                out.error(UNBLOCKED.as_bytes());
+            } else {
+                blocked.on_timeout.replay(out);
+            }
+        });
+        waits
+    }
+
+    /// The next time when a wait, CLIENT PAUSE or the delay of a drain times out.
+    pub(crate) fn next_wait_timeout(&self) -> Option<Millis> {
+        [self.local.waiters.next_timeout(), self.local.pause.until(), self.local.drains.next_timer()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+}

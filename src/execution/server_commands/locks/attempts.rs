@@ -1,0 +1,137 @@
+//! Follows each caller from its first failed attempt until it gets the lock or gives up.
+
+use super::monitor::{LockMonitor, PAUSE_MS};
+use super::slow::{Owner, SlowEntry, SlowKind};
+use super::waits::{LockView, has_subscribers};
+use crate::base::time::Millis;
+use crate::data_types::value::Value;
+use crate::execution::engine::{Call, Engine};
+use crate::lock::Origin;
+use crate::lock::libraries::channels::Awaited;
+use crate::lock::libraries::redisson::{is_redisson_owner, script_owner};
+use crate::lock::libraries::registry::{REGISTRY_WAIT_MS, is_registry_owner};
+use crate::lock::shared::hold_key;
+use crate::lock::view::attempts::{Attempts, Retries, Sign};
+use crate::lock::view::shown::ShownHolders;
+use crate::lock::view::stats::LockStats;
+
+/// The minimum time between two sweeps of the failed attempts, and the number of owners that add a millisecond to it.
+const SWEEP_PAUSE_MS: i64 = 250;
+const SWEPT_OWNERS_PER_MS: usize = 10;
+
+impl LockMonitor {
+    /// A client failed to take a lock.
+    pub(super) fn refused(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), call: Call<'_>) {
+        let (scripted, now) = (owner.is_empty(), engine.replica.now);
+        let owner = if scripted { script_owner(call.argv).unwrap_or_default() } else { owner };
+        let retries = match engine.replica.state.key_as_lock(db, key) {
+            _ if engine.local.waiters.locks().has_place(db, key, owner) => Retries::Queued,
+            None => return,
+            Some(lock) if scripted && matches!(lock.value, Value::Hash(owners) if owners.contains(owner)) => {
+                // The script has read the deadline of a lock that it has just taken: Redisson's read lock.
+                engine.replica.recorder.locks.refused -= 1;
+                engine.replica.recorder.count_joined_lock(key, now);
+                return self.taken_by(engine, (db, key, owner), &hold_key(key, owner));
+            }
+            Some(lock) if scripted && lock.value.type_name() == "hash" => {
+                Retries::AfterMessage(lock.deadline.at.since(now))
+            }
+            // A registry that is going to wait for a message tries a second time after it has subscribed.
+            Some(lock) if is_registry_owner(owner) && self.attempts.get(db, key, owner).is_some() => {
+                Retries::AfterMessage(lock.left_ms(now).unwrap_or(REGISTRY_WAIT_MS))
+            }
+            Some(_) => Retries::Soon,
+        };
+        let mut attempts = Attempts::new(db, call.client.session.id, now, retries);
+        attempts.owner_is_value =
+            !scripted && retries != Retries::Queued && !matches!(call.row.spec.name, "lock" | "mlock");
+        let is_subscribed_thread = || is_redisson_owner(owner) && has_subscribers(engine, key, false);
+        if let Some(earlier) = self.attempts.add(key, owner, attempts, is_subscribed_thread) {
+            count_departure(&mut engine.replica.recorder.lock_records.stats, key, earlier.waited_in_vain_ms(now), now);
+        }
+        engine.replica.state.note_contention(db, key, None);
+        if self.next_sweep.is_none() {
+            engine.local.timer.request(*self.next_sweep.insert(Millis(now.0 + SWEEP_PAUSE_MS)));
+        }
+    }
+
+    /// Counts and forgets the owners that have given up. A string that only they made a lock is none any more.
+    pub(super) fn sweep(&mut self, engine: &mut Engine) {
+        let (now, mut departures) = (engine.replica.now, Vec::new());
+        let is_done = self.attempts.remove_old(
+            now,
+            |key, owner, attempts| sign_of_waiting(engine, key, owner, attempts),
+            |key, attempts| departures.push((key.to_vec(), attempts.waited_in_vain_ms(now))),
+        );
+        // The waiters of a former leader have gone to the next one.
+        if engine.replica.leads() {
+            let stats = &mut engine.replica.recorder.lock_records.stats;
+            departures.into_iter().for_each(|(key, waited_ms)| count_departure(stats, &key, waited_ms, now));
+        }
+        if !is_done {
+            self.next_sweep = Some(Millis(now.0 + PAUSE_MS));
+            return;
+        }
+        engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
+        let (view, mut unwanted, mut is_wanted) = (LockView { engine, monitor: self }, Vec::new(), false);
+        for (db, key) in engine.replica.state.promoted_locks() {
+            if view.is_wanted(db, &key) { is_wanted = true } else { unwanted.push((db, key)) }
+        }
+        unwanted.iter().for_each(|(db, key)| engine.replica.state.demote_lock(*db, key, &self.names));
+        let pause_ms = SWEEP_PAUSE_MS.max((self.attempts.len() / SWEPT_OWNERS_PER_MS) as i64);
+        self.next_sweep = (is_wanted || !self.attempts.is_empty()).then_some(Millis(now.0 + pause_ms));
+    }
+
+    /// The hold of `key` has begun: a lock, a string that may be one, or a hold key.
+    pub(super) fn taken(&mut self, engine: &mut Engine, db: usize, key: &[u8]) {
+        let state = &engine.replica.state;
+        if let Some(reader) = state.reader(db, key) {
+            self.taken_by(engine, (db, reader.key, reader.owner), key);
+        } else if self.attempts.of(db, key).next().is_some()
+            && let Some(found) = state.value(db, key).and_then(|value| ShownHolders::of(value, Origin::Unknown))
+        {
+            engine.replica.state.note_contention(db, key, None);
+            self.taken_by(engine, (db, key, found.first_owner()), key);
+        }
+    }
+
+    /// An owner took a lock, and the key `hold` has its lease. If it has waited for the lock, records the wait.
+    fn taken_by(&mut self, engine: &mut Engine, (db, key, owner): (usize, &[u8], &[u8]), hold: &[u8]) {
+        let Some(attempts) = self.attempts.remove(db, key, owner) else { return };
+        let (now, recorder) = (engine.replica.now, &mut engine.replica.recorder);
+        let waited_ms = now.since(attempts.first);
+        engine.replica.state.note_contention(db, hold, Some(waited_ms));
+        recorder.locks.waits.record(waited_ms);
+        recorder.lock_records.stats.count_wait(key, waited_ms, false, now);
+        if waited_ms >= recorder.locks.slow_ms {
+            let client = self.clients.get(engine, attempts.client);
+            let (key, owner, end) = (key.into(), Owner::waiting(owner, &attempts), Some((now, "taken")));
+            let slow = SlowEntry { kind: SlowKind::Wait, db, key, owner, began: attempts.first, end, client };
+            self.slow.add_ended(slow, now);
+        }
+    }
+}
+
+fn sign_of_waiting(engine: &Engine, key: &[u8], owner: &[u8], attempts: &Attempts) -> Sign {
+    // Each waiter of Redisson's fair lock has a channel of its own.
+    let own_channel = || [&Awaited::Lock.redisson_channel(key), &b":"[..], owner].concat();
+    if engine.local.waiters.locks().has_place(attempts.db, key, owner) {
+        Sign::Place
+    } else if !attempts.awaits_message() {
+        Sign::None
+    } else if has_subscribers(engine, key, is_registry_owner(owner)) {
+        Sign::Subscriber
+    } else if engine.local.clients.pubsub().has_receivers(&own_channel()) {
+        Sign::Place
+    } else {
+        Sign::None
+    }
+}
+
+/// Counts a caller that has left without the lock; `waited_ms` is `None` after a single attempt.
+fn count_departure(stats: &mut LockStats, key: &[u8], waited_ms: Option<i64>, now: Millis) {
+    match waited_ms {
+        Some(waited_ms) => stats.count_wait(key, waited_ms, true, now),
+        None => stats.count_refusal(key, now),
+    }
+}

@@ -1,0 +1,65 @@
+//! Addresses and names of the clients that took locks, also of clients that have disconnected.
+
+use crate::base::limits::{REMEMBERED_CLIENTS_MAX, SHOWN_NAME_BYTES_MAX};
+use crate::execution::engine::Engine;
+use crate::execution::session::Session;
+use crate::lock::view::clients::ClientLabel;
+use crate::lock::view::lease_info::CLIENT_BITS;
+use crate::protocol::request::ClientId;
+use ahash::AHashMap;
+use std::collections::VecDeque;
+use xxhash_rust::xxh3::xxh3_64;
+
+fn label_of(session: &Session) -> ClientLabel {
+    let info = session.info.lock();
+    let (user, library_hash) = (info.user.as_deref().map(Vec::from), xxh3_64(&info.lib_name));
+    ClientLabel { id: session.id, addr: info.addr.clone(), name: info.name.clone(), user, library_hash }
+}
+
+/// Finds the labels of all clients: the engine knows the connected ones, this struct those that have disconnected.
+#[derive(Default)]
+pub(super) struct ClientLabels {
+    disconnected: AHashMap<ClientId, ClientLabel>,
+    /// The keys of `disconnected`, in the order in which the clients disconnected.
+    order: VecDeque<ClientId>,
+    /// The greatest of these ids so far.
+    newest: ClientId,
+}
+
+impl ClientLabels {
+    /// Remembers a client that disconnects.
+    pub(super) fn add_disconnected(&mut self, session: &Session) {
+        self.remember(label_of(session));
+    }
+
+    /// Remembers a client that has no connection to this server.
+    pub(super) fn remember(&mut self, mut client: ClientLabel) {
+        let id = client.id;
+        self.newest = self.newest.max(id);
+        client.name.truncate(SHOWN_NAME_BYTES_MAX);
+        client.name.shrink_to_fit();
+        if self.disconnected.insert(id, client).is_none() {
+            self.order.push_back(id);
+        }
+        if self.order.len() > REMEMBERED_CLIENTS_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.disconnected.remove(&oldest);
+        }
+        debug_assert_eq!(self.order.len(), self.disconnected.len(), "`order` contains each disconnected client once");
+    }
+
+    /// The client whose id ends in these [`CLIENT_BITS`], which [`LeaseInfo`](crate::database::keyspace::LeaseInfo)
+    /// stores; the newest one of several. `None` if it is unknown.
+    pub(super) fn find(&self, engine: &Engine, id_bits: u64) -> Option<ClientLabel> {
+        let newest = self.newest.max(engine.replica.recorder.author).max(engine.local.clients.running());
+        let ids = (0..=newest >> CLIENT_BITS).rev().map(|high| high << CLIENT_BITS | id_bits);
+        ids.filter(|id| *id != 0).find_map(|id| self.get(engine, id))
+    }
+
+    /// The client with this id; `None` if it is unknown.
+    pub(super) fn get(&self, engine: &Engine, id: ClientId) -> Option<ClientLabel> {
+        let connected = engine.local.clients.sessions().get(&id).map(|session| label_of(&session));
+        connected.or_else(|| self.disconnected.get(&id).cloned())
+    }
+}

@@ -1,0 +1,153 @@
+//! Decides how a hold has ended, and tells the history, the log of slow locks and the log.
+//!
+//! No command says that it forces a release, and the holder may release its lock on any connection of its pool. So the
+//! server compares the two clients, and checks whether the request names the owner.
+
+use super::history::{NewEntry, Participants};
+use super::monitor::LockMonitor;
+use super::slow::{Owner, SlowEntry, SlowKind};
+use crate::base::time::Millis;
+use crate::database::keyspace::HoldEnd;
+use crate::execution::engine::{Call, Engine};
+use crate::execution::session::ip_of;
+use crate::lock::libraries::redisson::is_redisson_owner;
+use crate::lock::libraries::symfony;
+use crate::lock::quoted;
+use crate::lock::view::activity::{EndDetails, Stored};
+use crate::lock::view::clients::ClientLabel;
+use crate::lock::view::history::{HoldNote, Outcome, UNLOCK_CLIENT_NAME};
+
+/// The name of the connections on which the page releases locks. Each release on such a connection is forced.
+pub(crate) const PAGE_CLIENT_NAME: &[u8] = b"http-release";
+
+/// A hold that has just ended.
+pub(super) struct Ending<'a> {
+    pub(super) key: &'a [u8],
+    /// Empty if a library has removed it before the key, or if the format is unknown.
+    pub(super) owner: &'a [u8],
+    pub(super) end: HoldEnd,
+    pub(super) details: EndDetails,
+}
+
+impl Ending<'_> {
+    fn owner(&self) -> Owner {
+        Owner { name: self.owner.to_vec(), source: self.details.source }
+    }
+
+    /// Whether `call`, which has released the lock, comes from another program than the holder.
+    fn is_forced(&self, call: Call<'_>, Participants { holder, ended_by }: &Participants) -> bool {
+        let had_holder = !self.owner.is_empty() || self.details.stored == Stored::Other;
+        let Some(ender) = ended_by.as_ref().filter(|_| had_holder) else { return false };
+        let is_same_program =
+            |holder: &ClientLabel| (&holder.user, holder.library_hash) == (&ender.user, ender.library_hash);
+        let is_same_process =
+            |holder: &ClientLabel| (&holder.name, ip_of(&holder.addr)) == (&ender.name, ip_of(&ender.addr));
+        if ender.name == PAGE_CLIENT_NAME || ender.name == UNLOCK_CLIENT_NAME {
+            return true;
+        }
+        if !self.owner.is_empty() && call.argv.contains(&self.owner) {
+            return holder.as_ref().is_some_and(|holder| !is_same_program(holder));
+        }
+        match self.details.stored {
+            Stored::Hash | Stored::ReadLock | Stored::SharedLock | Stored::ReadHold | Stored::SharedHold => true,
+            // Any program may replace its data, or remove the last element.
+            Stored::Other if !matches!(call.row.spec.name, "del" | "unlink") => false,
+            // Some libraries release their own lock with DEL.
+            Stored::String | Stored::Other => {
+                holder.as_ref().is_none_or(|holder| !is_same_program(holder) || !is_same_process(holder))
+            }
+            Stored::UnlistedString => false,
+        }
+    }
+}
+
+impl LockMonitor {
+    /// `call` is the request that has ended the hold, if there is one.
+    pub(super) fn hold_ended<'a>(&mut self, engine: &mut Engine, mut ending: Ending<'a>, call: Option<Call<'a>>) {
+        let EndDetails { mut hold, note, stored, is_by_holder, .. } = ending.details;
+        // The scripts of Redisson and Symfony remove the owner before the key, but have it among their arguments.
+        let argument = |is_owner: fn(&[u8]) -> bool| call?.argv.iter().copied().find(|arg| is_owner(arg));
+        if ending.owner.is_empty() && stored == Stored::Other {
+            ending.owner = argument(symfony::is_owner).unwrap_or_default();
+        }
+        let mut outcome = match ending.end {
+            HoldEnd::Expired => Outcome::Expired,
+            HoldEnd::Released if note.is_some_and(|note| note.is_session_closed) => Outcome::SessionClosed,
+            HoldEnd::Released => Outcome::Released,
+        };
+        match call.filter(|_| outcome == Outcome::Released && !note.is_some_and(|note| note.is_planned)) {
+            None => hold.ended_by = 0,
+            Some(call) if call.row.spec.name == "lockrevoke" && stored != Stored::SharedLock => {
+                outcome = Outcome::Revoked;
+                log_intervention("revoked", &ending, call, &Participants::of(&hold, engine, &self.clients));
+            }
+            // The holds of a shared lock end with it, and are examined themselves.
+            Some(_) if is_by_holder || stored == Stored::SharedLock => {}
+            Some(call) => {
+                let participants = Participants::of(&hold, engine, &self.clients);
+                if ending.is_forced(call, &participants) {
+                    outcome = Outcome::Forced;
+                    log_intervention("released by force", &ending, call, &participants);
+                }
+            }
+        }
+        if ending.owner.is_empty() && matches!(stored, Stored::Hash | Stored::ReadLock) {
+            ending.owner = argument(is_redisson_owner).unwrap_or_default();
+        }
+        self.note_slow_ending(engine, &ending);
+        let Ending { key, owner, .. } = ending;
+        let note = match stored {
+            // Each holder has an entry of its own. But the hold keys of Redisson outlast its `forceUnlock`.
+            Stored::ReadLock | Stored::SharedLock if outcome != Outcome::Forced => return,
+            Stored::ReadHold | Stored::SharedHold => {
+                note.or(self.attempts.of(hold.db, key).next().map(|_| HoldNote::default()))
+            }
+            _ => note,
+        };
+        self.history.add(engine, NewEntry { key, owner, hold, note, outcome }, &self.clients);
+    }
+
+    /// Reports a lock that was held for long, and a lease that has expired. A client may let a string expire on
+    /// purpose.
+    fn note_slow_ending(&mut self, engine: &Engine, ending: &Ending<'_>) {
+        let (EndDetails { hold, stored, .. }, slow_ms) = (ending.details, engine.replica.recorder.locks.slow_ms);
+        let is_lock = !matches!(stored, Stored::ReadHold | Stored::SharedHold | Stored::UnlistedString);
+        let has_lease = matches!(stored, Stored::Hash | Stored::ReadLock | Stored::SharedHold);
+        let (is_slow, has_expired) = (is_lock && hold.held_ms >= slow_ms, ending.end == HoldEnd::Expired);
+        if !is_slow && (!has_expired || !has_lease || slow_ms == i64::MAX) {
+            return;
+        }
+        let slow = SlowEntry {
+            kind: SlowKind::Hold,
+            db: hold.db,
+            key: ending.key.into(),
+            owner: ending.owner(),
+            began: Millis(hold.ended.0 - hold.held_ms),
+            end: Some((hold.ended, if has_expired { "expired" } else { "released" })),
+            client: self.clients.find(engine, hold.client),
+        };
+        if is_slow { self.slow.add_ended(slow, hold.ended) } else { slow.log_expiry(hold.ended) }
+    }
+
+    /// `call` has emptied a database with `count` locks.
+    pub(super) fn locks_flushed(&self, engine: &Engine, db: usize, count: usize, call: Option<Call<'_>>) {
+        if let Some((call, client)) =
+            call.and_then(|call| Some((call, self.clients.get(engine, call.client.session.id)?)))
+        {
+            tracing::warn!("All locks of database {db} ({count}) were released by force: {}", culprit(call, &client));
+        }
+    }
+}
+
+/// Unlike other lines about locks, this one is never omitted.
+fn log_intervention(what: &str, ending: &Ending<'_>, call: Call<'_>, Participants { holder, ended_by }: &Participants) {
+    let seconds = ending.details.hold.held_ms as f64 / 1000.0;
+    let (key, owner) = (quoted(ending.key), quoted(&ending.owner().redacted()));
+    let holder = holder.as_ref().map_or(String::new(), |client| format!(", {client}"));
+    let culprit = ended_by.as_ref().map_or(String::new(), |client| culprit(call, client));
+    tracing::warn!("Lock {key} was {what} after {seconds:.1} s: {culprit}. Its owner was {owner}{holder}");
+}
+
+fn culprit(call: Call<'_>, client: &ClientLabel) -> String {
+    format!("{} of user {}, {client}", call.row.full_name.to_ascii_uppercase(), quoted(client.user_name()))
+}

@@ -1,0 +1,93 @@
+//! The values that the server exports to Prometheus.
+
+use super::deadlocks::DeadlockCounts;
+use super::fields::map;
+use super::monitor::LockMonitor;
+use super::waits::LockView;
+use super::with_monitor;
+use crate::database::keyspace::Histogram;
+use crate::execution::engine::Engine;
+use crate::lock::view::stats::Counts;
+use crate::protocol::reply::Reply;
+
+/// Counters since the server started, and current values.
+#[derive(Debug, Clone, Default)]
+pub struct LockMetrics {
+    /// The number of held locks.
+    pub locks: usize,
+    /// The number of owners that wait for a lock.
+    pub waiters: usize,
+    /// The number of successful attempts to take a lock.
+    pub taken: u64,
+    /// The number of failed attempts.
+    pub refused: u64,
+    /// The number of expired leases. Only locks that LOCK or Redisson took count.
+    pub expired: u64,
+    /// The durations of the waits after which a client got the lock.
+    pub waits: Histogram,
+    /// The durations of the holds that have ended.
+    pub holds: Histogram,
+    /// The times from the deadline of a key to its deletion.
+    pub expiry_lag: Histogram,
+    /// The setting `lock-log-slower-than`; `None` if the log of slow locks is off.
+    pub slow_ms: Option<i64>,
+    /// The number of times that the journal was synced to disk.
+    pub syncs: u64,
+    /// The total time of these syncs.
+    pub sync_us: u64,
+    /// The number of journal entries that are not committed.
+    pub lag: u64,
+    /// Whether this server is the leader. A single server always is.
+    pub leader: bool,
+    /// The term of the position of the newest journal entry. It counts recoveries, and is not the term of Raft.
+    pub term: u32,
+}
+
+/// Reads all values. O(number of waiters).
+pub fn lock_metrics(engine: &mut Engine) -> LockMetrics {
+    let waiters = with_monitor(engine, |engine, monitor| monitor.count_waiters(engine));
+    let (locks, journal) = (&engine.replica.recorder.locks, &engine.journal);
+    let (last, status) = (journal.last(), journal.status());
+    LockMetrics {
+        locks: engine.replica.state.lock_count(),
+        waiters,
+        taken: locks.taken,
+        refused: locks.refused,
+        expired: locks.expired,
+        waits: locks.waits,
+        holds: locks.holds,
+        expiry_lag: engine.replica.recorder.stats.expiry_lag,
+        slow_ms: engine.local.config.lock_log_slower_than_ms,
+        syncs: status.as_ref().map_or(0, |status| status.syncs),
+        sync_us: status.as_ref().map_or(0, |status| status.sync_us),
+        lag: last.index.saturating_sub(engine.committed().index),
+        leader: engine.replica.leads(),
+        term: last.term,
+    }
+}
+
+impl LockMonitor {
+    pub(super) fn count_waiters(&self, engine: &Engine) -> usize {
+        LockView { engine, monitor: self }.awaited().map(|(_, waiters)| waiters).sum()
+    }
+}
+
+/// The reply of a subcommand with the option WITHTOTALS.
+pub(super) fn with_totals(engine: &Engine, waiters: usize, found: Reply) -> Reply {
+    map(vec![
+        ("locks", Reply::Int(engine.replica.state.lock_count() as i64)),
+        ("waiters", Reply::Int(waiters as i64)),
+        ("slow-ms", engine.local.config.lock_log_slower_than_ms.map_or(Reply::Nil, Reply::Int)),
+        ("found", found),
+    ])
+}
+
+/// The counters of each label.
+pub(crate) fn lock_totals(engine: &mut Engine) -> Vec<(String, Counts)> {
+    engine.replica.recorder.lock_records.stats.totals(engine.replica.now)
+}
+
+pub(crate) fn deadlock_counts(engine: &mut Engine) -> DeadlockCounts {
+    let leads = engine.leads();
+    engine.local.observer::<LockMonitor>().deadlocks.counts(leads)
+}

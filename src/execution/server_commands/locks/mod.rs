@@ -1,0 +1,265 @@
+//! LOCKS: shows who holds which lock, for how long, and who waits for it. It recognizes the locks of all client
+//! libraries.
+
+mod attempts;
+mod clients;
+mod cursor;
+mod deadlocks;
+mod digest;
+mod endings;
+mod fields;
+mod handover;
+mod held;
+mod history;
+mod list;
+mod metrics;
+mod monitor;
+mod readable;
+mod report;
+mod search;
+mod slow;
+mod slow_scan;
+mod stats;
+#[cfg(test)]
+mod tests;
+mod waits;
+
+pub(crate) use deadlocks::DeadlockCounts;
+pub(crate) use endings::PAGE_CLIENT_NAME;
+pub use metrics::{LockMetrics, lock_metrics};
+pub(crate) use metrics::{deadlock_counts, lock_totals};
+pub(super) use monitor::LockMonitor;
+
+use crate::base::limits::LOCKS_COUNT_MAX;
+use crate::base::number;
+use crate::database::command::args::is;
+use crate::database::command::{Access, Command, CommandError, Flags, Group, KeySpec, Spec};
+use crate::execution::engine::{Engine, Flow, ServerCommand, ServerContext, ServerResult};
+use crate::protocol::reply::{Reply, Sink};
+use cursor::ListCursor;
+use list::{ListOptions, ListOrder, ListRequest};
+use readable::ReadableKeys;
+use search::Search;
+use waits::LockView;
+
+pub(crate) const COMMANDS: &[ServerCommand] = &[LOCKS];
+
+const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT);
+/// For LIST, which blocks the client until its scan is complete.
+const ADMIN_BLOCKING: Flags = ADMIN.union(Flags::NO_MULTI);
+
+const GET_SPEC: Spec = Spec {
+    since: "7.0.0",
+    summary: "Shows who holds a lock and who waits for it.",
+    complexity: "O(N) where N is the number of owners that hold the lock or wait for it",
+    syntax: "key",
+    keys: &[KeySpec::one(2, Access::RO.union(Access::ACCESS))],
+    tips: &["nondeterministic_output"],
+    ..Spec::new("get", 3, Group::Server, Flags::READONLY)
+};
+
+const LOCKS: ServerCommand = Command {
+    spec: Spec {
+        since: "7.0.0",
+        summary: "A container for commands that show locks.",
+        complexity: "Depends on subcommand.",
+        ..Spec::new("locks", -2, Group::Server, Flags::empty())
+    },
+    run: ServerCommand::CONTAINER,
+    subcommands: &[
+        ServerCommand::engine(
+            Spec {
+                since: "7.0.0",
+                summary: "Lists the locks that are held longest, or that have the most waiters, or with CURSOR all \
+                          in pages. OWNER and CLIENT select them by a holder. WITHNX adds all strings that SET NX \
+                          created, and WITHTOTALS the numbers of all locks and waiters.",
+                complexity: "O(N) where N is the number of keys. The server serves other clients meanwhile.",
+                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [BY order=<AGE | WAITERS>] [CURSOR cursor] \
+                         [COUNT count] [WITHNX] [WITHTOTALS]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("list", -2, Group::Server, ADMIN_BLOCKING)
+            },
+            list,
+        ),
+        ServerCommand::engine(GET_SPEC, get),
+        ServerCommand::engine(
+            Spec {
+                since: "7.2.4",
+                summary: "Lists the holds that have ended, newest first, of the keys that the user may read.",
+                complexity: "O(N) where N is the number of holds that the server remembers",
+                syntax: "[MATCH pattern] [OWNER pattern] [CLIENT pattern] [COUNT count]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("history", -2, Group::Server, ADMIN).needs_level(2)
+            },
+            history,
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "7.0.0",
+                summary: "Lists holds and waits that are longer than lock-log-slower-than. First come locks for which \
+                          others wait. REDACT replaces the values of strings by the digests that the log shows.",
+                complexity: "O(N) where N is the number of entries returned",
+                syntax: "[COUNT count] [REDACT] [WITHTOTALS]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("slow", -2, Group::Server, ADMIN)
+            },
+            slow,
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "7.2.4",
+                summary: "Lists the cycles of owners that wait for each other, also those that NODEADLOCK has ended.",
+                complexity: "O(N) where N is the number of waits returned",
+                syntax: "[COUNT count]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("deadlocks", -2, Group::Server, ADMIN).needs_level(2)
+            },
+            deadlocks,
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "7.2.4",
+                summary: "Shows the grants, waits and holds of the last hour for each name, such as orders:*, whose \
+                          keys the user may read. The name with the longest total wait comes first.",
+                complexity: "O(N) where N is the number of owners that wait",
+                syntax: "[MATCH pattern] [MINUTES minutes] [COUNT count] [WITHMINUTES]",
+                tips: &["nondeterministic_output", "request_policy:all_shards"],
+                ..Spec::new("stats", -2, Group::Server, ADMIN).needs_level(5)
+            },
+            stats::stats,
+        ),
+        ServerCommand::engine(
+            Spec {
+                since: "7.0.0",
+                summary: "Lists the subcommands.",
+                ..Spec::new("help", 2, Group::Server, Flags::LOADING.union(Flags::STALE))
+            },
+            |cx, out| cx.help(out),
+        ),
+    ],
+};
+
+const DEFAULT_COUNT: usize = 20;
+
+fn count(arg: &[u8]) -> Result<usize, CommandError> {
+    let count = number::parse_int(arg).filter(|count| (1..=LOCKS_COUNT_MAX).contains(count));
+    count.map(|count| count as usize).ok_or(CommandError::Text("ERR COUNT must be between 1 and 500"))
+}
+
+/// Calls `run` with the engine and its monitor. The monitor is part of the engine, so it is moved out meanwhile.
+fn with_monitor<T>(engine: &mut Engine, run: impl FnOnce(&mut Engine, &mut LockMonitor) -> T) -> T {
+    let mut monitor = std::mem::take(engine.local.observer::<LockMonitor>());
+    let outcome = run(engine, &mut monitor);
+    *engine.local.observer::<LockMonitor>() = monitor;
+    outcome
+}
+
+fn list(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let mut options = ListOptions { readable: ReadableKeys::new(cx, "locks|list"), ..ListOptions::default() };
+    let (mut max_count, mut order) = (DEFAULT_COUNT, None);
+    let mut words = cx.args[2..].iter().copied();
+    while let Some(word) = words.next() {
+        let mut value = || words.next().ok_or(CommandError::Syntax);
+        match word {
+            _ if is(word, "cursor") && order.is_none() => {
+                options.page = Some(ListCursor::parse(value()?, cx.engine.replica.term())?);
+            }
+            _ if is(word, "by") && options.page.is_none() => match value()? {
+                name if is(name, "age") => order = Some(ListOrder::Age),
+                name if is(name, "waiters") => order = Some(ListOrder::Waiters),
+                _ => return Err(CommandError::Syntax),
+            },
+            _ if is(word, "count") => max_count = count(value()?)?,
+            _ if is(word, "withnx") => options.with_nx = true,
+            _ if is(word, "withtotals") => options.with_totals = true,
+            _ => options.search.set(word, value()?)?,
+        }
+    }
+    options.order = order.unwrap_or_default();
+    // The reply depends on all keys.
+    cx.engine.replica.recorder.touch_all();
+    let mut request = ListRequest::new(options, max_count);
+    // Only one request at a time collects keys, however many clients wait.
+    let is_first = cx.engine.local.observer::<LockMonitor>().list_requests.is_empty();
+    if is_first
+        && with_monitor(cx.engine, |engine, monitor| monitor.finish_recheck(engine) && request.scan(engine, monitor))
+    {
+        with_monitor(cx.engine, |engine, monitor| request.into_reply(engine, monitor)).replay(out);
+        return Ok(Flow::Next);
+    }
+    request.wait = cx.wait_for_reply(Reply::Array(Vec::new()));
+    let now = cx.engine.replica.now;
+    cx.engine.local.observer::<LockMonitor>().add_list_request(request, now);
+    cx.engine.local.timer.request(now);
+    Ok(Flow::Blocked)
+}
+
+fn get(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let (db, key, now) = (cx.client.db, cx.args[2], cx.engine.replica.now);
+    // Deletes the key if it has expired, and makes the reply wait for the last change of the key.
+    cx.engine.replica.state.db_handle(&mut cx.engine.replica.recorder, db, now).exists(key);
+    // The check of all keys may not have reached this one since `lock-names` or the leader has changed.
+    cx.engine.replica.state.recheck_lock(db, key, &cx.engine.replica.recorder.locks.names, now);
+    // The key is an argument, so the user may read it.
+    let report = with_monitor(cx.engine, |engine, monitor| {
+        LockView { engine, monitor }.report(db, key, true, |_: &[u8], _: &[u8], _| true)
+    });
+    report.unwrap_or(Reply::Nil).replay(out);
+    Ok(Flow::Next)
+}
+
+fn slow(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let (mut max_count, mut redacts, mut with_totals) = (DEFAULT_COUNT, false, false);
+    let mut options = cx.args[2..].iter();
+    while let Some(word) = options.next() {
+        match word {
+            _ if is(word, "count") => max_count = count(options.next().ok_or(CommandError::Syntax)?)?,
+            _ if is(word, "redact") => redacts = true,
+            _ if is(word, "withtotals") => with_totals = true,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    cx.engine.replica.recorder.touch_all();
+    let readable = ReadableKeys::new(cx, "locks|slow");
+    let reply = with_monitor(cx.engine, |engine, monitor| {
+        let may_see = readable.owner_filter(engine);
+        let shows_owner = |key: &[u8], owner: &[u8], source| !redacts && may_see(key, owner, source);
+        let found = monitor.slow.reply(max_count, shows_owner, engine.replica.now, &monitor.attempts);
+        if with_totals { metrics::with_totals(engine, monitor.count_waiters(engine), found) } else { found }
+    });
+    reply.replay(out);
+    Ok(Flow::Next)
+}
+
+fn history(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let (mut search, mut max_count) = (Search::default(), DEFAULT_COUNT);
+    for option in cx.args[2..].chunks(2) {
+        match option {
+            [word, value] if is(word, "count") => max_count = count(value)?,
+            [word, pattern] => search.set(word, pattern)?,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    cx.engine.replica.recorder.touch_all();
+    let readable = ReadableKeys::new(cx, "locks|history");
+    let reply = with_monitor(cx.engine, |engine, monitor| {
+        monitor.history.reply(engine, &monitor.clients, max_count, &search, readable.filter(engine))
+    });
+    reply.replay(out);
+    Ok(Flow::Next)
+}
+
+fn deadlocks(cx: &mut ServerContext<'_>, out: &mut dyn Sink) -> ServerResult {
+    let max_count = match cx.args[2..] {
+        [] => DEFAULT_COUNT,
+        [word, value] if is(word, "count") => count(value)?,
+        _ => return Err(CommandError::Syntax),
+    };
+    cx.engine.replica.recorder.touch_all();
+    let readable = ReadableKeys::new(cx, "locks|deadlocks");
+    let reply = with_monitor(cx.engine, |engine, monitor| {
+        monitor.deadlocks.reply(max_count, engine.replica.now, readable.filter(engine))
+    });
+    reply.replay(out);
+    Ok(Flow::Next)
+}

@@ -1,0 +1,196 @@
+//! [`LockMonitor`]: the state of the LOCKS commands. It passes events on, and schedules the scans.
+
+use super::clients::ClientLabels;
+use super::deadlocks::DeadlockLog;
+use super::endings::Ending;
+use super::history::History;
+use super::list::ListRequest;
+use super::slow::SlowLockLog;
+use super::waits::LockView;
+use crate::base::time::Millis;
+use crate::config::Config;
+use crate::database::keyspace::{LockCursor, LockEvent};
+use crate::execution::engine::{Call, Engine, Observer};
+use crate::execution::session::Session;
+use crate::lock::LockNames;
+use crate::lock::deadlock::{Cycle, Wait};
+use crate::lock::view::attempts::FailedAttempts;
+use crate::lock::view::clients::HandedHolds;
+use crate::lock::view::top_locks::OldestLocks;
+
+/// Scans run in slices of this length. The engine serves other clients between them, for at least `PAUSE_MS`.
+const SLICE_US: i64 = 500;
+pub(super) const PAUSE_MS: i64 = 1;
+/// The number of handles that a scan visits between two readings of the clock.
+const HANDLES_PER_CLOCK_READ: usize = 1000;
+const DAY_MS: i64 = 24 * 3600 * 1000;
+
+/// A scan of all locks for slow holds.
+pub(super) struct SlowScan {
+    pub(super) began: Millis,
+    pub(super) cursor: LockCursor,
+    pub(super) found: OldestLocks,
+    /// The first time at which another hold can become slow.
+    pub(super) next: Millis,
+}
+
+/// The state of the LOCKS commands. The engine notifies it of events, and calls it when a scan must continue.
+#[derive(Default)]
+pub(in crate::execution::server_commands) struct LockMonitor {
+    pub(super) attempts: FailedAttempts,
+    pub(super) clients: ClientLabels,
+    pub(super) slow: SlowLockLog,
+    pub(super) deadlocks: DeadlockLog,
+    pub(super) history: History,
+    /// The LOCKS LIST requests whose scans have not finished.
+    pub(super) list_requests: Vec<ListRequest>,
+    pub(super) slow_scan: Option<SlowScan>,
+    pub(super) next_slow_scan: Millis,
+    /// When [`LockMonitor::sweep`] is due; `None` while there are no failed attempts.
+    pub(super) next_sweep: Option<Millis>,
+    /// The setting `lock-names`.
+    pub(super) names: LockNames,
+    /// The progress of [`State::recheck_locks`](crate::database::keyspace::State::recheck_locks), if it runs.
+    recheck: Option<LockCursor>,
+    next_recheck: Millis,
+    /// When the running scan continues; `None` if no scan runs.
+    next_slice: Option<Millis>,
+}
+
+/// Repeats `step` until it returns false, at most for one slice of time. Returns true if the scan is complete.
+pub(super) fn scan_slice(engine: &mut Engine, mut step: impl FnMut(&mut Engine, usize) -> bool) -> bool {
+    let start_us = engine.replica.clock.now_us();
+    while step(engine, HANDLES_PER_CLOCK_READ) {
+        if engine.replica.clock.now_us() - start_us > SLICE_US {
+            return false;
+        }
+    }
+    true
+}
+
+impl LockMonitor {
+    /// Adds a request. [`Observer::timers_run`] continues its scan and replies.
+    pub(super) fn add_list_request(&mut self, request: ListRequest, now: Millis) {
+        self.list_requests.push(request);
+        self.next_slice = Some(now);
+    }
+
+    /// Continues a check that has begun. Returns whether the keyspace knows all locks now.
+    pub(super) fn finish_recheck(&mut self, engine: &mut Engine) -> bool {
+        self.recheck.is_none() || self.continue_recheck(engine)
+    }
+
+    /// Checks for one slice of time which keys are locks. Returns true when all keys are checked. This is necessary
+    /// after `lock-names` has changed, and once a day.
+    fn continue_recheck(&mut self, engine: &mut Engine) -> bool {
+        let cursor = self.recheck.get_or_insert_default();
+        let (names, now) = (&self.names, engine.replica.now);
+        let done = scan_slice(engine, |engine, count| engine.replica.state.recheck_locks(cursor, count, names, now));
+        if done {
+            self.recheck = None;
+            self.next_recheck = Millis(now.0 + DAY_MS);
+        }
+        done
+    }
+}
+
+impl Observer for LockMonitor {
+    fn locks_changed(&mut self, engine: &mut Engine, events: &[LockEvent], call: Option<Call<'_>>) {
+        let details = std::mem::take(&mut engine.replica.recorder.lock_records.ended_holds.details);
+        // Further details belong to events that this observer has missed, because it caused them.
+        let missed = details.len() - events.iter().filter(|event| matches!(event, LockEvent::Ended { .. })).count();
+        let mut details = details.into_iter().skip(missed);
+        for event in events {
+            match event {
+                LockEvent::Refused { db, key, owner } => {
+                    if let Some(call) = call {
+                        self.refused(engine, (*db, key, owner), call);
+                    }
+                }
+                LockEvent::Taken { db, key } => self.taken(engine, *db, key),
+                LockEvent::Ended { key, owner, end, .. } => {
+                    let details = details.next().expect("the keyspace records both together");
+                    self.attempts.hold_ended(key);
+                    self.hold_ended(engine, Ending { key, owner, end: *end, details }, call);
+                }
+                LockEvent::Flushed { db, count } => self.locks_flushed(engine, *db, *count, call),
+            }
+        }
+        engine.replica.recorder.locks.reports_taken = !self.attempts.is_empty();
+    }
+
+    fn queue_left(&mut self, engine: &mut Engine, db: usize, key: &[u8], owner: &[u8]) {
+        if let Some(attempts) = self.attempts.remove(db, key, owner) {
+            let now = engine.replica.now;
+            engine.replica.recorder.lock_records.stats.count_wait(key, now.since(attempts.first), true, now);
+        }
+    }
+
+    fn polling_waits(&self, engine: &Engine) -> Vec<Wait> {
+        LockView { engine, monitor: self }.polling_waits()
+    }
+
+    fn deadlocks_found(&mut self, engine: &mut Engine, cycles: &[Cycle]) {
+        self.deadlocks.update(engine, cycles, &self.clients, &self.attempts);
+    }
+
+    fn deadlock_refused(&mut self, engine: &mut Engine, cycle: &Cycle) {
+        self.deadlocks.add_refused(engine, cycle, &self.clients);
+    }
+
+    fn timers_run(&mut self, engine: &mut Engine) {
+        let now = engine.replica.now;
+        engine.replica.recorder.lock_records.stats.advance(now);
+        if self.next_sweep.is_some_and(|next| next <= now) {
+            self.sweep(engine);
+        }
+        if self.next_timer().is_none_or(|next| next > now) {
+            return;
+        }
+        let done = if !self.list_requests.is_empty() {
+            self.finish_recheck(engine) && self.continue_list_request(engine)
+        } else if self.recheck.is_some() || self.next_recheck <= now {
+            self.continue_recheck(engine)
+        } else {
+            self.continue_slow_scan(engine)
+        };
+        self.next_slice = (!done).then_some(Millis(now.0 + PAUSE_MS));
+    }
+
+    fn next_timer(&self) -> Option<Millis> {
+        let next_scan = self.next_slice.unwrap_or(self.next_slow_scan.min(self.next_recheck));
+        Some(self.next_sweep.map_or(next_scan, |next| next.min(next_scan)))
+    }
+
+    fn config_changed(&mut self, config: &Config) {
+        let names = LockNames::new(&config.lock_names);
+        if self.names != names {
+            self.names = names;
+            self.recheck = Some(LockCursor::default());
+        }
+        // The threshold may be lower now.
+        self.next_slow_scan = Millis(0);
+        self.next_slice = Some(Millis(0));
+    }
+
+    fn leadership_began(&mut self) {
+        self.deadlocks.forget_probable();
+        self.next_sweep = Some(Millis(0));
+        // A slice at a time, so that clients of a new leader do not wait until all keys are checked.
+        self.recheck = Some(LockCursor::default());
+        self.next_slice = Some(Millis(0));
+    }
+
+    fn export_holds(&self, engine: &Engine) -> Vec<HandedHolds> {
+        LockView { engine, monitor: self }.export_holds()
+    }
+
+    fn import_holds(&mut self, engine: &mut Engine, holds: &[HandedHolds]) {
+        holds.iter().for_each(|of_client| self.import_client(engine, of_client));
+    }
+
+    fn client_left(&mut self, session: &Session) {
+        self.clients.add_disconnected(session);
+        self.list_requests.retain(|request| request.wait.client != session.id);
+    }
+}

@@ -1,0 +1,54 @@
+//! [`Search`]: the options MATCH, OWNER and CLIENT of LOCKS LIST and LOCKS HISTORY.
+
+use crate::base::glob;
+use crate::database::command::CommandError;
+use crate::database::command::args::is;
+use crate::lock::NAME_BYTES_MAX;
+use crate::lock::view::clients::ClientLabel;
+
+/// Patterns that must all match. A missing one matches everything.
+#[derive(Default)]
+pub(super) struct Search {
+    key: Option<Vec<u8>>,
+    owner: Option<Vec<u8>>,
+    client: Option<Vec<u8>>,
+}
+
+impl Search {
+    /// Sets the option `word`.
+    ///
+    /// # Errors
+    /// There is no such option, or the pattern is too long.
+    pub(super) fn set(&mut self, word: &[u8], pattern: &[u8]) -> Result<(), CommandError> {
+        let options = [("match", &mut self.key), ("owner", &mut self.owner), ("client", &mut self.client)];
+        let (_, option) = options.into_iter().find(|(name, _)| is(word, name)).ok_or(CommandError::Syntax)?;
+        if pattern.len() > NAME_BYTES_MAX {
+            return Err(CommandError::Text("ERR the pattern is longer than 4096 bytes"));
+        }
+        *option = Some(pattern.to_vec());
+        Ok(())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.key.is_none() && !self.needs_holder()
+    }
+
+    /// Whether only a key with a holder can match.
+    pub(super) fn needs_holder(&self) -> bool {
+        self.owner.is_some() || self.client.is_some()
+    }
+
+    /// A reply never contains longer keys than [`NAME_BYTES_MAX`].
+    pub(super) fn matches_key(&self, key: &[u8]) -> bool {
+        key.len() <= NAME_BYTES_MAX && self.key.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
+    }
+
+    /// A client matches by its name or by its address. An unknown one matches no pattern.
+    pub(super) fn matches_holder(&self, owner: &[u8], client: impl FnOnce() -> Option<ClientLabel>) -> bool {
+        self.owner.as_ref().is_none_or(|pattern| glob::matches(pattern, owner))
+            && self.client.as_ref().is_none_or(|pattern| {
+                client()
+                    .is_some_and(|it| glob::matches(pattern, &it.name) || glob::matches(pattern, it.addr.as_bytes()))
+            })
+    }
+}

@@ -1,0 +1,115 @@
+//! Finds the holds and waits that are slow now. If there are too many to list, each name gets its share.
+
+use super::monitor::{LockMonitor, SlowScan, scan_slice};
+use super::slow::{Owner, SlowEntry, SlowKind};
+use super::waits::LockView;
+use crate::base::limits::SLOW_LOCKS_MAX;
+use crate::base::time::Millis;
+use crate::database::keyspace::{HeldLock, LockCursor};
+use crate::execution::engine::Engine;
+use crate::lock::LockName;
+use crate::lock::view::fair_order::fair_order;
+use crate::lock::view::top_locks::OldestLocks;
+use indexmap::{IndexMap, IndexSet};
+
+/// The minimum time between two scans for slow holds, and this time as a multiple of the duration of the last scan.
+const SLOW_SCAN_PAUSE_MS: i64 = 100;
+const SLOW_SCAN_PAUSE_FACTOR: i64 = 10;
+
+impl LockMonitor {
+    /// Scans for slow holds for one slice of time. Returns true when the scan is complete.
+    pub(super) fn continue_slow_scan(&mut self, engine: &mut Engine) -> bool {
+        let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.locks.slow_ms);
+        let SlowScan { cursor, found, next, .. } = self.slow_scan.get_or_insert_with(|| SlowScan {
+            began: now,
+            cursor: LockCursor::default(),
+            found: OldestLocks::new(SLOW_LOCKS_MAX),
+            next: Millis(now.0.saturating_add(slow_ms)),
+        });
+        let done = scan_slice(engine, |engine, count| {
+            engine.replica.state.scan_locks(cursor, count, |lock| {
+                let held_ms = lock.lease.age_ms(now);
+                if held_ms >= slow_ms {
+                    found.offer(held_ms, lock.db, lock.key);
+                } else {
+                    *next = (*next).min(Millis(now.0.saturating_add(slow_ms - held_ms)));
+                }
+            })
+        });
+        if done && let Some(scan) = self.slow_scan.take() {
+            let pause_ms = SLOW_SCAN_PAUSE_MS.max(now.since(scan.began) * SLOW_SCAN_PAUSE_FACTOR);
+            self.next_slow_scan = scan.next.max(Millis(now.0 + pause_ms));
+            self.end_slow_scan(engine, scan.found.into_names().collect());
+        }
+        done
+    }
+
+    /// Updates the log of slow locks with the slow holds that a scan has found, and with the slow waits.
+    fn end_slow_scan(&mut self, engine: &mut Engine, found: IndexSet<LockName, ahash::RandomState>) {
+        let (now, slow_ms) = (engine.replica.now, engine.replica.recorder.locks.slow_ms);
+        let is_slow = |since| now.since(since) >= slow_ms;
+        let mut waits: Vec<_> = self.attempts.iter().filter(|(.., it)| it.is_wait && is_slow(it.first)).collect();
+        waits.sort_unstable_by_key(|(.., attempts)| attempts.first);
+        let waits = fair_share(waits, |(key, ..)| key);
+        let view = LockView { engine, monitor: self };
+        // A holder for which others wait is always listed, even if many locks have been held for longer.
+        let holds = [
+            view.slow_holds(waits.iter().map(|(key, _, attempts)| (attempts.db, *key))),
+            view.slow_holds(self.attempts.keys()),
+            view.slow_holds(found.iter().map(|(db, key)| (*db, &**key))),
+        ];
+        let holds: IndexMap<_, _, ahash::RandomState> =
+            holds.into_iter().flatten().map(|lock| ((lock.db, lock.key), lock)).collect();
+        let mut ongoing: Vec<SlowEntry> = holds.into_values().filter_map(|lock| view.ongoing_hold(lock)).collect();
+        ongoing.extend(waits.into_iter().map(|(key, owner, attempts)| SlowEntry {
+            kind: SlowKind::Wait,
+            db: attempts.db,
+            key: key.into(),
+            owner: Owner::waiting(owner, attempts),
+            began: attempts.first,
+            end: None,
+            client: self.clients.get(engine, attempts.client),
+        }));
+        let next_wait = self.attempts.iter().map(|(.., attempts)| Millis(attempts.first.0.saturating_add(slow_ms)));
+        if let Some(next) = next_wait.filter(|at| *at > now).min() {
+            self.next_slow_scan = self.next_slow_scan.min(next.max(Millis(now.0 + SLOW_SCAN_PAUSE_MS)));
+        }
+        self.slow.update(ongoing, now);
+    }
+}
+
+/// At most [`SLOW_LOCKS_MAX`] of these items, which are given oldest first.
+fn fair_share<T>(mut items: Vec<T>, key_of: impl Fn(&T) -> &[u8]) -> Vec<T> {
+    if items.len() > SLOW_LOCKS_MAX {
+        items = fair_order(items, key_of);
+        items.truncate(SLOW_LOCKS_MAX);
+    }
+    items
+}
+
+impl<'a> LockView<'a> {
+    /// A fair share of the locks with these keys that have been held for long.
+    fn slow_holds<'k>(self, keys: impl Iterator<Item = (usize, &'k [u8])>) -> Vec<HeldLock<'a>> {
+        let replica = &self.engine.replica;
+        let age_ms = |lock: &HeldLock<'_>| lock.lease.age_ms(replica.now);
+        let locks = keys.filter_map(|(db, key)| replica.state.lock(db, key));
+        let mut locks: Vec<_> = locks.filter(|lock| age_ms(lock) >= replica.recorder.locks.slow_ms).collect();
+        locks.sort_by_key(|lock| -age_ms(lock));
+        fair_share(locks, |lock| lock.key)
+    }
+
+    fn ongoing_hold(self, lock: HeldLock<'_>) -> Option<SlowEntry> {
+        let found = lock.holders()?;
+        let client = self.monitor.clients.find(self.engine, self.hold_of(lock, found.first_owner()).lease.client());
+        let began = Millis(self.engine.replica.now.0 - lock.lease.age_ms(self.engine.replica.now));
+        Some(SlowEntry {
+            kind: SlowKind::Hold,
+            db: lock.db,
+            key: lock.key.into(),
+            owner: Owner { name: found.first_owner().to_vec(), source: found.source },
+            began,
+            end: None,
+            client,
+        })
+    }
+}

@@ -1,0 +1,70 @@
+//! The options OWNER, CLIENT and CURSOR.
+
+use super::{ask, listed, send};
+use crate::testing::transcript::{Stage, check};
+
+#[test]
+fn each_holder_is_found_by_its_owner_and_its_client() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["CLIENT SETNAME billing", "LOCK a w1 PX 9000", "LOCK s w1 PX 9000 SHARED"]);
+    send(&mut stage, "B", &["CLIENT SETNAME shipping", "SET b:lock w2 NX", "LOCK s w2 PX 9000 SHARED"]);
+    stage.play("C: LOCK a w3 PX 9000 BLOCK 0\nD: SUBSCRIBE redisson_lock__channel:{free}");
+    let cases: [(&str, &[&str]); 6] = [
+        ("OWNER w1", &["a", "s"]),
+        ("OWNER *2 MATCH b*", &["b:lock"]),
+        ("CLIENT ship*", &["b:lock", "s"]),
+        ("CLIENT 127.0.0.1:10001", &["a", "s"]),
+        ("OWNER w1 CLIENT shipping", &[]),
+        ("OWNER w3", &[]),
+    ];
+    for command in ["LIST", "LIST BY WAITERS", "LIST CURSOR 0", "HISTORY"] {
+        if command == "HISTORY" {
+            send(&mut stage, "B", &["DEL a s b:lock"]);
+        }
+        for (search, keys) in cases {
+            assert_eq!(listed(&mut stage, &format!("LOCKS {command} {search}")), keys, "{command} {search}");
+        }
+    }
+}
+
+#[test]
+fn pages_have_each_lock_and_each_awaited_key_once() {
+    let mut stage = Stage::new();
+    for nth in 0..20 {
+        let requests = [format!("SELECT {}", nth % 3), format!("LOCK l{nth} a PX 9000"), format!("SET data{nth} 1")];
+        send(&mut stage, "B", &requests.each_ref().map(String::as_str));
+        stage.play(&format!("S: SUBSCRIBE redisson_lock__channel:{{free{nth}}}"));
+    }
+    let all = listed(&mut stage, "LOCKS LIST COUNT 500");
+    assert_eq!(all.len(), 40);
+    for count in [1, 7, 20, 40, 500] {
+        let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+        while found.is_empty() || cursor != "0" {
+            let request = format!("LOCKS LIST CURSOR {cursor} COUNT {count}");
+            let page = listed(&mut stage, &request);
+            assert_eq!(page.len(), count.min(all.len() - found.len()));
+            found.extend(page);
+            cursor = ask(&mut stage, "A", &request).split('"').nth(1).expect("a cursor").to_owned();
+        }
+        found.sort();
+        assert_eq!(found, all, "pages of {count}");
+    }
+}
+
+#[test]
+fn cursor_is_checked() {
+    check(
+        r#"
+        A: LOCKS LIST CURSOR 0 BY AGE
+        A= -ERR syntax error
+        A: LOCKS LIST BY AGE CURSOR 0
+        A= -ERR syntax error
+        A: LOCKS LIST CURSOR x
+        A~ -ERR invalid cursor
+        A: LOCKS LIST CURSOR 7-0-0-0
+        A~ -ERR invalid cursor, or the leader has changed
+        A: LOCKS LIST CURSOR 0-99-4294967295-18446744073709551615
+        A= ["0", []]
+        "#,
+    );
+}

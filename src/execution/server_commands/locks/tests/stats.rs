@@ -1,0 +1,181 @@
+//! LOCKS STATS: each kind of lock, and each way in which a caller can leave.
+
+use super::{OTHER, OWNER, ask, redisson_lock, send};
+use crate::testing::transcript::{Stage, check};
+
+const SUBSCRIBE: &str = "S: SUBSCRIBE redisson_lock__channel:{stock:7}";
+
+/// The numbers in these fields of the name `stock:*`.
+fn stock<const N: usize>(stage: &mut Stage, fields: [&str; N]) -> [i64; N] {
+    let reply = ask(stage, "Z", "LOCKS STATS MATCH stock:*");
+    fields.map(|field| {
+        let (_, rest) = reply.split_once(&format!("\"{field}\", :")).unwrap_or_else(|| panic!("{field} in {reply}"));
+        rest.split([',', ']']).next().and_then(|number| number.parse().ok()).expect("a number")
+    })
+}
+
+/// Lets time pass in steps, so that each sweep runs.
+fn pass(stage: &mut Stage, ms: i64) {
+    (0..ms / 50).for_each(|_| stage.advance(50));
+}
+
+fn redisson_tries(stage: &mut Stage, owner: &str, times: usize) {
+    (0..times).for_each(|_| send(stage, "B", &[&redisson_lock("stock:7", owner)]));
+}
+
+#[test]
+fn holds_of_all_kinds_count_under_one_name() {
+    let mut stage = Stage::new();
+    let takes = [
+        "LOCK stock:1 a PX 9000",
+        "LOCK stock:1 a PX 9000",
+        &redisson_lock("stock:2", OWNER),
+        "SET stock:3 a NX PX 9000",
+        "LOCK stock:4 a PX 9000 SHARED",
+        "LOCK stock:4 b PX 9000 SHARED",
+        "LOCK stock:5 crashed PX 1599",
+        "SET stock:6 duplicate NX PX 100",
+    ];
+    send(&mut stage, "A", &takes);
+    stage.advance(160);
+    send(&mut stage, "A", &["UNLOCK stock:1 a", "DEL stock:2 stock:3", "UNLOCK stock:4 a", "UNLOCK stock:4 b"]);
+    stage.advance(1440);
+    stage.play(
+        r#"
+        A: LOCKS STATS
+        A~ ["since", :1700000000000, "now", :1700000001600, "found", [["name", "stock:*", "waiters", :0, "granted", :6, "gave-up", :0, "refused", :0, "expired", :1, "wait-ms", :0, "holds", :6, "mean-hold-ms", :400, "longest-hold-ms", :1600, "longest-hold-key", "stock:5", "longest-hold-owner", "crashed", "busiest-key", "stock:4"]]]
+        "#,
+    );
+}
+
+#[test]
+fn waits_in_the_queue_count_however_they_end() {
+    let mut stage = Stage::new();
+    stage.play("A: LOCK stock:7 a PX 60000\nA~ :\nB: LOCK stock:7 b PX 9000 BLOCK 0\nC: LOCK stock:7 c PX 9 BLOCK 0");
+    stage.play("D: LOCK stock:7 d PX 9000 BLOCK 2000");
+    pass(&mut stage, 1000);
+    assert_eq!(stock(&mut stage, ["waiters", "gave-up"]), [3, 0]);
+    send(&mut stage, "A", &["UNLOCK stock:7 c"]);
+    assert_eq!(stock(&mut stage, ["waiters", "gave-up", "wait-ms"]), [2, 1, 1000]);
+    pass(&mut stage, 3000);
+    send(&mut stage, "A", &["UNLOCK stock:7 a"]);
+    assert_eq!(stock(&mut stage, ["granted", "gave-up", "refused", "wait-ms"]), [2, 2, 0, 1000 + 2000 + 4000]);
+}
+
+#[test]
+fn a_single_attempt_is_no_wait() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &[&redisson_lock("stock:7", OWNER), "LOCK stock:7 once PX 1000"]);
+    for round in 1..=3 {
+        redisson_tries(&mut stage, OTHER, 1);
+        assert_eq!(stock(&mut stage, ["waiters"]), [0]);
+        pass(&mut stage, 2000);
+        assert_eq!(stock(&mut stage, ["refused", "gave-up", "wait-ms"]), [1 + round, 0, 0]);
+    }
+}
+
+#[test]
+fn a_client_that_polls_has_waited_until_its_last_attempt() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["SET stock:7 a NX PX 60000"]);
+    for _ in 0..13 {
+        send(&mut stage, "B", &["SET stock:7 b NX PX 60000"]);
+        pass(&mut stage, 100);
+    }
+    pass(&mut stage, 2000);
+    send(&mut stage, "A", &["DEL stock:7"]);
+    // The first two attempts might have been duplicates.
+    assert_eq!(stock(&mut stage, ["granted", "holds", "gave-up", "wait-ms"]), [1, 1, 1, 1000]);
+}
+
+#[test]
+fn a_thread_of_redisson_has_given_up_when_it_calls_again_or_unsubscribes() {
+    let mut stage = Stage::new();
+    redisson_tries(&mut stage, OWNER, 1);
+    stage.play(SUBSCRIBE);
+    for calls in 0..3 {
+        redisson_tries(&mut stage, OTHER, 2);
+        assert_eq!(stock(&mut stage, ["waiters", "gave-up", "wait-ms"]), [1, calls, calls * 2000]);
+        pass(&mut stage, 2000);
+    }
+    stage.play("S.close");
+    pass(&mut stage, 500);
+    assert_eq!(stock(&mut stage, ["waiters", "gave-up", "refused", "wait-ms"]), [0, 3, 0, 6000]);
+}
+
+#[test]
+fn attempts_after_a_release_or_a_lease_belong_to_one_wait() {
+    let mut stage = Stage::new();
+    redisson_tries(&mut stage, OWNER, 1);
+    stage.play(SUBSCRIBE);
+    redisson_tries(&mut stage, OTHER, 2);
+    for _ in 0..3 {
+        pass(&mut stage, 500);
+        send(&mut stage, "A", &["DEL stock:7"]);
+        redisson_tries(&mut stage, OWNER, 1);
+        redisson_tries(&mut stage, OTHER, 1);
+    }
+    send(&mut stage, "A", &["PEXPIRE stock:7 90000"]);
+    pass(&mut stage, 30_000);
+    redisson_tries(&mut stage, OTHER, 1);
+    send(&mut stage, "A", &["DEL stock:7"]);
+    redisson_tries(&mut stage, OTHER, 1);
+    assert_eq!(stock(&mut stage, ["granted", "gave-up", "refused", "wait-ms"]), [5, 0, 0, 31_500]);
+}
+
+#[test]
+fn a_waiter_of_a_fair_lock_waits_while_it_listens() {
+    let mut stage = Stage::new();
+    redisson_tries(&mut stage, OWNER, 1);
+    stage.play(&format!("{SUBSCRIBE}:{OTHER}"));
+    redisson_tries(&mut stage, OTHER, 1);
+    pass(&mut stage, 5000);
+    assert_eq!(stock(&mut stage, ["gave-up", "refused"]), [0, 0]);
+    stage.play("S.close");
+    pass(&mut stage, 500);
+    assert_eq!(stock(&mut stage, ["gave-up", "wait-ms"]), [1, 5000]);
+}
+
+#[test]
+fn options_select_names_and_minutes() {
+    check(
+        r#"
+        A: LOCK orders:1 a PX 600000
+        A~ :
+        advance 120000
+        A: MLOCK 3 orders:2 stock:1 stock:2 a PX 600000
+        A~ [
+        A: LOCKS STATS MATCH ord* WITHMINUTES
+        A~ .*"name", "orders:*", "waiters", :0, "granted", :2, .*"minutes", [["at", :1699999980000, "granted", :1, .*], ["at", :1700000100000, "granted", :1, .*"orders:2"]]]]]
+        A: LOCKS STATS MINUTES 2 COUNT 1
+        A~ ["since", :1700000040000, "now", :1700000120000, "found", [["name", "stock:*", .*"busiest-key", "stock:1"]]]
+        A: LOCKS STATS MINUTES 61
+        A= -ERR MINUTES must be between 1 and 60
+        A: LOCKS STATS OWNER a
+        A= -ERR syntax error
+        "#,
+    );
+}
+
+#[test]
+fn a_user_sees_a_name_only_if_it_may_read_all_of_its_keys() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["LOCK orders:1 a PX 9000", "LOCK stock:1 a PX 9000", "LOCK cart:1 a PX 9000"]);
+    send(&mut stage, "A", &["ACL SETUSER u on nopass ~orders:* ~stock:1* ~stock:? %W~cart:* +locks", "AUTH u x"]);
+    let reply = ask(&mut stage, "A", "LOCKS STATS");
+    assert!(reply.contains("orders:1") && !reply.contains("stock") && !reply.contains("cart"), "{reply}");
+}
+
+#[test]
+fn many_healthy_long_holds_and_waits_hide_no_stuck_lock() {
+    let mut stage = Stage::new();
+    for key in (0..200).map(|nth| format!("partition:{nth}")).chain(["orders:42".to_owned()]) {
+        send(&mut stage, "A", &[&format!("LOCK {key} a PX 900000"), &format!("LOCK idle:{key} a PX 900000")]);
+        stage.play(&format!("B{}: LOCK {key} b PX 900000 BLOCK 0\nadvance 50", key.replace(':', "")));
+    }
+    pass(&mut stage, 12_000);
+    let reply = ask(&mut stage, "A", "LOCKS SLOW COUNT 500");
+    for (what, key) in [("wait", "orders:42"), ("hold", "orders:42"), ("hold", "idle:orders:42")] {
+        assert!(reply.contains(&format!(r#""{what}", "key", "{key}""#)), "{what} of {key}");
+    }
+}

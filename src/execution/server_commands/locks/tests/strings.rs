@@ -1,0 +1,163 @@
+//! Which strings count as locks.
+
+use super::{ask, listed, send};
+use crate::storage::journal::Memory;
+use crate::testing::transcript::{Scratch, Stage, config_of};
+
+/// Creates keys of each origin. Returns those that are locks.
+fn create_keys(stage: &mut Stage) -> [&'static str; 7] {
+    let requests = [
+        "SETNX a:lock x",
+        "SET b:OrderLock x NX",
+        "SET c:lock x NX PX 600000",
+        "SET c:lock renewed XX PX 600000",
+        "SET c:lock renewed PX 600000",
+        "PERSIST c:lock",
+        "SETNX d:lock x",
+        "PEXPIRE d:lock 600000",
+        "EVAL \"redis.call('SET', 'e:lock', 'x', 'PX', 600000) redis.call('SET', 'lock:count', 1)\" 0",
+        "SET jobs:1 x PX 600000",
+        "SET JOBS:2 x NX",
+        "SET jobs:data x",
+        "SET blocklist:1 x EX 600",
+        "SETEX blocklist:2 600 x",
+        "SET blocklist:3 x",
+        "EXPIRE blocklist:3 600",
+        "SETNX blocklist:4 x",
+        "SET blocklist:4 other EX 600",
+        "SET seen:1 x NX EX 600",
+    ];
+    send(stage, "A", &requests);
+    ["JOBS:2", "a:lock", "b:OrderLock", "c:lock", "d:lock", "e:lock", "jobs:1"]
+}
+
+#[test]
+fn name_and_origin_decide_also_after_each_kind_of_restart() {
+    let dir = Scratch::new();
+    let options = ["--lock-names", "*lock* jobs:*", "--enable-debug-command", "yes", "--dir", dir.text()];
+    let mut stage = Stage::with_journal(config_of(&options), Box::new(Memory::keeping()));
+    let locks = create_keys(&mut stage);
+    for restart in ["PING", "DEBUG LOADAOF", "DEBUG RELOAD"] {
+        send(&mut stage, "A", &[restart]);
+        stage.advance(10);
+        stage.assert_replays();
+        stage.assert_reloads();
+        assert_eq!(listed(&mut stage, "LOCKS LIST"), locks, "after {restart}");
+        assert!(ask(&mut stage, "A", "LOCKS GET seen:1").contains(r#""owner", "x""#), "after {restart}");
+    }
+    assert_eq!(stage.engine.replica.state.lock_count(), locks.len());
+    stage.play("A: LOCKS GET blocklist:1\nA= nil\nA: SET blocklist:1 x PLAIN\nA= -ERR syntax error");
+}
+
+#[test]
+fn a_cluster_with_an_old_node_gets_only_effects_that_it_knows() {
+    let mut stage = Stage::with_journal(config_of(&[]), Box::new(Memory::keeping()));
+    stage.lead_cluster();
+    create_keys(&mut stage);
+    let mut entries = stage.engine.recovered();
+    crate::database::command::snapshot(&stage.engine.replica.state, stage.engine.replica.now, |entry| {
+        entries.push(entry)
+    });
+    assert!(entries.iter().all(|entry| entry.effects.borrowed().all(|(_, argv)| !argv.contains(&&b"PLAIN"[..]))));
+    stage.assert_replays();
+    assert_eq!(listed(&mut stage, "LOCKS LIST MATCH [abc]:*"), ["a:lock", "b:OrderLock", "c:lock"]);
+}
+
+#[test]
+fn a_lock_without_a_ttl_never_expires() {
+    let mut stage = Stage::new();
+    stage.play(
+        r#"
+        A: SETNX lock:job a
+        A= :1
+        advance 16000
+        B: SETNX lock:job b
+        B= :0
+        B: SETNX lock:job b
+        B= :0
+        C: LOCKS GET lock:job
+        C~ .*"held-ms", :16000, "renewed-ms", :16000, "left-ms", :-1, "client-id", :1, .*"waiters", :1, .*"holders", [["owner", "a", "token", nil, "left-ms", :-1, "client-id", :1,
+        C: LOCKS SLOW
+        C~ [["what", "hold", "key", "lock:job", .*
+        A: PEXPIRE lock:job 5000
+        A= :1
+        C: LOCKS GET lock:job
+        C~ .*"held-ms", :16000, "renewed-ms", :.*, "left-ms", :5000,
+        A: PERSIST lock:job
+        A= :1
+        C: UNLOCK lock:job b
+        C= :0
+        C: UNLOCK lock:job a
+        C= :1
+        "#,
+    );
+}
+
+#[test]
+fn a_key_is_a_lock_while_others_keep_being_refused() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["SET orders:42 a NX PX 60000", "SET seen:1 1 NX EX 600", "SET data 1"]);
+    for _ in 0..5 {
+        send(&mut stage, "A", &["SET seen:1 1 NX EX 600"]);
+        send(&mut stage, "B", &["SET orders:42 b NX PX 60000", "SETNX data 2"]);
+        send(&mut stage, "C", &["SET orders:42 c NX PX 60000"]);
+        stage.advance(100);
+    }
+    send(&mut stage, "B", &["SET seen:1 1 NX EX 600"]);
+    assert_eq!(listed(&mut stage, "LOCKS LIST"), ["orders:42"]);
+    assert_eq!(listed(&mut stage, "LOCKS LIST WITHNX"), ["orders:42", "seen:1"]);
+    stage.play(
+        r#"
+        A: DEL orders:42
+        A= :1
+        B: SET orders:42 b NX PX 60000
+        B= +OK
+        D: LOCKS LIST WITHTOTALS
+        D~ ["locks", :1, "waiters", :1, "slow-ms", :10000, "found", [["key", "orders:42", .*"owner", "b", .*
+        advance 1500
+        D: LOCKS LIST WITHTOTALS
+        D= ["locks", :0, "waiters", :0, "slow-ms", :10000, "found", []]
+        D: LOCKS GET orders:42
+        D~ .*"owner", "b", .*"held-ms", :15.*"waiters", :0
+        advance 60000
+        D: LOCKS HISTORY
+        D~ [["key", "orders:42", "db", :0, "owner", "b", .*"waited-ms", :400, "end", "expired", .*], [.*"owner", "a", .*"released", .*]]
+        "#,
+    );
+}
+
+#[test]
+fn only_readable_keys_are_added_to_the_list() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["SETNX mine 1", "SETNX secret 2", "ACL SETUSER u on nopass %R~mine +locks", "AUTH u x"]);
+    assert_eq!(listed(&mut stage, "LOCKS LIST WITHNX"), ["mine"]);
+}
+
+#[test]
+fn value_of_an_awaited_string_needs_the_right_to_read_it() {
+    let mut stage = Stage::new();
+    send(&mut stage, "A", &["SET session:1 secret1 NX", "SET cache:1 secret2 NX", "SET my:lock holder NX"]);
+    stage.play("S: SUBSCRIBE redisson_lock__channel:{session:1}");
+    for _ in 0..30 {
+        send(&mut stage, "B", &["SET cache:1 secret3 NX"]);
+        stage.advance(500);
+    }
+    send(&mut stage, "U", &["ACL SETUSER u on nopass +locks", "AUTH u x"]);
+    for request in ["LOCKS LIST", "LOCKS LIST WITHNX", "LOCKS SLOW"] {
+        let reply = ask(&mut stage, "U", request);
+        assert!(!reply.contains("secret") && reply.contains("digest:") && reply.contains("holder"), "{reply}");
+        assert!(ask(&mut stage, "A", request).contains("secret2"), "{request}");
+    }
+}
+
+#[test]
+fn a_single_server_with_a_level_limit_logs_neither_marks_nor_places() {
+    let config = config_of(&["--cluster-feature-level-max", "0"]);
+    let mut stage = Stage::with_journal(config, Box::new(Memory::keeping()));
+    create_keys(&mut stage);
+    stage.play("A: LOCK x a PX 60000\nA~ :\nB: LOCK x b PX 60000 BLOCK 0\nadvance 2000");
+    for entry in stage.engine.recovered() {
+        assert!(entry.effects.borrowed().all(|(_, argv)| argv[0] != b"PLACE" && !argv.contains(&&b"PLAIN"[..])));
+    }
+    stage.assert_replays();
+}

@@ -1,0 +1,213 @@
+//! Finds the owners that wait for a key, and the keys for which owners wait. Such a key may be missing, or no lock.
+//!
+//! The sources are the queue of LOCK, the queue of Redisson's fair lock, failed attempts, and subscriptions.
+
+use super::monitor::LockMonitor;
+use crate::base::limits::{LOCK_OWNERS_MAX, REMEMBERED_CLIENTS_MAX};
+use crate::base::time::Millis;
+use crate::data_types::value::{IntBuffer, List, Value};
+use crate::database::keyspace::HeldLock;
+use crate::execution::engine::Engine;
+use crate::execution::pubsub::Kind;
+use crate::lock::claim::Claim;
+use crate::lock::deadlock::Wait;
+use crate::lock::libraries::channels::Awaited;
+use crate::lock::libraries::redisson;
+use crate::lock::libraries::registry::registries_of;
+use crate::lock::request::Mode;
+use crate::lock::shared::{as_shared, hold_key};
+use crate::lock::view::attempts::Attempts;
+use crate::lock::view::clients::ClientLabel;
+use crate::lock::{self, LockName, NAME_BYTES_MAX};
+use crate::protocol::request::ClientId;
+use indexmap::{IndexMap, IndexSet};
+
+/// An owner that waits for a lock.
+pub(super) struct Waiter {
+    /// Empty if the client is only known as a subscriber.
+    pub(super) owner: Vec<u8>,
+    /// The start of the wait; `None` if the owner is only known from a subscription or the queue of a fair lock.
+    pub(super) since: Option<Millis>,
+    pub(super) client: Option<ClientLabel>,
+}
+
+/// The start of the wait and the client of each owner that waits, if they are known.
+type WaitsByOwner = IndexMap<Vec<u8>, Option<(Millis, ClientId)>, ahash::RandomState>;
+
+/// Reads what the engine and the monitor know about locks.
+#[derive(Clone, Copy)]
+pub(super) struct LockView<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) monitor: &'a LockMonitor,
+}
+
+/// Whether a client subscribes to a channel on which its library reports that the lock is free: a registry if the lock
+/// `is_string`, and otherwise Redisson.
+pub(super) fn has_subscribers(engine: &Engine, key: &[u8], is_string: bool) -> bool {
+    let pubsub = engine.local.clients.pubsub();
+    if is_string {
+        return Awaited::Registry.formats().any(|format| {
+            let kind = if format.is_pattern() { Kind::Pattern } else { Kind::Channel };
+            registries_of(key).any(|registry| pubsub.receiver_count(kind, &format.subscription(registry)) > 0)
+        });
+    }
+    [Awaited::Lock, Awaited::ReadWriteLock].iter().any(|awaited| pubsub.has_receivers(&awaited.redisson_channel(key)))
+}
+
+impl<'a> LockView<'a> {
+    pub(super) fn value(self, db: usize, key: &[u8]) -> Option<&'a Value> {
+        self.engine.replica.state.value(db, key)
+    }
+
+    /// The item that has the lease and the client of a holder: its hold key if it shares the lock, or else the lock.
+    pub(super) fn hold_of(self, lock: HeldLock<'a>, owner: &[u8]) -> HeldLock<'a> {
+        let name = as_shared(lock.value).map(|_| hold_key(lock.key, owner));
+        name.and_then(|name| self.engine.replica.state.key_as_lock(lock.db, &name)).unwrap_or(lock)
+    }
+
+    /// The keys for which owners wait, each with their number. O(number of waiters).
+    pub(super) fn awaited(self) -> impl Iterator<Item = (LockName, usize)> {
+        let counted = self.maybe_awaited().into_iter().map(move |(db, key)| (self.count_waiters(db, &key), db, key));
+        counted.filter_map(|(count, db, key)| (count > 0).then_some(((db, key), count)))
+    }
+
+    /// The keys for which owners wait or have just waited.
+    pub(super) fn maybe_awaited(self) -> IndexSet<LockName, ahash::RandomState> {
+        let tried = self.monitor.attempts.iter().map(|(key, _, attempts)| (attempts.db, key));
+        let names: IndexSet<_, ahash::RandomState> =
+            tried.chain(self.subscribed_keys().take(REMEMBERED_CLIENTS_MAX)).collect();
+        let mut names: IndexSet<LockName, ahash::RandomState> =
+            names.into_iter().map(|(db, key)| (db, key.into())).collect();
+        names.extend(self.engine.local.waiters.locks().locks().take(REMEMBERED_CLIENTS_MAX));
+        names
+    }
+
+    /// The database and the key for which each subscriber of a channel of Redisson waits.
+    fn subscribed_keys(self) -> impl Iterator<Item = (usize, &'a [u8])> {
+        let channels = self.engine.local.clients.pubsub().redisson_channels();
+        let known = channels.filter_map(|(channel, all)| Some((Awaited::of_subscription(channel, false)?, all)));
+        known.filter(|((_, name), _)| name.len() <= NAME_BYTES_MAX).flat_map(move |((awaited, name), subscribers)| {
+            let dbs = subscribers.map(|session| session.activity.activity().db);
+            dbs.filter_map(move |db| Some((db, awaited.key(name, |key| self.value(db, key).is_some())?)))
+        })
+    }
+
+    /// The clients of Redisson that wait for a message about `key`, and what they take it for. One client stands for
+    /// all threads of a process.
+    pub(super) fn subscribers(self, db: usize, key: &[u8]) -> Vec<(Awaited, ClientId)> {
+        let (pubsub, mut found) = (self.engine.local.clients.pubsub(), Vec::new());
+        for awaited in [Awaited::Lock, Awaited::ReadWriteLock, Awaited::Semaphore, Awaited::Latch] {
+            let channel = awaited.redisson_channel(key);
+            let sessions = pubsub.receivers(Kind::Channel, &channel).chain(pubsub.receivers(Kind::Shard, &channel));
+            let sessions = sessions.filter(|session| session.activity.activity().db == db);
+            found.extend(sessions.map(|session| (awaited, session.id)));
+        }
+        found
+    }
+
+    /// The owners in the queue of Redisson's fair lock. A dead one keeps the lock free for minutes.
+    fn fair_queue(self, db: usize, key: &[u8]) -> Option<&'a List> {
+        match (self.value(db, &redisson::fair_queue(key))?, self.value(db, key)) {
+            (Value::List(queue), None | Some(Value::Hash(_))) => Some(queue),
+            _ => None,
+        }
+    }
+
+    /// The owners that have failed to take a lock and may try again. If it is free, those that poll have probably given
+    /// up.
+    fn recent_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
+        let mut owners = self.monitor.attempts.of(db, key).peekable();
+        let value = owners.peek().and_then(|_| self.value(db, key));
+        let is_string = matches!(value, Some(Value::String(_)));
+        let subscribed = owners.peek().is_some() && has_subscribers(self.engine, key, is_string);
+        owners.filter(move |(_, attempts)| {
+            attempts.is_trying(self.engine.replica.now, subscribed)
+                && (value.is_some() || subscribed && attempts.awaits_message())
+        })
+    }
+
+    /// Those of them that have tried more than once.
+    fn trying_owners(self, db: usize, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Attempts)> {
+        self.recent_owners(db, key).filter(|(_, attempts)| attempts.is_wait)
+    }
+
+    /// Whether an owner waits for a key, or has just failed to take it.
+    pub(super) fn is_wanted(self, db: usize, key: &[u8]) -> bool {
+        self.recent_owners(db, key).next().is_some() || self.count_named_waiters(db, key) > 0
+    }
+
+    /// [`LockView::count_waiters`] without the subscribers, which is faster. Does not read the queue of a fair lock,
+    /// and assumes that the owners which try again and again are in it. O(number of these owners).
+    pub(super) fn count_named_waiters(self, db: usize, key: &[u8]) -> usize {
+        self.engine.local.waiters.locks().owner_count(db, key) + self.count_unqueued(db, key)
+    }
+
+    fn count_unqueued(self, db: usize, key: &[u8]) -> usize {
+        let queues = self.engine.local.waiters.locks();
+        let trying = self.trying_owners(db, key).filter(|(owner, _)| !queues.has_place(db, key, owner));
+        trying.count().max(self.fair_queue(db, key).map_or(0, List::len))
+    }
+
+    /// The number of owners that wait for a key. Subscribers count if no attempt of theirs is known: those of a
+    /// semaphore or a latch, and all after a change of the leader.
+    pub(super) fn count_waiters(self, db: usize, key: &[u8]) -> usize {
+        let unqueued = Some(self.count_unqueued(db, key)).filter(|count| *count > 0);
+        self.engine.local.waiters.locks().owner_count(db, key)
+            + unqueued.unwrap_or_else(|| self.subscribers(db, key).len())
+    }
+
+    /// The number of owners in the queue of a fair lock that [`LockView::waiters`] leaves out.
+    pub(super) fn unread_waiters(self, db: usize, key: &[u8]) -> usize {
+        self.fair_queue(db, key).map_or(0, List::len).saturating_sub(LOCK_OWNERS_MAX)
+    }
+
+    /// The owners that wait for a key: first the queue of LOCK, then the first [`LOCK_OWNERS_MAX`] in the queue of
+    /// Redisson's fair lock, then the owners that try again and again, or else the subscribers.
+    pub(super) fn waiters(self, db: usize, key: &[u8]) -> Vec<Waiter> {
+        let label = |client| self.monitor.clients.get(self.engine, client);
+        let named = self.waits_by_owner(db, key).into_iter().map(|(owner, known)| Waiter {
+            owner,
+            since: known.map(|(since, _)| since),
+            client: known.and_then(|(_, client)| label(client)),
+        });
+        let subscribers = if self.count_unqueued(db, key) == 0 { self.subscribers(db, key) } else { Vec::new() };
+        let unnamed =
+            subscribers.into_iter().map(|(_, id)| Waiter { owner: Vec::new(), since: None, client: label(id) });
+        named.chain(unnamed).collect()
+    }
+
+    fn waits_by_owner(self, db: usize, key: &[u8]) -> WaitsByOwner {
+        let Self { engine, monitor } = self;
+        let seen = |attempts: &Attempts| (attempts.first, attempts.client);
+        let queue = engine.local.waiters.locks().owners(db, key);
+        let mut owners: WaitsByOwner =
+            queue.map(|(owner, client, since)| (lock::shorten_owner(owner), Some((since, client)))).collect();
+        for owner in self.fair_queue(db, key).into_iter().flat_map(List::iter).take(LOCK_OWNERS_MAX) {
+            let owner = lock::shorten_owner(owner.bytes(&mut IntBuffer::new()));
+            let known = monitor.attempts.get(db, key, &owner).map(seen);
+            owners.entry(owner).or_insert(known);
+        }
+        let mut trying: Vec<_> = self.trying_owners(db, key).collect();
+        trying.sort_by_key(|(_, attempts)| attempts.first);
+        for (owner, attempts) in trying {
+            owners.entry(owner.to_vec()).or_insert_with(|| Some(seen(attempts)));
+        }
+        owners
+    }
+
+    /// The owners without a place that try again and again. The value of a string names no owner: many clients may use
+    /// the same one.
+    pub(super) fn polling_waits(self) -> Vec<Wait> {
+        let now = self.engine.replica.now;
+        let polling = self.monitor.attempts.iter().filter(|(key, owner, attempts)| {
+            let may_wait = !owner.is_empty() && !attempts.owner_is_value && attempts.is_trying(now, true);
+            may_wait && (attempts.is_trying(now, false) || has_subscribers(self.engine, key, false))
+        });
+        let waits = polling.map(|(key, owner, attempts)| {
+            let (keys, owner) = ([key.into()].into(), owner.into());
+            let claim = Claim { db: attempts.db, keys, owner, mode: Mode::Exclusive, since: attempts.first };
+            Wait { claim, client: attempts.client, asked: attempts.last, order: None, is_promised: false }
+        });
+        waits.collect()
+    }
+}

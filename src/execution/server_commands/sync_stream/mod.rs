@@ -1,0 +1,387 @@
+//! SYNC: sends all data as an RDB image, and after it every effect and message, as to a replica of Redis 7.0.
+//!
+//! It is for tools that read a replication stream (`redis-cli --rdb`, `redis-cli --replica`, change data capture), and
+//! for a move back to Redis. There is no PSYNC, so a replica falls back to SYNC: it has no offsets, and loads all data
+//! again after each cut. REPLCONF only chooses what SYNC leaves out.
+//!
+//! The stream has the format of Redis: SELECT where the database changes, MULTI and EXEC around several effects of one
+//! command, script or transaction, but not around deletions of expired keys. Deadlines are Unix times.
+
+mod hsetex;
+
+use crate::base::limits::{SYNC_COMMAND_BYTES_MAX, SYNC_UNREAD_BYTES_MAX};
+use crate::base::number;
+use crate::base::time::Millis;
+use crate::database::command::{CommandError, Flags, Group, Spec, own_effect_level};
+use crate::database::exchange::ImageFile;
+use crate::database::keyspace::LibraryChange;
+use crate::execution::engine::persistence::SnapshotStream;
+use crate::execution::engine::{
+    Context, Engine, Flow, Observer, Purpose, ServerCommand, ServerContext, ServerResult, request_bytes,
+};
+use crate::execution::session::{Session, SessionFlags, SyncOptions};
+use crate::protocol::reply::Sink;
+use crate::protocol::request::Argv;
+use crate::storage::journal::{Effect, Entry};
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+
+pub(super) const COMMANDS: &[ServerCommand] = &[SYNC];
+
+const SYNC: ServerCommand = ServerCommand::engine(
+    Spec {
+        summary: "Sends all data as an RDB image, and then every change.",
+        complexity: "",
+        ..Spec::new(
+            "sync",
+            1,
+            Group::Server,
+            Flags::ADMIN.union(Flags::NO_ASYNC_LOADING).union(Flags::NO_MULTI).union(Flags::NOSCRIPT),
+        )
+    },
+    sync,
+);
+
+/// The time between two checks whether an image is complete.
+const POLL_INTERVAL_MS: i64 = 1;
+
+/// The connections that have sent SYNC.
+#[derive(Default)]
+pub(super) struct SyncStreams {
+    /// Those that wait for an image, which begins when no other snapshot is running.
+    waiting: Vec<(Arc<Session>, Content)>,
+    /// The image that a thread writes now.
+    started: Option<StartedImage>,
+    next_poll: Option<Millis>,
+    /// Those that get every change.
+    sessions: Vec<Arc<Session>>,
+    /// The database that the streams have selected; `None` if the next effect needs a SELECT.
+    db: Option<usize>,
+    /// Messages that clients have published since the last entry, each with the number of effects before it.
+    messages: Vec<(usize, Effect)>,
+    /// The memory that these messages need.
+    message_bytes: usize,
+}
+
+/// What a connection gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Content {
+    options: SyncOptions,
+    /// Whether the image contains the settings and users of the cluster. Only for a user who may read them.
+    has_settings: bool,
+}
+
+/// An image that a thread writes while commands run.
+struct StartedImage {
+    /// Who gets it.
+    sessions: Vec<Arc<Session>>,
+    content: Content,
+    image: Receiver<Vec<u8>>,
+    /// The requests that follow the image: all changes since it began.
+    changes: Vec<u8>,
+}
+
+impl SyncStreams {
+    /// The IP address of each connection. They count as replicas on a single server only: Redisson waits for the
+    /// replicas of a cluster with WAIT, which is not necessary here.
+    pub(super) fn replicas(engine: &mut Engine) -> Vec<String> {
+        if engine.replica.term() > 0 { Vec::new() } else { engine.local.observer::<Self>().addresses() }
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        let address = |session: &Arc<Session>| {
+            let info = session.info.lock();
+            info.addr.rsplit_once(':').map_or_else(String::new, |(ip, _)| ip.trim_matches(['[', ']']).to_owned())
+        };
+        self.sessions.iter().map(address).collect()
+    }
+}
+
+fn sync(cx: &mut ServerContext<'_>, _: &mut dyn Sink) -> ServerResult {
+    if cx.context != Context::Direct {
+        return Err(CommandError::Text("ERR Command not allowed inside a transaction"));
+    }
+    let session = &cx.client.session;
+    // Redis sends no reply to a second SYNC.
+    if session.has(SessionFlags::SYNC_STREAM) {
+        return Ok(Flow::Next);
+    }
+    if cx.engine.replica.state.is_loading_source() {
+        return Err(CommandError::Text("ERR The full sync from the source is not complete. Send SYNC after it"));
+    }
+    session.set_flags(SessionFlags::SYNC_STREAM);
+    let may_run = |name| cx.engine.local.busy_handler.check_right(cx.client, name).is_ok();
+    let has_settings = cx.engine.replica.term() > 0 && may_run("acl|list") && may_run("config|get");
+    if !has_settings && cx.engine.replica.state.cluster_settings.changes().next().is_some() {
+        tracing::warn!(limited = true, "SYNC omits users and settings: its user may not run ACL LIST and CONFIG GET");
+    }
+    let now = cx.engine.replica.now;
+    let streams = cx.engine.local.observer::<SyncStreams>();
+    streams.waiting.push((Arc::clone(session), Content { options: cx.client.sync_options, has_settings }));
+    streams.next_poll = Some(now);
+    cx.engine.local.timer.request(now);
+    Ok(Flow::Next)
+}
+
+/// All data in the RDB format. Keys past their deadline are included; a server that loads the image drops them.
+fn write_image(stream: &SnapshotStream, Content { options, has_settings }: Content) -> io::Result<Vec<u8>> {
+    let mut image = ImageFile::in_memory_as(stream.format, stream.wall_offset_ms);
+    if stream.last_token > 0 {
+        image.last_token(stream.last_token)?;
+    }
+    if has_settings && !options.no_keys {
+        image.settings(&stream.settings)?;
+    }
+    if !options.no_functions {
+        stream.libraries.iter().try_for_each(|code| image.library(code))?;
+    }
+    stream.keys(|key| if options.no_keys { Ok(()) } else { image.captured_key(&key) })?;
+    Ok(image.into_bytes())
+}
+
+impl SyncStreams {
+    /// Starts an image for the first connection that waits, and for all others with the same content.
+    fn start_image(&mut self, engine: &mut Engine) {
+        let Some(&(_, content)) = self.waiting.first() else { return };
+        // Only one snapshot runs at a time. The first one of a log is more urgent.
+        if engine.local.persistence.is_starting_log() {
+            return;
+        }
+        let (sender, image) = channel();
+        let write = move |stream: SnapshotStream| {
+            // This fails if the engine ends.
+            let _ = sender.send(write_image(&stream, content)?);
+            Ok(())
+        };
+        // If another snapshot is running, or no thread can be started, the next poll tries again.
+        if matches!(engine.storage().begin_snapshot(Purpose::SyncStream, Box::new(write)), Ok(true)) {
+            let sessions = self.waiting.extract_if(.., |(_, other)| *other == content).map(|(session, _)| session);
+            self.started = Some(StartedImage { sessions: sessions.collect(), content, image, changes: Vec::new() });
+            self.db = None;
+            if !content.options.snapshot_only {
+                engine.replica.recorder.set_recording(true);
+            }
+        }
+    }
+
+    /// Closes the connections that get every change.
+    fn close_streams(&mut self, engine: &mut Engine) {
+        if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
+            self.sessions.append(&mut started.sessions);
+        }
+        self.sessions.drain(..).for_each(|session| close_stream(engine, &session));
+    }
+
+    /// During a full sync of REPLICAOF, closes all connections that need more than an image that has begun: its
+    /// effects are those of a snapshot, which Redis does not know.
+    fn close_during_full_sync(&mut self, engine: &mut Engine) {
+        if !engine.replica.state.is_loading_source() {
+            return;
+        }
+        if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
+            self.sessions.append(&mut started.sessions);
+        }
+        for session in self.sessions.drain(..).chain(self.waiting.drain(..).map(|(session, _)| session)) {
+            tracing::warn!(limited = true, "Closing SYNC client {}: a full sync replaces all data", session.id);
+            session.interrupt();
+            engine.wake(&session);
+        }
+    }
+
+    /// Applies [`SYNC_UNREAD_BYTES_MAX`]: each stream has its own copy of the changes. Keeps the oldest streams.
+    fn close_lagging_streams(&mut self, engine: &mut Engine) {
+        const LAG_BYTES_MAX: usize = SYNC_UNREAD_BYTES_MAX / 512;
+        let mut unsent_bytes = 0;
+        self.sessions.retain(|session| {
+            let bytes = session.outbox.lock().len();
+            let must_close = unsent_bytes > SYNC_UNREAD_BYTES_MAX && bytes > LAG_BYTES_MAX;
+            if must_close {
+                close_stream(engine, session);
+            }
+            unsent_bytes += bytes;
+            !must_close
+        });
+    }
+
+    /// Sends the image, and the changes since it began.
+    fn send_image(&mut self, engine: &mut Engine, started: StartedImage, image: &[u8]) {
+        engine.replica.recorder.touch_all();
+        let ticket = engine.pending_ticket(engine.replica.recorder.ticket());
+        let streams = engine.open_sessions().into_iter().filter(|session| session.has(SessionFlags::SYNC_STREAM));
+        let mut unsent_bytes: usize = streams.map(|session| session.outbox.lock().len()).sum();
+        for session in started.sessions {
+            if unsent_bytes > SYNC_UNREAD_BYTES_MAX {
+                close_stream(engine, &session);
+                continue;
+            }
+            unsent_bytes += image.len() + started.changes.len();
+            let mut outbox = session.outbox.lock();
+            // Unlike a bulk string, the image has no line end.
+            outbox.push(format!("${}\r\n", image.len()).as_bytes(), ticket);
+            outbox.push(image, ticket);
+            outbox.push(&started.changes, ticket);
+            drop(outbox);
+            engine.wake(&session);
+            if !started.content.options.snapshot_only {
+                self.sessions.push(session);
+            }
+        }
+    }
+}
+
+fn close_stream(engine: &mut Engine, session: &Arc<Session>) {
+    tracing::warn!(limited = true, "Closing SYNC client {}: its output would take too much memory", session.id);
+    engine.local.clients.count_output_kill();
+    session.interrupt();
+    engine.wake(session);
+}
+
+impl Observer for SyncStreams {
+    fn wants_entries(&self) -> bool {
+        !self.sessions.is_empty() || self.started.as_ref().is_some_and(|started| !started.content.options.snapshot_only)
+    }
+
+    fn timers_run(&mut self, engine: &mut Engine) {
+        if let Some(started) = self.started.take() {
+            match started.image.try_recv() {
+                Ok(image) => self.send_image(engine, started, &image),
+                Err(TryRecvError::Empty) => self.started = Some(started),
+                // The snapshot was cancelled.
+                Err(TryRecvError::Disconnected) => {
+                    self.waiting.extend(started.sessions.into_iter().map(|session| (session, started.content)));
+                }
+            }
+        }
+        self.close_during_full_sync(engine);
+        if self.started.is_none() {
+            self.start_image(engine);
+        }
+        let is_busy = self.started.is_some() || !self.waiting.is_empty();
+        self.next_poll = is_busy.then(|| Millis(engine.replica.now.0 + POLL_INTERVAL_MS));
+    }
+
+    fn next_timer(&self) -> Option<Millis> {
+        self.next_poll
+    }
+
+    /// Messages are not in the journal, but replicas get them too, in order with the effects.
+    fn message_published(&mut self, effects_before: usize, db: usize, argv: Argv<'_>) {
+        if self.wants_entries() && self.message_bytes <= SYNC_COMMAND_BYTES_MAX {
+            self.message_bytes += request_bytes(argv);
+            let argv = argv.iter().map(|arg| arg.to_vec()).collect();
+            self.messages.push((effects_before, Effect { db, argv }));
+        }
+    }
+
+    /// Sends the effects of an entry, and the messages that the same command published, to all streams. Several of them
+    /// become one transaction.
+    fn entry_appended(&mut self, engine: &mut Engine, entry: Option<&Entry>, transaction: bool) {
+        self.close_during_full_sync(engine);
+        let mut messages = std::mem::take(&mut self.messages).into_iter().peekable();
+        let effect_bytes = entry.map_or(0, |entry| entry.effects.as_bytes().len());
+        if std::mem::take(&mut self.message_bytes) + effect_bytes > SYNC_COMMAND_BYTES_MAX {
+            return self.close_streams(engine);
+        }
+        if !self.wants_entries() {
+            return;
+        }
+        let state = &engine.replica.state;
+        let wall_offset_ms = state.wall_offset_ms();
+        let is_split = entry.is_some_and(|entry| entry.effects.borrowed().any(|(_, argv)| argv[0] == b"HSETEX"));
+        let transaction = transaction || is_split || messages.peek().is_some();
+        let mut logged = entry.iter().flat_map(|entry| entry.effects.iter()).enumerate().peekable();
+        // One at a time, because they take several times as much memory as in the entry.
+        let next_effect = || {
+            let at = logged.peek().map_or(usize::MAX, |(at, _)| *at);
+            match messages.next_if(|(before, _)| *before <= at) {
+                Some((_, message)) => Some(Some(message)),
+                None => logged.next().map(|(_, effect)| as_request(effect, wall_offset_ms)),
+            }
+        };
+        let requests = std::iter::from_fn(next_effect).flatten();
+        let mut effects = requests.flat_map(|request| hsetex::split(request, state)).peekable();
+        let Some(first) = effects.next() else { return };
+        let transaction = transaction && effects.peek().is_some();
+        let pending = engine.local.clients.messages_mut();
+        let text = pending.write(false, |out| {
+            for (nth, effect) in std::iter::once(first).chain(effects).enumerate() {
+                if self.db != Some(effect.db) {
+                    self.db = Some(effect.db);
+                    out.request(&[b"SELECT", effect.db.to_string().as_bytes()]);
+                }
+                if nth == 0 && transaction {
+                    out.request(&[b"MULTI"]);
+                }
+                out.request(&effect.argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
+            }
+            if transaction {
+                out.request(&[b"EXEC"]);
+            }
+        });
+        for session in &self.sessions {
+            pending.address(session, text.clone());
+        }
+        if let Some(started) = self.started.as_mut().filter(|started| !started.content.options.snapshot_only) {
+            started.changes.extend_from_slice(pending.text(text));
+            if started.changes.len() > SYNC_UNREAD_BYTES_MAX {
+                started.changes = Vec::new();
+                started.sessions.drain(..).for_each(|session| close_stream(engine, &session));
+            }
+        }
+        self.close_lagging_streams(engine);
+    }
+
+    fn client_left(&mut self, session: &Session) {
+        self.sessions.retain(|stream| stream.id != session.id);
+        self.waiting.retain(|(stream, _)| stream.id != session.id);
+        if let Some(started) = &mut self.started {
+            started.sessions.retain(|stream| stream.id != session.id);
+        }
+        if !self.wants_entries() {
+            // The last connection has ended during a slow script.
+            (self.messages, self.message_bytes) = (Vec::new(), 0);
+        }
+    }
+}
+
+/// The effect as a request of Redis; `None` for effects that only this server knows (clock, fencing tokens), and for
+/// what Redis 7.0 does not replicate (scripts, settings, users).
+fn as_request(mut effect: Effect, wall_offset_ms: i64) -> Option<Effect> {
+    let argv = &mut effect.argv;
+    let deadline = match argv[0].as_slice() {
+        b"LIBRARY" => return Some(Effect { argv: as_function_command(argv), ..effect }),
+        name if own_effect_level(name).is_some() => return None,
+        b"PEXPIREAT" | b"HPEXPIREAT" => 2,
+        b"HSETEX" if argv[2] == b"PXAT" => 3,
+        b"RESTORE" if argv.iter().skip(4).any(|word| word.eq_ignore_ascii_case(b"ABSTTL")) => 2,
+        b"SET" => argv.iter().skip(3).position(|word| word == b"PXAT").map_or(usize::MAX, |at| at + 4),
+        _ => usize::MAX,
+    };
+    if let Some(at) = argv.get(deadline).and_then(|word| number::parse_int(word)) {
+        argv[deadline] = at.saturating_add(wall_offset_ms).to_string().into_bytes();
+        let wall = if argv[0] == b"RESTORE" { argv.len() - 1 } else { deadline + 1 };
+        if argv.get(wall).is_some_and(|word| word == b"WALL") {
+            argv.remove(wall);
+        }
+    }
+    // The origin of the key.
+    if argv[0] == b"SET" && argv.get(3).is_some_and(|word| word == b"PLAIN" || word == b"NX" && deadline == 5) {
+        argv.remove(3);
+    }
+    Some(effect)
+}
+
+/// The FUNCTION request for a change of libraries.
+fn as_function_command(argv: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    let words: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+    let words: &[&[u8]] = match LibraryChange::from_effect(&words) {
+        Some(LibraryChange::Load { code, .. }) => &[b"FUNCTION", b"LOAD", b"REPLACE", code],
+        Some(LibraryChange::Delete(name)) => &[b"FUNCTION", b"DELETE", name],
+        Some(LibraryChange::Flush) | None => &[b"FUNCTION", b"FLUSH"],
+    };
+    words.iter().map(|word| word.to_vec()).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,320 @@
+//! The output of one connection that is not sent yet.
+//!
+//! The output is sent in order, up to the first byte whose ticket the journal has not committed.
+
+use crate::agent_protocol::frame::write_message;
+use crate::base::time::Millis;
+use crate::config::OutputLimit;
+use crate::storage::journal::Ticket;
+use std::collections::VecDeque;
+
+/// Output beyond this goes into a new buffer. One buffer would be copied each time it grows, and a message to hundreds
+/// of clients that do not read would copy hundreds of long buffers at once.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// Whether the output is within the limit of the connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The output is within the limit.
+    Fine,
+    /// The output exceeds the limit, and the connection must be closed.
+    Overrun,
+}
+
+/// Bytes to send, and the journal positions that they depend on.
+#[derive(Debug, Default)]
+pub struct Outbox {
+    bytes: Vec<u8>,
+    /// How many of `bytes` are sent already.
+    sent: usize,
+    /// Output after `bytes`, in pieces that are not empty.
+    later: VecDeque<Vec<u8>>,
+    later_bytes: usize,
+    /// Where delayed output begins (in bytes since the connection began), each with the ticket of the output from there
+    /// on. Invariant: each ticket depends on more than the one before.
+    delayed: VecDeque<(u64, Ticket)>,
+    /// Bytes sent since the connection began.
+    total_sent: u64,
+    soft_since: Option<Millis>,
+    /// The connection is the link of an agent.
+    has_frames: bool,
+    /// Whether the session is in a list of sessions that a thread will flush. A thread that adds a message puts the
+    /// session into such a list unless this is set; a thread that takes the session out of the list clears it.
+    pub flush_scheduled: bool,
+}
+
+impl Outbox {
+    /// Adds bytes. `ticket` is what they depend on, `None` if that is committed already. On the link of an agent,
+    /// they answer no request.
+    pub fn push(&mut self, bytes: &[u8], ticket: Option<Ticket>) {
+        self.delay(ticket);
+        if self.has_frames { write_message(bytes, |part| self.extend(part)) } else { self.extend(bytes) }
+    }
+
+    pub(super) fn use_frames(&mut self) {
+        self.has_frames = true;
+    }
+
+    /// Like [`Outbox::push`], for bytes that have their frames already if the connection needs any.
+    pub(crate) fn push_raw(&mut self, bytes: &[u8], ticket: Option<Ticket>) {
+        self.delay(ticket);
+        self.extend(bytes);
+    }
+
+    /// Adds all bytes of a buffer, which is empty afterwards. An empty outbox takes the buffer instead of copying it,
+    /// unless most of the buffer is unused: limits count only the bytes.
+    pub fn push_all(&mut self, bytes: &mut Vec<u8>, ticket: Option<Ticket>) {
+        self.delay(ticket);
+        if self.is_empty() && bytes.capacity() <= 2 * bytes.len() + PIECE_BYTES {
+            self.bytes.clear();
+            self.sent = 0;
+            std::mem::swap(&mut self.bytes, bytes);
+        } else {
+            self.extend(bytes);
+        }
+        bytes.clear();
+    }
+
+    fn extend(&mut self, bytes: &[u8]) {
+        let last = self.later.back_mut().unwrap_or(&mut self.bytes);
+        let fits = last.is_empty() || last.len() + bytes.len() <= PIECE_BYTES;
+        if fits {
+            last.extend_from_slice(bytes);
+        } else if !bytes.is_empty() {
+            self.later.push_back(bytes.to_vec());
+        }
+        if !self.later.is_empty() {
+            self.later_bytes += bytes.len();
+        }
+    }
+
+    /// Delays the bytes that are added next until `ticket` is committed. Output stays in order: bytes without a ticket
+    /// also wait for earlier bytes that have one.
+    fn delay(&mut self, ticket: Option<Ticket>) {
+        let Some(ticket) = ticket else { return };
+        let last = self.delayed.back().map(|(_, last)| *last);
+        if last.is_none_or(|last| !ticket.is_covered_by(last)) {
+            let begin = self.total_sent + self.len() as u64;
+            debug_assert!(self.delayed.back().is_none_or(|(last, _)| *last <= begin), "delayed output begins in order");
+            let ticket = ticket.and(last.unwrap_or_default());
+            debug_assert!(last.is_none_or(|last| last.is_covered_by(ticket)), "later output waits at least as long");
+            self.delayed.push_back((begin, ticket));
+        }
+    }
+
+    /// Bytes not yet sent.
+    pub fn len(&self) -> usize {
+        self.bytes.len() - self.sent + self.later_bytes
+    }
+
+    /// Whether everything is sent.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// A copy of the bytes that are not sent yet, also of those that wait for the journal.
+    pub(crate) fn to_vec(&self) -> Vec<u8> {
+        let mut bytes = self.bytes[self.sent..].to_vec();
+        self.later.iter().for_each(|piece| bytes.extend_from_slice(piece));
+        bytes
+    }
+
+    /// The size of the buffers.
+    pub fn memory_usage(&self) -> usize {
+        self.bytes.capacity() + self.later.iter().map(Vec::capacity).sum::<usize>()
+    }
+
+    /// Whether some output waits for the journal.
+    pub fn has_delayed(&self) -> bool {
+        !self.delayed.is_empty()
+    }
+
+    /// Bytes that can be sent when `committed` is committed; empty if there are none. There may be more after them.
+    pub fn ready(&mut self, committed: Ticket) -> &[u8] {
+        while self.delayed.front().is_some_and(|(_, ticket)| ticket.is_covered_by(committed)) {
+            self.delayed.pop_front();
+        }
+        let end = self.delayed.front().map_or(usize::MAX, |(begin, _)| self.sent + (begin - self.total_sent) as usize);
+        &self.bytes[self.sent..end.min(self.bytes.len())]
+    }
+
+    /// Removes the first `count` bytes, which [`Outbox::ready`] has returned and which were sent.
+    pub fn advance(&mut self, count: usize) {
+        self.sent += count;
+        self.total_sent += count as u64;
+        debug_assert!(self.sent <= self.bytes.len(), "only bytes of the outbox are sent");
+        if self.sent == self.bytes.len() {
+            self.sent = 0;
+            if let Some(next) = self.later.pop_front() {
+                self.later_bytes -= next.len();
+                self.bytes = next;
+            } else {
+                self.bytes.clear();
+            }
+        } else if self.sent > PIECE_BYTES && self.sent > self.bytes.len() / 4 * 3 {
+            // Limits count only the unsent bytes, and the client may never read them.
+            self.bytes = self.bytes[std::mem::take(&mut self.sent)..].to_vec();
+        }
+    }
+
+    /// Frees the buffer if it is empty and larger than `keep`.
+    pub fn shrink(&mut self, keep: usize) {
+        if self.is_empty() && self.bytes.capacity() > keep {
+            self.bytes = Vec::new();
+        }
+    }
+
+    /// Discards all output, because the connection closes or the journal lost the entries that it depends on.
+    pub fn drop_all(&mut self) {
+        self.total_sent += self.len() as u64;
+        self.bytes = Vec::new();
+        self.later = VecDeque::new();
+        (self.sent, self.later_bytes) = (0, 0);
+        self.delayed.clear();
+    }
+
+    /// Applies `limit` as Redis applies client-output-buffer-limit.
+    pub fn verdict(&mut self, limit: OutputLimit, now: Millis) -> Verdict {
+        let used = self.len() as u64;
+        if limit.hard_bytes > 0 && used >= limit.hard_bytes {
+            return Verdict::Overrun;
+        }
+        if limit.soft_bytes == 0 || used < limit.soft_bytes {
+            self.soft_since = None;
+            return Verdict::Fine;
+        }
+        let since = *self.soft_since.get_or_insert(now);
+        // Redis counts whole seconds, so it also allows a little more than the limit.
+        const EXTRA_MS: i64 = 100;
+        let limit_ms = (limit.soft_s as i64).saturating_mul(1000);
+        if now.since(since) - EXTRA_MS > limit_ms { Verdict::Overrun } else { Verdict::Fine }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::journal::Position;
+
+    #[test]
+    fn sent_part_of_a_long_reply_is_freed() {
+        let mut outbox = Outbox::default();
+        outbox.push(&[&vec![0; 1 << 20][..], b"end"].concat(), None);
+        outbox.advance(1 << 20);
+        assert_eq!((outbox.memory_usage(), outbox.ready(Ticket::MAX)), (3, &b"end"[..]));
+    }
+
+    #[test]
+    fn longest_soft_limit_does_not_overflow() {
+        let mut outbox = Outbox::default();
+        outbox.push(b"reply", None);
+        let limit = OutputLimit { hard_bytes: 0, soft_bytes: 1, soft_s: i64::MAX as u64 };
+        assert_eq!([0, 1 << 40].map(|now| outbox.verdict(limit, Millis(now))), [Verdict::Fine; 2]);
+    }
+
+    fn at(index: u64) -> Ticket {
+        Ticket { position: Position { term: 0, index }, question: 0 }
+    }
+
+    #[test]
+    fn output_is_sent_up_to_the_committed_position() {
+        let mut outbox = Outbox::default();
+        outbox.push(b"a", None);
+        outbox.push(b"b", Some(at(2)));
+        outbox.push(b"c", None);
+        outbox.push(b"d", Some(at(3)));
+        outbox.push(b"e", Some(at(1)));
+        assert_eq!(outbox.ready(at(1)), b"a");
+        outbox.advance(1);
+        assert_eq!(outbox.ready(at(1)), b"");
+        assert_eq!(outbox.ready(at(2)), b"bc");
+        outbox.advance(1);
+        assert_eq!(outbox.ready(at(2)), b"c");
+        assert_eq!(outbox.ready(at(3)), b"cde");
+        outbox.advance(3);
+        assert!(outbox.is_empty() && !outbox.has_delayed());
+    }
+
+    #[test]
+    fn output_waits_for_position_and_question() {
+        let ticket = |index, question| Ticket { question, ..at(index) };
+        let mut outbox = Outbox::default();
+        outbox.push(b"a", Some(ticket(5, 0)));
+        outbox.push(b"b", Some(ticket(0, 1)));
+        outbox.push(b"c", Some(ticket(5, 1)));
+        outbox.push(b"d", Some(ticket(6, 0)));
+        assert_eq!(outbox.ready(ticket(4, 9)), b"");
+        assert_eq!(outbox.ready(ticket(9, 0)), b"a");
+        assert_eq!(outbox.ready(ticket(5, 1)), b"abc");
+        assert_eq!(outbox.ready(ticket(6, 1)), b"abcd");
+    }
+
+    #[test]
+    fn empty_outbox_takes_the_buffer() {
+        let mut outbox = Outbox::default();
+        let mut bytes = b"abc".to_vec();
+        outbox.push_all(&mut bytes, Some(at(1)));
+        assert!(bytes.is_empty());
+        bytes.extend_from_slice(b"def");
+        outbox.push_all(&mut bytes, None);
+        assert_eq!(outbox.ready(at(0)), b"");
+        assert_eq!(outbox.ready(at(1)), b"abcdef");
+        outbox.drop_all();
+        assert!(outbox.is_empty());
+    }
+
+    #[test]
+    fn growing_output_is_not_copied() {
+        let mut outbox = Outbox::default();
+        (0..101).for_each(|_| outbox.push(&[0; PIECE_BYTES], None));
+        assert_eq!(outbox.memory_usage(), outbox.len(), "a buffer that was copied has spare space");
+    }
+
+    #[test]
+    fn output_in_pieces_stays_in_order() {
+        let (mut outbox, mut expected, mut sent) = (Outbox::default(), Vec::new(), Vec::new());
+        for n in 0..500_u64 {
+            let bytes = vec![n as u8; [0, 1, 1_000, PIECE_BYTES - 1, 3 * PIECE_BYTES][n as usize % 5]];
+            outbox.push(&bytes, Some(at(n)));
+            expected.extend(bytes);
+            if n % 3 == 0 {
+                let ready = outbox.ready(at(n / 2));
+                let count = ready.len().min(70_000);
+                sent.extend_from_slice(&ready[..count]);
+                outbox.advance(count);
+            }
+            assert_eq!(outbox.len(), expected.len() - sent.len());
+        }
+        while !outbox.is_empty() {
+            let ready = outbox.ready(at(500));
+            assert!(!ready.is_empty());
+            sent.extend_from_slice(ready);
+            let count = ready.len();
+            outbox.advance(count);
+        }
+        assert!(sent == expected && !outbox.has_delayed());
+    }
+
+    #[test]
+    fn outbox_keeps_no_buffer_that_is_mostly_unused() {
+        let (mut outbox, mut reply) = (Outbox::default(), Vec::with_capacity(10 << 20));
+        reply.push(b'x');
+        outbox.push_all(&mut reply, None);
+        assert!(outbox.len() == 1 && outbox.memory_usage() < PIECE_BYTES);
+    }
+
+    #[test]
+    fn soft_limit_counts_only_while_it_is_exceeded() {
+        let limit = OutputLimit { hard_bytes: 10, soft_bytes: 4, soft_s: 2 };
+        let mut outbox = Outbox::default();
+        outbox.push(b"12345", None);
+        assert_eq!(outbox.verdict(limit, Millis(0)), Verdict::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(2_001)), Verdict::Fine);
+        assert_eq!(outbox.verdict(limit, Millis(2_101)), Verdict::Overrun);
+        outbox.advance(4);
+        assert_eq!(outbox.verdict(limit, Millis(3_000)), Verdict::Fine);
+        outbox.push(b"123456789", None);
+        assert_eq!(outbox.verdict(limit, Millis(3_000)), Verdict::Overrun);
+        assert_eq!(outbox.verdict(OutputLimit::default(), Millis(9_000)), Verdict::Fine);
+    }
+}

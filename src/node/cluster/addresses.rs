@@ -1,0 +1,222 @@
+//! Where this node reaches the other members. A node can move: when it connects, it states the ports on which it
+//! listens (`peers.rs`). The leader adds the new address to the log, for members that the moved node does not find.
+
+use super::founding::{Answer, Statement};
+use super::{Cluster, Leadership};
+use crate::config::NodeAddress;
+use crate::node::net::resolver::resolve;
+use crate::storage::journal::NodeId;
+use crate::storage::replication::MemberChange;
+use indexmap::IndexSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The pause between two questions for the address of a node.
+const QUESTION_PAUSE: Duration = Duration::from_millis(500);
+
+/// How long the other members may take to connect after a start, before this node looks for them elsewhere.
+const SEARCH_PAUSE: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Where this node reaches a member of its cluster.
+    pub(crate) fn address(&self, node: NodeId) -> Option<NodeAddress> {
+        self.statement.lock().membership.as_ref()?.nodes.get(&node).cloned()
+    }
+
+    /// The members that this node knows, and where it reaches them.
+    pub(super) fn known_nodes(&self) -> BTreeMap<NodeId, NodeAddress> {
+        self.statement.lock().membership.as_ref().map(|membership| membership.nodes.clone()).unwrap_or_default()
+    }
+
+    /// The member on this host that has this port. The host may have another name there.
+    pub(super) async fn find_member(&self, host: &str, port: u16, of: fn(&NodeAddress) -> u16) -> Option<NodeId> {
+        let wanted = resolve(host).await;
+        for (node, member) in self.known_nodes().into_iter().filter(|(_, member)| of(member) == port) {
+            if member.host == host || resolve(&member.host).await.iter().any(|ip| wanted.contains(ip)) {
+                return Some(node);
+            }
+        }
+        None
+    }
+
+    /// Whether `node` answers at `address`.
+    pub(super) async fn is_at(&self, node: NodeId, address: &NodeAddress) -> bool {
+        match self.ask(address).await {
+            Answer::Own => node == self.node,
+            Answer::Other(statement) => statement.node == node,
+            Answer::Missing(_) => false,
+        }
+    }
+
+    /// The address of a node for other machines, after this one has reached it at `reached`. A name like `localhost`
+    /// leads to the node from this machine only: then its host is that of this node.
+    pub(super) async fn public_address(&self, statement: &Statement, reached: &NodeAddress) -> NodeAddress {
+        let address = statement.address(reached);
+        if resolve(&address.host).await.iter().all(IpAddr::is_loopback)
+            && let Some(NodeAddress { host, .. }) = self.address(self.node).filter(|own| own.host != address.host)
+        {
+            let public = NodeAddress { host, ..address.clone() };
+            if self.is_at(statement.node, &public).await {
+                return public;
+            }
+        }
+        address
+    }
+
+    /// Must be called while another node is connected. If this node does not know its address, the other one has become
+    /// a member while this one was away. Then this asks all other nodes for the address, until one knows it.
+    pub(super) async fn find_address(self: &Arc<Self>, node: NodeId) {
+        while self.address(node).is_none() {
+            // A leader that was stopped for a long time does not know yet that it leads no more.
+            if !self.has_leader_removed(node).await
+                && let Some(address) = self.ask_for_address(node).await
+            {
+                if let Some(membership) = &mut self.statement.lock().membership {
+                    membership.nodes.insert(node, address);
+                }
+                self.update_queues();
+            }
+            sleep(QUESTION_PAUSE).await;
+        }
+    }
+
+    /// Must be called while another node is connected. Finds its address again if this node has forgotten it, because
+    /// an outdated leader did not know the other node.
+    pub(super) async fn keep_address(self: &Arc<Self>, node: NodeId) -> ! {
+        loop {
+            sleep(QUESTION_PAUSE).await;
+            self.find_address(node).await;
+        }
+    }
+
+    async fn ask_for_address(&self, node: NodeId) -> Option<NodeAddress> {
+        for address in self.known_nodes().values().chain(&self.listed) {
+            if let Answer::Other(Statement { membership: Some(found), .. }) = self.ask(address).await
+                && let Some(address) = found.nodes.get(&node)
+            {
+                return Some(address.clone());
+            }
+        }
+        None
+    }
+
+    /// Must be called while another member is connected, from `ip`. Finds out where it is now.
+    pub(super) async fn follow_address(self: &Arc<Self>, statement: &Statement, ip: IpAddr) {
+        while !self.locate(statement, vec![statement.address_on(&ip.to_string())]).await {
+            sleep(QUESTION_PAUSE).await;
+        }
+    }
+
+    /// Looks for the node that has made this statement: where it was, then at the ports that it states, and then at the
+    /// other addresses. Returns false if it does not answer.
+    async fn locate(self: &Arc<Self>, statement: &Statement, others: Vec<NodeAddress>) -> bool {
+        // Without an address it was removed meanwhile.
+        let Some(known) = self.address(statement.node) else { return true };
+        let hosts = [&statement.announced.host, &known.host].into_iter().filter(|host| !host.is_empty());
+        let moved: Vec<_> = hosts.map(|host| statement.address_on(host)).collect();
+        // Each question to an outdated address lasts until its timeout.
+        let addresses: IndexSet<_> = std::iter::once(known).chain(moved).chain(others).collect();
+        for reached in addresses {
+            if self.is_at(statement.node, &reached).await {
+                let address = self.public_address(statement, &reached).await;
+                if statement.announced.host.is_empty() {
+                    self.note_address(statement.node, address);
+                } else {
+                    self.note_announced_address(statement.node, address, reached.host);
+                }
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Must be called after the start of a member. It may have moved, and all others, too: then none finds another, but
+    /// `cluster-nodes` may contain the new addresses.
+    pub(super) async fn find_moved_nodes(self: &Arc<Self>) {
+        let own = self.statement.lock().clone();
+        let is_found = self.locate(&own, self.listed.clone()).await;
+        sleep(SEARCH_PAUSE).await;
+        // By now the others may have found this node, because it has connected to them.
+        if !is_found && let Some(address) = self.ask_for_address(self.node).await {
+            self.note_address(self.node, address);
+        }
+        let is_missing = |node: &NodeId| *node != self.node && !self.queues.is_connected(*node);
+        while self.known_nodes().keys().any(is_missing) {
+            for address in &self.listed {
+                if let Answer::Other(statement) = self.ask(address).await
+                    && is_missing(&statement.node)
+                {
+                    self.set_address(statement.node, statement.address(address));
+                }
+            }
+            sleep(SEARCH_PAUSE).await;
+        }
+    }
+
+    /// What this node states when it connects to another member.
+    pub(super) fn describe_self(&self) -> String {
+        Statement { found: BTreeSet::new(), membership: None, ..self.statement.lock().clone() }.encode()
+    }
+
+    /// Stores the address of a member.
+    pub(super) fn set_address(self: &Arc<Self>, node: NodeId, address: NodeAddress) {
+        self.store_address(node, address, None);
+    }
+
+    /// Stores the address of a member, and its `name` if that does not lead there yet.
+    pub(super) fn store_address(self: &Arc<Self>, node: NodeId, address: NodeAddress, name: Option<String>) {
+        let name_before = match &name {
+            Some(name) => self.lagging_names.lock().insert(node, name.clone()),
+            None => self.lagging_names.lock().remove(&node),
+        };
+        let before = match &mut self.statement.lock().membership {
+            Some(membership) => match membership.nodes.get_mut(&node) {
+                Some(known) => std::mem::replace(known, address.clone()),
+                None => return,
+            },
+            None => return,
+        };
+        if before != address || name_before != name {
+            match name {
+                Some(name) => tracing::info!("Node {node:016x} is reached at {address} until {name} leads there"),
+                None => tracing::info!("Node {node:016x} has moved from {before} to {address}"),
+            }
+            self.save_members();
+            self.publish_addresses();
+        }
+    }
+
+    /// Stores the members and their addresses for the next start.
+    pub(super) fn save_members(self: &Arc<Self>) {
+        let cluster = Arc::clone(self);
+        // On another thread, because the disk may be slow.
+        self.runtime.spawn_blocking(move || {
+            let mut file = cluster.file.lock();
+            let membership = cluster.statement.lock().membership.clone();
+            // After CLUSTER RESET the file belongs to another cluster.
+            if file.node == cluster.node && membership.as_ref().is_some_and(|it| it.nodes.contains_key(&cluster.node)) {
+                file.membership = membership;
+                file.member_at = cluster.member_at.get().copied();
+                file.lagging_names = cluster.lagging_names.lock().clone();
+                if let Err(error) = file.save() {
+                    tracing::warn!("{error}");
+                }
+            }
+        });
+    }
+
+    /// If this node leads, adds the addresses to the log that have changed.
+    pub(super) fn publish_addresses(&self) {
+        let Some(log) = self.log.get().filter(|_| *self.leadership.borrow() == Leadership::Own) else { return };
+        let members = log.members();
+        for (node, address) in self.named_nodes() {
+            let change = MemberChange::Move { node, address: address.to_string() };
+            if members.with(&change) != *members {
+                log.change_members(change);
+            }
+        }
+    }
+}

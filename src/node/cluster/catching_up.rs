@@ -1,0 +1,68 @@
+//! Finds out when a node that has started counts for the majority again, so that the next node may stop.
+
+use super::founding::Answer;
+use super::{Cluster, Leadership};
+use crate::storage::journal::NodeId;
+use crate::storage::replication::NodeHandle;
+use std::sync::atomic::Ordering;
+
+/// How far a node has come since its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StartPhase {
+    /// No node that answers belongs to a cluster, and some listed nodes do not answer.
+    AwaitsFounders,
+    /// The node belongs to no cluster for another reason, which it logs.
+    NoMember,
+    /// The node reaches no leader.
+    NoLeader,
+    /// The node lacks committed entries, has not applied them, or does not vote yet.
+    Behind,
+    CaughtUp,
+}
+
+impl Cluster {
+    /// How far this node has come. A node without a cluster asks the listed nodes, which can take seconds.
+    pub(crate) async fn start_phase(&self) -> StartPhase {
+        match self.phase_of_member() {
+            StartPhase::NoMember if self.awaits_founders().await => StartPhase::AwaitsFounders,
+            phase => phase,
+        }
+    }
+
+    /// Whether this call or an earlier one has found the node caught up. A node that lags later still serves clients.
+    pub(crate) fn has_caught_up_once(&self) -> bool {
+        let is_caught_up = self.phase_of_member() == StartPhase::CaughtUp;
+        self.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
+    }
+
+    fn phase_of_member(&self) -> StartPhase {
+        let leadership = *self.leadership.borrow();
+        match (self.log.get(), leadership) {
+            (None, _) => StartPhase::NoMember,
+            (Some(_), Leadership::Unknown) => StartPhase::NoLeader,
+            (Some(log), Leadership::Peer(leader)) if !self.has_caught_up(log, leader) => StartPhase::Behind,
+            (Some(_), Leadership::Peer(_) | Leadership::Own) => StartPhase::CaughtUp,
+        }
+    }
+
+    async fn awaits_founders(&self) -> bool {
+        let mut is_incomplete = false;
+        for address in &self.listed {
+            match self.ask(address).await {
+                Answer::Other(statement) if statement.membership.is_some() => return false,
+                Answer::Missing(_) => is_incomplete = true,
+                Answer::Other(_) | Answer::Own => {}
+            }
+        }
+        is_incomplete
+    }
+
+    /// Whether this node votes, and has stored and applied what `leader` had committed at its last report. A leader of
+    /// an older version sends no reports; then one committed entry of its term is enough.
+    fn has_caught_up(&self, log: &NodeHandle, leader: NodeId) -> bool {
+        self.reported_commit(leader).is_some_and(|committed| log.stored() >= committed)
+            && log.leader().has_committed
+            && log.has_applied_entries()
+            && log.members().voters.contains_key(&self.node)
+    }
+}

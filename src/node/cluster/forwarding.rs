@@ -1,0 +1,488 @@
+//! Forwards clients of a follower to the leader, so that any client can use any node.
+//!
+//! The follower opens one connection to the leader for each client: a channel (`channels.rs`), or a socket if the
+//! leader is too old for channels. It copies bytes in both directions. The leader serves such a connection
+//! like one that it has accepted itself.
+//!
+//! The first byte that the leader sends is [`SERVING`]: it serves clients now. The follower sends no request before
+//! that. So a request that has found no leader in time has certainly not run, and its client gets an error. A client
+//! whose request may have run gets no reply: its connection closes.
+//!
+//! After a planned change, each connection leaves the old leader, and the node that has the client routes it again
+//! (`planned_change/`). Only then can a follower parse requests: while it delays a client of Sentinel.
+//!
+//! The leader releases the session locks of a client that has left. So the follower closes the connection normally only
+//! if the client has left. If the follower fails, its kernel resets the connection. A follower that stops also closes
+//! normally, to get the last replies, but tells the leader before.
+
+mod channels;
+mod relay;
+
+pub(super) use channels::Multiplexers;
+pub(super) use relay::{read_more, read_until_end, write_start};
+
+use super::peers::{send, write_frame};
+use super::planned_change::{accept_resumption, find_session};
+use super::{ClientOrigin, Cluster, Leadership, PeerStream, Purpose};
+use crate::base::limits::TLS_HANDSHAKE_TIMEOUT;
+use crate::execution::session::{Client, ClientInfo, ResumeError, SessionFlags};
+use crate::node::net::dispatcher::{Dispatcher, MAXCLIENTS_REACHED, NewClient};
+use crate::node::net::leaving::Departure;
+use crate::node::net::stream::{NewSocket, close_after_silence};
+use crate::node::net::tls::{self};
+use crate::storage::journal::NodeId;
+use relay::Relay;
+use socket2::SockRef;
+use std::future::poll_fn;
+use std::io;
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::io::unix::AsyncFd;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, join};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::select;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+/// The pause between two attempts to connect to the leader.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The first byte that the leader sends.
+const SERVING: u8 = b'+';
+/// How long a follower waits for the next bytes of an old leader.
+const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long a client that has closed its side of the connection waits for the leader.
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a refused client may take to read the error.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Connections to the leader that are being opened. When a leader has failed, thousands of clients come at once. They
+/// wait for their turn, because a node gives up some handshakes if there are too many.
+static CONNECTING: Semaphore = Semaphore::const_new(16);
+
+const TLS_REFUSED: &[u8] = b"-ERR This node does not lead, and it forwards TLS connections to the leader only if \
+                             `tls-cluster` is on\r\n";
+
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// A client of this node that needs a leader.
+pub(super) struct MovingClient {
+    pub(super) client: NewClient,
+    pub(super) departure: Departure,
+    /// A node that stops waits until this is dropped.
+    pub(super) moving: Arc<()>,
+}
+
+/// Serves a client of this node: here if this node leads, otherwise through the leader. Drops `replaceable` when the
+/// client has sent something. The client gets the error `unless_login` if the leader would serve it without a login.
+pub(crate) async fn serve(
+    client: NewClient,
+    unless_login: Option<&[u8]>,
+    dispatcher: Arc<Dispatcher>,
+    cluster: Arc<Cluster>,
+    replaceable: Arc<()>,
+) {
+    let mut closes = cluster.planned.closes_clients.subscribe();
+    select! {
+        has_request = has_request(&client.socket) => if !has_request.unwrap_or(false) {
+            return;
+        },
+        _ = closes.wait_for(|closes| *closes) => return,
+    }
+    drop(replaceable);
+    if unless_login.is_some() {
+        let asks = Box::pin(cluster.asks_for_login(&ClientOrigin::of(&client), &dispatcher.shared)).await;
+        if asks != Some(true) {
+            // If this fails, the client only sees a closed connection.
+            return drop(Box::pin(refuse(client, asks.and(unless_login), &dispatcher, &cluster)).await);
+        }
+    }
+    let client = MovingClient { client, departure: Departure::default(), moving: cluster.planned.moving_clients.add() };
+    route(client, &dispatcher, &cluster).await;
+}
+
+/// Passes a connection to one leader after the other, until it closes or this node leads.
+pub(super) async fn route(mut client: MovingClient, dispatcher: &Dispatcher, cluster: &Arc<Cluster>) {
+    let addr = client.client.info.addr.clone();
+    loop {
+        client = match pass_to_leader(client, dispatcher, cluster).await {
+            Ok(Some(client)) => client,
+            Ok(None) => return tracing::debug!("No longer forwarding the connection from {addr}"),
+            Err(error) => return tracing::debug!("Lost the forwarded connection from {addr}: {error}"),
+        }
+    }
+}
+
+/// Returns the client if it must continue on the next leader.
+async fn pass_to_leader(
+    MovingClient { mut client, mut departure, moving }: MovingClient,
+    dispatcher: &Dispatcher,
+    cluster: &Arc<Cluster>,
+) -> io::Result<Option<MovingClient>> {
+    // Boxed, so that the connection does not keep the memory for a handshake.
+    let (found, resumed) = Box::pin(find_route(&mut client, &mut departure, dispatcher, cluster)).await?;
+    let (node, leader) = match found {
+        Some(Leader::Own) => {
+            dispatcher.start(client, resumed, departure);
+            return Ok(None);
+        }
+        Some(Leader::Peer(node, leader)) => (node, leader),
+        None => return Box::pin(refuse(client, None, dispatcher, cluster)).await.map(|()| None),
+    };
+    let silence = session_timeout(dispatcher);
+    close_after_silence(&leader, silence)?;
+    leader.reset_on_drop()?;
+    if client.socket.is_tls() && !leader.is_tls() {
+        return Box::pin(refuse(client, Some(TLS_REFUSED), dispatcher, cluster)).await.map(|()| None);
+    }
+    let (mut reader, mut writer) = match client.socket {
+        NewSocket::Open(reader, writer) => (reader, writer),
+        socket => socket.open()?,
+    };
+    writer.close_after_silence(silence)?;
+    if writer.is_handshaking() {
+        let mut read = pin!(read_more(&mut reader, &mut departure.input));
+        let handshake = poll_fn(|cx| match read.as_mut().poll(cx) {
+            Poll::Pending if !writer.is_handshaking() => Poll::Ready(Ok(true)),
+            polled => polled,
+        });
+        timeout(TLS_HANDSHAKE_TIMEOUT, tls::pace(handshake)).await??;
+    }
+    // The HTTP port uses a Unix socket, and shows the address of its own client.
+    let delay = cluster.planned.switching_clients.delay_of(&client.info.addr).filter(|_| !reader.is_unix());
+    let relay = Relay {
+        input: departure.input,
+        has_frames: leader.moves_clients(),
+        // The client may have switched while its connection moved.
+        delay: delay.filter(|delay| !delay.is_zero() || departure.resumption.is_some()),
+        closes: cluster.planned.closes_clients.subscribe(),
+    };
+    let give_up = || async {
+        has_ended(cluster.leadership(), node, cluster.leader_timeout()).await;
+        sleep(cluster.planned.announcements.release_time(node)).await;
+    };
+    let relayed = relay.run((&mut reader, &mut writer), leader, moving, give_up).await;
+    let Ok(Some(departure)) = relayed else {
+        drop(writer);
+        if dispatcher.shared.stopping.load(Ordering::Relaxed) {
+            discard_input(&mut reader, HALF_CLOSED_TIMEOUT).await;
+        }
+        return relayed.map(|_| None);
+    };
+    client.socket = NewSocket::Open(reader, writer);
+    Ok(Some(MovingClient { client, departure, moving: cluster.planned.moving_clients.add() }))
+}
+
+/// Finds the leader that serves a connection. Also returns its session, if it has one and this node leads.
+async fn find_route(
+    client: &mut NewClient,
+    departure: &mut Departure,
+    dispatcher: &Dispatcher,
+    cluster: &Arc<Cluster>,
+) -> io::Result<(Option<Leader<PeerStream>>, Option<Client>)> {
+    let origin = ClientOrigin::of(client);
+    match &mut client.socket {
+        NewSocket::Open(reader, _) => find_session(reader, &origin, departure, &dispatcher.shared, cluster).await,
+        socket => select! {
+            found = cluster.find_leader_for(&origin) => Ok((found, None)),
+            left = has_given_up(socket) => left.and(Err(io::ErrorKind::ConnectionAborted.into())),
+        },
+    }
+}
+
+impl Cluster {
+    /// [`find_leader`] for a client without a session.
+    pub(super) async fn find_leader_for(self: &Arc<Self>, origin: &ClientOrigin) -> Option<Leader<PeerStream>> {
+        self.find_leader(&mut self.leadership(), Purpose::Client(origin.clone())).await
+    }
+
+    /// [`find_leader`] with the limits of this node.
+    pub(super) async fn find_leader(
+        self: &Arc<Self>,
+        leadership: &mut watch::Receiver<Leadership>,
+        purpose: Purpose,
+    ) -> Option<Leader<PeerStream>> {
+        let limit = |known| if known == Leadership::Unknown { self.election_wait() } else { self.leader_timeout() };
+        find_leader(leadership, limit, |node| connect(self, node, purpose.clone())).await
+    }
+}
+
+/// Connects to `node`. Returns when it serves clients.
+async fn connect(cluster: &Arc<Cluster>, node: NodeId, purpose: Purpose) -> io::Result<PeerStream> {
+    let limit = cluster.leader_timeout();
+    let (permit, multiplexers, cluster) = (CONNECTING.acquire().await, &cluster.multiplexers, Arc::clone(cluster));
+    // The task keeps the permit if the client leaves, because the leader still works on the handshake. Otherwise a
+    // client without a password could start any number of handshakes.
+    let handshake = tokio::spawn(async move {
+        let (_permit, mut leadership) = (permit, cluster.leadership());
+        select! {
+            stream = timeout(limit, cluster.connect_or_open_channel(node, purpose)) => stream?,
+            // The clients of the next leader need the permit.
+            _ = leadership.wait_for(|leader| *leader != Leadership::Peer(node)) => {
+                Err(io::Error::other("it no longer leads"))
+            }
+        }
+    });
+    let mut stream = handshake.await??;
+    match timeout(limit, stream.read_u8()).await.inspect_err(|_| multiplexers.forget_leader())?? {
+        SERVING => Ok(stream),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+/// Serves a client that `node` forwards; with `resumes`, one of the leader before. Closes the connection if this
+/// node does not lead.
+pub(crate) async fn accept(
+    mut stream: PeerStream,
+    node: NodeId,
+    origin: ClientOrigin,
+    resumes: bool,
+    dispatcher: &Dispatcher,
+    cluster: &Cluster,
+) -> io::Result<()> {
+    if !confirm_serving(&mut stream, cluster).await? {
+        return Ok(());
+    }
+    let Some(permit) = dispatcher.shared.limiter.acquire_permit() else {
+        dispatcher.count_refusal(&origin.addr, "maxclients is reached");
+        if resumes {
+            send(&mut stream, &Err::<(), _>(ResumeError::Unknown)).await?;
+        } else if stream.moves_clients() {
+            write_frame(&mut stream, MAXCLIENTS_REACHED).await?;
+        } else {
+            stream.write_all(MAXCLIENTS_REACHED).await?;
+        }
+        return stream.shutdown().await;
+    };
+    stream.flush().await?;
+    close_after_silence(&stream, session_timeout(dispatcher))?;
+    let own_address = SockRef::from(&stream).local_addr()?.as_socket();
+    let info = ClientInfo {
+        addr: origin.addr,
+        laddr: origin.laddr,
+        forwarded_to: own_address.map(|address| address.ip().to_canonical()),
+        forwarded_by: Some(node),
+        ..ClientInfo::default()
+    };
+    let (mut departure, mut resumed) = (Departure::default(), None);
+    if resumes {
+        resumed = accept_resumption(&mut stream, &mut departure, &dispatcher.shared, cluster).await?;
+        if resumed.is_none() {
+            return Ok(());
+        }
+    }
+    cluster.signs_of_life.note(node);
+    let flags = if origin.is_tls { SessionFlags::TLS } else { SessionFlags::empty() };
+    let client = NewClient { permit, info, flags, socket: NewSocket::Peer(stream) };
+    dispatcher.start(client, resumed, departure);
+    Ok(())
+}
+
+/// Tells the node that has opened `stream` that this one serves clients. False if it does not lead.
+pub(super) async fn confirm_serving(stream: &mut PeerStream, cluster: &Cluster) -> io::Result<bool> {
+    let mut leadership = cluster.leadership();
+    // The node may have been elected, and not have applied all entries yet.
+    let known = timeout(cluster.election_wait(), leadership.wait_for(|leader| *leader != Leadership::Unknown)).await;
+    let leads = known.is_ok_and(|leader| leader.is_ok_and(|leader| *leader == Leadership::Own));
+    if leads {
+        stream.write_u8(SERVING).await?;
+    }
+    Ok(leads)
+}
+
+/// A connection closes after the machine on its other side has not answered for this time. Only the leader knows
+/// whether a lock depends on a connection, so this applies to all that are forwarded.
+pub(super) fn session_timeout(dispatcher: &Dispatcher) -> Duration {
+    Duration::from_millis(dispatcher.shared.atomics.lock_session_timeout_ms.load(Ordering::Relaxed))
+}
+
+/// Reports when there is input, without reading it.
+#[expect(deprecated, reason = "its replacement is unsafe, and requires only that the socket stays open")]
+fn watch_input(socket: &impl AsFd) -> io::Result<AsyncFd<BorrowedFd<'_>>> {
+    AsyncFd::with_interest(socket.as_fd(), Interest::READABLE)
+}
+
+/// Waits until the client has sent something. False if it has closed the connection instead.
+async fn has_request(socket: &NewSocket) -> io::Result<bool> {
+    let input = watch_input(socket)?;
+    let peek = input.async_io(Interest::READABLE, |fd| SockRef::from(fd).peek(&mut [MaybeUninit::uninit()]));
+    let count = match socket {
+        // Its first bytes are those of the handshake.
+        NewSocket::Tls(..) => timeout(TLS_HANDSHAKE_TIMEOUT, peek).await??,
+        _ => peek.await?,
+    };
+    Ok(count > 0)
+}
+
+/// Returns when the client has closed the connection. After the leader has failed, thousands of clients may wait and
+/// connect again after a second; their old connections must not delay the new ones. A client that has closed only its
+/// sending side can still get a reply, so this first waits for [`HALF_CLOSED_TIMEOUT`].
+async fn has_given_up(socket: &impl AsFd) -> io::Result<()> {
+    sleep(HALF_CLOSED_TIMEOUT).await;
+    let input = watch_input(socket)?;
+    loop {
+        let mut event = input.readable().await?;
+        if event.ready().is_read_closed() {
+            return Ok(());
+        }
+        event.clear_ready();
+    }
+}
+
+/// Who serves a client.
+pub(super) enum Leader<S> {
+    /// This node.
+    Own,
+    /// Another node, to which this connection leads.
+    Peer(NodeId, S),
+}
+
+/// Waits for a leader, and connects to it if it is another node. `None` if no node serves the client in time:
+/// `limit` is the time for one state of the leadership.
+async fn find_leader<S, F: Future<Output = io::Result<S>>>(
+    leadership: &mut watch::Receiver<Leadership>,
+    limit: impl Fn(Leadership) -> Duration,
+    connect: impl Fn(NodeId) -> F,
+) -> Option<Leader<S>> {
+    loop {
+        let known = *leadership.borrow_and_update();
+        let found = async {
+            match known {
+                Leadership::Own => return Some(Leader::Own),
+                Leadership::Unknown => sleep(limit(known)).await,
+                Leadership::Peer(node) => {
+                    for _ in 0..limit(known).as_millis() / RETRY_PAUSE.as_millis() {
+                        match connect(node).await {
+                            Ok(stream) => return Some(Leader::Peer(node, stream)),
+                            Err(error) if error.kind() == io::ErrorKind::TimedOut => break,
+                            Err(error) => tracing::debug!("Cannot forward a client to node {node:x}: {error}"),
+                        }
+                        sleep(RETRY_PAUSE).await;
+                    }
+                }
+            }
+            None
+        };
+        select! {
+            leader = found => return leader,
+            _ = leadership.changed() => {}
+        }
+    }
+}
+
+/// Returns when clients of `node` must connect again: another node leads, or none has led for `limit`. The
+/// machine of the old leader may have vanished without closing its connections. Otherwise it closes them itself, after
+/// the last reply.
+async fn has_ended(mut leadership: watch::Receiver<Leadership>, node: NodeId, limit: Duration) {
+    let same = Leadership::Peer(node);
+    // Each fails only when the server ends.
+    while leadership.wait_for(|leader| *leader != same).await.is_ok() {
+        let news = timeout(limit, leadership.wait_for(|leader| *leader != Leadership::Unknown)).await;
+        if !news.is_ok_and(|leader| leader.is_ok_and(|leader| *leader == same)) {
+            return sleep(LAST_REPLIES_TIMEOUT).await;
+        }
+    }
+}
+
+/// Opens the socket of a client, and does the handshake if it uses TLS. The connection closes after the client's
+/// machine has not answered for `silence`.
+pub(super) async fn open(socket: NewSocket, silence: Duration) -> io::Result<Box<dyn Stream>> {
+    Ok(match socket {
+        NewSocket::Tcp(socket) => {
+            close_after_silence(&socket, silence)?;
+            Box::new(TcpStream::from_std(socket)?)
+        }
+        NewSocket::Tls(socket, config) => {
+            close_after_silence(&socket, silence)?;
+            Box::new(timeout(TLS_HANDSHAKE_TIMEOUT, tls::accept(TcpStream::from_std(socket)?, config)).await??)
+        }
+        NewSocket::Unix(socket) => Box::new(UnixStream::from_std(socket)?),
+        NewSocket::Peer(stream) => Box::new(stream),
+        NewSocket::Open(reader, writer) => Box::new(join(reader, writer)),
+    })
+}
+
+/// Sends `error`, or that there is no leader, and closes the connection. See `leaderless.rs` for the exception.
+async fn refuse(client: NewClient, error: Option<&[u8]>, dispatcher: &Dispatcher, cluster: &Cluster) -> io::Result<()> {
+    let (is_new, shared) = (!matches!(client.socket, NewSocket::Open(..)), &dispatcher.shared);
+    let mut stream = open(client.socket, CLOSE_TIMEOUT).await?;
+    let status = if is_new { cluster.answer_status(&mut stream, &client.info.addr, shared).await } else { None };
+    let reply = status.or(error.map(Vec::from)).unwrap_or_else(|| cluster.no_leader_error(shared));
+    stream.write_all(&reply).await?;
+    stream.shutdown().await?;
+    discard_input(&mut stream, CLOSE_TIMEOUT).await;
+    Ok(())
+}
+
+/// Reads until the client closes. If the socket closed with input that was not read, the client could lose a reply.
+async fn discard_input(client: &mut (impl AsyncRead + Unpin), limit: Duration) {
+    let _ = timeout(limit, async { while let Ok(true) = read_more(client, &mut Vec::new()).await {} }).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::limits::LEADER_TIMEOUT;
+    use std::future::pending;
+    use tokio::net::TcpListener;
+
+    /// Two connected sockets.
+    pub(super) async fn pair() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let near = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("a connection");
+        (near, listener.accept().await.expect("a connection").0)
+    }
+
+    #[tokio::test]
+    async fn clients_that_have_given_up_are_noticed() {
+        let (mut client, near) = pair().await;
+        let near = near.into_std().expect("a socket");
+        client.write_all(b"PING").await.expect("sent");
+        assert!(timeout(HALF_CLOSED_TIMEOUT * 3, has_given_up(&near)).await.is_err(), "it still waits");
+        drop(client);
+        timeout(TLS_HANDSHAKE_TIMEOUT, has_given_up(&near)).await.expect("noticed").expect("a socket");
+    }
+
+    #[tokio::test]
+    async fn client_waits_for_the_leader_of_the_moment() {
+        let (news, mut leadership) = watch::channel(Leadership::Unknown);
+        let connect = |node| async move {
+            match node {
+                // Its machine has vanished.
+                1 => pending().await,
+                2 => Err(io::ErrorKind::ConnectionRefused.into()),
+                node => Ok(node),
+            }
+        };
+        let change = async {
+            for leader in [Leadership::Peer(1), Leadership::Peer(2), Leadership::Unknown, Leadership::Peer(3)] {
+                sleep(Duration::from_millis(30)).await;
+                news.send_replace(leader);
+            }
+        };
+        let (found, ()) = tokio::join!(find_leader(&mut leadership, |_| LEADER_TIMEOUT, connect), change);
+        assert!(matches!(found, Some(Leader::Peer(3, 3))));
+        let refused = |_| async { Err::<(), _>(io::ErrorKind::ConnectionRefused.into()) };
+        assert!(find_leader(&mut leadership, |_| LEADER_TIMEOUT, refused).await.is_none());
+    }
+
+    #[tokio::test]
+    async fn connections_survive_a_moment_without_a_leader() {
+        let (news, leadership) = watch::channel(Leadership::Peer(1));
+        let mut ended = tokio::spawn(has_ended(leadership, 1, LEADER_TIMEOUT));
+        for leader in [Leadership::Unknown, Leadership::Peer(1)] {
+            news.send_replace(leader);
+            assert!(timeout(Duration::from_millis(50), &mut ended).await.is_err(), "node 1 leads again");
+        }
+        news.send_replace(Leadership::Peer(2));
+        ended.await.expect("no panic");
+        let (_news, leadership) = watch::channel(Leadership::Unknown);
+        timeout(2 * LEADER_TIMEOUT, has_ended(leadership, 1, LEADER_TIMEOUT)).await.expect("no node leads");
+    }
+}

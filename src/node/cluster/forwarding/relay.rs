@@ -1,0 +1,228 @@
+//! Copies bytes between a client and one leader.
+
+use super::{CLOSE_TIMEOUT, Stream};
+use crate::execution::planned_change::timeline::{DEPARTURE_MS_MAX, duration};
+use crate::node::cluster::planned_change::wait_for_switch;
+use crate::node::net::frames::FrameReader;
+use crate::node::net::leaving::Departure;
+use crate::node::net::stream::has_left;
+use std::cell::RefCell;
+use std::future::{pending, poll_fn};
+use std::io;
+use std::pin::Pin;
+use std::task::{Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, split};
+use tokio::select;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+thread_local! {
+    /// All connections of a thread share one buffer, so that an idle connection needs none.
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; 64 * 1024]);
+}
+
+/// The time of a connection with one leader.
+pub(super) struct Relay {
+    /// Requests that were read from the client before.
+    pub(super) input: Vec<u8>,
+    pub(super) has_frames: bool,
+    /// See [`wait_for_switch`].
+    pub(super) delay: Option<Duration>,
+    pub(super) closes: watch::Receiver<bool>,
+}
+
+impl Relay {
+    /// Copies requests to the leader, and replies and messages to the client, until the leader closes the connection.
+    /// It does so after the last reply, when the client has closed it, or when `closes` becomes true. Also returns if
+    /// the future of `give_up` completes while the leader sends nothing. Drops `moving` after the delay. Returns a
+    /// departure if the connection must continue on another leader.
+    ///
+    /// After an error, this function closes the connection to the leader normally only if the client [`has_left`].
+    /// Otherwise the leader gets a reset, and keeps the session locks of the client. It also gets one if the client is
+    /// silent, because only the leader knows `lock-session-timeout` for certain: this node may lack entries.
+    pub(super) async fn run<F: Future<Output = ()>>(
+        self,
+        (requests, client): (&mut (impl AsyncRead + Unpin), &mut (impl AsyncWrite + Unpin)),
+        leader: impl Stream,
+        moving: impl Send,
+        give_up: impl Fn() -> F,
+    ) -> io::Result<Option<Departure>> {
+        let Self { mut input, has_frames, delay, mut closes } = self;
+        let (replies, mut leader) = split(leader);
+        let (mut replies, mut output) = (FrameReader::new(replies, has_frames), Vec::new());
+        let requests = async {
+            let copied = async {
+                if let Some(delay) = delay {
+                    wait_for_switch(requests, &mut leader, &mut input, delay).await?;
+                }
+                drop(moving);
+                copy(requests, &mut leader, &mut input, pending).await
+            };
+            let ended = select! {
+                copied = copied => copied,
+                _ = closes.wait_for(|closes| *closes) => Ok(()),
+            };
+            match ended {
+                Err(error) if !has_left(&error) => return Err(error),
+                // Either side may have failed. The leader may have sent an error before it closed the connection.
+                _ => drop(leader.shutdown().await),
+            }
+            pending().await
+        };
+        let ended = select! {
+            ended = copy(&mut replies, client, &mut output, give_up) => ended,
+            ended = requests => ended,
+        };
+        let Some((mut rest, mut trailer)) = replies.into_trailer() else {
+            if ended.as_ref().is_err_and(has_left) {
+                // The client has left, or the connection to the leader is broken already.
+                let _ = timeout(CLOSE_TIMEOUT, leader.shutdown()).await;
+            }
+            return ended.map(|()| None);
+        };
+        // The side may be closed already. After any other error, the departure is incomplete.
+        let received = async { (leader.shutdown().await, rest.read_to_end(&mut trailer).await) };
+        let _ = timeout(duration(DEPARTURE_MS_MAX), received).await;
+        let mut departure: Departure = borsh::from_slice(&trailer)?;
+        departure.input.append(&mut input);
+        if let Err(error) = ended {
+            departure.note_error(&error);
+        }
+        Ok(Some(departure))
+    }
+}
+
+/// Writes the first `count` bytes, and removes each as soon as it is written.
+pub(in crate::node::cluster) async fn write_start(
+    to: &mut (impl AsyncWrite + Unpin),
+    bytes: &mut Vec<u8>,
+    mut count: usize,
+) -> io::Result<()> {
+    while count > 0 {
+        match to.write(&bytes[..count]).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => count -= bytes.drain(..written).len(),
+        }
+    }
+    to.flush().await
+}
+
+/// Adds the next bytes to `input`. False at the end of the stream.
+pub(in crate::node::cluster) async fn read_more(
+    from: &mut (impl AsyncRead + Unpin),
+    input: &mut Vec<u8>,
+) -> io::Result<bool> {
+    pass_on(from, input, &mut Vec::new()).await
+}
+
+/// Adds all bytes to `input`. False if that has grown beyond `bytes_max` before the end of the stream.
+pub(in crate::node::cluster) async fn read_until_end(
+    from: &mut (impl AsyncRead + Unpin),
+    input: &mut Vec<u8>,
+    bytes_max: usize,
+) -> io::Result<bool> {
+    while input.len() <= bytes_max {
+        if !read_more(from, input).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Reads once, and writes what `to` accepts at once. Adds the rest to `unsent`. False at the end of the stream.
+async fn pass_on(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    unsent: &mut Vec<u8>,
+) -> io::Result<bool> {
+    let passed = poll_fn(|cx| {
+        BUFFER.with_borrow_mut(|buffer| {
+            let mut buffer = ReadBuf::new(buffer);
+            ready!(Pin::new(&mut *from).poll_read(cx, &mut buffer))?;
+            let mut bytes = buffer.filled();
+            while !bytes.is_empty()
+                && let Poll::Ready(written @ 1..) = Pin::new(&mut *to).poll_write(cx, bytes)?
+            {
+                bytes = &bytes[written..];
+            }
+            unsent.extend_from_slice(bytes);
+            Poll::Ready(Ok(!buffer.filled().is_empty()))
+        })
+    });
+    passed.await
+}
+
+/// Copies `unsent`, and then all bytes until the end of the stream. Reads nothing more while `to` accepts nothing. If
+/// the future is dropped, `unsent` has the bytes that were read and not written. Calls `give_up` each time that it
+/// waits for `from`, and ends if that future completes first.
+async fn copy<F: Future<Output = ()>>(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    unsent: &mut Vec<u8>,
+    give_up: impl Fn() -> F,
+) -> io::Result<()> {
+    loop {
+        write_start(to, unsent, unsent.len()).await?;
+        unsent.shrink_to_fit();
+        select! {
+            biased;
+            has_more = pass_on(from, to, unsent) => if !has_more? {
+                return Ok(());
+            },
+            () = give_up() => return Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::pair;
+    use super::*;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use tokio::io::duplex;
+    use tokio::time::sleep;
+
+    async fn relay(client: impl Stream, leader: impl Stream) -> io::Result<Option<Departure>> {
+        let ((_sender, closes), (mut reader, mut writer)) = (watch::channel(false), split(client));
+        let relay = Relay { input: Vec::new(), has_frames: false, delay: None, closes };
+        relay.run((&mut reader, &mut writer), leader, (), pending).await
+    }
+
+    #[tokio::test]
+    async fn half_closed_client_gets_pending_replies() {
+        let ((mut client, near), (far, mut leader)) = (pair().await, pair().await);
+        let relay = tokio::spawn(relay(near, far));
+        client.write_all(b"PING").await.expect("open");
+        client.shutdown().await.expect("open");
+        let mut request = String::new();
+        leader.read_to_string(&mut request).await.expect("the end of the requests");
+        assert_eq!(request, "PING");
+        leader.write_all(b"+PONG").await.expect("open");
+        drop(leader);
+        let mut reply = String::new();
+        client.read_to_string(&mut reply).await.expect("the end of the replies");
+        assert_eq!(reply, "+PONG");
+        assert!(relay.await.expect("no panic").is_ok());
+    }
+
+    #[tokio::test]
+    async fn slow_reader_stops_the_sender_and_loses_nothing() {
+        let ((mut client, near), (far, mut leader)) = (duplex(1000), duplex(1000));
+        tokio::spawn(relay(near, far));
+        let sent = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&sent);
+        tokio::spawn(async move {
+            for number in 0..1_000_000_u32 {
+                leader.write_all(&number.to_le_bytes()).await.expect("open");
+                count.fetch_add(4, Ordering::Relaxed);
+            }
+        });
+        sleep(Duration::from_millis(50)).await;
+        assert!(sent.load(Ordering::Relaxed) < 200_000, "the relay buffers at most a read");
+        for number in 0..1_000_000 {
+            assert_eq!(client.read_u32_le().await.expect("open"), number);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! What the leader tells the other nodes before a planned change.
+//!
+//! ```text
+//! leader       connects to all nodes at once
+//! each node    the clients of its Sentinel port that will switch by themselves
+//! leader       its successor, from feature level 4
+//! leader       only to its successor, while no request runs: its clients
+//! successor    an empty message, when it has them
+//! ```
+
+use super::switching::SwitchTimes;
+use crate::base::time::{Clock, Millis};
+use crate::execution::engine::Handover;
+use crate::execution::planned_change::timeline::{ANNOUNCEMENT_MS_MAX, EXPORT_MS_MAX, after, duration};
+use crate::node::cluster::peers::{receive, send};
+use crate::node::cluster::{Cluster, PeerStream, Purpose};
+use crate::node::net::Shared;
+use crate::protocol::request::ClientId;
+use crate::storage::journal::NodeId;
+use crate::storage::replication::{FeatureLevel, NodeHandle};
+use borsh::{BorshDeserialize, BorshSerialize};
+use parking_lot::Mutex;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// What this node has learned from announcements.
+pub(in crate::node::cluster) struct Announcements {
+    /// Unlike server time, it does not jump when this node begins to lead.
+    clock: Clock,
+    /// How long an announcement is valid.
+    release_ms: i64,
+    /// The node that has made the last one, and when.
+    last: Mutex<(NodeId, Millis)>,
+    /// When the clients of the Sentinel ports will have switched to this node.
+    switched_at: Mutex<Millis>,
+}
+
+impl Announcements {
+    pub(super) fn new(release_ms: i64) -> Self {
+        Self { clock: Clock::system(), release_ms, last: Mutex::default(), switched_at: Mutex::default() }
+    }
+
+    /// How long `node` may still take to release a connection after a planned change.
+    pub(in crate::node::cluster) fn release_time(&self, node: NodeId) -> Duration {
+        let (leader, at) = *self.last.lock();
+        if leader == node { self.time_until(after(at, self.release_ms)) } else { Duration::ZERO }
+    }
+
+    /// Whether a planned change may still be under way.
+    pub(super) fn is_recent(&self) -> bool {
+        self.clock.now().since(self.last.lock().1) < self.release_ms
+    }
+
+    fn note(&self, leader: NodeId) {
+        *self.last.lock() = (leader, self.clock.now());
+    }
+
+    /// How long clients may still take to switch to this node. If the leader changed again meanwhile, they would switch
+    /// a second time after their delay has ended.
+    pub(super) fn switch_time(&self) -> Duration {
+        self.time_until(*self.switched_at.lock())
+    }
+
+    fn time_until(&self, at: Millis) -> Duration {
+        duration(at.since(self.clock.now()))
+    }
+}
+
+/// A change that the other nodes expect.
+#[derive(Default)]
+pub(super) struct Announcement {
+    /// `None` if the successor is too old to take over clients.
+    successor: Option<PeerStream>,
+    /// Of all nodes.
+    pub(super) switch_times: SwitchTimes,
+}
+
+#[derive(BorshSerialize, BorshDeserialize)]
+struct Clients {
+    /// Clients keep their ids, because CLIENT TRACKING and CLIENT UNBLOCK use them.
+    unused_id: ClientId,
+    switch_ms: i64,
+    handover: Handover,
+}
+
+impl Cluster {
+    /// Tells all other nodes that this one is about to end its leadership.
+    ///
+    /// # Errors
+    /// The successor does not answer.
+    pub(super) async fn announce_transfer(self: &Arc<Self>, successor: NodeId) -> io::Result<Announcement> {
+        self.planned.announcements.note(self.node);
+        let mut announcement =
+            Announcement { successor: None, switch_times: self.planned.switching_clients.switch_times() };
+        let peers = self.log.get().map(NodeHandle::peers).unwrap_or_default();
+        self.connect_to_successor(successor);
+        let mut answers = JoinSet::new();
+        for node in peers.iter().filter(|peer| peer.is_online() || peer.node == successor).map(|peer| peer.node) {
+            let (cluster, limit) =
+                (Arc::clone(self), duration(ANNOUNCEMENT_MS_MAX) + 4 * self.reports.round_trip(node));
+            answers.spawn(async move { (node, timeout(limit, cluster.announce_to(node, successor)).await) });
+        }
+        for (node, answer) in answers.join_all().await {
+            match answer.unwrap_or_else(|ended| Err(ended.into())) {
+                Ok((times, stream)) => {
+                    announcement.switch_times.extend(times);
+                    if node == successor {
+                        announcement.successor = Some(stream);
+                    }
+                }
+                Err(error) if node == successor && error.kind() != io::ErrorKind::Unsupported => return Err(error),
+                Err(error) => tracing::debug!("Cannot announce the change to node {}: {error}", self.name(node)),
+            }
+        }
+        Ok(announcement)
+    }
+
+    async fn announce_to(&self, node: NodeId, successor: NodeId) -> io::Result<(SwitchTimes, PeerStream)> {
+        let mut stream = self.connect(node, Purpose::Announcement).await?;
+        let times = receive(&mut stream).await?;
+        if stream.peer_level() >= FeatureLevel::FOUR {
+            send(&mut stream, &successor).await?;
+        }
+        Ok((times, stream))
+    }
+
+    /// Serves the announcement of `leader`, on another thread: this one must not wait for the engine.
+    pub(in crate::node::cluster) async fn accept_announcement(
+        self: &Arc<Self>,
+        mut stream: PeerStream,
+        leader: NodeId,
+        shared: &Arc<Shared>,
+    ) -> io::Result<()> {
+        let (cluster, shared) = (Arc::clone(self), Arc::clone(shared));
+        let served = self.operations_runtime.spawn(async move {
+            let known = &cluster.planned.announcements;
+            known.note(leader);
+            send(&mut stream, &cluster.planned.switching_clients.switch_times()).await?;
+            if stream.peer_level() >= FeatureLevel::FOUR {
+                let successor = receive(&mut stream).await?;
+                if successor != cluster.node {
+                    cluster.connect_to_successor(successor);
+                    return Ok(());
+                }
+            }
+            let Clients { unused_id, switch_ms, handover } = receive(&mut stream).await?;
+            *known.switched_at.lock() = Millis(known.clock.now().0 + switch_ms);
+            shared.skip_ids_below(unused_id);
+            shared.with_engine(|engine| engine.expect_clients(handover, stream.peer_level()));
+            send(&mut stream, &()).await
+        });
+        served.await?
+    }
+}
+
+impl Announcement {
+    /// Sends the clients of this node to its successor. The engine must hold all requests.
+    pub(super) async fn hand_over_clients(&mut self, shared: &Shared) -> io::Result<()> {
+        let Some(mut successor) = self.successor.take() else { return Ok(()) };
+        let mut handover = None;
+        shared.with_engine(|engine| handover = engine.export_clients(successor.peer_level()));
+        let clients = Clients {
+            handover: handover.ok_or_else(|| io::Error::other("this node no longer leads"))?,
+            unused_id: shared.next_id(),
+            switch_ms: self.switch_times.iter().map(|(_, ms)| *ms).max().unwrap_or(0),
+        };
+        let confirmed = async {
+            send(&mut successor, &clients).await?;
+            receive(&mut successor).await
+        };
+        timeout(duration(EXPORT_MS_MAX), confirmed).await?
+    }
+}

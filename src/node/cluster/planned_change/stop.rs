@@ -1,0 +1,117 @@
+//! Runs the [`Stop`] of this node, and on the leader its part in the stop of any node.
+
+use super::failover::parse_id;
+use crate::database::command::CommandError;
+use crate::execution::planned_change::drain::Progress;
+use crate::execution::planned_change::stop::{Host, Step, Stop};
+use crate::execution::planned_change::timeline::{DRAIN_PAUSE_MS, duration};
+use crate::node::cluster::Cluster;
+use crate::node::cluster::operations::{NODE_DRAIN, NODE_STOPS, OK, OTHER_VERSION, Request, Running, encode_error};
+use crate::node::cluster::silence::forwarded_by;
+use crate::node::net::{ClusterNode, Shared};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::time::{sleep, timeout};
+
+const CHANGING: CommandError = CommandError::Text("TRYAGAIN The leader changes");
+
+impl Cluster {
+    /// Gives up the leadership and the clients of this node. `schedule` returns whether the stop is planned.
+    /// `shut_down` ends the engine, and returns whether it has. Both may wait for a slow script.
+    pub(crate) async fn stop(
+        self: &Arc<Self>,
+        shared: &Arc<Shared>,
+        schedule: impl FnOnce() -> bool,
+        mut shut_down: impl FnMut() -> bool,
+    ) {
+        let (clock, id) = (&self.clock, format!("{:016x}", self.node));
+        self.planned.is_stopping.store(true, Ordering::Relaxed);
+        let (signalled, is_planned) = (clock.now(), schedule());
+        let (mut stop, mut has_succeeded) = (Stop::new(signalled, is_planned, clock.now()), true);
+        loop {
+            has_succeeded = match stop.next(&mut StoppingNode { cluster: self, shared }, has_succeeded, clock.now()) {
+                Step::Sleep(ms) => {
+                    sleep(duration(ms)).await;
+                    true
+                }
+                Step::Transfer(ms) => (self.transfer_leadership(shared, None, duration(ms)).await)
+                    .inspect_err(|why| tracing::warn!("Cannot transfer the leadership before this node stops: {why}"))
+                    .is_ok(),
+                Step::Drain(ms) => {
+                    let request = [b"NODE", &b"DRAIN"[..], id.as_bytes()];
+                    timeout(duration(ms), NODE_DRAIN.run(&request, self, shared)).await != Ok(encode_error(&CHANGING))
+                }
+                Step::Announce(ms) => {
+                    let request = [b"NODE", &b"STOPS"[..], id.as_bytes()];
+                    let reply = timeout(duration(ms), NODE_STOPS.run(&request, self, shared)).await;
+                    // An older version also releases session locks after a reset, so its refusal counts as an answer.
+                    reply.is_ok_and(|reply| reply == OK || reply == encode_error(&OTHER_VERSION))
+                }
+                Step::ShutDown if shut_down() => true,
+                Step::ShutDown => return self.planned.is_stopping.store(false, Ordering::Relaxed),
+                Step::Exit => return,
+            };
+        }
+    }
+}
+
+struct StoppingNode<'a> {
+    cluster: &'a Cluster,
+    shared: &'a Shared,
+}
+
+impl Host for StoppingNode<'_> {
+    fn leads(&self) -> bool {
+        self.cluster.leads()
+    }
+
+    fn is_transferring(&self) -> bool {
+        self.cluster.planned.transfer.try_lock().is_err()
+    }
+
+    fn moves_clients(&self) -> bool {
+        self.shared.sends_last_replies() || !self.cluster.planned.moving_clients.is_empty()
+    }
+
+    fn forwards_clients(&self) -> bool {
+        self.shared.forwards_clients()
+    }
+
+    fn close_forwarded(&mut self) {
+        self.cluster.planned.closes_clients.send_replace(true);
+    }
+
+    fn has_last_output(&self) -> bool {
+        self.shared.sends_last_replies() || self.cluster.multiplexers.have_output()
+    }
+}
+
+/// Runs on the leader when another node stops.
+pub(in crate::node::cluster) fn note_stop(request: Request<'_>) -> Running<'_> {
+    Box::pin(async move {
+        let node = parse_id(request.args[0]).ok_or(CommandError::Syntax)?;
+        request.cluster.planned.announced_stops.lock().note(node, request.shared.clock.now());
+        Ok(OK.to_vec())
+    })
+}
+
+/// Runs on the leader before a node stops. Closes the connections that depend on that node: all, if it is the leader.
+pub(in crate::node::cluster) fn drain(request: Request<'_>) -> Running<'_> {
+    Box::pin(async move {
+        let Request { cluster, shared, args } = request;
+        let node = parse_id(args[0]).ok_or(CommandError::Syntax)?;
+        let start = shared.clock.now();
+        loop {
+            // During a slow script each request gets BUSY.
+            let mut progress = Progress::Done;
+            let links = if node == cluster.node { shared.links() } else { forwarded_by(node, shared) };
+            let connections = links.into_iter().map(|link| (Arc::clone(&link.session), link.has_output()));
+            shared.with_engine(|engine| progress = engine.drain(connections, start));
+            match progress {
+                Progress::Running => sleep(duration(DRAIN_PAUSE_MS)).await,
+                Progress::Done => return Ok(OK.to_vec()),
+                Progress::LeaderChanges => return Err(CHANGING),
+            }
+        }
+    })
+}

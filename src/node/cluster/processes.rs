@@ -1,0 +1,88 @@
+//! Notices that the process of another node has ended, so that the election need not wait for its timeout.
+//!
+//! Two things prove it: the node's connection closes and its machine refuses a new one, or the node greets with another
+//! [`ProcessId`]. A firewall that rejects packets looks like the first. That does no harm, because the nodes that still
+//! hear the leader refuse to vote.
+
+use super::authentication::{Greeting, ProcessId};
+use super::{Cluster, Purpose};
+use crate::storage::journal::NodeId;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The kernel closes the sockets of a process one by one, so its port can still accept a connection and then reset it.
+const ATTEMPTS: u32 = 5;
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+pub(super) struct Processes {
+    pub(super) own: ProcessId,
+    /// From the last handshake with each node.
+    others: Mutex<BTreeMap<NodeId, Option<ProcessId>>>,
+}
+
+impl Processes {
+    pub(super) fn new(own: ProcessId) -> Self {
+        Self { own, others: Mutex::default() }
+    }
+
+    /// Whether the sender had another process at its last handshake.
+    fn is_new(&self, greeting: &Greeting) -> bool {
+        let process = greeting.process();
+        self.others.lock().insert(greeting.node, process).is_some_and(|before| before != process)
+    }
+}
+
+impl Cluster {
+    /// Takes the greeting of a node that has proved the secret.
+    pub(super) fn note_greeting(&self, greeting: &Greeting) {
+        if self.processes.is_new(greeting) {
+            self.note_ended(greeting.node);
+        }
+    }
+
+    /// Must be called after the last message on a connection from `node`. Returns whether the same process answers.
+    pub(super) async fn check_process(&self, node: NodeId) -> bool {
+        let process = || self.processes.others.lock().get(&node).copied().flatten();
+        let before = process();
+        for _ in 0..ATTEMPTS {
+            match self.connect(node, Purpose::Readiness).await.map_err(|error| error.kind()) {
+                Ok(_) => return before.is_some() && before == process(),
+                Err(ConnectionReset | BrokenPipe | UnexpectedEof) => sleep(RETRY_PAUSE).await,
+                Err(ConnectionRefused) => {
+                    self.note_ended(node);
+                    break;
+                }
+                Err(_) => break,
+            }
+        }
+        false
+    }
+
+    fn note_ended(&self, node: NodeId) {
+        tracing::debug!("A process of node {} has ended", self.name(node));
+        if let Some(log) = self.log.get() {
+            log.note_ended(node);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::replication::{FeatureLevel, LevelSupport};
+
+    #[test]
+    fn only_another_process_of_a_known_node_is_new() {
+        let processes = Processes::new(0);
+        // Below level 4, the bytes of the id are random.
+        let greetings = [(1, 4, 7), (1, 4, 7), (2, 3, 8), (2, 3, 9), (1, 4, 8), (2, 4, 9)];
+        let found = greetings.map(|(node, level, process)| {
+            let support = LevelSupport { supported: FeatureLevel(level), allowed: FeatureLevel::ZERO };
+            processes.is_new(&Greeting::new(node, [0; 16], support, process, [0; 32]))
+        });
+        assert_eq!(found, [false, false, false, false, true, true]);
+    }
+}

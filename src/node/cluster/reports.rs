@@ -1,0 +1,338 @@
+//! What the nodes tell each other about their state, and the [`ClusterStatus`] that a node makes of it.
+//!
+//! Raft tells a follower nothing about the other followers. So each node keeps one more connection to each other node,
+//! on which that one sends a [`Report`] twice a second. A node of an older version gets the question of `founding.rs`
+//! instead, whose answer shows only that it runs. No decision of Raft depends on a report.
+//!
+//! From feature level 4, each report answers a [`Question`]. That measures the round trip, and the leader can ask for a
+//! report at any time.
+
+use super::peers::{read_frame, send};
+use super::{Cluster, PeerStream, Purpose};
+use crate::execution::planned_change::candidate::Fitness;
+use crate::execution::planned_change::timeline::duration;
+use crate::execution::status::{ClusterStatus, Health, NodeStatus, OwnStatus, Role, VERSION};
+use crate::storage::journal::NodeId;
+use crate::storage::replication::{FeatureLevel, NodeHandle};
+use borsh::{BorshDeserialize, BorshSerialize};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::select;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+/// The pause between two reports, and before another attempt to get them.
+const REPORT_PAUSE: Duration = Duration::from_millis(500);
+/// The pause between two searches for nodes that have connected.
+const SEARCH_PAUSE: Duration = Duration::from_millis(100);
+/// The pause between two checks whether a leader is missing.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+const REPORT_BYTES_MAX: u32 = 64 << 10;
+/// The round trip is the shortest of so many, because a busy thread or a lost packet delays single answers.
+const ROUND_TRIPS_KEPT: usize = 10;
+
+/// Asks for a report. A later version may append fields.
+#[derive(BorshSerialize, BorshDeserialize)]
+struct Question {
+    /// See [`Placement::cooldown_ms`](crate::execution::planned_change::placement::Placement::cooldown_ms).
+    cooldown_ms: u32,
+}
+
+/// What a node says about itself. A later version may append fields.
+#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
+struct Report {
+    version: String,
+    /// The number of its last committed entry.
+    committed: u64,
+    is_loading: bool,
+    /// Empty unless it leads.
+    followers: BTreeMap<NodeId, Follower>,
+    /// Follows the other fields if both nodes support feature level 3.
+    #[borsh(skip)]
+    own: Option<OwnStatus>,
+    /// This field and the next follow if both nodes support feature level 4.
+    #[borsh(skip)]
+    fitness: Option<Fitness>,
+    /// The term in which it leads and has committed an entry.
+    #[borsh(skip)]
+    leads_in: Option<u64>,
+}
+
+impl Report {
+    fn decode(mut bytes: &[u8]) -> io::Result<Self> {
+        let mut report = Self::deserialize(&mut bytes)?;
+        if !bytes.is_empty() {
+            report.own = Option::deserialize(&mut bytes)?;
+        }
+        if !bytes.is_empty() {
+            (report.fitness, report.leads_in) = BorshDeserialize::deserialize(&mut bytes)?;
+        }
+        Ok(report)
+    }
+}
+
+/// What the leader knows about another node.
+#[derive(Debug, Clone, Copy, BorshSerialize, BorshDeserialize)]
+struct Follower {
+    is_online: bool,
+    /// `None` until it has answered this leader.
+    lag: Option<u64>,
+}
+
+/// What this node has heard from another one. The last values stay when that one fails.
+#[derive(Debug, Clone, Default)]
+struct Contact {
+    answers: bool,
+    level: Option<FeatureLevel>,
+    /// `None` if its version sends none.
+    report: Option<Report>,
+    /// This field and the next are `None` below feature level 4.
+    round_trip_us: Option<u64>,
+    /// See [`Reports::ask_now`].
+    askers: Option<mpsc::UnboundedSender<oneshot::Sender<()>>>,
+}
+
+#[derive(Default)]
+pub(super) struct Reports {
+    contacts: Mutex<BTreeMap<NodeId, Contact>>,
+    own: Mutex<OwnStatus>,
+    /// See [`Cluster::leader_changes`].
+    pub(super) leader_changes: AtomicU64,
+}
+
+impl Reports {
+    /// Asks `node` for a report without a pause. The result completes when that is stored, and fails if there is no
+    /// connection for questions.
+    pub(super) fn ask_now(&self, node: NodeId) -> oneshot::Receiver<()> {
+        let (asker, answered) = oneshot::channel();
+        if let Some(askers) = self.contacts.lock().get(&node).and_then(|contact| contact.askers.as_ref()) {
+            drop(askers.send(asker));
+        }
+        answered
+    }
+
+    /// From the last report of `node`, if it answers.
+    pub(super) fn fitness(&self, node: NodeId) -> Option<Fitness> {
+        self.contacts.lock().get(&node).filter(|contact| contact.answers)?.report.as_ref()?.fitness.clone()
+    }
+
+    /// The term in which `node` leads and has committed an entry, according to its last report.
+    pub(super) fn leads_in(&self, node: NodeId) -> Option<u64> {
+        self.contacts.lock().get(&node)?.report.as_ref()?.leads_in
+    }
+
+    /// To each node that answers.
+    pub(super) fn round_trips_us(&self) -> BTreeMap<NodeId, u64> {
+        let contacts = self.contacts.lock();
+        contacts.iter().filter(|(_, it)| it.answers).filter_map(|(node, it)| Some((*node, it.round_trip_us?))).collect()
+    }
+
+    /// Zero if it is unknown.
+    pub(super) fn round_trip(&self, node: NodeId) -> Duration {
+        Duration::from_micros(self.round_trips_us().remove(&node).unwrap_or(0))
+    }
+}
+
+impl Cluster {
+    /// How often this node has seen a leader of a new term since its start, without the first one.
+    pub(crate) fn leader_changes(&self) -> u64 {
+        self.reports.leader_changes.load(Ordering::Relaxed)
+    }
+
+    /// Keeps what only the engine knows for the next reports.
+    pub(crate) fn set_own_status(&self, own: OwnStatus) {
+        *self.reports.own.lock() = own;
+    }
+
+    /// The cluster as this node sees it. Waits neither for the engine nor for another node.
+    pub(crate) fn status(&self) -> ClusterStatus {
+        let seen_by = Some(format!("{:016x}", self.node));
+        let Some(log) = self.log.get() else { return ClusterStatus { seen_by, ..ClusterStatus::default() } };
+        let (members, addresses) = (log.members(), self.named_nodes());
+        let mut contacts = self.reports.contacts.lock().clone();
+        // The connection of a process that has ended closes at once.
+        contacts.iter_mut().for_each(|(node, contact)| contact.answers &= self.queues.is_connected(*node));
+        let (level, report) = (Some(self.levels.own.supported), Some(self.report()));
+        contacts.insert(self.node, Contact { answers: true, level, report, ..Contact::default() });
+        let report_of = |node| contacts.get(&node).filter(|contact| contact.answers)?.report.as_ref();
+        self.follow_leader();
+        let named = *self.named_leader.borrow();
+        let leader =
+            Some(named.node).filter(|node| named.is_current && contacts.get(node).is_some_and(|it| it.answers));
+        let most_committed = addresses.keys().filter_map(|node| Some(report_of(*node)?.committed)).max().unwrap_or(0);
+        let nodes = addresses.iter().map(|(&node, address)| {
+            let contact = contacts.get(&node).cloned().unwrap_or_default();
+            let follower = leader.and_then(report_of).and_then(|report| report.followers.get(&node));
+            let role = if members.voters.contains_key(&node) { Role::Follower } else { Role::Learner };
+            let fitness = report_of(node).and_then(|report| report.fitness.as_ref());
+            NodeStatus {
+                id: Some(format!("{node:016x}")),
+                address: address.to_string().rsplit_once('@').map(|(address, _)| address.to_owned()),
+                role: if leader == Some(node) { Role::Leader } else { role },
+                is_reachable: node == self.node || contact.answers && follower.is_none_or(|it| it.is_online),
+                is_loading: report_of(node).is_some_and(|report| report.is_loading),
+                certificate: contact.report.as_ref().and_then(|report| report.own.as_ref()?.certificate),
+                version: contact.report.map(|report| report.version),
+                feature_level: contact.level.map(|level| level.0),
+                priority: fitness.map(|fitness| fitness.priority),
+                sync_us: fitness.map(|fitness| fitness.sync_us),
+                round_trip_us: contact.round_trip_us.filter(|_| contact.answers),
+                lag: match leader {
+                    Some(leader) if leader == node => Some(0),
+                    Some(_) => follower.and_then(|follower| follower.lag),
+                    None => report_of(node).map(|report| most_committed - report.committed),
+                },
+            }
+        });
+        let mut nodes: Vec<_> = nodes.collect();
+        nodes.sort_by(|one, other| one.address.cmp(&other.address));
+        // Each node knows the source, but only the leader knows the lag.
+        let informed = leader.into_iter().chain([self.node]).find_map(|node| report_of(node)?.own.as_ref());
+        ClusterStatus { seen_by, term: log.leader().term, nodes, source: informed.and_then(|own| own.source.clone()) }
+    }
+
+    /// The number of the last committed entry of `node`: 0 if its version sends no reports, `None` if it does not
+    /// answer.
+    pub(super) fn reported_commit(&self, node: NodeId) -> Option<u64> {
+        let contacts = self.reports.contacts.lock();
+        let contact = contacts.get(&node).filter(|contact| contact.answers)?;
+        Some(contact.report.as_ref().map_or(0, |report| report.committed))
+    }
+
+    fn report(&self) -> Report {
+        let log = self.log.get();
+        let followers = log.map(NodeHandle::peers).unwrap_or_default().into_iter().map(|peer| {
+            (peer.node, Follower { is_online: peer.is_online(), lag: peer.has_answered.then_some(peer.lag) })
+        });
+        Report {
+            version: VERSION.to_owned(),
+            committed: log.map_or(0, NodeHandle::committed),
+            is_loading: log.is_none_or(NodeHandle::is_loading),
+            followers: followers.collect(),
+            leads_in: log
+                .map(NodeHandle::leader)
+                .filter(|it| it.node == self.node && it.has_committed)
+                .map(|it| it.term),
+            fitness: Some(self.fitness()),
+            own: Some(self.reports.own.lock().clone()),
+        }
+    }
+
+    /// Sends reports until the other node closes the connection.
+    pub(super) async fn send_reports(&self, mut stream: PeerStream) -> io::Result<()> {
+        while stream.peer_level() >= FeatureLevel::FOUR {
+            let Question { cooldown_ms } =
+                Question::deserialize(&mut &read_frame(&mut stream, REPORT_BYTES_MAX).await?[..])?;
+            self.planned.placement.lock().adopt_cooldown(cooldown_ms.into(), self.clock.now());
+            let report = self.report();
+            send(&mut stream, &(&report, &report.own, &report.fitness, report.leads_in)).await?;
+        }
+        loop {
+            let report = self.report();
+            if stream.peer_level().min(self.levels.own.supported) >= FeatureLevel::THREE {
+                send(&mut stream, &(&report, &report.own)).await?;
+            } else {
+                send(&mut stream, &report).await?;
+            }
+            sleep(REPORT_PAUSE).await;
+        }
+    }
+
+    /// Follows each member to which this node has a connection for messages, until the process ends.
+    pub(super) async fn follow_reports(self: Arc<Self>) {
+        let mut tasks: BTreeMap<NodeId, JoinHandle<()>> = BTreeMap::new();
+        loop {
+            let nodes = self.known_nodes();
+            tasks.iter().filter(|(node, _)| !nodes.contains_key(node)).for_each(|(_, task)| task.abort());
+            tasks.retain(|_, task| !task.is_finished());
+            self.reports.contacts.lock().retain(|node, _| nodes.contains_key(node));
+            for node in nodes.into_keys() {
+                if let Some(support) = self.queues.support(node) {
+                    let follow = || self.runtime.spawn(Arc::clone(&self).follow_node(node, support.supported));
+                    tasks.entry(node).or_insert_with(follow);
+                }
+            }
+            sleep(SEARCH_PAUSE).await;
+        }
+    }
+
+    /// Notes what a node with this feature level says, until a connection ends.
+    async fn follow_node(self: Arc<Self>, node: NodeId, level: FeatureLevel) {
+        if level < Purpose::Reports.level() {
+            let Some(address) = self.address(node) else { return };
+            let answers = self.is_at(node, &address).await;
+            self.reports.contacts.lock().insert(node, Contact { answers, level: Some(level), ..Contact::default() });
+        } else if let Err(error) = self.read_reports(node).await {
+            tracing::debug!("No reports from node {}: {error}", self.name(node));
+            self.reports.contacts.lock().entry(node).or_default().answers = false;
+        }
+        sleep(REPORT_PAUSE).await;
+    }
+
+    async fn read_reports(&self, node: NodeId) -> io::Result<()> {
+        let mut stream = self.connect(node, Purpose::Reports).await?;
+        let (level, silence) = (stream.peer_level(), duration(self.timeouts.silence_ms()));
+        let (asks, (askers, mut new_askers)) = (level >= FeatureLevel::FOUR, mpsc::unbounded_channel());
+        let (mut round_trips_us, mut waiting) = (VecDeque::new(), Vec::<oneshot::Sender<()>>::new());
+        loop {
+            let asked_us = self.clock.now_us();
+            if asks {
+                let cooldown_ms = self.planned.placement.lock().cooldown_ms(self.clock.now()) as u32;
+                send(&mut stream, &Question { cooldown_ms }).await?;
+            }
+            let frame = timeout(silence, read_frame(&mut stream, REPORT_BYTES_MAX)).await??;
+            self.signs_of_life.note(node);
+            round_trips_us.push_front((self.clock.now_us() - asked_us) as u64);
+            round_trips_us.truncate(ROUND_TRIPS_KEPT);
+            let contact = Contact {
+                answers: true,
+                level: Some(level),
+                report: Some(Report::decode(&frame)?),
+                round_trip_us: round_trips_us.iter().copied().min().filter(|_| asks),
+                askers: asks.then(|| askers.clone()),
+            };
+            self.reports.contacts.lock().insert(node, contact);
+            if let Some(log) = self.log.get() {
+                log.set_round_trips(&self.reports.round_trips_us());
+            }
+            self.follow_leader();
+            for asker in waiting.drain(..) {
+                // It may have given up.
+                let _ = asker.send(());
+            }
+            if asks {
+                select! {
+                    _ = timeout(REPORT_PAUSE, new_askers.recv_many(&mut waiting, usize::MAX)) => {}
+                    // The report of a process that has ended must not count for the next one.
+                    ended = stream.read_u8() => return ended.and(Err(io::ErrorKind::InvalidData.into())),
+                }
+            }
+        }
+    }
+
+    /// Logs when this node has had no leader for longer than an election takes, when it reaches more or fewer nodes
+    /// then, and when it has a leader again.
+    pub(super) async fn log_missing_leader(self: Arc<Self>) {
+        let (mut last, mut logged) = (None, None);
+        loop {
+            sleep(CHECK_PAUSE).await;
+            let status = self.status();
+            // Until the node belongs to a cluster, `formation.rs` logs what is missing.
+            let reach = (status.health() == Health::NoLeader && status.voters() > 0).then(|| status.reach());
+            if reach != logged && (reach.is_none() || reach == last && self.election_time_left().is_zero()) {
+                match &reach {
+                    Some(reach) => tracing::warn!("This node serves no clients (no leader: {reach})"),
+                    None => tracing::info!("This node has a leader again: {}", status.reach()),
+                }
+                logged.clone_from(&reach);
+            }
+            last = reach;
+        }
+    }
+}

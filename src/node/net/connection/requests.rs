@@ -1,0 +1,214 @@
+//! Parses the requests of one turn, and runs them on the engine or on the busy handler.
+
+use super::Connection;
+use crate::base::limits::{LOGIN_ARGUMENT_BYTES_MAX, LOGIN_OUTPUT_BYTES_MAX, UNREAD_REPLY_BYTES_MAX};
+use crate::execution::engine::agent::write_protocol_error;
+use crate::execution::engine::{Flow, Turn};
+use crate::execution::planned_change::drain::delay_drained_batch;
+use crate::execution::session::SessionFlags;
+use crate::protocol::resp::{Limits, Parsed, Parser, ProtocolError};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// A turn ends after this much time, or this many bytes of requests, so that one client cannot block the others.
+const TURN_US: i64 = 1000;
+const TURN_BYTES: usize = 1024 * 1024;
+/// The turn of a client that must log in ends after this many requests, including empty ones. Thousands of such clients
+/// could otherwise delay other logins for seconds.
+const TURN_UNAUTHENTICATED_REQUESTS: usize = 16;
+
+/// Why the requests of a connection stopped running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stopped {
+    /// No complete request is left.
+    NoRequest,
+    /// The turn has reached a limit. More requests may be there.
+    TurnLimit,
+    /// The client is blocked or paused, or the connection closes.
+    Suspended,
+}
+
+impl Connection {
+    /// Runs the requests at the start of `bytes`. Also returns how many bytes they took.
+    pub(super) fn run(&mut self, bytes: &[u8]) -> (Stopped, usize) {
+        // The first request is parsed before the engine is locked: there may be no complete one.
+        let mut skipped = 0;
+        let parsed = loop {
+            let Some(parsed) = self.parse(&bytes[skipped..]) else { return (Stopped::TurnLimit, skipped) };
+            match parsed {
+                Ok(Parsed::Incomplete) => return (Stopped::NoRequest, skipped),
+                Ok(Parsed::Empty { consumed }) => skipped += consumed,
+                parsed => break parsed,
+            }
+        };
+        let shared = Arc::clone(&self.shared);
+        let (stopped, used) = match shared.lock() {
+            // Closed while waiting for the lock; run nothing more.
+            Some(_) if self.session().has(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY) => {
+                return (Stopped::Suspended, skipped);
+            }
+            Some(mut engine) => {
+                if self.session().has(SessionFlags::DRAINING)
+                    && let Ok(Parsed::Request { consumed }) = parsed
+                    && self.delay_drained_turn(&bytes[skipped..], consumed)
+                {
+                    self.parser = Parser::new();
+                    return (Stopped::Suspended, skipped);
+                }
+                let mut turn = Turn::begin(&mut engine);
+                let done = self.run_batch(&mut turn, &bytes[skipped..], parsed);
+                let unsent = turn.finish(&mut self.client);
+                shared.unlock(engine, self.session(), done.0 == Stopped::TurnLimit);
+                self.queue_replies(unsent);
+                // `AGENT BYE` is no request of the client.
+                self.last_turn_ran_lock = self.session().has(SessionFlags::NEEDS_KEEPALIVE)
+                    || self.last_turn_ran_lock && self.session().has(SessionFlags::CLIENT_LEFT);
+                if self.last_turn_ran_lock {
+                    self.session().clear_flags(SessionFlags::NEEDS_KEEPALIVE);
+                    self.link.shorten_keepalive(&shared);
+                }
+                done
+            }
+            None => self.run_while_busy(&bytes[skipped..], parsed),
+        };
+        (stopped, skipped + used)
+    }
+
+    /// Called before each turn of a drained connection. Returns whether the turn must wait.
+    #[cold]
+    fn delay_drained_turn(&mut self, bytes: &[u8], first_bytes: usize) -> bool {
+        let name = &self.parser.source(bytes)[self.parser.args()[0].clone()];
+        let is_delayed = delay_drained_batch(self.session(), name, first_bytes < bytes.len());
+        // An agent does that itself, because it knows whether its client has sent more.
+        self.closes_at_rest = !self.session().has(SessionFlags::REFUSED) && !self.session().is_link();
+        is_delayed
+    }
+
+    /// Closes the connection, but keeps its session locks: the client may only have sent a value that is too long.
+    fn close_after_protocol_error(&mut self) {
+        self.session().set_flags(SessionFlags::INTERRUPTED);
+        self.closing = true;
+    }
+
+    /// Parses the request at the start of `bytes`. `None` if the turn must end, because the client has not logged in.
+    #[inline]
+    fn parse(&mut self, bytes: &[u8]) -> Option<Result<Parsed, ProtocolError>> {
+        self.turn_requests += 1;
+        let mut limits = Limits {
+            proto_max_bulk_len: self.shared.proto_max_bulk_len(),
+            authenticated: self.client.authenticated,
+            ..Limits::default()
+        };
+        if self.must_log_in() {
+            if self.turn_requests > TURN_UNAUTHENTICATED_REQUESTS {
+                // The parser keeps the arguments of the last request.
+                self.parser = Parser::new();
+                return None;
+            }
+            limits.max_line = LOGIN_ARGUMENT_BYTES_MAX;
+        }
+        Some(self.parser.parse(bytes, &limits))
+    }
+
+    /// Runs requests on the locked engine. `parsed` is the first one.
+    fn run_batch(
+        &mut self,
+        turn: &mut Turn<'_>,
+        bytes: &[u8],
+        mut parsed: Result<Parsed, ProtocolError>,
+    ) -> (Stopped, usize) {
+        let mut used = 0;
+        loop {
+            let consumed = match parsed {
+                Ok(Parsed::Incomplete) => return (Stopped::NoRequest, used),
+                Ok(Parsed::Empty { consumed }) => consumed,
+                Ok(Parsed::Request { consumed }) => {
+                    let source = self.parser.source(&bytes[used..]);
+                    // `collect` would copy all 16 elements.
+                    let mut argv = SmallVec::<[&[u8]; 16]>::new();
+                    argv.extend(self.parser.args().iter().map(|at| &source[at.clone()]));
+                    let flow = turn.execute(&mut self.client, &argv);
+                    drop(argv);
+                    match flow {
+                        Flow::Next => consumed,
+                        Flow::Blocked => return (Stopped::Suspended, used + consumed),
+                        Flow::Paused => break,
+                        Flow::Close => {
+                            self.closing = true;
+                            return (Stopped::Suspended, used + consumed);
+                        }
+                    }
+                }
+                Err(error) => {
+                    if turn.protocol_error(&mut self.client, &error) == Flow::Paused {
+                        break;
+                    }
+                    self.close_after_protocol_error();
+                    return (Stopped::Suspended, bytes.len());
+                }
+            };
+            used += consumed;
+            if self.session().has(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY) {
+                self.closing = true;
+                return (Stopped::Suspended, used);
+            }
+            let backlogged = self.client.reply.len() > UNREAD_REPLY_BYTES_MAX;
+            if backlogged || used > TURN_BYTES || turn.elapsed_us() > TURN_US {
+                return (Stopped::TurnLimit, used);
+            }
+            let Some(next) = self.parse(&bytes[used..]) else { return (Stopped::TurnLimit, used) };
+            parsed = next;
+        }
+        // The same request is parsed again after the pause.
+        self.parser = Parser::new();
+        (Stopped::Suspended, used)
+    }
+
+    /// Passes requests to the busy handler while a slow script holds the engine.
+    fn run_while_busy(&mut self, bytes: &[u8], mut parsed: Result<Parsed, ProtocolError>) -> (Stopped, usize) {
+        let mut used = 0;
+        let mut reply = Vec::new();
+        let stopped = loop {
+            match parsed {
+                Ok(Parsed::Incomplete) => break Stopped::NoRequest,
+                Ok(Parsed::Empty { consumed }) => used += consumed,
+                Ok(Parsed::Request { consumed }) => {
+                    let source = self.parser.source(&bytes[used..]);
+                    let argv: SmallVec<[&[u8]; 16]> = self.parser.args().iter().map(|at| &source[at.clone()]).collect();
+                    let flow = self.shared.busy_handler.execute(&mut self.client, &argv, &mut reply);
+                    drop(argv);
+                    let Some(flow) = flow else {
+                        // The script has ended. The same request is parsed again and runs on the engine.
+                        self.parser = Parser::new();
+                        break Stopped::TurnLimit;
+                    };
+                    used += consumed;
+                    if flow == Flow::Close {
+                        self.closing = true;
+                        break Stopped::Suspended;
+                    }
+                    if used + reply.len() > TURN_BYTES {
+                        break Stopped::TurnLimit;
+                    }
+                }
+                Err(error) => {
+                    write_protocol_error(self.session(), &error, false, &mut reply);
+                    self.close_after_protocol_error();
+                    break Stopped::Suspended;
+                }
+            }
+            let Some(next) = self.parse(&bytes[used..]) else { break Stopped::TurnLimit };
+            parsed = next;
+        };
+        let mut outbox = self.session().outbox.lock();
+        outbox.push_raw(&reply, None);
+        let unsent = outbox.len();
+        drop(outbox);
+        if self.must_log_in() && unsent > LOGIN_OUTPUT_BYTES_MAX {
+            self.session().interrupt();
+        }
+        self.shared.limit_clients(self.session());
+        self.queue_replies(unsent);
+        (stopped, used)
+    }
+}

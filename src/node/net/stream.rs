@@ -1,0 +1,275 @@
+//! The socket of a connection: TCP, TLS, Unix, or a channel from another node. It is open in two halves. Only the I/O
+//! thread of the connection reads; all threads can write.
+
+use super::frames::FrameWriter;
+use super::multiplexer::Channel;
+use super::peer_stream::PeerStream;
+use super::tcp_io;
+use super::tls::{self, ServerConfig, TlsReader, TlsWriter};
+use crate::base::platform::sockets;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpStream, UnixStream, tcp, unix};
+
+/// The reading half.
+pub(crate) enum Reader {
+    Tcp(tcp::OwnedReadHalf),
+    Unix(unix::OwnedReadHalf),
+    /// Boxed, so that connections without TLS take less memory.
+    Tls(Box<TlsReader>),
+    Channel(Arc<Channel>),
+}
+
+/// The writing half.
+pub(crate) enum Writer {
+    Tcp(tcp::OwnedWriteHalf),
+    Unix(unix::OwnedWriteHalf),
+    Tls(Box<TlsWriter>),
+    Channel(Arc<Channel>),
+    /// To a node that can move the connection to another leader.
+    Frames(Box<FrameWriter>),
+}
+
+pub(crate) fn split_tcp(stream: TcpStream) -> (Reader, Writer) {
+    let (reader, writer) = stream.into_split();
+    (Reader::Tcp(reader), Writer::Tcp(writer))
+}
+
+fn split_unix(stream: UnixStream) -> (Reader, Writer) {
+    let (reader, writer) = stream.into_split();
+    (Reader::Unix(reader), Writer::Unix(writer))
+}
+
+/// The socket of a new connection. No thread reads from it yet.
+pub(crate) enum NewSocket {
+    Tcp(std::net::TcpStream),
+    Tls(std::net::TcpStream, Arc<ServerConfig>),
+    Unix(std::os::unix::net::UnixStream),
+    /// A connection that another node forwards.
+    Peer(PeerStream),
+    /// A connection that another thread has used, before the leader changed.
+    Open(Reader, Writer),
+}
+
+impl AsFd for NewSocket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Self::Tcp(socket) | Self::Tls(socket, _) => socket.as_fd(),
+            Self::Unix(socket) => socket.as_fd(),
+            Self::Peer(stream) => stream.as_fd(),
+            Self::Open(_, writer) => writer.as_fd(),
+        }
+    }
+}
+
+impl NewSocket {
+    /// Whether a client of this node uses TLS.
+    pub(crate) fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(..) | Self::Open(Reader::Tls(_), _))
+    }
+
+    /// Registers the socket with the reactor of the current tokio runtime.
+    pub(crate) fn open(self) -> io::Result<(Reader, Writer)> {
+        match self {
+            Self::Tcp(socket) => TcpStream::from_std(socket).map(split_tcp),
+            Self::Tls(socket, config) => {
+                let (reader, writer) = tls::split(TcpStream::from_std(socket)?, config)?;
+                Ok((Reader::Tls(Box::new(reader)), Writer::Tls(Box::new(writer))))
+            }
+            Self::Unix(socket) => UnixStream::from_std(socket).map(split_unix),
+            Self::Peer(stream) if stream.moves_clients() => {
+                stream.split().map(|(reader, writer)| (reader, Writer::Frames(Box::new(FrameWriter::new(writer)))))
+            }
+            Self::Peer(stream) => stream.split(),
+            Self::Open(Reader::Tcp(reader), Writer::Tcp(writer)) => {
+                Self::Tcp(reader.reunite(writer).map_err(io::Error::other)?.into_std()?).open()
+            }
+            Self::Open(Reader::Unix(reader), Writer::Unix(writer)) => {
+                Self::Unix(reader.reunite(writer).map_err(io::Error::other)?.into_std()?).open()
+            }
+            Self::Open(Reader::Tls(mut reader), Writer::Tls(mut writer)) => {
+                reader.register_again(&mut writer)?;
+                Ok((Reader::Tls(reader), Writer::Tls(writer)))
+            }
+            // A connection from another node ends with the leadership.
+            Self::Open(..) => Err(io::ErrorKind::InvalidInput.into()),
+        }
+    }
+}
+
+/// Makes the kernel close a TCP connection if the peer has not answered for `timeout`.
+pub(crate) fn close_after_silence(socket: &impl AsFd, timeout: Duration) -> io::Result<()> {
+    // The kernel refuses other values.
+    let probe = (timeout / 3).clamp(Duration::from_secs(1), Duration::from_secs(i16::MAX as u64));
+    let timeout = timeout.min(Duration::from_millis(i32::MAX as u64));
+    sockets::close_after_silence(socket, probe, timeout)
+}
+
+/// Whether a client has left if its connection ends with `error`. False after invalid TLS data, and after silence.
+pub(crate) fn has_left(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof)
+}
+
+impl Reader {
+    pub(crate) fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(_))
+    }
+
+    pub(crate) fn is_unix(&self) -> bool {
+        matches!(self, Self::Unix(_))
+    }
+
+    /// At most so many bytes were received and not read: a part of a TLS message, or the input of a channel.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        match self {
+            Self::Tcp(_) | Self::Unix(_) => 0,
+            Self::Tls(reader) => reader.buffered_bytes,
+            Self::Channel(channel) => channel.buffered_bytes(),
+        }
+    }
+
+    /// Reads available bytes, at most `bytes_max` from the socket; 0 at the end of the stream. Makes no second system
+    /// call after a read that did not fill the buffer.
+    pub(crate) fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+        bytes_max: usize,
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Self::Tcp(half) => tcp_io::poll_read(half.as_ref(), cx, &mut buf[..bytes_max]),
+            Self::Unix(half) => {
+                let mut part = ReadBuf::new(&mut buf[..bytes_max]);
+                Pin::new(half).poll_read(cx, &mut part).map_ok(|()| part.filled().len())
+            }
+            Self::Tls(half) => half.poll_read(cx, buf, bytes_max),
+            Self::Channel(channel) => channel.poll_read(cx, &mut buf[..bytes_max]),
+        }
+    }
+}
+
+impl Writer {
+    /// Writes as much as the socket accepts without waiting.
+    pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(half) => tcp_io::try_write(half.as_ref(), bytes),
+            Self::Unix(half) => half.try_write(bytes),
+            Self::Tls(half) => half.try_write(bytes),
+            Self::Channel(channel) => channel.try_write(bytes),
+            Self::Frames(frames) => frames.try_write(bytes),
+        }
+    }
+
+    /// Writes bytes that the socket has not accepted yet. An error of kind `WouldBlock` if some are left. Only TLS and
+    /// frames have such bytes.
+    pub(crate) fn try_flush(&self) -> io::Result<()> {
+        match self {
+            Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) => Ok(()),
+            Self::Tls(half) => half.try_flush(),
+            Self::Frames(frames) => frames.try_flush(),
+        }
+    }
+
+    /// Makes the kernel close the connection if the peer has not answered for `timeout`. No effect on a Unix socket:
+    /// its peer is on this machine.
+    pub(crate) fn close_after_silence(&self, timeout: Duration) -> io::Result<()> {
+        if let Self::Unix(_) = self { Ok(()) } else { close_after_silence(self, timeout) }
+    }
+
+    /// Whether [`Writer::try_flush`] has anything to write.
+    pub(crate) fn has_output(&self) -> bool {
+        match self {
+            Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) => false,
+            Self::Tls(half) => half.has_output(),
+            Self::Frames(frames) => frames.has_output(),
+        }
+    }
+
+    /// Whether the TLS handshake has not finished.
+    pub(crate) fn is_handshaking(&self) -> bool {
+        match self {
+            Self::Tcp(_) | Self::Unix(_) | Self::Channel(_) | Self::Frames(_) => false,
+            Self::Tls(half) => half.is_handshaking(),
+        }
+    }
+
+    /// Ready when more can be written.
+    pub(crate) fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self {
+            Self::Tcp(half) => half.as_ref().poll_write_ready(cx),
+            Self::Unix(half) => half.as_ref().poll_write_ready(cx),
+            Self::Tls(half) => half.socket().poll_write_ready(cx),
+            Self::Channel(channel) => channel.poll_write_ready(cx).map(Ok),
+            Self::Frames(frames) => frames.socket.poll_write_ready(cx),
+        }
+    }
+
+    /// Repeats `write` until the socket has space for it.
+    fn poll_until_written<T>(&self, cx: &mut Context<'_>, write: impl Fn() -> io::Result<T>) -> Poll<io::Result<T>> {
+        loop {
+            match write() {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => ready!(self.poll_write_ready(cx))?,
+                result => return Poll::Ready(result),
+            }
+        }
+    }
+}
+
+impl AsFd for Writer {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Self::Tcp(half) => half.as_ref().as_fd(),
+            Self::Unix(half) => half.as_ref().as_fd(),
+            Self::Tls(half) => half.socket().as_fd(),
+            Self::Channel(channel) => channel.as_fd(),
+            Self::Frames(frames) => frames.socket.as_fd(),
+        }
+    }
+}
+
+/// With TLS, the buffer must be larger than a record.
+impl AsyncRead for Reader {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        // Other tasks share the thread, and a TLS key update of 27 bytes takes as long as several requests.
+        const TLS_BYTES_MAX: usize = 4096;
+        let bytes_max = if self.is_tls() { TLS_BYTES_MAX } else { buffer.remaining() };
+        let count = ready!(Reader::poll_read(self.get_mut(), cx, buffer.initialize_unfilled(), bytes_max))?;
+        buffer.advance(count);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Writer {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_until_written(cx, || self.try_write(bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_until_written(cx, || self.try_flush())
+    }
+
+    /// The stream ends when the writer is dropped.
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_flush(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise followers and Sentinel ports close each connection after `CONFIG SET lock-session-timeout 100000`.
+    #[test]
+    fn kernel_accepts_each_session_timeout() {
+        let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        for seconds in [1, 100_000, u32::MAX.into()] {
+            close_after_silence(&socket, Duration::from_secs(seconds)).expect("options in the range");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Checks all settings before the server starts, and for `--check-config`.
+
+use crate::config::{Config, ConfigError, Invocation, Variable};
+use crate::execution::engine;
+use crate::execution::server_commands::FAMILIES;
+use std::ffi::OsString;
+use std::io::Read;
+
+const ALONE: &str = "`cluster-enabled yes` without `cluster-nodes`: this server has all slots, and shares no locks \
+                     with other servers. To form a cluster, set `cluster-nodes`";
+const NO_REPLICAS: &str = "`min-replicas-to-write` makes this server refuse all writes and locks with NOREPLICAS, \
+                           because a single server has no replicas. Remove the option, or form a cluster";
+/// From this `lock-session-timeout` on, the administrator has probably meant milliseconds.
+const LONG_SESSION_TIMEOUT_S: i64 = 1000;
+
+/// Like [`Invocation::parse`], but also reads the variables `HOLDFAST_*`, and checks `rename-command`, the users and
+/// the ACL file.
+///
+/// # Errors
+/// All errors in the settings, one in each line.
+pub fn read_command_line(args: &[OsString], stdin: &mut dyn Read) -> Result<Invocation, ConfigError> {
+    Invocation::parse_with(args, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))
+}
+
+fn variables() -> Vec<Variable> {
+    std::env::vars_os().collect()
+}
+
+/// `--check-config`: the report on valid settings, or all their errors. It changes no file and opens no port. `None` if
+/// the arguments lack this option.
+pub fn check_config(args: &[OsString], stdin: &mut dyn Read) -> Option<Result<String, ConfigError>> {
+    let others: Vec<_> = args.iter().filter(|arg| *arg != "--check-config").cloned().collect();
+    (others.len() < args.len()).then(|| {
+        let config = Config::read(&others, stdin, &variables(), |config| engine::config_errors(config, FAMILIES))?;
+        let mut lines: Vec<_> = config.variables_line().into_iter().chain(config_warnings(&config)).collect();
+        lines.push("The settings are valid".to_owned());
+        Ok(lines.join("\n"))
+    })
+}
+
+/// What the administrator must know about valid settings. The server logs each line at its start.
+pub fn config_warnings(config: &Config) -> Vec<String> {
+    let names = config.ineffective();
+    let ineffective =
+        (!names.is_empty()).then(|| format!("These settings are accepted but have no effect: {}", names.join(", ")));
+    let alone = (config.is_cluster_enabled() && !config.is_clustered()).then(|| ALONE.to_owned());
+    let timeout_s = config.lock_session_timeout_ms / 1000;
+    let slow_release = (timeout_s >= LONG_SESSION_TIMEOUT_S).then(|| {
+        format!(
+            "`lock-session-timeout` is in seconds: a machine that disappears keeps its locks for {} minutes",
+            timeout_s / 60
+        )
+    });
+    let no_writes = (config.requires_replicas() && !config.is_clustered()).then(|| NO_REPLICAS.to_owned());
+    let password = engine::password_warning(config, FAMILIES);
+    let warnings =
+        [ineffective, config.eviction_warning(), password, config.bind_warning(), alone, no_writes, slow_release];
+    config.variable_warnings().into_iter().chain(warnings.into_iter().flatten()).collect()
+}

@@ -1,0 +1,84 @@
+//! `holdfast export-aof`: converts the data of a server on disk for redis-server. It opens no port and changes only the
+//! directory that it writes to.
+
+use super::process::StartError;
+use crate::base::time::{Clock, Machine};
+use crate::config::Config;
+use crate::execution::engine::{DirectoryLocks, Engine, NoEnvironment};
+use crate::execution::server_commands::FAMILIES;
+use crate::storage::journal::{Journal, Memory, Wal, WalReader};
+use std::path::Path;
+use std::sync::Arc;
+
+/// Loads the data that a server with these settings would load: its log, an append-only file of Redis, or `dump.rdb`.
+/// Writes it into the directory `dir` as an append-only file of Redis 7.0. Returns the number of keys. A server may use
+/// the data at the same time.
+///
+/// # Errors
+/// Missing or damaged data, or an error of the disk.
+pub fn export_aof(config: &Config, dir: &Path) -> Result<usize, StartError> {
+    super::with_large_stack(|| load_and_export(config, dir))
+}
+
+fn load_and_export(config: &Config, dir: &Path) -> Result<usize, StartError> {
+    /// A log that a server writes or compacts meanwhile can look damaged or incomplete for a moment.
+    const READINGS_MAX: usize = 4;
+    let mut loaded = load_data(config);
+    for _ in 1..READINGS_MAX {
+        loaded = loaded.or_else(|_| load_data(config));
+    }
+    let mut engine = loaded?;
+    // Only `dir` is locked, because a server may use the other directory.
+    let written = std::fs::create_dir_all(dir).and_then(|()| {
+        let guard = DirectoryLocks::default().lock(dir)?;
+        guard.lock_files()?;
+        engine.export_aof(dir)
+    });
+    written.map_err(|error| StartError::Other(format!("Cannot write {}: {error}", dir.display())))
+}
+
+/// Fails if a server with these settings could not load its data. The text is complete.
+pub(super) fn check_data(config: &Config) -> Result<(), String> {
+    load_data(config).map(drop).map_err(|error| error.to_string())
+}
+
+/// An engine with the data that a server with these settings would load.
+fn load_data(config: &Config) -> Result<Engine, StartError> {
+    let cannot_load = |error: String| StartError::Other(format!("Cannot load the data: {error}"));
+    let log_dir = config.log_dir();
+    let has_log = Wal::exists(&log_dir);
+    // An image next to a log may be much older than the log.
+    if !config.appendonly && (has_log || !config.dir.join(&config.dbfilename).exists()) {
+        return Err(missing_data(config));
+    }
+    // The reader also notices that someone has deleted the files of a log.
+    let (journal, logged_time): (Box<dyn Journal>, _) = if has_log || config.appendonly && log_dir.is_dir() {
+        let opened = WalReader::open(&log_dir).and_then(|log| Ok((log.logged_time()?, log)));
+        let (logged_time, log) = opened.map_err(|error| cannot_load(error.to_string()))?;
+        (Box::new(log), logged_time)
+    } else {
+        (Box::new(Memory::new()), None)
+    };
+    let clock = Arc::new(Clock::resume(Machine::Real, logged_time.unwrap_or_default()));
+    let mut engine = Engine::new(config.clone(), clock, journal, Arc::default(), Arc::new(NoEnvironment), FAMILIES)
+        .map_err(&cannot_load)?;
+    // A failed import leaves an empty log, so such a log does not hide the files of redis-server.
+    if !config.appendonly {
+        engine.load_image().map_err(|error| cannot_load(error.to_string()))?;
+    } else if logged_time.is_none() && engine.import_aof().map_err(&cannot_load)?.is_none() && !has_log {
+        return Err(missing_data(config));
+    }
+    Ok(engine)
+}
+
+/// The error for a directory without the data that the settings demand. It names other data in that directory.
+fn missing_data(config: &Config) -> StartError {
+    let (log, image) = (config.log_dir(), config.dir.join(&config.dbfilename));
+    StartError::Other(if !config.appendonly && Wal::exists(&log) {
+        format!("{} holds a journal, which is read with --appendonly yes only", log.display())
+    } else if config.appendonly && image.exists() {
+        format!("{} is read with --appendonly no only", image.display())
+    } else {
+        format!("{} holds no data: there is nothing to export", config.dir.display())
+    })
+}

@@ -1,0 +1,169 @@
+//! Starts the tasks that run without a request. Two of them are here: expiry and timeouts, and a check of all
+//! connections once a second.
+
+use super::certificate_expiry;
+use super::following::start_links;
+use crate::base::limits::TLS_HANDSHAKE_TIMEOUT;
+use crate::base::time::{Clock, Millis};
+use crate::config::OutputLimits;
+use crate::execution::engine::Engine;
+use crate::execution::server_commands::own_status;
+use crate::execution::session::{SessionFlags, Verdict};
+use crate::node::cluster::Cluster;
+use crate::node::net::link::{Link, MAX_IDLE_BUFFER_BYTES};
+use crate::node::net::{BUSY_RETRY, Shared, send_committed_replies};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Expiry unlocks the engine after this time, so that requests can run.
+const EXPIRE_SLICE_US: i64 = 1000;
+/// If slow commands have delayed the timer, it runs for a quarter of that delay instead, but at most for this time.
+/// Otherwise the expiry and snapshots would almost stand still.
+const LATE_SLICE_US_MAX: i64 = 25_000;
+
+/// The time between two checks of all connections.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// After this many connections a check lets other tasks run. Ten thousand take 3 ms.
+const CHECKS_PER_SLICE: usize = 1000;
+/// A check frees the output buffer of a connection that has been idle for this time.
+const IDLE_BUFFER_MS: i64 = 2000;
+/// A check that is late by more than this closes no idle clients: the server stood still, for example because its
+/// process was stopped, and has not read the requests that have arrived meanwhile.
+const STANDSTILL_MS: i64 = 200;
+
+/// Starts the tasks on the current tokio runtime.
+pub(super) fn start(shared: &Arc<Shared>, cluster: Option<Arc<Cluster>>, link_requests: Arc<Notify>) -> io::Result<()> {
+    let watch = shared.timer.watch()?;
+    let timed = Arc::clone(shared);
+    tokio::spawn(async move {
+        loop {
+            let due = match watch.readable().await {
+                Ok(mut guard) => {
+                    guard.clear_ready();
+                    timed.timer.clear()
+                }
+                Err(error) => return tracing::error!("The expiry timer failed: {error}"),
+            };
+            run_timers(&timed, due.unwrap_or_else(|| timed.clock.now())).await;
+        }
+    });
+    tokio::spawn(check_connections(Arc::clone(shared), cluster.clone()));
+    tokio::spawn(send_committed_replies(Arc::clone(shared), move |engine| {
+        if let Some(cluster) = &cluster {
+            cluster.follow_journal(engine);
+        }
+    }));
+    tokio::spawn(certificate_expiry::repeat_warnings(Arc::clone(shared)));
+    tokio::spawn(start_links(Arc::clone(shared), link_requests));
+    Ok(())
+}
+
+async fn run_timers(shared: &Shared, mut due: Millis) {
+    loop {
+        let mut next = None;
+        let ran = shared.with_engine(|engine| next = run_slice(engine, &shared.clock, due));
+        due = shared.clock.now();
+        if !ran {
+            tokio::time::sleep(BUSY_RETRY).await;
+            continue;
+        }
+        match next {
+            Some(at) if at <= shared.clock.now() => tokio::task::yield_now().await,
+            Some(at) => return shared.timer.arm(at, &shared.clock),
+            None => return,
+        }
+    }
+}
+
+/// Runs the timers that were `due` at that time. Returns when they are due next.
+fn run_slice(engine: &mut Engine, clock: &Clock, due: Millis) -> Option<Millis> {
+    let start_us = clock.now_us();
+    let slice_us = (start_us.saturating_sub(due.0.saturating_mul(1000)) / 4).clamp(EXPIRE_SLICE_US, LATE_SLICE_US_MAX);
+    let mut next = engine.run_timers(slice_us);
+    // Each call passes only a few keys to the thread of a snapshot. That thread may wait for a slow disk.
+    let (mut scanned, mut progress_us) = (None, start_us);
+    while let Some(keys) = engine.local.persistence.scanned_keys() {
+        let now_us = clock.now_us();
+        if scanned.replace(keys) != Some(keys) {
+            progress_us = now_us;
+        }
+        if now_us - start_us >= slice_us - EXPIRE_SLICE_US || now_us - progress_us > EXPIRE_SLICE_US {
+            break;
+        }
+        std::thread::yield_now();
+        next = engine.run_timers(EXPIRE_SLICE_US);
+    }
+    next
+}
+
+/// Once a second: runs the tick of the engine, and closes clients that are idle for longer than `timeout`, exceed an
+/// output buffer limit, or have not finished their TLS handshake in time. Frees the output buffers of idle clients.
+async fn check_connections(shared: Arc<Shared>, cluster: Option<Arc<Cluster>>) {
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut last_check = shared.clock.now();
+    loop {
+        tick.tick().await;
+        let now = shared.clock.now();
+        let stood_still = now.since(last_check) > CHECK_INTERVAL.as_millis() as i64 + STANDSTILL_MS;
+        last_check = now;
+        let mut limits = None;
+        shared.with_engine(|engine| {
+            engine.tick();
+            limits = Some(engine.config().client_output_buffer_limit);
+            if let Some(cluster) = &cluster {
+                cluster.follow_level(engine);
+                cluster.follow_settings(engine.config());
+                cluster.set_own_status(own_status(engine));
+            }
+        });
+        let Some(limits) = limits else { continue };
+        for ids in shared.client_ids().chunks(CHECKS_PER_SLICE) {
+            for link in ids.iter().filter_map(|id| shared.link(*id)) {
+                if breaks_limit(&shared, &link, &limits, now, stood_still) {
+                    link.session.interrupt();
+                    link.wake();
+                } else if now.since(link.session.last_active()) > IDLE_BUFFER_MS {
+                    link.session.outbox.lock().shrink(MAX_IDLE_BUFFER_BYTES);
+                }
+            }
+            // Not without end: slow tasks would delay the next check, and then it would close no idle clients.
+            if shared.clock.now().since(now) < STANDSTILL_MS {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}
+
+/// Whether a connection must close because of a time limit or an output buffer limit. Logs the reason.
+fn breaks_limit(shared: &Shared, link: &Link, limits: &OutputLimits, now: Millis, stood_still: bool) -> bool {
+    let session = &link.session;
+    // As in Redis 7.0, `timeout` does not apply to subscribers and blocked clients. Paused clients are blocked.
+    let waits = SessionFlags::BLOCKED | SessionFlags::PAUSED;
+    let listens = SessionFlags::SUBSCRIBED | SessionFlags::MONITOR | SessionFlags::SYNC_STREAM;
+    let exempt = session.has(waits | listens | SessionFlags::SESSION_LOCK);
+    let inactive_ms = now.since(session.last_active());
+    let idle_ms = shared.atomics.timeout_s.load(Ordering::Relaxed) as i64 * 1000;
+    let idle = idle_ms > 0 && !exempt && !stood_still && inactive_ms > idle_ms;
+    let no_handshake = !stood_still && inactive_ms > TLS_HANDSHAKE_TIMEOUT.as_millis() as i64 && link.is_handshaking();
+    let limit = session.output_limit(limits);
+    let overrun = session.outbox.lock().verdict(limit, now) == Verdict::Overrun;
+    if !(idle || overrun || no_handshake) {
+        return false;
+    }
+    let addr = session.info.lock().addr.clone();
+    if no_handshake {
+        tracing::warn!(limited = true, "Error accepting a client connection: no handshake in time (addr={addr})");
+    } else if overrun {
+        tracing::warn!(
+            limited = true,
+            "Client {addr} scheduled to be closed ASAP for overcoming of output buffer limits."
+        );
+    } else {
+        tracing::debug!("Closing idle client {addr}");
+    }
+    true
+}

@@ -1,0 +1,203 @@
+//! The process of a server: start and shutdown, ports, signals, periodic tasks, HTTP, log.
+//!
+//! It connects the modules below it: it starts the engine and the I/O threads of `net`, and passes each new connection
+//! to them, or to `cluster`.
+
+mod abort;
+mod acceptor;
+mod certificate_expiry;
+mod certificate_renewal;
+mod config_check;
+mod early_clients;
+mod environment;
+mod export;
+mod following;
+mod housekeeping;
+mod http;
+mod listener;
+mod log_output;
+mod logging;
+mod migrate_client;
+mod process;
+mod readiness;
+mod signals;
+pub(crate) mod supervisor;
+mod title;
+
+pub(crate) use crate::execution::server_commands::may_write;
+pub(crate) use acceptor::pause_after;
+pub use config_check::{check_config, config_warnings, read_command_line};
+pub use export::export_aof;
+pub use logging::{flush_log, start_log};
+pub use process::{StartError, crash_on_panic, has_one_output, prepare};
+
+use crate::base::time::{Clock, Machine};
+use crate::config::Config;
+use crate::execution::engine::{Engine, open_journal};
+use crate::execution::server_commands::FAMILIES;
+use crate::node::cluster::{self, Cluster};
+use crate::node::net::threads::{STACK_BYTES, io_thread};
+use crate::node::net::timer::Timer;
+use crate::node::net::{Shared, event_loop};
+use environment::ServerProcess;
+use listener::BoundListeners;
+use signals::ShutdownSignals;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Barrier};
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc::unbounded_channel;
+use tokio::sync::oneshot;
+
+/// Serves clients until SHUTDOWN, SIGTERM or SIGINT. Returns the exit status.
+///
+/// # Errors
+/// The reason why the server could not start.
+pub fn run(config: Config) -> Result<i32, StartError> {
+    with_large_stack(|| serve(config))
+}
+
+/// Runs `work` on a thread with [`STACK_BYTES`]. Loading data runs Lua, and `ulimit -s` limits the main thread.
+fn with_large_stack<T: Send>(work: impl FnOnce() -> Result<T, StartError> + Send) -> Result<T, StartError> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+fn serve(mut config: Config) -> Result<i32, StartError> {
+    process::raise_file_limit(&mut config)?;
+    process::read_memory_limit(&mut config);
+    if config.set_proc_title {
+        title::set_title(&config);
+    }
+    // First, because binding removes the Unix socket of a server that runs in the same directory.
+    let (locks, guard) = process::lock_directories(&config)?;
+    cluster::check_directory(&config).map_err(StartError::Other)?;
+    let listeners = BoundListeners::bind(&config)?;
+    let early_clients = listeners.accept_early_clients(&config)?;
+    // After the ports are bound, because the file may belong to a server that uses them.
+    process::write_pid_file(&config);
+    let threads = config.io_threads.max(1);
+    let cleanup = Cleanup { pid_file: process::pid_file(&config), socket: config.unixsocket.clone() };
+    let (sender, exit) = unbounded_channel();
+    let process = Arc::new(ServerProcess::new(sender));
+    let manager = config.notify_socket.clone();
+    supervisor::notify(manager.as_deref(), supervisor::LOADING);
+    let cluster = config.is_clustered().then(|| Cluster::new(&mut config)).transpose().map_err(StartError::Other)?;
+    let opened = match &cluster {
+        Some(cluster) => cluster.open_journal(&config, &guard, export::check_data),
+        None => open_journal(&config, &guard),
+    };
+    let (journal, logged_time) = opened.map_err(StartError::Other)?;
+    let clock = Arc::new(Clock::resume(Machine::Real, logged_time));
+    let start_us = clock.now_us();
+    let mut engine =
+        Engine::without_data(config, Arc::clone(&clock), journal, Arc::default(), process.clone(), FAMILIES)
+            .map_err(StartError::Other)?;
+    engine.keep_locks(locks, guard);
+    match &cluster {
+        Some(cluster) => cluster.describe_shard_to(&mut engine),
+        None => {
+            engine.load().and_then(|()| engine.finish_startup(clock.now_us() - start_us)).map_err(StartError::Other)?
+        }
+    }
+    let shared = Arc::new(Shared::new(engine, threads, Timer::new()?, cluster.clone().map(|it| it as _)));
+    let runtimes = start_io_threads(&shared, threads)?;
+    let handles: Vec<_> = runtimes.iter().map(|runtime| runtime.handle().clone()).collect();
+    let status = runtimes[0].block_on(async {
+        abort::report_on_signal(&shared)?;
+        let mut signals = ShutdownSignals::receive(Arc::clone(&process.listeners), cluster.clone())?;
+        let start_housekeeping = || housekeeping::start(&shared, cluster.clone(), Arc::clone(&process.link_requests));
+        let listen = || listeners.serve(early_clients, &shared, cluster.clone(), &handles, &process.listeners);
+        if let Some(cluster) = &cluster {
+            // A node forwards its clients while it loads.
+            let loading = load_in_background(&shared)?;
+            listen()?;
+            start_cluster_tasks(cluster, &shared, &process)?;
+            let Some(loaded) = signals.unless_stopped(loading, &shared).await else { return Ok(0) };
+            loaded.map_err(io::Error::other)?.map_err(StartError::Other)?;
+            cluster.note_loaded();
+            start_housekeeping()?;
+        } else {
+            start_housekeeping()?;
+            let _engine = shared.lock();
+            listen()?;
+        }
+        tracing::info!("Ready to accept connections");
+        readiness::report_start(manager.as_deref(), cluster.as_ref());
+        let status = signals::wait_for_shutdown(Arc::clone(&shared), exit, signals).await;
+        Ok::<_, StartError>(close_journal(&shared, status, manager.as_deref()))
+    })?;
+    cleanup.run();
+    tracing::warn!("holdfast is now ready to exit, bye bye...");
+    runtimes.into_iter().for_each(Runtime::shutdown_background);
+    Ok(status)
+}
+
+fn start_io_threads(shared: &Arc<Shared>, count: usize) -> io::Result<Vec<Runtime>> {
+    let runtimes: Vec<Runtime> = (0..count).map(io_thread).collect::<io::Result<_>>()?;
+    for (thread, runtime) in runtimes.iter().enumerate() {
+        runtime.spawn(event_loop::serve(Arc::clone(shared), thread, 0));
+    }
+    Ok(runtimes)
+}
+
+/// Loads the data on a new thread. Returns when that has locked the engine.
+fn load_in_background(shared: &Arc<Shared>) -> io::Result<oneshot::Receiver<Result<(), String>>> {
+    let ((sender, loaded), locked) = (oneshot::channel(), Arc::new(Barrier::new(2)));
+    let (shared, has_locked) = (Arc::clone(shared), Arc::clone(&locked));
+    std::thread::Builder::new().name("loading".to_owned()).stack_size(STACK_BYTES).spawn(move || {
+        let mut engine = shared.lock().expect("no script runs yet");
+        has_locked.wait();
+        // Fails if the process ends.
+        let _ = sender.send(engine.load());
+    })?;
+    locked.wait();
+    Ok(loaded)
+}
+
+/// Returns the exit status. After a failure the journal stays open, because the engine may be locked. Replies to
+/// entries that are not on disk were not sent.
+fn close_journal(shared: &Shared, mut status: i32, manager: Option<&std::path::Path>) -> i32 {
+    shared.stopping.store(true, std::sync::atomic::Ordering::Relaxed);
+    if status == 0 {
+        supervisor::notify(manager, supervisor::STOPPING);
+        shared.with_engine(|engine| status = i32::from(engine.close_journal().is_err()));
+    }
+    status
+}
+
+/// Starts what a node of a cluster does in the background.
+fn start_cluster_tasks(cluster: &Arc<Cluster>, shared: &Arc<Shared>, process: &ServerProcess) -> io::Result<()> {
+    cluster.form(shared);
+    let (shared, listeners) = (Arc::clone(shared), Arc::clone(&process.listeners));
+    let thread = std::thread::Builder::new().name("certificates".to_owned()).stack_size(STACK_BYTES);
+    thread.spawn(move || certificate_renewal::follow_certificates(&shared, &listeners))?;
+    Ok(())
+}
+
+/// Files that the server removes when it exits.
+struct Cleanup {
+    pid_file: Option<PathBuf>,
+    socket: Option<PathBuf>,
+}
+
+impl Cleanup {
+    fn run(&self) {
+        if let Some(path) = &self.pid_file {
+            tracing::info!("Removing the pid file.");
+            remove(path);
+        }
+        if let Some(path) = &self.socket {
+            tracing::info!("Removing the unix socket file.");
+            remove(path);
+        }
+    }
+}
+
+fn remove(path: &std::path::Path) {
+    if let Err(error) = std::fs::remove_file(path) {
+        tracing::warn!("Cannot remove {}: {error}", path.display());
+    }
+}

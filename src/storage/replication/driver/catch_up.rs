@@ -1,0 +1,49 @@
+//! Sends entries that are only on the disk to the followers that lack them.
+
+use super::Driver;
+use crate::storage::journal::{EntryId, NodeId};
+use crate::storage::replication::jobs::{EntriesRequest, Job};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+
+/// Time after a failed read until the next one.
+const RETRY_US: i64 = 2_000_000;
+
+#[derive(Default)]
+pub(super) struct CatchUp {
+    /// The followers for which the log's thread reads.
+    reading: BTreeSet<NodeId>,
+    failed_us: Option<i64>,
+}
+
+impl Driver {
+    /// Has one run read for each follower that can take one. So new entries wait for little of the disk.
+    pub(super) fn read_stored_entries(&mut self, now_us: i64) {
+        if self.catch_up.failed_us.is_some_and(|failed_us| now_us < failed_us + RETRY_US) {
+            return;
+        }
+        for (to, run) in self.core.take_wanted_runs() {
+            if self.catch_up.reading.insert(to) {
+                self.jobs.push(Job::ReadEntries(EntriesRequest { to, term: self.core.status().term, run }));
+            }
+        }
+    }
+
+    pub(super) fn send_stored_entries(
+        &mut self,
+        request: &EntriesRequest,
+        entries: Result<Vec<(EntryId, Bytes)>, String>,
+        now_us: i64,
+    ) {
+        self.catch_up.reading.remove(&request.to);
+        let is_compacted = self.snapshots.first().is_some_and(|it| request.run.numbers.end <= it.last.number + 1);
+        match entries {
+            Ok(entries) => self.core.send_stored(request.to, request.term, entries),
+            Err(_) if is_compacted => {}
+            Err(error) => {
+                tracing::warn!(limited = true, "{error}. After BGREWRITEAOF, that node gets a snapshot instead");
+                self.catch_up.failed_us = Some(now_us);
+            }
+        }
+    }
+}

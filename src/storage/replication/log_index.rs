@@ -1,0 +1,94 @@
+//! Where the entries of the Raft log are on the disk, and which terms they have. It does no I/O.
+
+use crate::storage::journal::{EntryId, Span};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// The length of a run with several entries, and so of one read. In tests a log has several runs, too.
+const RUN_BYTES_MAX: u64 = if cfg!(test) { 500 } else { 1 << 20 };
+
+/// Entries of one term that follow each other in one segment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Run {
+    pub(super) term: u64,
+    pub(super) numbers: Range<u64>,
+    /// It can also contain marks, and later entries that were replaced.
+    pub(super) span: Span,
+}
+
+/// The written entries. It takes memory for each megabyte of the log, not for each entry.
+#[derive(Debug, Default)]
+pub(super) struct LogIndex {
+    /// Invariant: each run begins with the number after the one before it.
+    runs: VecDeque<Run>,
+}
+
+impl LogIndex {
+    /// Notes an entry that was written. It replaces all with its number and later ones.
+    pub(super) fn push(&mut self, EntryId { term, number }: EntryId, span: Span) {
+        while self.runs.back().is_some_and(|run| run.numbers.start >= number) {
+            self.runs.pop_back();
+        }
+        if let Some(run) = self.runs.back_mut() {
+            assert!(number <= run.numbers.end, "an entry is missing");
+            let continues = (run.term, run.numbers.end, run.span.segment) == (term, number, span.segment);
+            if continues && span.end - run.span.start <= RUN_BYTES_MAX {
+                (run.numbers.end, run.span.end) = (number + 1, span.end);
+                return;
+            }
+            run.numbers.end = number;
+        }
+        self.runs.push_back(Run { term, numbers: number..number + 1, span });
+    }
+
+    /// The run with this entry. O(log n).
+    pub(super) fn find(&self, number: u64) -> Option<&Run> {
+        let run = self.runs.get(self.runs.partition_point(|run| run.numbers.end <= number))?;
+        run.numbers.contains(&number).then_some(run)
+    }
+
+    /// Removes the runs that have no entry after `number`.
+    pub(super) fn remove_until(&mut self, number: u64) {
+        self.runs.drain(..self.runs.partition_point(|run| run.numbers.end <= number + 1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// Each step is the number of replaced entries, the length of the new one, and whether it begins a segment.
+        #[test]
+        fn each_entry_is_the_first_with_its_number_in_its_run(
+            steps in prop::collection::vec((prop::sample::select(&[0, 0, 0, 0, 1, 3]), 1..600_u64, 0..8_u8), 1..60),
+        ) {
+            let (mut index, mut log, mut written) = (LogIndex::default(), Vec::new(), Vec::new());
+            let (mut term, mut span) = (1, Span { segment: 1, start: 0, end: 0 });
+            for (replaced, bytes, segment_choice) in steps {
+                log.truncate(log.len().saturating_sub(replaced));
+                term += u64::from(replaced > 0);
+                span = match segment_choice {
+                    0 => Span { segment: span.segment + 1, start: 0, end: bytes },
+                    _ => Span { start: span.end, end: span.end + bytes, ..span },
+                };
+                let id = EntryId { term, number: log.len() as u64 + 1 };
+                index.push(id, span);
+                log.push((id, span));
+                written.push((id, span));
+            }
+            let removed = log.len() / 3;
+            index.remove_until(removed as u64);
+            for entry in &log[removed..] {
+                let run = index.find(entry.0.number).expect("it was written");
+                let Span { segment, start, end } = run.span;
+                let is_read = |it: Span| it.segment == segment && (start..end).contains(&it.start);
+                let found = written.iter().find(|(id, span)| id.number == entry.0.number && is_read(*span));
+                prop_assert_eq!((found, run.term), (Some(entry), entry.0.term));
+                prop_assert!(run.span == entry.1 || end - start <= RUN_BYTES_MAX);
+            }
+            prop_assert_eq!(index.find(log.len() as u64 + 1), None);
+        }
+    }
+}

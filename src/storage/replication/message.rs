@@ -1,0 +1,166 @@
+//! The messages of the crate `raft` as bytes. All numbers are little-endian.
+//!
+//! ```text
+//! message  type 1, reject 1, then 8 each: to, from, term, log term, index, commit, commit term, reject hint;
+//!          context with its length 4; then entries
+//! entry    term 8, index 8, body with its length 4
+//! ```
+
+use super::core::to_entry;
+use super::work::RaftEntry;
+use bytes::Bytes;
+use raft::eraftpb::{Message, MessageType};
+
+/// Types that nodes send to each other. Others are refused.
+const TYPES: [MessageType; 12] = [
+    MessageType::MsgAppend,
+    MessageType::MsgAppendResponse,
+    MessageType::MsgRequestVote,
+    MessageType::MsgRequestVoteResponse,
+    MessageType::MsgHeartbeat,
+    MessageType::MsgHeartbeatResponse,
+    MessageType::MsgTransferLeader,
+    MessageType::MsgTimeoutNow,
+    MessageType::MsgRequestPreVote,
+    MessageType::MsgRequestPreVoteResponse,
+    MessageType::MsgSnapshot,
+    MessageType::MsgSnapStatus,
+];
+
+/// The bytes of `message`; `None` if nodes do not send messages of its type.
+pub(super) fn encode(message: &Message) -> Option<Vec<u8>> {
+    let kind = TYPES.iter().position(|kind| *kind == message.get_msg_type())?;
+    let bodies: usize = message.entries.iter().map(|entry| entry.data.len() + 20).sum();
+    let mut bytes = Vec::with_capacity(70 + message.context.len() + bodies);
+    bytes.extend([kind as u8, u8::from(message.reject)]);
+    let m = message;
+    for number in [m.to, m.from, m.term, m.log_term, m.index, m.commit, m.commit_term, m.reject_hint] {
+        bytes.extend(number.to_le_bytes());
+    }
+    push_bytes(&mut bytes, &message.context);
+    for entry in &message.entries {
+        bytes.extend(entry.term.to_le_bytes());
+        bytes.extend(entry.index.to_le_bytes());
+        push_bytes(&mut bytes, &entry.data);
+    }
+    Some(bytes)
+}
+
+/// Whether an encoded message carries entries or a part of a snapshot. It may be long, so others must not wait for it.
+/// Such messages must arrive in order: a gap makes the leader send entries again.
+pub fn carries_data(message: &[u8]) -> bool {
+    let kind = message.first().and_then(|kind| TYPES.get(usize::from(*kind)));
+    matches!(kind, Some(MessageType::MsgAppend | MessageType::MsgSnapshot))
+}
+
+/// The message in `bytes`, which may come from a stranger; `None` if they are none.
+pub(super) fn decode(bytes: Bytes) -> Option<Message> {
+    let mut reader = Reader(bytes);
+    let mut message = Message::default();
+    let [kind, reject] = reader.array()?;
+    message.set_msg_type(*TYPES.get(usize::from(kind))?);
+    message.reject = reject != 0;
+    let m = &mut message;
+    for number in [
+        &mut m.to,
+        &mut m.from,
+        &mut m.term,
+        &mut m.log_term,
+        &mut m.index,
+        &mut m.commit,
+        &mut m.commit_term,
+        &mut m.reject_hint,
+    ] {
+        *number = reader.number()?;
+    }
+    message.context = reader.bytes()?;
+    while !reader.0.is_empty() {
+        let (term, number) = (reader.number()?, reader.number()?);
+        let is_next = message.entries.last().is_none_or(|last| last.index.checked_add(1) == Some(number));
+        let body = reader.bytes()?;
+        message.entries.push(is_next.then(|| to_entry(RaftEntry { term, number, body }))?);
+    }
+    Some(message)
+}
+
+fn push_bytes(to: &mut Vec<u8>, bytes: &[u8]) {
+    let length = u32::try_from(bytes.len()).expect("a batch is smaller than 4 GiB");
+    to.extend(length.to_le_bytes());
+    to.extend(bytes);
+}
+
+struct Reader(Bytes);
+
+impl Reader {
+    fn take(&mut self, length: usize) -> Option<Bytes> {
+        (length <= self.0.len()).then(|| self.0.split_to(length))
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        Some(self.take(N)?[..].try_into().expect("took as many"))
+    }
+
+    fn number(&mut self) -> Option<u64> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    fn bytes(&mut self) -> Option<Bytes> {
+        let length = u32::from_le_bytes(self.array()?);
+        self.take(length as usize)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use raft::eraftpb::Entry;
+
+    #[test]
+    fn messages_of_level_0_keep_their_bytes() {
+        let mut kinds = Vec::new();
+        for bytes in crate::testing::transcript::recorded_messages("raft").concat() {
+            let message = decode(bytes.clone().into()).expect("a message");
+            assert!(message.to > 1 << 32 && message.from > 1 << 32 && (1..10).contains(&message.term), "{message:?}");
+            assert!(message.entries.first().is_none_or(|entry| entry.index == message.index + 1), "{message:?}");
+            assert_eq!(encode(&message), Some(bytes));
+            kinds.push(format!("{:?}", message.get_msg_type()).replace("Msg", ""));
+        }
+        let expected = "Append AppendResponse RequestVote RequestVoteResponse Heartbeat HeartbeatResponse TimeoutNow \
+                        RequestPreVote RequestPreVoteResponse";
+        assert_eq!(kinds.join(" "), expected);
+    }
+
+    proptest! {
+        #[test]
+        fn a_message_survives_encoding(
+            kind in 0..TYPES.len(),
+            numbers in any::<[u64; 8]>(),
+            reject in any::<bool>(),
+            context in prop::collection::vec(any::<u8>(), 0..20),
+            bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..20), 0..4),
+        ) {
+            let [to, from, term, log_term, index, commit, commit_term, reject_hint] = numbers;
+            let mut message = Message {
+                to, from, term, log_term, index, commit, commit_term, reject_hint, reject,
+                context: context.into(),
+                ..Message::default()
+            };
+            message.set_msg_type(TYPES[kind]);
+            for (nth, body) in bodies.into_iter().enumerate() {
+                let entry = Entry { term: 3, index: 7 + nth as u64, data: body.into(), ..Entry::default() };
+                message.entries.push(entry);
+            }
+            let bytes = encode(&message).expect("a type that is sent");
+            for length in 0..bytes.len() {
+                prop_assert!(decode(Bytes::copy_from_slice(&bytes[..length])).as_ref() != Some(&message));
+            }
+            prop_assert_eq!(decode(bytes.into()), Some(message));
+        }
+
+        #[test]
+        fn random_bytes_never_cause_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..150)) {
+            decode(bytes.into());
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! A Raft node as all threads see it. The engine reaches it through the log, as [`Consensus`].
+
+use super::driver::Driver;
+use super::inbox::Inbox;
+use super::majority::MajoritySpace;
+use super::mistake::{Mistake, is_made};
+use super::state::NodeState;
+use crate::base::time::Clock;
+use crate::storage::journal::{Consensus, Entry, Full, LogHandle, NodeId, PeerStatus, Position, Ticket};
+use parking_lot::Mutex;
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Weak};
+
+/// What all threads share of a node.
+pub(super) struct Node {
+    pub(super) log: LogHandle,
+    pub(super) state: NodeState,
+    pub(super) majority: MajoritySpace,
+    pub(super) clock: Arc<Clock>,
+    inbox: Mutex<Inbox>,
+    /// It ends with the log.
+    driver: Weak<Mutex<Driver>>,
+}
+
+impl Node {
+    pub(super) fn new(log: LogHandle, state: NodeState, clock: Arc<Clock>, driver: Weak<Mutex<Driver>>) -> Self {
+        Self { majority: MajoritySpace::new(log.segment_bytes()), log, state, clock, inbox: Mutex::default(), driver }
+    }
+
+    /// Adds input for the next step, and wakes the node's thread.
+    pub(super) fn submit(&self, add: impl FnOnce(&mut Inbox)) {
+        add(&mut self.inbox.lock());
+        self.log.wake_batcher();
+    }
+
+    /// Like [`Node::submit`], but the caller takes the step itself, unless another thread is taking one.
+    pub(super) fn submit_and_step(&self, add: impl FnOnce(&mut Inbox)) {
+        let Some(driver) = self.driver.upgrade() else { return };
+        add(&mut self.inbox.lock());
+        match driver.try_lock() {
+            Some(mut driver) => driver.step(None),
+            None => self.log.wake_batcher(),
+        }
+    }
+
+    pub(super) fn has_input(&self) -> bool {
+        !self.inbox.lock().is_empty()
+    }
+
+    pub(super) fn take_inbox(&self) -> Inbox {
+        std::mem::take(&mut self.inbox.lock())
+    }
+
+    /// Continues after `last`: the engine has discarded what it executed, or begins to lead.
+    fn restart(&self, last: Position) {
+        // What was read before must not be confirmed by a later leadership.
+        self.inbox.lock().read_index_id = None;
+        self.log.restart(last);
+    }
+}
+
+impl Consensus for Node {
+    fn check_leadership(&self) -> Result<(), Full> {
+        if self.state.leads_in().is_none() && !is_made(Mistake::ExecuteUnasked) {
+            return Err(Full("this node does not lead its cluster".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn check_space(&self, needed_bytes: u64, queued_bytes: u64) -> Result<(), Full> {
+        self.majority.check(needed_bytes, queued_bytes)
+    }
+
+    fn leads_in(&self) -> Option<u64> {
+        self.state.leads_in()
+    }
+
+    fn try_lead(&self) -> Option<Position> {
+        self.state.try_lead().inspect(|last| self.restart(*last))
+    }
+
+    fn transfer_leadership(&self, last: Position, to: NodeId) -> bool {
+        let is_started = self.state.resign(last);
+        if is_started {
+            self.submit(|inbox| inbox.successor = Some(to));
+        }
+        is_started
+    }
+
+    fn current_entries(&self) -> RangeInclusive<u64> {
+        self.state.current_entries()
+    }
+
+    fn confirm_leadership(&self) -> u64 {
+        let read_index_id = self.state.next_read_index_id();
+        self.submit(|inbox| inbox.read_index_id = Some(read_index_id));
+        read_index_id
+    }
+
+    fn committed(&self) -> Ticket {
+        self.state.ticket()
+    }
+
+    fn is_lost(&self) -> bool {
+        self.state.is_lost()
+    }
+
+    fn recover(&self, last: Position) -> io::Result<(u64, Position)> {
+        let state = &self.state;
+        self.log.wait_until(|| state.is_lost() || state.leads_in().is_none() || state.last_stored() >= last)?;
+        let (number, last) = state.recover();
+        self.restart(last);
+        Ok((number, last))
+    }
+
+    fn set_reading(&self, is_reading: bool) {
+        self.state.set_reading(is_reading);
+    }
+
+    fn take_committed(&self, take: &mut dyn FnMut(Position, Entry) -> Result<(), String>) -> Result<(), String> {
+        self.state.take_committed(take)
+    }
+
+    fn begin_snapshot(&self, last: u64) -> Option<u64> {
+        self.state.begin_snapshot(last)
+    }
+
+    fn followers_with(&self, index: u64) -> usize {
+        self.state.followers_with(index)
+    }
+
+    fn peers(&self) -> Vec<PeerStatus> {
+        self.state.peers()
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.state.status().memory_bytes
+    }
+}

@@ -1,0 +1,55 @@
+//! A follower whose engine is slow.
+
+use super::*;
+use crate::base::time::Millis;
+use crate::storage::journal::{Effects, push_record};
+
+fn with_committed_entries(count: u64) -> NodeState {
+    let (node, mut body) = (NodeState::default(), Vec::new());
+    push_record(&mut body, &Entry { at: Millis(1), effects: Effects::default() });
+    (1..=count).for_each(|number| node.commit(RaftEntry { term: 1, number, body: body.clone().into() }, number));
+    node.set_durable(count);
+    node
+}
+
+#[test]
+fn slow_follower_applies_entries_in_several_calls() {
+    let (node, mut calls) = (with_committed_entries(100), 0);
+    let mut applied = Vec::new();
+    let mut apply = |position: Position, _| {
+        node.set_peers(std::iter::empty());
+        applied.push(position.index);
+        Ok(())
+    };
+    while node.is_behind() {
+        node.take_committed(&mut apply).expect("valid records");
+        calls += 1;
+    }
+    assert_eq!((calls, applied), (20, (1..=100).collect()));
+}
+
+#[test]
+fn follower_is_far_behind_while_hundreds_of_megabytes_wait() {
+    let (node, body) = (NodeState::default(), bytes::Bytes::from(vec![0; 1 << 20]));
+    for number in 1..=257 {
+        assert!(!node.is_far_behind());
+        node.commit(RaftEntry { term: 1, number, body: body.clone() }, number);
+        node.set_durable(number);
+    }
+    assert!(node.is_far_behind());
+    node.state.lock().waiting.pop();
+    assert!(!node.is_far_behind());
+}
+
+#[test]
+fn node_cannot_lead_while_it_applies_a_slow_entry() {
+    let node = with_committed_entries(1);
+    let mut apply = |_, _| {
+        assert!(node.is_behind() && node.has_applied_entries());
+        (0..100).for_each(|_| node.set_peers(std::iter::empty()));
+        assert!(!node.has_applied_entries());
+        Ok(())
+    };
+    node.take_committed(&mut apply).expect("a valid record");
+    assert!(!node.is_behind() && node.has_applied_entries());
+}

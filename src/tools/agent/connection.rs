@@ -1,0 +1,339 @@
+//! The task of one client: moves bytes between two sockets and its [`Relay`], and opens a link whenever that has none.
+
+use super::Agent;
+use super::nodes::{LATE_MS, Route, Stage, View};
+use crate::agent_protocol::Buffer;
+use crate::agent_protocol::control::ConnectionId;
+use crate::agent_protocol::frame::CloseReason;
+use crate::agent_protocol::relay::{Phase, Relay, Timeouts};
+use crate::base::time::Millis;
+use crate::node::net::endpoint::Stream;
+use crate::node::net::stream::has_left;
+use rand::TryRngCore;
+use rand::rngs::OsRng;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
+use tokio::select;
+use tokio::sync::watch;
+use tokio::task::coop::has_budget_remaining;
+use tokio::time::{Sleep, sleep, timeout};
+
+thread_local! {
+    /// All connections share it, so that an idle one has no buffer.
+    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; 64 * 1024]);
+}
+
+/// The pause after an attempt that has not led to a working link.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long a client may take to close its side. A close with unread input could destroy its last reply.
+const LINGER: Duration = Duration::from_millis(100);
+
+const NEEDS_PASSWORD: &[u8] =
+    b"-DENIED This agent serves other machines only if the servers need a password, and they need none\r\n";
+
+/// `None` if the client must not use this server.
+type Connecting = Pin<Box<dyn Future<Output = io::Result<Option<Box<dyn Stream>>>> + Send>>;
+
+enum LinkState {
+    None,
+    Connecting(Connecting),
+    Open { stream: Box<dyn Stream>, is_shut_down: bool },
+}
+
+struct Connection {
+    agent: Arc<Agent>,
+    client: Box<dyn Stream>,
+    is_remote: bool,
+    relay: Relay,
+    link: LinkState,
+    /// Where `link` goes.
+    route: Option<Route>,
+    /// The last attempt on `route` has not served.
+    has_failed: bool,
+    /// The node of the open link is abandoned. Its frames that have arrived are still read.
+    is_abandoned: bool,
+    /// Whether the metrics count it as one that is only forwarded.
+    is_unprotected: bool,
+    timer: Option<(Millis, Pin<Box<Sleep>>)>,
+}
+
+/// Starts the task for a new client.
+pub(super) fn start(agent: &Arc<Agent>, client: Box<dyn Stream>, is_remote: bool) -> io::Result<()> {
+    let mut id = ConnectionId([0; 16]);
+    OsRng.try_fill_bytes(&mut id.0).map_err(|error| io::Error::other(error.to_string()))?;
+    let timeouts = Timeouts {
+        request_ms: agent.options.request_timeout.as_millis() as i64,
+        connection_ms: agent.options.connection_timeout.as_millis() as i64,
+    };
+    let mut relay = Relay::new(id, timeouts, crate::node::server::may_write, agent.clock.now());
+    relay.restores_subscriptions = agent.options.restores_subscriptions;
+    let connection = Box::new(Connection {
+        agent: Arc::clone(agent),
+        client,
+        is_remote,
+        relay,
+        link: LinkState::None,
+        route: None,
+        has_failed: false,
+        is_abandoned: false,
+        is_unprotected: false,
+        timer: None,
+    });
+    tokio::spawn(connection.serve(agent.nodes.view.subscribe()));
+    Ok(())
+}
+
+impl Connection {
+    async fn serve(mut self: Box<Self>, mut view: watch::Receiver<View>) {
+        self.agent.metrics.connections.inc();
+        let reason = loop {
+            self.follow(&view.borrow_and_update());
+            select! {
+                biased;
+                _ = view.changed() => {}
+                reason = poll_fn(|cx| self.poll(cx)) => break reason,
+            }
+        };
+        self.link = LinkState::None;
+        if matches!(reason, CloseReason::NoLeader | CloseReason::Server) {
+            self.agent.link_check.doubt.notify_one();
+        }
+        self.agent.metrics.count_close(reason, self.is_unprotected);
+        // The client may have left.
+        let _ = Box::pin(self.close()).await;
+    }
+
+    async fn close(&mut self) -> io::Result<()> {
+        timeout(self.agent.options.connection_timeout, self.client.write_all(&self.relay.to_client)).await??;
+        self.client.shutdown().await?;
+        timeout(LINGER, tokio::io::copy(&mut self.client, &mut tokio::io::sink())).await?.map(drop)
+    }
+
+    /// Applies the decisions about the nodes.
+    fn follow(&mut self, view: &View) {
+        let now = self.agent.clock.now();
+        match view.stage {
+            Stage::Serving => {}
+            Stage::Draining => self.agent.drained.lock().extend(self.relay.drain(now).then_some(self.relay.id.0)),
+            Stage::Closing => self.relay.end(CloseReason::Stop, now),
+        }
+        let Some(route) = &self.route else { return };
+        self.is_abandoned = view.abandoned.iter().any(|(node, _)| *node == route.node);
+        let has_better = view.best.as_ref().is_some_and(|best| best != route);
+        match &self.link {
+            LinkState::Open { .. } => self.relay.prefer_other_node(has_better, now),
+            _ if has_better || self.is_abandoned => self.link = LinkState::None,
+            _ => {}
+        }
+    }
+
+    /// Ready when the connection must close.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
+        loop {
+            let now = self.agent.clock.now();
+            // In this order, one pass takes a request to the server, or a reply to the client.
+            let steps = [
+                self.poll_client_input(cx, now),
+                self.poll_link(cx, now),
+                self.poll_client_output(cx, now),
+                self.poll_timer(cx, now),
+            ];
+            self.report();
+            match self.relay.phase() {
+                Phase::Closed(reason) => return Poll::Ready(reason),
+                _ if steps.iter().all(Poll::is_pending) => return Poll::Pending,
+                _ => {}
+            }
+        }
+    }
+
+    fn poll_client_input(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
+        if !self.relay.wants_client_input() {
+            return Poll::Pending;
+        }
+        let read = ready!(poll_read(&mut self.client, cx, |bytes| self.relay.receive_from_client(bytes, now)));
+        read.unwrap_or_else(|error| self.lose_client(&error, now));
+        Poll::Ready(())
+    }
+
+    fn poll_client_output(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
+        let written = ready!(poll_write(&mut self.client, cx, &mut self.relay.to_client));
+        written.unwrap_or_else(|error| self.lose_client(&error, now));
+        Poll::Ready(())
+    }
+
+    fn lose_client(&mut self, error: &io::Error, now: Millis) {
+        // After lost packets, the client may still work under its session locks.
+        if has_left(error) { self.relay.end(CloseReason::Client, now) } else { self.relay.abort() }
+    }
+
+    fn poll_link(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
+        match (&mut self.link, self.relay.phase()) {
+            (_, Phase::Closed(_)) => {}
+            (LinkState::None, _) => {
+                let Some(route) = self.agent.nodes.best() else { return Poll::Pending };
+                let pauses = std::mem::replace(&mut self.has_failed, true) && self.route.as_ref() == Some(&route);
+                (self.route, self.is_abandoned) = (Some(route.clone()), false);
+                self.link =
+                    LinkState::Connecting(Box::pin(connect(Arc::clone(&self.agent), route, pauses, self.is_remote)));
+            }
+            (LinkState::Connecting(connecting), _) => match ready!(connecting.as_mut().poll(cx)) {
+                Ok(Some(stream)) => {
+                    self.link = LinkState::Open { stream, is_shut_down: false };
+                    self.relay.link_opened();
+                }
+                Ok(None) => self.relay.refuse(NEEDS_PASSWORD),
+                Err(error) => {
+                    self.log_failure(&error);
+                    self.drop_link();
+                }
+            },
+            (LinkState::Open { .. }, Phase::Detached) => self.drop_link(),
+            (LinkState::Open { stream, is_shut_down }, phase) => {
+                self.has_failed &= phase == Phase::Attaching;
+                let written = match poll_write(stream, cx, &mut self.relay.to_link) {
+                    Poll::Ready(Err(error)) if !has_left(&error) => {
+                        // A later write could succeed, and the server would not notice the gap.
+                        self.lose_link(&error, now);
+                        return Poll::Ready(());
+                    }
+                    // A closed link is read to its end: the server may have said why it closes.
+                    written => written.map(drop),
+                };
+                if self.relay.is_link_finished() && self.relay.to_link.is_empty() && !*is_shut_down {
+                    *is_shut_down = Pin::new(&mut *stream).poll_shutdown(cx).is_ready();
+                }
+                if !self.relay.wants_link_input() {
+                    return written;
+                }
+                match poll_read(stream, cx, |bytes| self.relay.receive_from_link(bytes, now)) {
+                    Poll::Pending if self.is_abandoned && has_budget_remaining() => self.abandon_link(now),
+                    Poll::Pending => return written,
+                    Poll::Ready(read) => read.unwrap_or_else(|error| self.lose_link(&error, now)),
+                }
+            }
+        }
+        Poll::Ready(())
+    }
+
+    fn abandon_link(&mut self, now: Millis) {
+        let node = self.route.as_ref().map(|route| route.node);
+        let silence = self.agent.nodes.view.borrow().abandoned.iter().copied().find(|(key, _)| Some(*key) == node);
+        self.lose_link(&io::Error::other("the node is silent"), silence.map_or(now, |(_, since)| since));
+    }
+
+    fn lose_link(&mut self, error: &io::Error, since: Millis) {
+        // A server closes links for ordinary reasons. The probes report one that has ended.
+        if error.kind() != io::ErrorKind::UnexpectedEof && !self.relay.is_link_finished() {
+            self.log_failure(error);
+        }
+        self.relay.link_lost(since);
+    }
+
+    fn log_failure(&self, error: &io::Error) {
+        self.route.iter().for_each(|route| self.agent.note_link_failure(route, error));
+    }
+
+    fn drop_link(&mut self) {
+        if self.has_failed {
+            self.agent.link_check.doubt.notify_one();
+        }
+        self.link = LinkState::None;
+        self.agent.nodes.doubt.notify_waiters();
+    }
+
+    /// One timer serves the deadline of the relay and the check for late replies. A request does not move it.
+    fn poll_timer(&mut self, cx: &mut Context<'_>, now: Millis) -> Poll<()> {
+        let late_at = self.relay.waiting_since().map(|since| Millis(since.0 + LATE_MS));
+        let check_at = late_at.map(|at| if at > now { at } else { Millis(now.0 + LATE_MS) });
+        if let Some(due) = self.relay.deadline().into_iter().chain(check_at).min()
+            && self.timer.as_ref().is_none_or(|(at, _)| due < *at)
+        {
+            self.timer = Some((due, Box::pin(self.agent.sleep_until(due))));
+        }
+        let Some((_, timer)) = &mut self.timer else { return Poll::Pending };
+        ready!(timer.as_mut().poll(cx));
+        self.timer = None;
+        if late_at.is_some_and(|at| at <= now) {
+            self.agent.nodes.doubt.notify_waiters();
+        }
+        self.relay.check_time(now);
+        Poll::Ready(())
+    }
+
+    fn report(&mut self) {
+        let report = std::mem::take(&mut self.relay.report);
+        self.agent.metrics.count(&report);
+        if report.has_leader_resigned
+            && let Some(leader) = self.relay.leader()
+        {
+            self.agent.nodes.note_resignation(leader, self.agent.clock.now());
+        }
+        if let Some(members) = report.members {
+            self.agent.learn_members(members);
+        }
+        if self.relay.phase() == Phase::Forwarding && !std::mem::replace(&mut self.is_unprotected, true) {
+            self.agent.metrics.unprotected_connections.inc();
+        }
+    }
+}
+
+/// See [`Connecting`].
+async fn connect(
+    agent: Arc<Agent>,
+    route: Route,
+    pauses: bool,
+    is_remote: bool,
+) -> io::Result<Option<Box<dyn Stream>>> {
+    if pauses {
+        sleep(RETRY_PAUSE).await;
+    }
+    let mut stream = agent.connect(&route).await?;
+    if is_remote && !needs_password(&mut stream).await? {
+        tracing::warn!(limited = true, "Refused a client of another machine, because the servers need no password");
+        return Ok(None);
+    }
+    Ok(Some(stream))
+}
+
+/// The server sees only the address of the agent, so neither `protected-mode` nor a firewall keeps a stranger out.
+async fn needs_password(server: &mut Box<dyn Stream>) -> io::Result<bool> {
+    const REPLY_BYTES_MAX: u64 = 1024;
+    server.write_all(b"PING\r\n").await?;
+    server.flush().await?;
+    let mut reply = String::new();
+    BufReader::new(server.take(REPLY_BYTES_MAX)).read_line(&mut reply).await?;
+    match reply.split_whitespace().next() {
+        Some("-NOAUTH") => Ok(true),
+        Some("+PONG" | "-NOPERM" | "-DENIED") => Ok(false),
+        _ => Err(io::Error::other(reply)),
+    }
+}
+
+/// Reads once. The end of the input is an error.
+fn poll_read(stream: &mut Box<dyn Stream>, cx: &mut Context<'_>, take: impl FnOnce(&[u8])) -> Poll<io::Result<()>> {
+    READ_BUFFER.with_borrow_mut(|buffer| {
+        let mut buffer = ReadBuf::new(buffer);
+        ready!(Pin::new(stream).poll_read(cx, &mut buffer))?;
+        let bytes = Some(buffer.filled()).filter(|bytes| !bytes.is_empty());
+        Poll::Ready(bytes.map(take).ok_or_else(|| io::ErrorKind::UnexpectedEof.into()))
+    })
+}
+
+/// Writes once. Pending if there is no output. An error discards all output.
+fn poll_write(stream: &mut Box<dyn Stream>, cx: &mut Context<'_>, output: &mut Buffer) -> Poll<io::Result<()>> {
+    if output.is_empty() {
+        // TLS may have kept some bytes. The next read reports an error, too.
+        let _ = Pin::new(stream).poll_flush(cx);
+        return Poll::Pending;
+    }
+    let written = ready!(Pin::new(stream).poll_write(cx, output));
+    output.advance(*written.as_ref().unwrap_or(&output.len()));
+    Poll::Ready(written.map(drop))
+}

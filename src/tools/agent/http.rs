@@ -1,0 +1,59 @@
+//! The HTTP port of the agent: health checks and metrics. They show no key and no address, so they need no login.
+
+use super::Agent;
+use super::nodes::Stage;
+use crate::base::limits::{HTTP_CLIENT_TIMEOUT, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX};
+use crate::node::server::pause_after;
+use hyper::body::Incoming;
+use hyper::header::CONTENT_TYPE;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use std::collections::VecDeque;
+use std::future::ready;
+use std::sync::Arc;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+const PLAIN: &str = "text/plain; charset=utf-8";
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+pub(super) async fn serve(listener: TcpListener, agent: Arc<Agent>) {
+    let mut tasks = VecDeque::<JoinHandle<()>>::new();
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => tasks.push_back(tokio::spawn(serve_request(stream, Arc::clone(&agent)))),
+            Err(error) => pause_after(&error).await,
+        }
+        tasks.retain(|task| !task.is_finished());
+        if tasks.len() > HTTP_CONNECTIONS_MAX {
+            tasks.pop_front().inspect(JoinHandle::abort);
+        }
+    }
+}
+
+async fn serve_request(stream: TcpStream, agent: Arc<Agent>) {
+    let service = service_fn(|request| ready(respond(&request, &agent)));
+    let mut http = http1::Builder::new();
+    http.keep_alive(false).max_buf_size(HTTP_REQUEST_BYTES_MAX);
+    // A failure concerns only this client.
+    let _ = timeout(HTTP_CLIENT_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await;
+}
+
+fn respond(request: &Request<Incoming>, agent: &Agent) -> hyper::http::Result<Response<String>> {
+    let has_leader = agent.nodes.has_leader(agent.clock.now());
+    let (status, text) = match request.uri().path() {
+        _ if !matches!(*request.method(), Method::GET | Method::HEAD) => (StatusCode::METHOD_NOT_ALLOWED, "use GET"),
+        "/metrics" => {
+            return Response::builder().header(CONTENT_TYPE, OPEN_METRICS).body(agent.metrics.text(has_leader));
+        }
+        "/readyz" if agent.nodes.view.borrow().stage != Stage::Serving => (StatusCode::SERVICE_UNAVAILABLE, "stopping"),
+        "/readyz" if !has_leader => (StatusCode::SERVICE_UNAVAILABLE, "no leader"),
+        "/readyz" if agent.link_check.has_failed() => (StatusCode::SERVICE_UNAVAILABLE, "new links fail: see the log"),
+        "/healthz" | "/readyz" => (StatusCode::OK, "ok"),
+        _ => (StatusCode::NOT_FOUND, "the agent has /healthz, /readyz and /metrics"),
+    };
+    Response::builder().status(status).header(CONTENT_TYPE, PLAIN).body(format!("{text}\n"))
+}

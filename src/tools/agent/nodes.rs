@@ -1,0 +1,292 @@
+//! What the agent knows about the nodes. The probes report to [`Routing`], and the connections watch its decisions.
+
+use super::{Agent, Options, probe};
+use crate::agent_protocol::frame::{Leader, Member, Refusal};
+use crate::agent_protocol::routing::{NodeKey, Routing};
+use crate::base::time::Millis;
+use crate::execution::planned_change::timeline::duration;
+use crate::node::net::endpoint::{Socket, Stream};
+use crate::node::net::stream::close_after_silence;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, watch};
+use tokio::task::AbortHandle;
+
+/// After this time without a reply, the agent asks all nodes who leads.
+pub(super) const LATE_MS: i64 = 200;
+/// The agent is not ready while its questions have had no answer for this time.
+const UNREADY_MS: i64 = 2000;
+
+/// A way to a node.
+#[derive(Clone, PartialEq)]
+pub(super) struct Route {
+    pub(super) node: NodeKey,
+    pub(super) socket: Socket,
+    /// The address of its host that has answered, so that a link needs no lookup. `None` for a Unix socket.
+    pub(super) address: Option<SocketAddr>,
+}
+
+/// What the connections must know.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct View {
+    pub(super) best: Option<Route>,
+    /// See [`Routing::abandoned`].
+    pub(super) abandoned: Vec<(NodeKey, Millis)>,
+    pub(super) stage: Stage,
+}
+
+/// How far the stop of the agent has come.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Stage {
+    #[default]
+    Serving,
+    /// The leader brings the connections to rest.
+    Draining,
+    /// Each connection closes after its replies.
+    Closing,
+}
+
+struct Node {
+    route: Route,
+    probe: AbortHandle,
+    /// The last problem that the log has named.
+    problem: Option<String>,
+    /// The log has said that it is none of the present members.
+    is_logged_stranger: bool,
+}
+
+struct Table {
+    routing: Routing,
+    /// First those of the command line, then the members that a leader has named.
+    nodes: BTreeMap<NodeKey, Node>,
+    next_key: NodeKey,
+    members: Vec<Member>,
+    /// What the log has said last.
+    logged_leader: Option<Leader>,
+    only_forwards: bool,
+}
+
+pub(super) struct Nodes {
+    table: Mutex<Table>,
+    /// Each connection has a receiver.
+    pub(super) view: watch::Sender<View>,
+    /// Makes all probes ask soon.
+    pub(super) doubt: Notify,
+    has_separate_servers: Notify,
+}
+
+impl Nodes {
+    pub(super) fn new(options: &Options) -> Self {
+        let table = Table {
+            routing: Routing::new(options.nodes.len(), options.connection_timeout.as_millis() as i64),
+            nodes: BTreeMap::new(),
+            next_key: 0,
+            members: Vec::new(),
+            logged_leader: None,
+            only_forwards: false,
+        };
+        Self {
+            table: Mutex::new(table),
+            view: watch::Sender::default(),
+            doubt: Notify::new(),
+            has_separate_servers: Notify::new(),
+        }
+    }
+
+    /// Waits for [`Routing::separate`].
+    pub(super) async fn separate_servers(&self) -> [Socket; 2] {
+        self.has_separate_servers.notified().await;
+        let table = self.table.lock();
+        table.routing.separate().expect("it was reported").map(|key| table.nodes[&key].route.socket.clone())
+    }
+
+    /// The way for new links.
+    pub(super) fn best(&self) -> Option<Route> {
+        self.view.borrow().best.clone()
+    }
+
+    pub(super) fn patience(&self, node: NodeKey) -> Duration {
+        duration(self.table.lock().routing.patience_ms(node))
+    }
+
+    pub(super) fn note_resignation(&self, leader: Leader, now: Millis) {
+        self.change(|table| table.routing.resigned(leader, now));
+    }
+
+    pub(super) fn has_leader(&self, now: Millis) -> bool {
+        self.table.lock().routing.is_served(Millis(now.0 - UNREADY_MS))
+    }
+
+    pub(super) fn is_in_doubt(&self, now: Millis) -> bool {
+        self.table.lock().routing.is_in_doubt(now)
+    }
+
+    pub(super) fn note_question(&self, node: NodeKey, now: Millis) {
+        self.change(|table| table.routing.asked(node, now));
+    }
+
+    pub(super) fn note_failure(&self, node: NodeKey, problem: String, now: Millis) {
+        self.change(|table| {
+            table.routing.failed(node, now);
+            table.log_problem(node, Some(problem));
+        });
+    }
+
+    /// Tells the connections of the decisions after `change`.
+    fn change(&self, change: impl FnOnce(&mut Table)) {
+        let mut table = self.table.lock();
+        change(&mut table);
+        if table.routing.separate().is_some() {
+            self.has_separate_servers.notify_one();
+        }
+        let best = table.routing.best().and_then(|key| table.nodes.get(&key)).map(|node| node.route.clone());
+        let has_changed = self.view.send_if_modified(|view| {
+            let next = View { best, abandoned: table.routing.abandoned().collect(), ..*view };
+            std::mem::replace(view, next) != *view
+        });
+        if has_changed {
+            self.doubt.notify_waiters();
+        }
+    }
+}
+
+impl Table {
+    fn log_problem(&mut self, key: NodeKey, problem: Option<String>) {
+        if let Some(node) = self.nodes.get_mut(&key).filter(|node| node.problem != problem) {
+            problem.iter().for_each(|why| tracing::warn!(limited = true, "Cannot use {}: {why}", node.route.socket));
+            node.problem = problem;
+        }
+    }
+
+    /// Warns of the addresses through which the agent would not find the cluster after its next start. One that serves
+    /// may be another name of a member.
+    fn log_strangers(&mut self) {
+        let is_member = |route: &&Route| match &route.socket {
+            Socket::Tcp { host, port, .. } => self.members.contains(&(host.clone(), *port)),
+            Socket::Unix(_) => false,
+        };
+        let members: Vec<_> = self.nodes.values().map(|node| &node.route).filter(is_member).cloned().collect();
+        for (&key, Node { route, problem, is_logged_stranger, .. }) in
+            self.nodes.iter_mut().filter(|_| !members.is_empty())
+        {
+            let fails = problem.is_some() || self.routing.abandoned().any(|(silent, _)| silent == key);
+            let is_same =
+                |member: &Route| member.node == key || member.address.is_some() && member.address == route.address;
+            if fails && !members.iter().any(is_same) && !std::mem::replace(is_logged_stranger, true) {
+                let names: Vec<_> = members.iter().map(|member| member.socket.to_string()).collect();
+                tracing::warn!(
+                    "{} does not serve, and is no member. Set --url to the current members: {}",
+                    route.socket,
+                    names.join(", ")
+                );
+            }
+        }
+    }
+
+    fn log_protection(&mut self, only_forwards: bool) {
+        match (std::mem::replace(&mut self.only_forwards, only_forwards), only_forwards) {
+            (false, true) => tracing::warn!(
+                "The servers are below feature level 3, so the agent only forwards: a node failure closes client \
+                 connections"
+            ),
+            (true, false) => tracing::info!("The servers have feature level 3: new connections survive node failures"),
+            _ => {}
+        }
+    }
+}
+
+impl Agent {
+    pub(super) fn start_probes(self: &Arc<Self>) {
+        self.nodes.change(|table| self.options.nodes.iter().for_each(|socket| self.add_node(table, socket.clone())));
+    }
+
+    fn add_node(self: &Arc<Self>, table: &mut Table, socket: Socket) {
+        let route = Route { node: table.next_key, socket, address: None };
+        let probe = tokio::spawn(probe::run(Arc::clone(self), route.clone())).abort_handle();
+        table.nodes.insert(route.node, Node { route, probe, problem: None, is_logged_stranger: false });
+        table.next_key += 1;
+    }
+
+    /// Also asks these members from now on, instead of those that a leader has named before.
+    pub(super) fn learn_members(self: &Arc<Self>, members: Vec<Member>) {
+        if self.nodes.table.lock().members == members {
+            return;
+        }
+        let uses_tls = self.connector.lock().is_some();
+        let sockets: Vec<_> =
+            members.iter().cloned().map(|(host, port)| Socket::Tcp { host, port, uses_tls }).collect();
+        self.nodes.change(|table| {
+            table.members = members;
+            table.nodes.retain(|key, node| {
+                let stays = *key < self.options.nodes.len() || sockets.contains(&node.route.socket);
+                if !stays {
+                    node.probe.abort();
+                    table.routing.remove(*key, self.clock.now());
+                }
+                node.is_logged_stranger = false;
+                stays
+            });
+            for socket in sockets {
+                if table.nodes.values().all(|node| node.route.socket != socket) {
+                    tracing::info!("Learned of the member {socket}");
+                    self.add_node(table, socket);
+                }
+            }
+        });
+    }
+
+    /// Returns whether the answer is one of the present leader.
+    pub(super) fn note_answer(&self, route: &Route, answer: Result<Leader, String>) -> bool {
+        let mut is_current = false;
+        self.nodes.change(|table| {
+            let outcome = answer.as_ref().copied().map_err(|error| Refusal::of(error.as_bytes()));
+            table.nodes.entry(route.node).and_modify(|node| node.route.address = route.address);
+            table.routing.answered(route.node, outcome, self.clock.now());
+            let own = table.routing.separate_from(route.node).and_then(|key| table.nodes.get(&key));
+            let problem = match answer {
+                Ok(_) => {
+                    own.map(|own| format!("it shares no locks with {}, whose cluster the agent uses", own.route.socket))
+                }
+                Err(error) => (outcome != Err(Refusal::TooOld)).then(|| error[1..].trim_end().to_owned()),
+            };
+            table.log_problem(route.node, problem);
+            match outcome {
+                Ok(leader) if table.routing.leader() == Some(leader) => {
+                    is_current = true;
+                    self.log_leader(table, leader, route);
+                    table.log_protection(!leader.has_receipts);
+                    table.log_strangers();
+                }
+                Err(Refusal::TooOld) if route.node < self.options.nodes.len() => table.log_protection(true),
+                _ => {}
+            }
+        });
+        is_current
+    }
+
+    fn log_leader(&self, table: &mut Table, leader: Leader, Route { socket, .. }: &Route) {
+        let before = table.logged_leader.replace(leader);
+        if before.is_some_and(|before| before.is_same(&leader)) {
+            return;
+        }
+        self.metrics.leader_changes.inc_by(before.is_some().into());
+        match leader {
+            Leader { term: 0, .. } => tracing::info!("The leader is {socket}, a single server"),
+            Leader { term, is_forwarded: false, .. } => tracing::info!("The leader of term {term} is {socket}"),
+            Leader { term, .. } => tracing::info!("The leader of term {term} answers through {socket}"),
+        }
+    }
+
+    pub(super) async fn connect(&self, route: &Route) -> io::Result<Box<dyn Stream>> {
+        let tls = self.connector.lock().clone();
+        let Some(address) = route.address else { return route.socket.connect(tls.as_ref()).await };
+        let stream = TcpStream::connect(address).await?;
+        close_after_silence(&stream, self.options.connection_timeout)?;
+        route.socket.open(stream, tls.as_ref()).await
+    }
+}

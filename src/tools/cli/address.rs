@@ -1,0 +1,154 @@
+//! The URL of a server. No message contains a URL as the user wrote it, because it can have a password.
+
+use crate::node::net::endpoint::Socket;
+use percent_encoding::percent_decode_str;
+use std::fmt;
+
+const DEFAULT_PORT: u16 = 6379;
+const FORMS: &str = "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB] or unix://PATH";
+
+/// A server, and how to log in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Address {
+    pub(super) socket: Socket,
+    pub(super) user: Option<Vec<u8>>,
+    pub(super) password: Option<Vec<u8>>,
+    pub(super) db: u32,
+}
+
+impl Address {
+    /// Parses the addresses of one cluster. An address without a scheme or a login takes those of the first.
+    pub(super) fn parse_list(urls: &[String]) -> Result<Vec<Self>, String> {
+        let mut addresses = Vec::<Self>::new();
+        for (url, number) in urls.iter().zip(1..) {
+            let parsed = if number == 1 { Self::parse(url) } else { Self::parse_after(url, addresses.first()) };
+            addresses.push(parsed.map_err(|why| format!("invalid URL {number}: {why}; write {FORMS}"))?);
+        }
+        Ok(addresses)
+    }
+
+    /// Parses `[redis[s]://][USER[:PASSWORD]@]HOST[:PORT][/DB]` or `unix://[USER[:PASSWORD]@]PATH`.
+    pub(super) fn parse(url: &str) -> Result<Self, &'static str> {
+        Self::parse_after(url, None)
+    }
+
+    fn parse_after(url: &str, first: Option<&Self>) -> Result<Self, &'static str> {
+        let inherited = if first.is_some_and(Self::uses_tls) { "rediss" } else { "redis" };
+        let (scheme, rest) = url.trim().split_once("://").unwrap_or((inherited, url.trim()));
+        let scheme = &*scheme.to_ascii_lowercase();
+        let is_path = scheme == "unix" && rest.starts_with('/');
+        let with_login = rest.rsplit_once('@').filter(|_| !is_path);
+        let (login, rest) = with_login.unwrap_or(("", rest));
+        if rest.split_once('?').is_some_and(|(_, query)| query.contains('=')) {
+            return Err("options after `?` are not supported: use rediss:// for TLS, and /DB for the database");
+        }
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let decode = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
+        let (socket, db) = match scheme {
+            "unix" if rest.is_empty() => return Err("the path is missing"),
+            "unix" => (Socket::Unix(rest.into()), ""),
+            "redis" | "rediss" => {
+                let (host_and_port, db) = rest.split_once('/').unwrap_or((rest, ""));
+                let (host, port) = split_port(host_and_port)?;
+                (Socket::Tcp { host: host.to_owned(), port, uses_tls: scheme == "rediss" }, db)
+            }
+            _ => return Err("it must begin with redis://, rediss:// or unix://"),
+        };
+        let db = if db.is_empty() { 0 } else { db.parse().map_err(|_| "the database must be a number")? };
+        // A password that was given for TLS must not cross the network without it.
+        let drops_tls = (inherited, scheme) == ("rediss", "redis");
+        match first {
+            Some(first) if first.db != db => Err("all URLs must name the same database"),
+            Some(first) if with_login.is_none() && !drops_tls => Ok(Self { socket, ..first.clone() }),
+            _ => Ok(Self { socket, user: decode(user), password: decode(password), db }),
+        }
+    }
+
+    pub(super) fn uses_tls(&self) -> bool {
+        matches!(self.socket, Socket::Tcp { uses_tls: true, .. })
+    }
+
+    /// The server that an error `MOVED slot host:port` of this server names; `None` for other errors. An empty host is
+    /// the same host. The login and TLS stay the same.
+    pub(super) fn redirected(&self, error: &str) -> Option<Self> {
+        let (_slot, target) = error.strip_prefix("MOVED ")?.split_once(' ')?;
+        let (host, port) = target.rsplit_once(':')?;
+        let host = match (host, &self.socket) {
+            ("", Socket::Tcp { host, .. }) => host,
+            _ => host.trim_matches(['[', ']']),
+        };
+        let socket = Socket::Tcp { host: host.to_owned(), port: port.parse().ok()?, uses_tls: self.uses_tls() };
+        Some(Self { socket, ..self.clone() })
+    }
+}
+
+fn split_port(text: &str) -> Result<(&str, u16), &'static str> {
+    let (host, port) = match text.strip_prefix('[') {
+        Some(bracketed) => bracketed.split_once(']').ok_or("the IPv6 address lacks its `]`")?,
+        None => text.split_at(text.find(':').unwrap_or(text.len())),
+    };
+    if host.is_empty() {
+        return Err("the host is missing");
+    }
+    let number = port.strip_prefix(':').and_then(|port| port.parse().ok()).filter(|port| *port != 0);
+    let number = if port.is_empty() { Some(DEFAULT_PORT) } else { number };
+    Ok((host, number.ok_or("the port must be a number from 1 to 65535")?))
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.socket.fmt(out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_name_socket_login_and_database() {
+        for (url, shown) in [
+            ("a", "a:6379"),
+            (" a:1", "a:1"),
+            ("redis://a/", "a:6379"),
+            ("redis://[::1]:7", "[::1]:7"),
+            ("unix:///run/a@b.sock", "/run/a@b.sock"),
+            ("unix://cron@/run/a.sock", "/run/a.sock"),
+        ] {
+            assert_eq!(Address::parse(url).expect(url).to_string(), shown);
+        }
+        let socket = Socket::Tcp { host: "a".to_owned(), port: 1, uses_tls: true };
+        let full = Address { socket, user: Some(b"cron".into()), password: Some(b"p@:,/".into()), db: 3 };
+        assert_eq!(Address::parse("rediss://cron:p@:%2C/@a:1/3"), Ok(full));
+        for url in ["", "http://a", "redis://", "a:", "a:0", "a:65536", "a/x", "::1", "[::1", "[::1]7", "unix://"] {
+            assert!(Address::parse(url).is_err(), "{url}");
+        }
+    }
+
+    #[test]
+    fn later_addresses_take_scheme_and_login_but_no_database() {
+        let parse = |list: &str| Address::parse_list(&list.split(',').map(String::from).collect::<Vec<_>>());
+        for (list, last) in [
+            ("REDISS://u:p@a/2,b/2", "rediss://u:p@b/2"),
+            ("u:p@a,v:q@b,redis://c_1", "u:p@c_1"),
+            ("rediss://u:p@a,v@b", "rediss://v@b"),
+            ("rediss://u:p@a,redis://b", "b"),
+            ("unix://u:p@/a,b", "u:p@b"),
+        ] {
+            assert_eq!(parse(list).expect(list).pop(), Address::parse(last).ok(), "{list}");
+        }
+        for list in ["a/2,b", "a,b/2", "a,", "a,b?ssl=true", "a,unix:///b?db=2"] {
+            assert!(parse(list).expect_err(list).starts_with("invalid URL 2: "), "{list}");
+        }
+    }
+
+    #[test]
+    fn redirection_keeps_login_and_tls() {
+        let parse = |host: &str| Address::parse(&format!("rediss://u:p@{host}")).ok();
+        let first = parse("a:1").expect("a URL");
+        assert_eq!(first.redirected("MOVED 5 b:2"), parse("b:2"));
+        assert_eq!(first.redirected("MOVED 5 :2"), parse("a:2"));
+        assert_eq!(first.redirected("MOVED 5 ::1:2"), parse("[::1]:2"));
+        assert_eq!(first.redirected("ERR 5 b:2"), None);
+    }
+}

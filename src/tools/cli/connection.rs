@@ -1,0 +1,190 @@
+//! One connection to a server, in RESP2. It has no timeouts, and repeats nothing.
+
+use super::address::Address;
+use crate::config::ConfigError;
+use crate::node::net::endpoint::Stream;
+use crate::node::net::tls::Connector;
+use bytes::BytesMut;
+use redis_protocol::resp2::decode::decode;
+use redis_protocol::resp2::encode::extend_encode_borrowed;
+use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
+use std::io;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// The name and the arguments of a command.
+pub(super) type Request = Vec<Vec<u8>>;
+
+/// Why a request has no result.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// Nothing accepts a connection at the address, or it does not speak the protocol.
+    Unreachable(String),
+    /// The connection has closed or hangs. The request may have run.
+    Interrupted(String),
+    /// The server has replied with this error.
+    Refused(String),
+    /// The server shares no locks with the other addresses, so it has not got the request.
+    Separate(String),
+}
+
+impl Failure {
+    fn unreachable(error: io::Error) -> Self {
+        Self::Unreachable(ConfigError::reason(&error))
+    }
+
+    fn of_transfer(error: io::Error) -> Self {
+        match error.kind() {
+            // In TLS 1.3, a client learns only after the handshake that the server refuses its certificate.
+            io::ErrorKind::InvalidData => Self::unreachable(error),
+            _ => Self::Interrupted(ConfigError::reason(&error)),
+        }
+    }
+
+    pub(super) fn no_reply() -> Self {
+        Self::Interrupted("no reply".to_owned())
+    }
+
+    fn foreign() -> Self {
+        Self::Unreachable("the reply is not in the Redis protocol".to_owned())
+    }
+
+    pub(super) fn is_refused_login(&self) -> bool {
+        matches!(self, Self::Refused(error) if error.starts_with("NOAUTH") || error.starts_with("WRONGPASS"))
+    }
+
+    pub(super) fn text(&self) -> &str {
+        let (Self::Unreachable(text) | Self::Interrupted(text) | Self::Refused(text) | Self::Separate(text)) = self;
+        text
+    }
+}
+
+pub(super) struct Connection {
+    stream: Box<dyn Stream>,
+    input: Vec<u8>,
+}
+
+impl Connection {
+    /// Connects, logs in, selects the database, and names this program. `tls` is needed if the address uses TLS.
+    pub(super) async fn open(address: &Address, tls: Option<&Connector>, name: Option<&[u8]>) -> Result<Self, Failure> {
+        let mut connection = Self::connect(address, tls).await?;
+        if let Some(login) = login(address) {
+            check_login(connection.call(&login).await)?;
+        }
+        if address.db != 0 {
+            connection.call(&[b"SELECT".to_vec(), address.db.to_string().into()]).await?;
+        }
+        // The server tells a forced release from that of the holder by this name. The user may lack the right.
+        match connection.call(&["CLIENT", "SETINFO", "lib-name", "holdfast"].map(Vec::<u8>::from)).await {
+            Err(Failure::Refused(error)) if !refuses_connection(&error) => {}
+            reply => drop(reply?),
+        }
+        if let Some(name) = name {
+            // Unlike CLIENT SETNAME, this needs no right.
+            connection.call(&[b"HELLO".into(), b"2".into(), b"SETNAME".into(), name.into()]).await?;
+        }
+        Ok(connection)
+    }
+
+    /// Sends the login and `request` in one write, as a node without a leader requires. Also returns the reply.
+    pub(super) async fn open_with(
+        address: &Address,
+        tls: Option<&Connector>,
+        request: &[Vec<u8>],
+    ) -> Result<(Self, OwnedFrame), Failure> {
+        let (mut connection, login) = (Self::connect(address, tls).await?, login(address));
+        connection.send(login.as_deref().into_iter().chain([request])).await?;
+        if login.is_some() {
+            check_login(connection.read().await)?;
+        }
+        let reply = connection.read().await?;
+        Ok((connection, reply))
+    }
+
+    async fn connect(address: &Address, tls: Option<&Connector>) -> Result<Self, Failure> {
+        Ok(Self { stream: address.socket.connect(tls).await.map_err(Failure::unreachable)?, input: Vec::new() })
+    }
+
+    /// Sends a request and reads its reply. If the future is dropped, the connection must be dropped, too.
+    pub(super) async fn call(&mut self, request: &[Vec<u8>]) -> Result<OwnedFrame, Failure> {
+        self.send([request]).await?;
+        self.read().await
+    }
+
+    async fn send(&mut self, requests: impl IntoIterator<Item = &[Vec<u8>]>) -> Result<(), Failure> {
+        let mut bytes = BytesMut::new();
+        for request in requests {
+            let words: Vec<_> = request.iter().map(|word| BorrowedFrame::BulkString(word)).collect();
+            extend_encode_borrowed(&mut bytes, &BorrowedFrame::Array(&words), false).expect("the buffer grows");
+        }
+        self.stream.write_all(&bytes).await.map_err(Failure::of_transfer)?;
+        self.stream.flush().await.map_err(Failure::of_transfer)
+    }
+
+    async fn read(&mut self) -> Result<OwnedFrame, Failure> {
+        loop {
+            if let Some((reply, length)) = decode(&self.input).map_err(|_| Failure::foreign())? {
+                self.input.drain(..length);
+                return if let OwnedFrame::Error(error) = reply { Err(Failure::Refused(error)) } else { Ok(reply) };
+            }
+            self.fill().await?;
+        }
+    }
+
+    /// Sends SYNC, and returns the length of the image that follows.
+    pub(super) async fn begin_sync(&mut self) -> Result<usize, Failure> {
+        self.send([&[b"SYNC".to_vec()][..]]).await?;
+        loop {
+            let Some(end) = self.input.iter().position(|byte| *byte == b'\n') else {
+                self.fill().await?;
+                continue;
+            };
+            let line = self.read_bytes(end + 1).await?;
+            match String::from_utf8_lossy(&line).trim_end().split_at_checked(1) {
+                Some(("$", length)) => return length.parse().map_err(|_| Failure::foreign()),
+                Some(("-", error)) => return Err(Failure::Refused(error.to_owned())),
+                Some(_) => return Err(Failure::foreign()),
+                // Redis sends empty lines until its image is complete.
+                None => {}
+            }
+        }
+    }
+
+    /// At least one byte, and at most `length_max`.
+    pub(super) async fn read_bytes(&mut self, length_max: usize) -> Result<Vec<u8>, Failure> {
+        if self.input.is_empty() {
+            self.fill().await?;
+        }
+        let rest = self.input.split_off(length_max.min(self.input.len()));
+        Ok(std::mem::replace(&mut self.input, rest))
+    }
+
+    async fn fill(&mut self) -> Result<(), Failure> {
+        const READ_BYTES: usize = 64 * 1024;
+        self.input.reserve(READ_BYTES);
+        match self.stream.read_buf(&mut self.input).await.map_err(Failure::of_transfer)? {
+            0 => Err(Failure::Interrupted("the server has closed the connection".to_owned())),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The request AUTH, if the address has a user or a password.
+fn login(address: &Address) -> Option<Request> {
+    let words = [Some(b"AUTH".to_vec()), address.user.clone(), Some(address.password.clone().unwrap_or_default())];
+    (address.user.is_some() || address.password.is_some()).then(|| words.into_iter().flatten().collect())
+}
+
+fn check_login(reply: Result<OwnedFrame, Failure>) -> Result<(), Failure> {
+    match reply {
+        // The password may be set for other servers. redis-cli continues, too.
+        Err(Failure::Refused(error)) if error.contains("without any password configured") => Ok(()),
+        reply => reply.map(drop),
+    }
+}
+
+/// Whether the server sends this error to a new connection, whatever its request, and then closes it.
+fn refuses_connection(error: &str) -> bool {
+    ["DENIED", "ERR max number of clients", "READONLY", "LOADING", "CLUSTERDOWN"]
+        .iter()
+        .any(|start| error.starts_with(start))
+}

@@ -1,0 +1,152 @@
+//! `holdfast locks`: asks for the list, one lock, the history or the deadlocks. `lookup` finds one key, `tables`
+//! formats the replies, and `unlock` is `holdfast unlock`.
+
+mod lookup;
+mod stats;
+mod tables;
+pub(super) mod unlock;
+
+use super::arguments::{LocksArguments, Order};
+use super::client::{Client, ClientError, Timing};
+use super::connection::Request;
+use super::entry::{Entry, json_text};
+use super::outcome::Outcome;
+use super::survey::checked_client;
+use crate::base::limits::LOCKS_COUNT_MAX;
+use redis_protocol::resp2::types::OwnedFrame;
+use serde_json::json;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::os::unix::ffi::OsStrExt;
+
+/// The earlier holds that one lock shows without `--count`.
+const EARLIER_HOLDS: i64 = 10;
+
+pub(super) async fn run(arguments: LocksArguments) -> Result<Outcome, Outcome> {
+    let client = checked_client(&arguments.servers).await?;
+    if arguments.stats {
+        return stats::show(client, &arguments).await;
+    }
+    let mut query = Query { client, arguments: &arguments };
+    let is_search = arguments.history || arguments.owner.is_some() || arguments.client.is_some();
+    if let Some(key) = arguments.lock.as_ref().filter(|_| !is_search) {
+        return query.show_lock(key.as_bytes()).await;
+    }
+    let count = arguments.count.unwrap_or(LOCKS_COUNT_MAX);
+    let (rows, table): (_, fn(&[Entry<'_>]) -> String) = if arguments.deadlocks {
+        (query.rows(&["DEADLOCKS"], count).await?, tables::deadlocks)
+    } else if arguments.history {
+        (query.rows(&["HISTORY"], count).await?, tables::history)
+    } else if arguments.all {
+        (query.all_locks().await?, tables::locks)
+    } else {
+        (query.rows(&["LIST", "BY", order_words(arguments.order).0], count).await?, tables::locks)
+    };
+    let rows = Entry::all(&rows);
+    let outcome = Outcome::with_output(if arguments.json { tables::json(&rows) } else { table(&rows) });
+    let may_have_more = arguments.count.is_none() && !arguments.all && rows.len() as i64 == count;
+    Ok(match (may_have_more && !arguments.deadlocks, arguments.history) {
+        (false, _) => outcome,
+        (true, true) => outcome.with_message(format_args!("these are the newest {count} holds; use --match")),
+        (true, false) => outcome.with_message(format_args!("these are the first {count} locks; use --all or --match")),
+    })
+}
+
+/// The word after BY, and the field that it sorts by.
+fn order_words(order: Order) -> (&'static str, &'static str) {
+    match order {
+        Order::Age => ("AGE", "held-ms"),
+        Order::Waiters => ("WAITERS", "waiters"),
+    }
+}
+
+struct Query<'a> {
+    client: Client,
+    arguments: &'a LocksArguments,
+}
+
+impl Query<'_> {
+    /// Sends LOCKS with these words and with the user's filters, and returns the elements of the reply.
+    async fn rows(&mut self, words: &[&str], count: i64) -> Result<Vec<OwnedFrame>, ClientError> {
+        let LocksArguments { lock, pattern, owner, client, with_nx, .. } = self.arguments;
+        let mut request: Request = ["LOCKS"].iter().chain(words).copied().map(Vec::from).collect();
+        request.extend([b"COUNT".into(), count.to_string().into()]);
+        request.extend(lock.iter().flat_map(|key| [b"MATCH".into(), literal_pattern(key.as_bytes())]));
+        for (option, pattern) in [("MATCH", pattern), ("OWNER", owner), ("CLIENT", client)] {
+            request.extend(pattern.iter().flat_map(|pattern| [option.into(), pattern.as_bytes().into()]));
+        }
+        request.extend(with_nx.then(|| b"WITHNX".into()));
+        match self.client.ask(|| request.clone(), Timing::of_operator()).await.map(|answer| answer.reply) {
+            Ok(OwnedFrame::Array(rows)) => Ok(rows),
+            Ok(_) => Err(no_list()),
+            Err(error) if error.is_unknown_option() => {
+                Err(ClientError::Refused("--owner, --client and --all need a server of version 0.2.0".to_owned()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn all_locks(&mut self) -> Result<Vec<OwnedFrame>, ClientError> {
+        const START: &str = "0";
+        // By database and key, because a lock can be on two pages.
+        let (mut locks, mut cursor) = (BTreeMap::new(), START.to_owned());
+        loop {
+            let page = match self.rows(&["LIST", "CURSOR", &cursor], LOCKS_COUNT_MAX).await {
+                // The leader has changed.
+                Err(ClientError::Refused(error)) if error.starts_with("ERR invalid cursor") && cursor != START => {
+                    (locks, cursor) = (BTreeMap::new(), START.to_owned());
+                    continue;
+                }
+                page => <[_; 2]>::try_from(page?),
+            };
+            let Ok([OwnedFrame::BulkString(next), OwnedFrame::Array(rows)]) = page else { return Err(no_list()) };
+            for row in rows {
+                locks.insert(Entry::of(&row).map(|lock| (lock.number("db"), lock.bytes("key").map(Vec::from))), row);
+            }
+            cursor = String::from_utf8_lossy(&next).into_owned();
+            if cursor == START {
+                break;
+            }
+        }
+        let (mut locks, field) = (locks.into_values().collect::<Vec<_>>(), order_words(self.arguments.order).1);
+        locks
+            .sort_by_cached_key(|row| Reverse(Entry::of(row).map(|lock| (lock.number(field), lock.number("held-ms")))));
+        Ok(locks)
+    }
+
+    /// The holders, the queue and the earlier holds of one lock.
+    async fn show_lock(&mut self, key: &[u8]) -> Result<Outcome, Outcome> {
+        let (found, db) = (lookup::find(&mut self.client, key).await?, i64::from(self.client.db()));
+        let (lock, mut outcome) = match found.lock(key, self.client.db()) {
+            Ok(lock) => (Some(lock), Outcome::default()),
+            Err(why) => (None, why),
+        };
+        let history = match self.rows(&["HISTORY"], LOCKS_COUNT_MAX).await {
+            Err(ClientError::Refused(why)) => {
+                outcome = outcome.with_message(format_args!("cannot show earlier holds: {why}"));
+                Vec::new()
+            }
+            history => history?,
+        };
+        let mut history = Entry::all(&history);
+        history.retain(|hold| hold.number("db") == Some(db));
+        history.truncate(self.arguments.count.unwrap_or(EARLIER_HOLDS) as usize);
+        outcome.output = if self.arguments.json {
+            let history: Vec<_> = history.into_iter().map(Entry::to_json).collect();
+            let (key, lock) = (json_text(key), lock.map(Entry::to_json));
+            format!("{:#}\n", json!({ "key": key, "lock": lock, "type": found.other_type(), "history": history }))
+        } else {
+            tables::details(lock, &history)
+        };
+        Ok(outcome)
+    }
+}
+
+fn no_list() -> ClientError {
+    ClientError::Refused("the reply of the server is no list of locks".to_owned())
+}
+
+/// The pattern that matches only `key`.
+fn literal_pattern(key: &[u8]) -> Vec<u8> {
+    key.iter().flat_map(|byte| br"\*?[".contains(byte).then_some(b'\\').into_iter().chain([*byte])).collect()
+}

@@ -1,0 +1,126 @@
+//! The replies of LOCKS as tables, or as JSON.
+
+use crate::base::time::local_date;
+use crate::tools::cli::columns::Align::{Left, Right};
+use crate::tools::cli::columns::{self, table};
+use crate::tools::cli::entry::{Entry, duration};
+
+type Column = columns::Column<fn(Entry<'_>) -> Option<String>>;
+
+const KEY: Column = ("KEY", Left, |row| row.text("key").or(row.bytes("key").map(|_| "\"\"".to_owned())));
+const DB: Column = ("DB", Right, |row| Some(row.number("db")?.to_string()));
+const KIND: Column = ("KIND", Left, |row| row.text("kind"));
+const OWNER: Column = ("OWNER", Left, |row| row.owner());
+const TOKEN: Column = ("TOKEN", Right, |row| Some(row.number("token")?.to_string()));
+const HELD: Column = ("HELD", Right, |row| time_of_hold(row, "held-ms"));
+const RENEWED: Column = ("RENEWED", Right, |row| Some(time_of_hold(row, "renewed-ms")? + " ago"));
+const LEFT: Column = ("LEFT", Right, |row| time_of_hold(row, "left-ms"));
+const WAITERS: Column = ("WAITERS", Right, |row| Some(row.number("waiters")?.to_string()));
+const WAITED: Column = ("WAITED", Right, |row| row.number("waited-ms").map(duration));
+const CLIENT: Column = ("CLIENT", Left, |row| row.client());
+const HOLDER: Column = ("HELD BY", Left, |row| row.text("holder"));
+const ENDED: Column = ("ENDED", Left, |row| local_date(row.number("ended-at")?));
+const END: Column = ("END", Left, |row| match (row.text("end")?, row.text("by-user"), row.text("by-addr")) {
+    (end, Some(user), Some(address)) if end == "forced" || end == "revoked" => {
+        Some(format!("{end} by {user} from {address}"))
+    }
+    (end, ..) => Some(end),
+});
+
+/// `None` for a key that only has waiters. A lock in an unknown format has a lease, but no known owner.
+fn time_of_hold(row: Entry<'_>, name: &str) -> Option<String> {
+    row.number(name).filter(|_| row.number("owners") != Some(0) || row.number("left-ms") > Some(0)).map(duration)
+}
+
+pub(super) fn locks(locks: &[Entry<'_>]) -> String {
+    table(&[KEY, DB, KIND, OWNER, TOKEN, HELD, LEFT, WAITERS, CLIENT], locks)
+}
+
+pub(super) fn history(holds: &[Entry<'_>]) -> String {
+    table(&[ENDED, KEY, DB, OWNER, HELD, WAITED, CLIENT, END], holds)
+}
+
+pub(super) fn stats(names: &[Entry<'_>]) -> String {
+    fn number(row: Entry<'_>, name: &str) -> Option<String> {
+        Some(row.number(name)?.to_string())
+    }
+    fn time(row: Entry<'_>, name: &str) -> Option<String> {
+        row.number(name).map(|ms| if ms < 1000 { format!("{ms}ms") } else { duration(ms) })
+    }
+    let columns: [Column; 10] = [
+        ("NAME", Left, |row| row.text("name")),
+        ("GRANTED", Right, |row| number(row, "granted")),
+        ("GAVE-UP", Right, |row| number(row, "gave-up")),
+        ("REFUSED", Right, |row| number(row, "refused")),
+        ("EXPIRED", Right, |row| number(row, "expired")),
+        ("WAITED", Right, |row| time(row, "wait-ms")),
+        WAITERS,
+        ("MEAN-HOLD", Right, |row| time(row, "mean-hold-ms")),
+        ("LONGEST-HOLD", Right, |row| time(row, "longest-hold-ms")),
+        ("BUSIEST-KEY", Left, |row| row.text("busiest-key")),
+    ];
+    table(&columns, names)
+}
+
+pub(super) fn deadlocks(cycles: &[Entry<'_>]) -> String {
+    let describe = |cycle: &Entry<'_>| {
+        let age = duration(cycle.number("age-ms").unwrap_or(0));
+        let end = if cycle.number("certain") == Some(1) { ", and ended by an error for the first wait" } else { "" };
+        let waits = table(&[OWNER, ("WAITS FOR", Left, KEY.2), DB, HOLDER, WAITED, CLIENT], &cycle.list("waits"));
+        format!("Deadlock found {age} ago{end}:\n{waits}")
+    };
+    if cycles.is_empty() {
+        "No deadlocks.\n".to_owned()
+    } else {
+        cycles.iter().map(describe).collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// A reply of LOCKS GET, and earlier holds of that key. It omits empty tables.
+pub(super) fn details(lock: Option<Entry<'_>>, history: &[Entry<'_>]) -> String {
+    let list = |name| lock.map(|lock| lock.list(name)).unwrap_or_default();
+    let sections: [(&str, &[Column], &[Entry<'_>]); 4] = [
+        ("", &[KEY, DB, KIND, HELD, RENEWED, LEFT, WAITERS, CLIENT], lock.as_slice()),
+        ("Holders:\n", &[OWNER, TOKEN, LEFT, CLIENT], &list("holders")),
+        ("Queue:\n", &[OWNER, WAITED, CLIENT], &list("waiting")),
+        ("Earlier holds:\n", &[ENDED, OWNER, HELD, WAITED, CLIENT, END], history),
+    ];
+    let filled = sections.into_iter().filter(|(.., rows)| !rows.is_empty());
+    filled.map(|(title, columns, rows)| format!("{title}{}", table(columns, rows))).collect::<Vec<_>>().join("\n")
+}
+
+/// An array with one line for each row.
+pub(super) fn json(rows: &[Entry<'_>]) -> String {
+    let objects = rows.iter().map(|row| format!("\n  {}", row.to_json())).collect::<Vec<_>>().join(",");
+    if rows.is_empty() { "[]\n".to_owned() } else { format!("[{objects}\n]\n") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_protocol::resp2::types::OwnedFrame;
+
+    fn entry(key: &[u8], owner: &str, [owners, held_ms, left_ms]: [i64; 3]) -> Vec<OwnedFrame> {
+        let text = |text: &[u8]| OwnedFrame::BulkString(text.to_vec());
+        let numbers = [("owners", owners), ("held-ms", held_ms), ("left-ms", left_ms)];
+        let numbers = numbers.into_iter().flat_map(|(name, it)| [text(name.as_bytes()), OwnedFrame::Integer(it)]);
+        [text(b"key"), text(key), text(b"owner"), text(owner.as_bytes())].into_iter().chain(numbers).collect()
+    }
+
+    #[test]
+    fn columns_are_aligned_by_the_width_on_a_terminal() {
+        let locks = [
+            entry("订单:42".as_bytes(), "e\u{301}", [3, 1_250, 61_000]),
+            entry(b"a\n\xff", "it's", [1, 3_660_000, -1]),
+            entry(b"", "", [0, 0, 0]),
+        ];
+        let expected = "\
+KEY      DB  KIND  OWNER   TOKEN   HELD           LEFT  WAITERS  CLIENT
+订单:42   -  -     e\u{301} (+2)      -   1.2s          1m01s        -  -
+a\\n\\xff   -  -     it's        -  1h01m  never expires        -  -
+\"\"        -  -     -           -      -              -        -  -
+";
+        assert_eq!(super::locks(&locks.each_ref().map(|lock| Entry(lock))), expected);
+        assert_eq!(duration(90_000_000), "1d01h");
+    }
+}

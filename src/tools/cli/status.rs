@@ -1,0 +1,169 @@
+//! `holdfast status`: the reply of `INFO nodes` as a table or as JSON, and the health of the cluster as the exit code.
+
+use super::address::Address;
+use super::advice;
+use super::arguments::StatusArguments;
+use super::client::{ClientError, is_temporary};
+use super::columns::{Align, Column, table};
+use super::connection::{Connection, Failure};
+use super::outcome::{Exit, Outcome};
+use super::survey::Survey;
+use crate::base::limits::CLI_SERVER_TIMEOUT;
+use crate::base::time::Clock;
+use crate::execution::status::{ClusterStatus, Health, NodeStatus, Role, info_field};
+use crate::node::net::tls::Connector;
+use redis_protocol::resp2::types::OwnedFrame;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The pause before a node is asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+type Cell = fn(&NodeStatus) -> Option<String>;
+
+pub(super) const COLUMNS: &[Column<Cell>] = &[
+    ("ADDRESS", Align::Left, |node| node.address.clone()),
+    ("ID", Align::Left, |node| node.id.clone()),
+    ("ROLE", Align::Left, |node| Some(node.role.name().to_owned())),
+    ("STATE", Align::Left, |node| Some(node.state().to_owned())),
+    ("VERSION", Align::Left, |node| node.version.clone().or(node.feature_level.map(|_| "older".to_owned()))),
+    ("LEVEL", Align::Right, |node| Some(node.feature_level?.to_string())),
+    ("LAG", Align::Right, |node| Some(node.lag?.to_string())),
+];
+
+/// Each of these is shown only if a node has a value for it.
+const OPTIONAL_COLUMNS: &[Column<Cell>] = &[
+    ("CERTIFICATE-EXPIRES", Align::Left, |node| Some(node.certificate?.to_string())),
+    ("PRIORITY", Align::Right, |node| Some(node.priority?.to_string())),
+    ("SYNC", Align::Right, |node| node.sync_us.map(milliseconds)),
+    ("ROUND-TRIP", Align::Right, |node| node.round_trip_us.map(milliseconds)),
+];
+
+fn milliseconds(us: u64) -> String {
+    format!("{:.1}ms", us as f64 / 1000.0)
+}
+
+pub(super) async fn run(arguments: StatusArguments) -> Result<Outcome, Outcome> {
+    let status = Survey::of(&arguments.servers).await?.status;
+    let outcome = show(&status, arguments.json);
+    let lacks_majority = status.voters() > 0 && status.reachable_voters() <= status.voters() / 2;
+    Ok(if lacks_majority && !arguments.json { outcome.with_message(advice::NO_MAJORITY) } else { outcome })
+}
+
+fn show(status: &ClusterStatus, as_json: bool) -> Outcome {
+    let clock = Clock::system();
+    let output = if as_json {
+        format!("{:#}\n", status.to_json(&clock))
+    } else {
+        let known = OPTIONAL_COLUMNS.iter().filter(|(_, _, cell)| status.nodes.iter().any(|node| cell(node).is_some()));
+        let columns: Vec<_> = COLUMNS.iter().chain(known).copied().collect();
+        let lines = [vec![status.summary()], status.warnings(&clock)].concat().join("\n");
+        format!("{lines}\n{}", table(&columns, &status.nodes.iter().collect::<Vec<_>>()))
+    };
+    let code = match status.health() {
+        Health::Healthy => 0,
+        Health::Degraded => Exit::Degraded as u8,
+        Health::NoLeader => Exit::NoLeader as u8,
+    };
+    Outcome { output, ..Outcome::silent(code) }
+}
+
+/// The outcome if no address has described its cluster.
+pub(super) fn explain(failures: &[(Address, Failure)]) -> Outcome {
+    let mut errors = failures.iter().filter(|(_, failure)| matches!(failure, Failure::Refused(_)));
+    if let Some((address, _)) = errors.clone().find(|(_, failure)| has_no_leader(failure.text())) {
+        return Exit::NoLeader
+            .because(format_args!("{address} has no leader, and its version does not list the nodes"));
+    }
+    if let Some((_, failure)) = errors.find(|(_, failure)| !is_temporary(failure.text())) {
+        return ClientError::Refused(failure.text().to_owned()).into();
+    }
+    let lines: Vec<_> = failures.iter().map(|(address, failure)| advice::explain(address, failure)).collect();
+    ClientError::NoServer(lines.join("; ")).into()
+}
+
+fn has_no_leader(error: &str) -> bool {
+    error.starts_with("READONLY") || error.starts_with("CLUSTERDOWN") || error.contains("(no leader")
+}
+
+/// Asks again while the node is busy or closes the connection, as it does when the leader changes.
+pub(super) async fn ask_patiently(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus, Failure> {
+    let mut last = Failure::no_reply();
+    let attempts = async {
+        loop {
+            last = match ask(address, tls).await {
+                Err(failure @ Failure::Interrupted(_)) => failure,
+                Err(Failure::Refused(error)) if is_temporary(&error) && !has_no_leader(&error) => {
+                    Failure::Refused(error)
+                }
+                result => return result,
+            };
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    timeout(CLI_SERVER_TIMEOUT, attempts).await.unwrap_or(Err(last))
+}
+
+async fn ask(address: &Address, tls: Option<&Connector>) -> Result<ClusterStatus, Failure> {
+    let (mut connection, reply) = Connection::open_with(address, tls, &["INFO", "nodes"].map(Vec::from)).await?;
+    let mut status = ClusterStatus::from_info(&text(&reply));
+    if status.is_none() {
+        let reply = connection.call(&["INFO", "server", "replication"].map(Vec::from)).await?;
+        status = from_older_leader(&text(&reply));
+    }
+    let foreign = "it is no holdfast, or the Sentinel port of an older version";
+    let mut status = status.ok_or_else(|| Failure::Unreachable(foreign.to_owned()))?;
+    if let Some(leader) = status.nodes.iter_mut().find(|node| node.role == Role::Leader) {
+        // A single server does not know the address at which clients reach it.
+        leader.address.get_or_insert_with(|| address.to_string());
+    }
+    Ok(status)
+}
+
+/// The text of a reply, without the characters that control a terminal.
+pub(super) fn text(reply: &OwnedFrame) -> String {
+    let OwnedFrame::BulkString(bytes) = reply else { return String::new() };
+    String::from_utf8_lossy(bytes).replace(|char: char| char.is_control() && char != '\n', "")
+}
+
+/// What a version without `INFO nodes` says in other sections. It knows neither addresses nor versions of followers.
+fn from_older_leader(info: &str) -> Option<ClusterStatus> {
+    let field = |name: &str| info_field(info, name);
+    let mut status = ClusterStatus::of_single_server();
+    status.term = field("cluster_term").and_then(|term| term.parse().ok()).unwrap_or(0);
+    status.nodes[0].version = Some(field("holdfast_version")?.to_owned());
+    status.nodes[0].address = field("master_host")
+        .zip(field("master_port"))
+        .map(|(host, port)| if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") });
+    for peer in (0..).map_while(|n| field(&format!("cluster_peer{n}"))) {
+        let value = |name: &str| peer.split(',').find_map(|field| field.strip_prefix(name));
+        status.nodes.push(NodeStatus {
+            id: value("id=").map(str::to_owned),
+            is_reachable: value("state=") == Some("online"),
+            lag: value("lag=").and_then(|lag| lag.parse().ok()),
+            ..NodeStatus::default()
+        });
+    }
+    Some(status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn older_leader_is_shown_with_what_it_knows() {
+        let info = "holdfast_version:0.1.0\nrole:slave\nmaster_host:::1\nmaster_port:7001\ncluster_term:3\n\
+                    cluster_peer0:id=2c9a,state=online,lag=0\ncluster_peer1:id=ed84,state=offline,lag=12\n";
+        let outcome = show(&from_older_leader(info).expect("holdfast"), false);
+        let expected = "\
+degraded: 2 of 3 nodes reachable
+ADDRESS     ID    ROLE      STATE        VERSION  LEVEL  LAG
+[::1]:7001  -     leader    online       0.1.0        -    0
+-           2c9a  follower  online       -            -    0
+-           ed84  follower  unreachable  -            -   12
+";
+        assert_eq!((outcome.code, &*outcome.output), (1, expected));
+        assert_eq!(from_older_leader("redis_version:7.0.15\nrole:master\n"), None);
+    }
+}
