@@ -18,6 +18,7 @@ LINK = re.compile(r"(?<=\]\()[^)#:\s]+(?=[)#])")
 CODE_BLOCK = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
 LIST_ITEM = re.compile(r"^((-|\d\.) .*\n)((?:\n*  .*\n)+)", re.MULTILINE)
 NOT_SEARCHED = "---\nsearch: { exclude: true }\n---\n"
+RANKED_LOWER = "---\nsearch: { boost: 0.3 }\n---\n"
 
 
 def on_config(config: MkDocsConfig) -> None:
@@ -79,7 +80,8 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
             continue
         done.add(path)
         if path in manual:
-            files.src_uris[site_path(path)].content_string = page_of(path, pending)
+            rank = RANKED_LOWER if path.parent.name == "internals" else ""
+            files.src_uris[site_path(path)].content_string = rank + page_of(path, pending)
         else:
             files.append(File.generated(config, site_path(path), content=NOT_SEARCHED + page_of(path, pending)))
     files.append(File.generated(config, "assets/iframe-worker.js", abs_src_path=str(HERE / "iframe-worker.js")))
