@@ -39,7 +39,7 @@ pub(crate) const RULES: &[Rule] = &[
             &[(GUARANTEES, "`redis-tests/a/run kills`"), ("redis-tests/a/run", "# faults")],
         ],
         good: &[&[
-            (GUARANTEES, "not_a_test `maxmemory` `a_lock_is_kept` `redis-tests/a/run kills`"),
+            (GUARANTEES, "not_a_test `maxmemory` `a_b_c_channel:` `a_lock_is_kept` `redis-tests/a/run kills`"),
             ("tests/a.rs", "fn a_lock_is_kept() {}"),
             ("redis-tests/a/run", "# faults, kills"),
         ]],
@@ -75,7 +75,7 @@ fn missing_tests(tree: &Tree) -> Vec<String> {
             let (path, parts) = code.split_once(' ').unwrap_or((code, ""));
             return !tree.file(path).is_some_and(|suite| parts.split(' ').all(|part| suite.text.contains(part)));
         }
-        let is_test_name = code.matches('_').count() >= 3;
+        let is_test_name = code.matches('_').count() >= 3 && !code.contains(':');
         let function = format!("fn {code}(");
         is_test_name && !tree.rust().any(|file| file.code.contains(&function))
     };

@@ -16,6 +16,16 @@ const BANNED: &[(&str, &str)] = &[
     ("allow(dead_code)", "remove the dead code, or give a reason"),
 ];
 
+/// Words that readers of the manual do not know or search for, and the usual terms.
+const PRIVATE_WORDS: &[(&[&str], &str)] = &[
+    (&["connect again", "connects again", "connected again", "connecting again"], "reconnect"),
+    (&["planned change", "planned changes"], "planned failover"),
+    (&["the page shows", "the page lists", "the page and"], "the dashboard"),
+    (&["the right to", "rights"], "permission"),
+    (&["an authority", "its authority", "the authority", "the authorities"], "certificate authority"),
+    (&["founds", "founded", "founding"], "bootstrap"),
+];
+
 /// File names that do not describe the content.
 const EMPTY_NAMES: &[&str] = &["util", "utils", "common", "helper", "helpers", "manager", "misc"];
 
@@ -55,6 +65,13 @@ pub(crate) const RULES: &[Rule] = &[
         good: &[&[("src/a.rs", "const WORD: &str = \"TODO\"; // todo is Spanish for all")]],
     },
     Rule {
+        name: "The manual uses the usual terms of its field",
+        why: "readers search for the words that they know",
+        check: private_words,
+        bad: &[&[("README.md", "Connect\nagain.")], &[("docs/guides/a.md", "in a planned change")]],
+        good: &[&[("docs/a.md", "copyrights, a planned changeover"), ("docs/internals/a.md", "a planned change")]],
+    },
+    Rule {
         name: "No log line and no error contains the debug output of Rust",
         why: "operators read these texts, and do not know the types of the code",
         check: debug_output,
@@ -80,8 +97,8 @@ pub(crate) const RULES: &[Rule] = &[
         name: "A file is named by its main type or its group of commands",
         why: "a reader who searches for a function does not look into `util`",
         check: empty_names,
-        bad: &[&[("src/util.rs", "")], &[("src/server/helpers/mod.rs", "")], &[("lua/common.lua", "")]],
-        good: &[&[("src/command/args.rs", "")]],
+        bad: &[&[("src/util.rs", "")], &[("src/node/server/helpers/mod.rs", "")], &[("lua/common.lua", "")]],
+        good: &[&[("src/database/command/args.rs", "")]],
     },
     Rule {
         name: "No file contains a path of a developer's machine",
@@ -119,9 +136,27 @@ fn banned(tree: &Tree) -> Vec<String> {
     violations
 }
 
+fn private_words(tree: &Tree) -> Vec<String> {
+    // The pages about the code use its names, such as that of the module `planned_change`.
+    let is_for_users = |path: &str| path == "README.md" || path.starts_with("docs/") && !path.contains("/internals/");
+    let mut violations = Vec::new();
+    for page in tree.files.iter().filter(|file| file.path.ends_with(".md") && is_for_users(&file.path)) {
+        let text = page.text.to_ascii_lowercase().replace('\n', " ");
+        for (phrases, instead) in PRIVATE_WORDS {
+            for (at, phrase) in phrases.iter().flat_map(|phrase| text.match_indices(phrase)) {
+                let (before, after) = (&text[..at], &text[at + phrase.len()..]);
+                if !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic) {
+                    violations.push(format!("{}:{}: {phrase}: write {instead}", page.path, line_of(&page.text, at)));
+                }
+            }
+        }
+    }
+    violations
+}
+
 fn debug_output(tree: &Tree) -> Vec<String> {
     // `tracing` passes the finished message to the first file as a `Debug`. The second one implements that trait.
-    const EXCEPTIONS: [&str; 2] = ["src/server/logging.rs", "src/keyspace/state.rs"];
+    const EXCEPTIONS: [&str; 2] = ["src/node/server/logging.rs", "src/database/keyspace/state.rs"];
     let mut violations = Vec::new();
     for file in tree.rust().filter(|file| !file.test && !EXCEPTIONS.contains(&&*file.path)) {
         let shipped: Vec<&str> = file.shipped.lines().collect();
