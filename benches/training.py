@@ -7,7 +7,6 @@ import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from data_types import add_numbered, consume, event
 from instructions import ACQUIRE, DELETE, OWNER, RELEASE, WORKLOADS
 from lib.agent import PATIENT, Agent
 from lib.nodes import Cluster
@@ -32,7 +31,9 @@ def other_requests(n: int) -> Iterator[str]:
     yield from ("PING", "MULTI", f"INCR count:{n % 99}", f"HSET hash:{n % 99} {n} {n}", "EXEC", f"HGET hash:1 {n}")
     yield from (f"RPUSH list {n} {n}", "LPOP list", f"SADD set member:{n}", f"ZADD sorted {n % 999} {n}")
     yield from ("ZRANGE sorted 0 1", f"SETBIT bits {n * 7} 1", f"PFADD all {n}", f"PFADD some:{n % 999} {n}")
-    yield from (add_numbered(n), *consume(n).splitlines(), f"XADD events MAXLEN ~ 1000 * {event(n)}")
+    event = f"event completed job {n} owner {n * 0x9E3779B97F4A7C15 % 2**64:016x}"
+    yield from (f"XADD s {n}-0 {event}", f"XREADGROUP GROUP g c{n % 10} COUNT 1 STREAMS s >", f"XACK s g {n}-0")
+    yield f"XADD events MAXLEN ~ 1000 * {event}"
 
 
 def waits(owner: str, n: int) -> Iterator[str]:

@@ -126,6 +126,12 @@ class Etcd(Nodes):
         connection = http.client.HTTPConnection(*endpoint, timeout=timeout)
         return lock
 
+    def fail_over(self, leader):
+        own, other = (http.client.HTTPConnection(address(node % len(NODES)), PORT, timeout=30)
+                      for node in (leader, leader + 1))
+        target = self.post(other, "maintenance/status", {})["header"]["member_id"]
+        return self.post(own, "maintenance/transfer-leadership", {"targetID": target})
+
     def lasting_endpoint(self, follower):
         return address(follower), PORT
 

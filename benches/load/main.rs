@@ -1,0 +1,92 @@
+//! The load generator of `benches/run`: one thread with many clients, each of which repeats a cycle of requests.
+//!
+//! ```text
+//! load ADDRESS CLIENTS WORK_MS resp PIPELINE STEP...     a step is the start of the expected reply, then the request
+//! load ADDRESS CLIENTS WORK_MS etcd NAME                 `Lock` and `Unlock` of the lock service
+//! ```
+//!
+//! `#` in a step or a name stands for the number of the client. A client waits for `WORK_MS` after each step.
+//!
+//! Each line of the input starts a round of so many seconds. The answer is a line with the number of cycles, their total
+//! time in seconds, and the median and the 99th percentile of the first step, which takes the lock, in milliseconds.
+
+mod etcd;
+mod resp;
+
+use std::error::Error;
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
+use tokio::task::{JoinSet, LocalSet, spawn_blocking};
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+/// One connection, and the steps of its cycle.
+trait Client: 'static {
+    fn steps(&self) -> usize;
+
+    /// Fails if the server does not reply as expected, because a refused request must not be measured.
+    async fn step(&mut self, index: usize) -> Result<()>;
+}
+
+fn main() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    LocalSet::new().block_on(&runtime, start(&std::env::args().skip(1).collect::<Vec<_>>()))
+}
+
+async fn start(arguments: &[String]) -> Result<()> {
+    let [address, count, work_ms, protocol, first, steps @ ..] = arguments else {
+        return Err("too few arguments".into());
+    };
+    let (count, work): (usize, _) = (count.parse()?, Duration::from_millis(work_ms.parse()?));
+    let (mut of_etcd, mut of_resp) = (Vec::new(), Vec::new());
+    for number in 0..count {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let own = |text: &String| text.replace('#', &format!("{number:04}"));
+        match protocol.as_str() {
+            "etcd" => of_etcd.push(etcd::Etcd::new(stream, number, own(first)).await?),
+            "resp" => of_resp.push(resp::Resp::new(stream, first.parse()?, steps.iter().map(own))),
+            _ => return Err(format!("unknown protocol {protocol}").into()),
+        }
+    }
+    if of_etcd.is_empty() { rounds(of_resp, first.parse()?, work).await } else { rounds(of_etcd, 1, work).await }
+}
+
+async fn rounds(mut clients: Vec<impl Client>, pipeline: usize, work: Duration) -> Result<()> {
+    for line in std::io::stdin().lines() {
+        let (start, mut tasks, mut waits) = (Instant::now(), JoinSet::new(), Vec::new());
+        let end = start + Duration::from_secs_f64(line?.parse()?);
+        for mut client in clients.drain(..) {
+            tasks.spawn_local(async move { repeat(&mut client, end, work).await.map(|waits| (client, waits)) });
+        }
+        while let Some(task) = tasks.join_next().await {
+            let (client, own_waits) = task??;
+            clients.push(client);
+            waits.extend(own_waits);
+        }
+        let seconds = start.elapsed().as_secs_f64();
+        waits.sort_unstable();
+        let [median, p99] = [50, 99].map(|percent| waits[waits.len() * percent / 100].as_secs_f64() * 1e3);
+        println!("{} {seconds} {median} {p99}", waits.len() * pipeline);
+    }
+    Ok(())
+}
+
+/// Runs at least one cycle. Returns the time of the first step of each.
+async fn repeat(client: &mut impl Client, end: Instant, work: Duration) -> Result<Vec<Duration>> {
+    let (mut waits, mut start) = (Vec::new(), Instant::now());
+    while waits.is_empty() || start < end {
+        for index in 0..client.steps() {
+            client.step(index).await?;
+            if index == 0 {
+                waits.push(start.elapsed());
+            }
+            if !work.is_zero() {
+                // The timer of tokio would add up to a millisecond.
+                spawn_blocking(move || std::thread::sleep(work)).await?;
+            }
+        }
+        start = Instant::now();
+    }
+    Ok(waits)
+}

@@ -1,0 +1,84 @@
+"""Three nodes in three zones, beside one Redis and three nodes of etcd. Each has a lab with the same delays."""
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import load
+from clusters import PORT, Etcd, Holdfast
+from lab import CLIENT, Lab, address
+from lib.resp import Connection
+from lib.waiting import wait_until
+from load import LOCK, OWNER, SET_NX, Load, alternate, load_scripts, resp
+from markdown import figure, ratio, table
+from setup import Setup, short_version
+
+ROUND_TRIP_MS = 2
+MANY, RIVALS, WORK_MS = 20, 10, 4
+QUEUED = [f": LOCK busy {OWNER} PX 30000 BLOCK 0", f":1 UNLOCK busy {OWNER}"]
+ROUNDS, LATENCY_SECONDS, HAND_OVER_SECONDS, JAVA_WARM_UP_SECONDS = 7, 0.7, 1.5, 6
+
+
+class Site:
+    """A lab with a server at `address`. Its clients are a round trip away from each host."""
+
+    def __init__(self, stack: contextlib.ExitStack, lab: Lab, host: int) -> None:
+        self.stack, self.lab, self.address = stack, lab, f"{address(host)}:{PORT}"
+
+    def load(self, command: Sequence[object]) -> Load:
+        with self.lab.on(CLIENT):
+            return self.stack.enter_context(Load(command))
+
+    def redisson(self, setup: Setup) -> Load:
+        return self.load(["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", setup.redisson,
+                          Path(__file__).with_name("HandOvers.java"), self.address, RIVALS, WORK_MS,
+                          setup.seconds(JAVA_WARM_UP_SECONDS)])
+
+
+def start_cluster(stack: contextlib.ExitStack, kind: type[Holdfast | Etcd]) -> Site:
+    lab = stack.enter_context(Lab())
+    lab.set_round_trip(ROUND_TRIP_MS)
+    return Site(stack, lab, kind(lab).settle()[0])
+
+
+def start_redis(stack: contextlib.ExitStack, setup: Setup) -> Site:
+    lab = stack.enter_context(Lab())
+    lab.set_round_trip(ROUND_TRIP_MS)
+    lab.spawn(0, setup.new_redis, "--port", PORT, "--save", "", "--protected-mode", "no", "--dir", lab.folder)
+    load_scripts(wait_until("Redis listens", lambda: Connection(PORT, address(0), 5)))
+    return Site(stack, lab, 0)
+
+
+@contextlib.contextmanager
+def sites(setup: Setup) -> Iterator[tuple[Site, Site, Site]]:
+    with contextlib.ExitStack() as stack:
+        yield start_redis(stack, setup), start_cluster(stack, Holdfast), start_cluster(stack, Etcd)
+
+
+def latency(setup: Setup) -> str:
+    with sites(setup) as (redis, ours, etcd):
+        alone, many = ({
+            f"one {short_version(setup.new_redis)}, `SET NX PX`": redis.load(resp(redis.address, SET_NX, clients)),
+            "holdfast, `LOCK`": ours.load(resp(ours.address, LOCK, clients)),
+            f"{short_version(setup.etcd)}, `Lock`": etcd.load(load.etcd(etcd.address, clients=clients)),
+        } for clients in (1, MANY))
+        for loads in alone, many:
+            alternate(setup, loads, ROUNDS, LATENCY_SECONDS)
+    return table(["time to take a free lock, ms", "one client: median", f"{MANY} clients: median", "p99"], [
+        [name, figure(alone[name].medians_ms()), figure(each.medians_ms()), figure(each.p99s_ms())]
+        for name, each in many.items()])
+
+
+def busy_key(setup: Setup) -> str:
+    with sites(setup) as (redis, ours, etcd):
+        of_redis = redis.redisson(setup)
+        loads = {
+            f"one {short_version(setup.new_redis)}, Redisson": of_redis,
+            "holdfast, Redisson": ours.redisson(setup),
+            "holdfast, `LOCK .. BLOCK`": ours.load(resp(ours.address, QUEUED, RIVALS, work_ms=WORK_MS)),
+            f"{short_version(setup.etcd)}, `Lock`": etcd.load(load.etcd(etcd.address, "busy", RIVALS, WORK_MS)),
+        }
+        alternate(setup, loads, ROUNDS, HAND_OVER_SECONDS)
+    return table([f"{RIVALS} clients on one key", "handovers per second", "ratio to Redis", "wait: p99, ms"], [
+        [name, figure(each.rates()), ratio(each.rates(), of_redis.rates()), figure(each.p99s_ms())]
+        for name, each in loads.items()])
