@@ -7,7 +7,7 @@
 //!
 //! `#` in a step or a name stands for the number of the client. A client waits for `WORK_MS` after each step.
 //!
-//! Each line of the input starts a round of so many seconds. The answer is a line with the number of cycles, their total
+//! Each line of the input starts a round of so many seconds. The answer is a line with the number of cycles, their
 //! time in seconds, and the median and the 99th percentile of the first step, which takes the lock, in milliseconds.
 
 mod etcd;
