@@ -55,6 +55,14 @@ fn first_node_is_ready_before_the_founding_but_not_without_a_majority() {
 }
 
 #[test]
+fn last_node_is_ready_before_an_administrator_allows_the_bootstrap() {
+    let mut cluster = Cluster::new("systemd-bootstrap", ["--cluster-bootstrap", "no"].map(str::to_owned).to_vec());
+    (1..3).for_each(|node| cluster.start_node(node));
+    let manager = Manager::start(&mut cluster);
+    assert_eq!(manager.next(), "READY=1\nSTATUS=Waiting for the other nodes to bootstrap the cluster");
+}
+
+#[test]
 fn node_is_ready_only_with_the_data_of_the_leader() {
     let mut cluster = Cluster::start("systemd-data", ["--enable-debug-command", "local"].map(str::to_owned).to_vec());
     let digest = |cluster: &Cluster, node: usize| Connection::to(cluster.sentinel_ports[node]).ask("DEBUG DIGEST");

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 /// How far a node has come since its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StartPhase {
-    /// No node that answers belongs to a cluster, and some listed nodes do not answer.
+    /// No node that answers belongs to a cluster, and some listed nodes do not answer, or this one may not bootstrap.
     AwaitsFounders,
     /// The node belongs to no cluster for another reason, which it logs.
     NoMember,
@@ -46,15 +46,15 @@ impl Cluster {
     }
 
     async fn awaits_founders(&self) -> bool {
-        let mut is_incomplete = false;
+        let mut must_wait = !self.bootstraps;
         for address in &self.listed {
             match self.ask(address).await {
                 Answer::Other(statement) if statement.membership.is_some() => return false,
-                Answer::Missing(_) => is_incomplete = true,
+                Answer::Missing(_) => must_wait = true,
                 Answer::Other(_) | Answer::Own => {}
             }
         }
-        is_incomplete
+        must_wait
     }
 
     /// Whether this node votes, and has stored and applied what `leader` had committed at its last report. A leader of
