@@ -14,3 +14,4 @@ jobs:
       - run: cargo install --locked cargo-audit
       - run: cargo audit
       - run: cargo audit --file clients/rust/Cargo.lock
+      - run: cargo audit --file benches/load/Cargo.lock
