@@ -1,12 +1,14 @@
 """Three nodes in three zones, beside one Redis and three nodes of etcd. Each has a lab with the same delays."""
 
 import contextlib
+import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import load
 from clusters import PORT, Etcd, Holdfast
 from lab import CLIENT, Lab, address
+from lib.processes import running
 from lib.resp import Connection
 from lib.waiting import wait_until
 from load import LOCK, OWNER, SET_NX, Load, alternate, load_scripts, resp
@@ -16,6 +18,7 @@ from setup import Setup, short_version
 ROUND_TRIP_MS = 2
 MANY, RIVALS, WORK_MS = 20, 10, 4
 QUEUED = [f": LOCK busy {OWNER} PX 30000 BLOCK 0", f":1 UNLOCK busy {OWNER}"]
+IDLE_LOOP = ["chrt", "--idle", "0", "sh", "-c", "while :; do :; done"]
 ROUNDS, LATENCY_SECONDS, HAND_OVER_SECONDS, JAVA_WARM_UP_SECONDS = 7, 0.7, 1.5, 6
 
 
@@ -52,6 +55,9 @@ def start_redis(stack: contextlib.ExitStack, setup: Setup) -> Site:
 @contextlib.contextmanager
 def sites(setup: Setup) -> Iterator[tuple[Site, Site, Site]]:
     with contextlib.ExitStack() as stack:
+        # A virtual core that sleeps can take a millisecond to wake up, which would add to each simulated delay.
+        for core in os.sched_getaffinity(0):
+            stack.enter_context(running(["taskset", "-c", core, *IDLE_LOOP]))
         yield start_redis(stack, setup), start_cluster(stack, Holdfast), start_cluster(stack, Etcd)
 
 
