@@ -11,13 +11,12 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
+import rdb
 from lib import BINARY
 from lib.processes import free_port
 from lib.resp import Status
 from lib.server import Server, StartFailed
 from lib.waiting import wait_until
-
-import rdb
 from rdb import OK, Data, carry, check, compare, connect, content, image_of
 
 VERSIONS = ["redis 6.2", "redis 7.0", "redis 7.4", "redis 8.8", "valkey 9.1"]
