@@ -342,7 +342,8 @@ limits! {
     "Above maxmemory and on a full disk" {
         /// The step between the levels of memory pressure: `tight` begins at `maxmemory`, and `critical` and
         /// `exhausted` each this much higher. A script that has begun to write may exceed `maxmemory`, but a loop must
-        /// not fill the memory of the machine.
+        /// not fill the memory of the machine. In a container, the step is at most a third of the room between
+        /// `maxmemory` and the memory limit.
         const MEMORY_LEVEL_BYTES: u64 = 512 << 20;
         /// `maxmemory` should be this much below three quarters of the memory limit of a container or service. If it
         /// reaches the limit, the server uses that value instead, but at least a quarter of the limit.

@@ -3,7 +3,7 @@
 //! The setting keeps its value, because a cluster shares it, and each node can have another limit.
 
 use super::Config;
-use crate::base::limits::MEMORY_LIMIT_RESERVE_BYTES;
+use crate::base::limits::{MEMORY_LEVEL_BYTES, MEMORY_LIMIT_RESERVE_BYTES};
 
 /// The highest `maxmemory` that leaves enough room for buffers, compaction and the binary itself.
 fn safe_maxmemory(limit_bytes: u64) -> u64 {
@@ -26,6 +26,13 @@ impl Config {
         }
     }
 
+    /// The step between the levels of the quota. Scripts can add data up to the second level above `maxmemory`, so the
+    /// kernel must not kill the process before that.
+    pub(crate) fn memory_level_bytes(&self) -> u64 {
+        let room_bytes = self.memory_limit_bytes.unwrap_or(u64::MAX).saturating_sub(self.effective_maxmemory_bytes());
+        (room_bytes / 3).clamp(1 << 20, MEMORY_LEVEL_BYTES)
+    }
+
     /// A warning unless `maxmemory` fits the memory limit.
     pub(crate) fn memory_warning(&self) -> Option<String> {
         let limit_bytes = self.memory_limit_bytes?;
@@ -46,6 +53,18 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::Config;
+
+    #[test]
+    fn all_levels_of_the_quota_fit_into_the_limit() {
+        for (maxmemory, limit_mb, step_mb) in
+            [("64mb", None, 512), ("64mb", Some(256), 64), ("1gb", Some(1024), 96), ("1gb", Some(8192), 512)]
+        {
+            let mut config = Config::default();
+            config.set_memory_limit(limit_mb.map(|mb: u64| mb << 20));
+            config.set(&[(b"maxmemory", maxmemory.as_bytes())], false).expect("a size");
+            assert_eq!(config.memory_level_bytes(), step_mb << 20, "{maxmemory} of {limit_mb:?}");
+        }
+    }
 
     #[test]
     fn maxmemory_above_the_limit_is_lowered_and_a_risky_one_gets_a_warning() {

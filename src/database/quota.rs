@@ -7,7 +7,7 @@
 //! This module is only the rule. It measures nothing, and knows no command: `database/command/cost.rs` finds the cost
 //! of a request, and `execution/engine/quota/` finds the levels.
 
-use crate::base::limits::{ALLOWANCE_BYTES, MEMORY_LEVEL_BYTES, SMALL_WRITE_BYTES};
+use crate::base::limits::{ALLOWANCE_BYTES, SMALL_WRITE_BYTES};
 use std::collections::HashSet;
 
 /// The number of scripts that the [`Allowance`] remembers. A client can send a new text each time.
@@ -27,17 +27,17 @@ pub(crate) enum Level {
     /// No client can add data or take a lock. The server exceeds `maxmemory`, or the journal uses its reserve or has
     /// reached its limit for data.
     Tight,
-    /// Writes that look like renewals cannot add data either. The server exceeds `maxmemory` by
-    /// [`MEMORY_LEVEL_BYTES`], or the journal has used up most of its reserve or its margin for updates.
+    /// Writes that look like renewals cannot add data either. The server exceeds `maxmemory` by more than one step,
+    /// or the journal has used up most of its reserve or its margin for updates.
     Critical,
     /// For memory, twice as far above `maxmemory`: the allowance admits no more data. For the disk: only deletions run.
     Exhausted,
 }
 
 impl Level {
-    /// The level of a server that exceeds `maxmemory` by `excess_bytes`.
-    pub(crate) fn of_memory(excess_bytes: u64) -> Self {
-        match excess_bytes.div_ceil(MEMORY_LEVEL_BYTES) {
+    /// The level of a server that exceeds `maxmemory` by `excess_bytes`, if the levels are `step_bytes` apart.
+    pub(crate) fn of_memory(excess_bytes: u64, step_bytes: u64) -> Self {
+        match excess_bytes.div_ceil(step_bytes) {
             0 => Self::Normal,
             1 => Self::Tight,
             2 => Self::Critical,

@@ -13,8 +13,8 @@ fn admitted_bytes(mut take: impl FnMut(usize) -> bool) -> usize {
 
 #[test]
 fn level_of_memory_rises_in_equal_steps() {
-    let step = MEMORY_LEVEL_BYTES;
-    let levels = [0, 1, step, step + 1, 2 * step, 2 * step + 1, u64::MAX].map(Level::of_memory);
+    let step = 1_000;
+    let levels = [0, 1, step, step + 1, 2 * step, 2 * step + 1, u64::MAX].map(|excess| Level::of_memory(excess, step));
     assert_eq!(levels, [Normal, Tight, Tight, Critical, Critical, Exhausted, Exhausted]);
 }
 

@@ -51,7 +51,7 @@ impl Gate<'_> {
     }
 
     fn memory_level(&mut self, added_bytes: usize) -> Level {
-        self.quota.memory.level(self.config.effective_maxmemory_bytes(), self.journal, added_bytes)
+        self.quota.memory.level(self.config, self.journal, added_bytes)
     }
 
     /// Whether a write with this cost makes a snapshot larger. Some scripts renew a lock with SET, which removes its

@@ -6,6 +6,7 @@
 //! The log that a node of a cluster keeps in memory does not count for `maxmemory`, as Redis does not count its
 //! replication buffers. Otherwise taking and releasing locks would fill an empty server.
 
+use crate::config::Config;
 use crate::database::quota::Level;
 use crate::protocol::request::Argv;
 use crate::storage::journal::Journal;
@@ -48,15 +49,18 @@ impl MemoryMeter {
         bytes
     }
 
-    /// The level after the server has allocated `added_bytes` more. `limit_bytes` is `maxmemory`.
+    /// The level after the server has allocated `added_bytes` more.
     #[inline(always)]
-    pub(super) fn level(&mut self, limit_bytes: u64, journal: &dyn Journal, added_bytes: usize) -> Level {
+    pub(super) fn level(&mut self, config: &Config, journal: &dyn Journal, added_bytes: usize) -> Level {
+        let limit_bytes = config.effective_maxmemory_bytes();
         if limit_bytes == 0 {
             return Level::Normal;
         }
         match (self.used_bytes() + added_bytes as u64).saturating_sub(limit_bytes) {
             0 => Level::Normal,
-            excess_bytes => Level::of_memory(excess_bytes.saturating_sub(journal.memory_bytes())),
+            excess_bytes => {
+                Level::of_memory(excess_bytes.saturating_sub(journal.memory_bytes()), config.memory_level_bytes())
+            }
         }
     }
 }

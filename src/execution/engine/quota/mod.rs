@@ -400,7 +400,7 @@ impl Engine {
     /// The level of memory after the server has allocated `added_bytes` more.
     #[inline(always)]
     fn memory_level(&mut self, added_bytes: usize) -> Level {
-        self.local.quota.memory.level(self.local.config.effective_maxmemory_bytes(), &*self.journal, added_bytes)
+        self.local.quota.memory.level(&self.local.config, &*self.journal, added_bytes)
     }
 
     /// Whether the server exceeds `maxmemory`.
