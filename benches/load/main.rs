@@ -5,7 +5,8 @@
 //! load ADDRESS CLIENTS WORK_MS etcd NAME                 `Lock` and `Unlock` of the lock service
 //! ```
 //!
-//! `#` in a step or a name stands for the number of the client. A client waits for `WORK_MS` after each step.
+//! `#` in a step or a name stands for a number that differs for each client, and for each cycle of a pipeline. A client
+//! waits for `WORK_MS` after each step.
 //!
 //! Each line of the input starts a round of so many seconds. The answer is a line with the number of cycles, their
 //! time in seconds, and the median and the 99th percentile of the first step, which takes the lock, in milliseconds.
@@ -42,14 +43,17 @@ async fn start(arguments: &[String]) -> Result<()> {
     for number in 0..count {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let own = |text: &String| text.replace('#', &format!("{number:04}"));
         match protocol.as_str() {
-            "etcd" => of_etcd.push(etcd::Etcd::new(stream, number, own(first)).await?),
-            "resp" => of_resp.push(resp::Resp::new(stream, first.parse()?, steps.iter().map(own))),
+            "etcd" => of_etcd.push(etcd::Etcd::new(stream, number, numbered(first, number)).await?),
+            "resp" => of_resp.push(resp::Resp::new(stream, number, first.parse()?, steps)),
             _ => return Err(format!("unknown protocol {protocol}").into()),
         }
     }
     if of_etcd.is_empty() { rounds(of_resp, first.parse()?, work).await } else { rounds(of_etcd, 1, work).await }
+}
+
+fn numbered(text: &str, number: usize) -> String {
+    text.replace('#', &format!("{number:04}"))
 }
 
 async fn rounds(mut clients: Vec<impl Client>, pipeline: usize, work: Duration) -> Result<()> {

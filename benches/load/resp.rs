@@ -1,6 +1,6 @@
 //! A client of the Redis protocol, for requests whose reply is a single line.
 
-use crate::{Client, Result};
+use crate::{Client, Result, numbered};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -19,9 +19,11 @@ pub(crate) struct Resp {
 
 impl Resp {
     /// With a `pipeline` above 1, there is only one step, which has so many whole cycles.
-    pub(crate) fn new(stream: TcpStream, pipeline: usize, steps: impl Iterator<Item = String> + Clone) -> Self {
+    pub(crate) fn new(stream: TcpStream, client: usize, pipeline: usize, steps: &[String]) -> Self {
         let mut batches = Vec::new();
-        for step in std::iter::repeat_n(steps, pipeline).flatten() {
+        // holdfast reuses the arguments of a script's last run, so repeating one key would flatter it.
+        let cycles = client * pipeline..(client + 1) * pipeline;
+        for step in cycles.flat_map(|cycle| steps.iter().map(move |step| numbered(step, cycle))) {
             if pipeline == 1 || batches.is_empty() {
                 batches.push(Batch::default());
             }
