@@ -45,8 +45,10 @@ unsafe extern "C-unwind" fn collect(_: *mut lua_State, piece: *const c_void, len
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Behaviour {
     pub(super) assigns_global: bool,
-    /// It may change a table, compare two, or do more with `KEYS` and `ARGV` than read single items.
+    /// It may change a table, or do more with `KEYS` and `ARGV` than read single items.
     pub(super) may_change_table: bool,
+    /// It tests two values for equality, and neither is a constant.
+    pub(super) may_compare_tables: bool,
     /// It does more with `redis` than read fields.
     pub(super) uses_redis_as_value: bool,
     /// It has a loop, a function, or [`HOOK_PERIOD`] instructions.
@@ -64,8 +66,13 @@ pub(super) unsafe fn inspect(l: *mut lua_State) -> Behaviour {
     let mut reader = Reader { rest: code.get(HEADER_LEN..).unwrap_or_default() };
     let mut behaviour = Behaviour::default();
     if !is_complete || reader.read_function(&mut behaviour).is_none() {
-        behaviour =
-            Behaviour { assigns_global: true, may_change_table: true, uses_redis_as_value: true, may_reach_hook: true };
+        behaviour = Behaviour {
+            assigns_global: true,
+            may_change_table: true,
+            may_compare_tables: true,
+            uses_redis_as_value: true,
+            may_reach_hook: true,
+        };
     }
     behaviour
 }
@@ -159,7 +166,7 @@ impl<'a> Reader<'a> {
                 GET_GLOBAL => behaviour.add_global_read(&code, at, &constants),
                 SET_GLOBAL => behaviour.assigns_global = true,
                 SET_TABLE => behaviour.may_change_table = true,
-                EQ => behaviour.may_change_table |= instruction.b().max(instruction.c()) < FIRST_CONSTANT,
+                EQ => behaviour.may_compare_tables |= instruction.b().max(instruction.c()) < FIRST_CONSTANT,
                 JUMP => behaviour.may_reach_hook |= instruction.bx() < NO_JUMP,
                 FOR_LOOP | CLOSURE => behaviour.may_reach_hook = true,
                 _ => {}

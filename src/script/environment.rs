@@ -10,6 +10,7 @@ use std::ptr;
 
 use mlua::ffi::{self, lua_State};
 
+use super::bytecode::Behaviour;
 use super::compile::compile_text;
 use super::stack::{bytes, push, set_field};
 use super::vm::{ARGV, ENVIRONMENT_METATABLE, KEYS, REDIS, SCRIPT_NAME, set_arguments};
@@ -22,8 +23,8 @@ const KEPT_BYTES_MAX: usize = 1024;
 pub(super) struct Environment {
     /// Its table in the registry.
     pub(super) reference: c_int,
-    /// See [`Behaviour`](super::bytecode::Behaviour). Such a script can call no Lua code except its own.
-    pub(super) may_reach_hook: bool,
+    /// Describes the whole run, because such a script can call no Lua code except its own.
+    pub(super) behaviour: Behaviour,
     /// The items of `KEYS` and `ARGV`, which the tables keep alive. `None` if the tables are new in each run.
     kept: Option<[Vec<*const [u8]>; 2]>,
 }
@@ -62,7 +63,7 @@ impl Environment {
     ///
     /// # Safety
     /// As for all methods: no script runs, the allocator is infallible, and the main stack has eight free slots.
-    pub(super) unsafe fn new(l: *mut lua_State, may_reach_hook: bool) -> Self {
+    pub(super) unsafe fn new(l: *mut lua_State, behaviour: Behaviour) -> Self {
         // SAFETY: by contract; the main stack is as `Vm::new` laid it out.
         unsafe {
             ffi::lua_createtable(l, 0, 3);
@@ -72,8 +73,7 @@ impl Environment {
             ffi::lua_setmetatable(l, -2);
             ffi::lua_pushvalue(l, -1);
             ffi::lua_setfenv(l, -3);
-            let mut environment =
-                Self { reference: ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX), may_reach_hook, kept: None };
+            let mut environment = Self { reference: ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX), behaviour, kept: None };
             environment.drop_large_arguments(l);
             environment
         }
@@ -136,6 +136,9 @@ impl Environment {
             ffi::lua_pushvalue(l, [KEYS, ARGV][nth]);
             ffi::lua_rawget_(l, -2);
             for (index, item) in items.iter().enumerate().skip(same) {
+                if kept.get(index).is_some_and(|old| **old == **item) {
+                    continue;
+                }
                 push(l, item);
                 let copy = ptr::from_ref(bytes(l, -1));
                 ffi::lua_rawseti_(l, -2, index as c_int + 1);

@@ -46,7 +46,7 @@ const LEVEL_SLOTS: c_int = 8;
 
 impl LuaSink {
     pub(super) fn new(l: *mut lua_State, state: &State) -> Self {
-        let ok_ref = state.changes_no_table.get().then(|| state.ok_ref.get());
+        let ok_ref = state.shares_ok_table.get().then(|| state.ok_ref.get());
         let resp3 = state.resp.get() == 3;
         Self { l, resp3, ok_ref, failed: false, overflow_error: None, string_bytes: 0, open: SmallVec::new() }
     }

@@ -34,7 +34,7 @@ pub(super) struct State {
     steps_limit: Cell<usize>,
     /// The running script cannot change a table, and cannot find out whether two are the same. So it may get one that
     /// others get too.
-    pub(super) changes_no_table: Cell<bool>,
+    pub(super) shares_ok_table: Cell<bool>,
     /// Registry slot of the table `{ok = "OK"}` for such scripts.
     pub(super) ok_ref: Cell<i32>,
     /// The error that ends a killed script.
@@ -78,7 +78,7 @@ impl State {
             killed: Cell::new(false),
             steps: Cell::new(0),
             steps_limit: Cell::new(STEPS_MAX),
-            changes_no_table: Cell::new(false),
+            shares_ok_table: Cell::new(false),
             ok_ref: Cell::new(ffi::LUA_NOREF),
             kill_message: Cell::new(""),
             panic: Cell::new(None),

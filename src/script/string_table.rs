@@ -38,13 +38,13 @@ static KEY: LazyLock<ahash::RandomState> = LazyLock::new(ahash::RandomState::new
 fn plain_hash(text: &[u8]) -> u32 {
     let step = text.len() / (FULLY_HASHED_LEN + 1) + 1;
     #[allow(clippy::cast_possible_truncation, reason = "Lua truncates it too")]
-    let mut hash = text.len() as u32;
-    let mut end = text.len();
-    while end >= step {
-        hash ^= (hash << 5).wrapping_add(hash >> 2).wrapping_add(u32::from(text[end - 1]));
-        end -= step;
+    let seed = text.len() as u32;
+    let mix = |hash: u32, byte: &u8| hash ^ (hash << 5).wrapping_add(hash >> 2).wrapping_add(u32::from(*byte));
+    match step {
+        // The compiler unrolls this loop, which hashes each key and each owner of a lock.
+        1 => text.iter().rfold(seed, mix),
+        _ => text.rchunks_exact(step).filter_map(<[u8]>::last).fold(seed, mix),
     }
-    hash
 }
 
 #[allow(clippy::cast_possible_truncation, reason = "each half of the hash is as good as the other")]

@@ -330,7 +330,7 @@ impl Vm {
                     }
                     ffi::lua_pushvalue(l, GLOBALS);
                     ffi::lua_setfenv(l, -2);
-                    environment = (!behaviour.may_change_table).then(|| Environment::new(l, behaviour.may_reach_hook));
+                    environment = (!behaviour.may_change_table).then(|| Environment::new(l, behaviour));
                 }
                 let reference = ffi::luaL_ref(l, ffi::LUA_REGISTRYINDEX);
                 let len = self.environments.len().max(reference as usize + 1);
@@ -356,8 +356,9 @@ impl Vm {
     ) -> RunStatus {
         let l = self.l;
         self.begin_run(host);
-        self.state().changes_no_table.set(self.has_environment(script));
-        self.is_short = self.environments[script.reference as usize].as_ref().is_some_and(|it| !it.may_reach_hook);
+        let behaviour = self.environments[script.reference as usize].as_ref().map(|it| it.behaviour);
+        self.state().shares_ok_table.set(behaviour.is_some_and(|it| !it.may_compare_tables));
+        self.is_short = behaviour.is_some_and(|it| !it.may_reach_hook);
         // SAFETY: outside of lua_pcall the allocator is infallible, so nothing raises there; the stack was laid out by
         // `new`.
         let ran = unsafe {
@@ -385,6 +386,7 @@ impl Vm {
     }
 
     /// Whether the script has an environment of its own, because it cannot change a table.
+    #[cfg(test)]
     pub(super) fn has_environment(&self, script: &Script) -> bool {
         self.environments[script.reference as usize].is_some()
     }

@@ -7,7 +7,7 @@ use crate::protocol::reply::{Reply, Tree};
 use crate::script::{Limits, Sha, Vm};
 
 /// Scripts that cannot change a table.
-const READING: [&str; 7] = [
+const READING: [&str; 10] = [
     "return redis",
     "local ok = redis.call('echo', 'x') if ok ~= false then return tonumber('7') end",
     "return {redis.status_reply('OK'), math.floor(1.5), (string.rep('x', 2))}",
@@ -15,12 +15,15 @@ const READING: [&str; 7] = [
     "local late = function() return ARGV[2] or 'none' end return late() .. tostring(KEYS[2])",
     "if ARGV[4] then return ARGV[4] else return type(KEYS[3]) end",
     "return redis.call('echo', ARGV[1] or 'none')",
+    include_str!("../../../lua/compare_and_delete.lua"),
+    "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) else return 0 end",
+    "return redis.call('set', 'k', 'v') == redis.call('set', 'k', 'v') and 1 or 0",
 ];
 
-/// Scripts that can change a table, or find out its size or identity.
+/// Scripts that can change a table, or do more with `KEYS` and `ARGV` than read single items.
 const CHANGING: [&str; 14] = [
     "local reply = redis.call('set', 'k', 'v') reply.ok = 'changed' return reply",
-    "return redis.call('set', 'k', 'v') == redis.call('set', 'k', 'v') and 1 or 0",
+    "return redis == _G.redis",
     "error(redis.call('set', 'k', 'v'))",
     "redis.call = nil return 1",
     "return #ARGV",
@@ -53,7 +56,32 @@ fn run(vm: &mut Vm, source: &str, keys: &[&[u8]], argv: &[&[u8]]) -> Reply {
     tree.take().pop().expect("one reply")
 }
 
+#[test]
+fn each_status_reply_is_a_table_of_its_own() {
+    let mut vm = Vm::new(Limits::default());
+    for comparison in ["a ~= b", "not (a == b)", "(function() return a ~= b end)()", "a == a", "a.ok == b.ok"] {
+        // This script gets the shared table.
+        run(&mut vm, "return redis.call('set', 'k', 'v')", &[], &[]);
+        let source =
+            format!("local a, b = redis.call('set', 'k', 'v'), redis.call('set', 'k', 'v') return {comparison}");
+        assert_eq!(run(&mut vm, &source, &[], &[]), Reply::Int(1), "{comparison}");
+    }
+}
+
 proptest! {
+    #[test]
+    fn a_script_gets_its_arguments_when_only_some_have_changed(
+        runs in prop::collection::vec(prop::collection::vec(0..3_usize, 0..5), 1..30),
+    ) {
+        let mut vm = Vm::new(Limits::default());
+        for picks in runs {
+            let argv: Vec<_> = picks.iter().map(|&pick| ["", "owner:1", "owner:2"][pick].as_bytes()).collect();
+            let expected = Reply::Array(argv.iter().map(|item| Reply::Bulk(item.to_vec())).collect());
+            prop_assert_eq!(run(&mut vm, "return {ARGV[1], ARGV[2], ARGV[3], ARGV[4]}", &[], &argv), expected);
+            vm.collect();
+        }
+    }
+
     #[test]
     fn a_script_sees_no_arguments_of_earlier_ones(
         runs in prop::collection::vec((0..READING.len() + CHANGING.len(), 0..5_usize, 0..40_usize), 1..30),
