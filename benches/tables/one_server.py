@@ -13,7 +13,7 @@ CYCLES = {"`SET NX PX` and release": SET_NX, "Redisson's cycle": REDISSON_CYCLE}
 REFUSED = {"one refused `SET NX PX`": [f"$-1 SET order:held {OWNER} NX PX 30000"]}
 # Only holdfast has these commands, so it is compared with the cheapest cycle of the others.
 OWN_CYCLE = "`LOCK` and `UNLOCK`"
-ROUNDS, SECONDS = 9, 0.4
+ROUNDS, SECONDS = 31, 0.15
 
 
 @contextlib.contextmanager
