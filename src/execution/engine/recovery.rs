@@ -141,7 +141,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Loads the data at the start. After an error no command or timer runs.
+    /// Loads the data at the start, or when the server joins a cluster. After an error no command or timer runs.
     pub(crate) fn load(&mut self) -> Result<(), String> {
         while let Err(error) = self.rebuild() {
             // A snapshot of the leader may have replaced the files meanwhile.

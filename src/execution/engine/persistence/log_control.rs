@@ -373,7 +373,7 @@ impl Engine {
     ) -> Result<(), String> {
         let log = open(&self.local.config, &self.local.persistence.directory_guard)?;
         drop(self.replace_journal(Box::new(log)));
-        self.rebuild()
+        self.load()
     }
 
     /// CONFIG SET appendfsync.
