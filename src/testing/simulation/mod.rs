@@ -17,6 +17,7 @@ mod acknowledgements;
 mod agents;
 mod founding;
 mod handovers;
+mod joining;
 mod leases;
 mod levels;
 mod members;

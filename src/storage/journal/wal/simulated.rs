@@ -54,6 +54,8 @@ struct Inner {
     capacity: Option<usize>,
     /// Files cannot get any more space, not even after others have freed some.
     stays_full: bool,
+    /// Runs before each [`Disk::read`].
+    before_read: Option<Box<dyn FnMut() + Send>>,
 }
 
 /// Clones are the same disk.
@@ -176,6 +178,11 @@ impl Simulated {
     /// The disk is full after so many operations, and stays so until this is called again.
     pub(crate) fn full_after(&self, operations: Option<u64>) {
         self.0.lock().left_until_full = operations;
+    }
+
+    /// Runs `action` before each file is read, as another thread could. The action may use the disk itself.
+    pub(crate) fn before_read(&self, action: impl FnMut() + Send + 'static) {
+        self.0.lock().before_read = Some(Box::new(action));
     }
 
     pub(super) fn set_lacks_descriptors(&self, lacks: bool) {
@@ -313,6 +320,11 @@ impl Disk for Simulated {
     }
 
     fn read(&self, name: &str) -> io::Result<Box<dyn Read>> {
+        let action = self.0.lock().before_read.take();
+        if let Some(mut action) = action {
+            action();
+            self.0.lock().before_read = Some(action);
+        }
         let inner = self.0.lock();
         let content = inner.content(name)?;
         Ok(Box::new(Cursor::new(inner.contents[content].now.clone())))
