@@ -50,6 +50,17 @@ impl Stepper {
         self.writer.perform(task)
     }
 
+    /// Takes a step, and then performs all tasks that are due. Returns false when the log has failed.
+    pub(crate) fn run_until_idle(&mut self) -> bool {
+        self.step();
+        while let Next::Perform(task) = self.next() {
+            if !self.perform(task) {
+                return false;
+            }
+        }
+        true
+    }
+
     pub(crate) fn receive(&self, from: NodeId, message: Vec<u8>) {
         self.handle.receive(from, Bytes::from(message));
     }
@@ -95,13 +106,7 @@ mod tests {
         let (_wal, mut writer) = Stepper::open(&disk, &WalOptions::default(), clock, membership).expect("no log");
         let mut works_after = |us| {
             machine.advance_us(us);
-            writer.step();
-            while let Next::Perform(task) = writer.next() {
-                if !writer.perform(task) {
-                    return false;
-                }
-            }
-            true
+            writer.run_until_idle()
         };
         assert!(works_after(100_000) && works_after(100_000));
         disk.fail_after(0);
@@ -142,10 +147,7 @@ mod tests {
         /// Returns the number of the leader's last batch.
         fn work(&mut self) -> u64 {
             for (_, writer) in &mut self.nodes {
-                writer.step();
-                while let Next::Perform(task) = writer.next() {
-                    assert!(writer.perform(task));
-                }
+                assert!(writer.run_until_idle());
             }
             self.nodes[0].1.status().last
         }

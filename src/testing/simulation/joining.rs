@@ -3,7 +3,7 @@
 
 use crate::base::time::{Clock, LoggedTime, Machine, Millis};
 use crate::config::Config;
-use crate::storage::journal::{Entry, Memory, Next, NodeId, Simulated, Wal, WalOptions};
+use crate::storage::journal::{Entry, Memory, NodeId, Simulated, Wal, WalOptions};
 use crate::storage::replication::{Members, Membership, RaftOptions, Stepper};
 use crate::testing::transcript::Stage;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,10 +28,7 @@ fn open_pair(disk: &Simulated) -> ([Wal; 2], impl FnMut() + Send + use<>) {
         for _ in 0..200 {
             machine.advance_us(10_000);
             for stepper in &mut steppers {
-                stepper.step();
-                while let Next::Perform(task) = stepper.next() {
-                    assert!(stepper.perform(task));
-                }
+                assert!(stepper.run_until_idle());
             }
             messages.try_iter().for_each(|(from, to, message)| steppers[to as usize - 1].receive(from, message));
         }
