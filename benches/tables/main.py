@@ -47,7 +47,7 @@ def describe_run(setup: Setup) -> str:
     cpu = re.findall(r"model name\s*: (.*)", re.sub(r"\((R|TM)\)", "", Path("/proc/cpuinfo").read_text()))
     others = [version(binary) for binary in [*setup.peers.values(), setup.etcd]]
     return textwrap.fill(
-        f"All tables are from one run on {time.strftime('%Y-%m-%d')}: {version(BINARY)} at commit `{commit}`{build}, "
+        f"All tables were measured on {time.strftime('%Y-%m-%d')}: {version(BINARY)} at commit `{commit}`{build}, "
         f"beside {', '.join(others)} and Redisson {REDISSON}. The machine has {os.cpu_count()} cores "
         f"({cpu[0] if cpu else platform.machine()}) and runs Linux {'.'.join(platform.release().split('.')[:2])}.",
         120, break_on_hyphens=False) + "\n"
