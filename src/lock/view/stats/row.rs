@@ -17,7 +17,7 @@ pub(crate) struct Counts {
     /// Of all waits that have ended, with or without the lock.
     pub(crate) wait_ms: u64,
     pub(crate) hold_ms: u64,
-    /// Holders that returned after their lease, when another one had entered.
+    /// Holders that returned after their lease, when another one had acquired the lock.
     pub(crate) overlaps: u64,
     /// Those that returned before another one entered.
     pub(crate) outlived: u64,

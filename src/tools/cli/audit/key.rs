@@ -380,7 +380,8 @@ impl Visit<'_> {
         self.row.note(rule, is_proven, || {
             let mut detail = describe_hold(late.took_ms(), late.hold.lease_ms);
             if let Some((next, overlap_ms)) = late.successor.as_ref().zip(late.overlap_ms()) {
-                detail += &format!(" {} had entered {} earlier.", next.client.client, exact_duration(overlap_ms));
+                detail +=
+                    &format!(" {} had acquired the lock {} earlier.", next.client.client, exact_duration(overlap_ms));
             }
             self.event.example(Some(detail))
         });
