@@ -1,11 +1,11 @@
 //! A server with a full disk: it releases locks, restarts, and recovers when there is space.
 
-use crate::harness::{Connection, Scratch, Server, free_port, info, send_signal, wait_for};
+use crate::harness::{Connection, Scratch, Server, free_port, info, logged_command, send_signal, wait_for};
 use nix::sys::signal::Signal;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 pub(crate) const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on device";
@@ -507,7 +507,7 @@ fn renewals_continue_if_another_program_fills_the_disk_after_the_data_have_grown
 fn renewals_of_another_user_continue_after_root_has_filled_an_ext4() {
     let Some(disk) = SmallDisk::in_file("mkfs.ext4 -q -m 30", 700) else { return };
     let start = || {
-        let (port, mut command) = (free_port(), Command::new("setpriv"));
+        let (port, mut command) = (free_port(), logged_command("setpriv"));
         // The capability lets this user reach the binary and the directory. It gives no right to reserved blocks.
         command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]);
         command.args([
@@ -516,7 +516,7 @@ fn renewals_of_another_user_continue_after_root_has_filled_an_ext4() {
             env!("CARGO_BIN_EXE_holdfast"),
         ]);
         command.args(["--port", &port.to_string(), "--dir", disk.0.text(), "--appendonly", "yes"]);
-        Server::spawn(port, command.stdout(Stdio::null()).stderr(Stdio::null()))
+        Server::spawn(port, &mut command)
     };
     disk.run("chmod 777 .");
     assert_eq!(start().connect().ask("PING"), "+PONG");

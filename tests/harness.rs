@@ -4,7 +4,7 @@ use crate::text;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use socket2::{Domain, Socket, Type};
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -113,16 +113,46 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            show_log_files(&self.0);
+        }
         // After an error the temporary directory stays.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
-/// The binary, without input and output.
+/// The binary, without input. A test that fails shows its output.
 pub(crate) fn command() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    logged_command(env!("CARGO_BIN_EXE_holdfast"))
+}
+
+/// Like [`command`], for a program that starts the binary. Each line begins with a number for this command.
+pub(crate) fn logged_command(program: &str) -> Command {
+    static NEXT: AtomicU32 = AtomicU32::new(1);
+    let number = NEXT.fetch_add(1, Ordering::Relaxed);
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    std::thread::spawn(move || show_log(&format!("process {number}"), reader));
+    let mut command = Command::new(program);
+    command.stdin(Stdio::null()).stdout(writer.try_clone().expect("a descriptor")).stderr(writer);
     command
+}
+
+#[expect(clippy::print_stdout, reason = "the test runner captures this for each test, and shows it after a failure")]
+fn show_log(title: &str, log: impl Read) {
+    for line in BufReader::new(log).split(b'\n').map_while(Result::ok) {
+        println!("[{title}] {}", String::from_utf8_lossy(&line));
+    }
+}
+
+/// Shows the files below `dir` that tests name in `--logfile`.
+fn show_log_files(dir: &Path) {
+    for path in std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        if path.is_dir() && !path.is_symlink() {
+            show_log_files(&path);
+        } else if (path.ends_with("log") || path.ends_with("server.log")) && path.is_file() {
+            show_log(&path.to_string_lossy(), std::fs::read(&path).unwrap_or_default().as_slice());
+        }
+    }
 }
 
 /// Waits until something listens on `port`. A server opens its ports one after the other.

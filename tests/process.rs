@@ -1,6 +1,8 @@
 //! The process of the server: its title, signals, service manager, open files.
 
-use crate::harness::{Connection, Scratch, Server, command, free_port, process_status, send_signal, wait_for};
+use crate::harness::{
+    Connection, Scratch, Server, command, free_port, logged_command, process_status, send_signal, wait_for,
+};
 use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, getsid, mkfifo};
@@ -109,9 +111,8 @@ fn signals_for_other_purposes_do_not_end_the_server() {
 fn start_with_limits(limits: &str, args: &[&str]) -> Server {
     let port = free_port();
     let shell = format!("{limits} && exec \"$0\" --port {port} \"$@\"");
-    let mut command = std::process::Command::new("sh");
+    let mut command = logged_command("sh");
     command.arg("-c").arg(shell).arg(env!("CARGO_BIN_EXE_holdfast")).args(args);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     Server::spawn(port, &mut command)
 }
 
