@@ -1,12 +1,17 @@
-"""The fixtures of all suites. A suite that has a script `run` of its own counts as one test."""
+"""The fixtures of all suites."""
+
 
 import subprocess
 
 import pytest
 from lib import ROOT, releases
 from lib.agent import PATIENT, Agent
+from lib.harness import Client
 from lib.nodes import Cluster
 from lib.server import Server
+
+# Failed assertions in the helpers of a suite show their values too.
+pytest.register_assert_rewrite(*{path.parent.name for path in ROOT.glob("redis-tests/*/test_*.py")})
 
 
 @pytest.fixture
@@ -32,16 +37,12 @@ def agent(cluster):
         yield started
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item, call):
-    """Adds the logs of the servers among the fixtures to the report of a failure."""
-    report = yield
-    if report.failed and call.when == "call":
-        for fixture in item.funcargs.values():
-            for process in fixture.nodes if isinstance(fixture, Cluster) else [fixture]:
-                if hasattr(process, "log_file") and process.log_file.exists():
-                    report.sections.append((f"log of {process.address}", process.log()))
-    return report
+@pytest.fixture
+def client(request):
+    """Downloads packages for the suite, runs other programs, and collects several checks of one test."""
+    client = Client(request.path.parent.name)
+    with client.scratch:
+        yield client
 
 
 class Script(pytest.File):

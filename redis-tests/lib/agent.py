@@ -1,12 +1,10 @@
 """Starts `holdfast agent`, and reads its metrics."""
 
-import os
 import re
 import socket
-import subprocess
 import urllib.request
 
-from lib.processes import bound, free_port, listens
+from lib.processes import free_port, listens
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
@@ -43,11 +41,6 @@ class Agent(Server):
         counts = re.findall(r'reason="(\w+)"} ([1-9]\d*)', self.get("/metrics"))
         return {reason: int(count) for reason, count in counts if reason != "client"}
 
-    def __exit__(self, error=None, *_):
-        if error:
-            print(f"the agent:\n{self.log()}")
-        super().__exit__()
-
 
 class ActivatedAgent(Agent):
     """Gets its socket as from systemd, so that the port stays open between two processes."""
@@ -55,13 +48,10 @@ class ActivatedAgent(Agent):
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.listener = socket.create_server((self.host, self.port), backlog=4096)
+        self.wrapper = ["sh", "-c", 'LISTEN_PID=$$ LISTEN_FDS=1 exec "$@" 3<&0 </dev/null', "sh"]
 
     def spawn(self):
-        activate = ["sh", "-c", 'LISTEN_PID=$$ LISTEN_FDS=1 exec "$@" 3<&0 </dev/null', "sh"]
-        with self.log_file.open("ab") as log:
-            self.process = subprocess.Popen(bound(*activate, self.binary, *self.arguments(), *self.options),
-                                            stdin=self.listener, stdout=log, stderr=log,
-                                            env={**os.environ, **self.environment})
+        super().spawn(stdin=self.listener)
 
     def __exit__(self, *error):
         super().__exit__(*error)

@@ -24,6 +24,11 @@ class Missing(Exception):
     """A suite cannot run."""
 
 
+def install(*programs):
+    """Installs Debian's package of each PROGRAM[:PACKAGE] that is missing."""
+    subprocess.run([ROOT / ".ci" / "install", *programs], check=True)
+
+
 class Downloads:
     """The packages of one suite. `home` is kept for the next run, and `scratch` is not."""
 
@@ -176,7 +181,7 @@ class Downloads:
 
     def php_with_predis(self):
         """Returns the command that runs a PHP program which uses Debian's Predis."""
-        subprocess.run([ROOT / ".ci" / "install", "php:php-cli"], check=True)
+        install("php:php-cli")
         folder, command = self.home / "predis", "apt-get download php-predis && dpkg -x *.deb ."
         self._once(folder, command, lambda: self.fetch(["sh", "-c", command], cwd=folder))
         return ["php", "-d", f"include_path={folder}/usr/share/php", "-d", "display_errors=stderr"]

@@ -1,51 +1,34 @@
-"""Runs the tests of a suite, also those of other test runners, and records their results.
-
-A script creates one `Client`, records the result of each test, and calls `finish()`, which prints the results and
-checks the failures against third-party/exceptions.txt.
-"""
+"""Runs the tests of other projects and languages as subprocesses, and collects several results in one test."""
 
 import json
 import os
 import re
-import signal
 import subprocess
-import sys
 import tempfile
 import threading
 import time
+import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from lib import BINARY, THIRD_PARTY
+from lib import BINARY, THIRD_PARTY, evidence
 from lib.downloads import CACHE, Downloads, Missing
 from lib.processes import end_group
-from lib.server import Server, StartFailed
+from lib.server import Server
 
 CARGO_TARGET = CACHE / "cargo"
-EXCEPTIONS = THIRD_PARTY / "exceptions.txt"
-# Commands that holdfast does not have. If a test fails because one of them is unknown, it counts as skipped.
-ABSENT = {
-    "modules": r"module|\w+\.\w+",
-    "moving data between servers": r"migrate|failover|psync|restore-asking",
-}
 
 
 class Client(Downloads):
     """A client or library under test: its packages, its servers, and the test results."""
 
-    def __init__(self, name, title):
+    def __init__(self, name, title=None):
         super().__init__(name)
-        self.name, self.title = name, title
-        self.long = "--long" in sys.argv[1:]
-        self.results = {}
-        self.skips = Counter()
-        self.notes = []
-        self.running = set()
-        self.recording = threading.Lock()
-        self.started = time.monotonic()
-        print(f"== {title}", flush=True)
+        self.note, self.started, self.long = print, time.monotonic(), False
+        self.results, self.skips = {}, Counter()
+        self.running, self.recording = set(), threading.Lock()
 
     # -- servers
 
@@ -107,7 +90,13 @@ class Client(Downloads):
     def side_by_side(self, work, items, at_once=4):
         """Calls `work` for each of `items`, `at_once` at a time. For suites that mostly wait."""
         with ThreadPoolExecutor(at_once) as pool:
-            list(pool.map(work, items))
+            try:
+                list(pool.map(work, items))
+            except BaseException:
+                # Otherwise the pool would wait for them after Ctrl-C.
+                for process in list(self.running):
+                    end_group(process)
+                raise
 
     def go(self, cwd, *words, env=None, limit_s=900):
         """Runs `go` and returns (status, output). It compiles without optimization to save time. The first build still
@@ -153,6 +142,7 @@ class Client(Downloads):
         """Runs a command and returns (status, output). At the time limit, it ends the whole process group."""
         out = Path(tempfile.mkdtemp(dir=self.scratch.name)) / "out"
         with out.open("wb") as file:
+            evidence.keep_log(Path(command[0]).name, out)
             process = subprocess.Popen([str(word) for word in command], cwd=cwd, env=environment, stdout=file,
                                        stderr=file, stdin=subprocess.DEVNULL, start_new_session=True)
             self.running.add(process)
@@ -163,29 +153,17 @@ class Client(Downloads):
             finally:
                 self.running.discard(process)
                 end_group(process)
-        text = out.read_text(errors="replace")
-        (self.home / "last-output.log").write_text(text)
-        return status, text
+        return status, out.read_text(errors="replace")
 
     def together(self, *jobs):
         """Runs jobs at the same time, each with its own server."""
-        with ThreadPoolExecutor(len(jobs)) as pool:
-            for job in [pool.submit(job) for job in jobs]:
-                job.result()
-
-    def stop(self, *_):
-        """Handles SIGTERM: ends all running processes."""
-        for process in list(self.running):
-            end_group(process)
-        sys.exit(143)
+        self.side_by_side(lambda job: job(), jobs, len(jobs))
 
     # -- results
 
     def record(self, test, outcome, why=""):
         """`outcome` is passed, failed or skipped. A test that is recorded twice passes only if both results do."""
         test = re.sub(r"\s+", " ", test).strip()
-        if outcome == "failed" and (family := absent_family(why)):
-            outcome, why = "skipped", f"holdfast has no {family}"
         with self.recording:
             if outcome == "skipped":
                 self.skips[re.sub(r"\s+", " ", why).strip() or "no reason given"] += 1
@@ -194,88 +172,33 @@ class Client(Downloads):
 
     @contextmanager
     def check(self, test):
-        """Records the block as one test. The test fails if the block raises an error; the error goes no further."""
+        """A check whose failure does not end the test. Unlike a subtest of pytest, it can run in any thread."""
         try:
             yield
-        except Missing:
-            raise
-        except Exception as error:  # noqa: BLE001 - the other tests must run after any error
-            self.record(test, "failed", f"{type(error).__name__}: {error}".replace("\n", " ")[:600])
+        except Exception:  # noqa: BLE001 - the other checks must run after any error
+            self.record(test, "failed", traceback.format_exc())
         else:
             self.record(test, "passed")
 
-    def note(self, text):
-        """Adds a line to the report, for example about omitted tests."""
-        self.notes.append(text)
+    def failures(self):
+        return {test: why for test, (outcome, why) in self.results.items() if outcome == "failed"}
 
-    def finish(self):
-        listed = read_exceptions(self.name)
-        failed = {test: why for test, (outcome, why) in self.results.items() if outcome == "failed"}
-        passed = len(self.results) - len(failed)
-        excused = {test: reason for test in failed for pattern, reason in listed.items() if matches(pattern, test)}
-        against = [f"{test}\n      {last_line(why)}" for test, why in failed.items() if test not in excused]
-        for pattern in listed:
-            if not any(matches(pattern, test) for test in failed):
-                known = any(matches(pattern, test) for test in self.results)
-                against.append(f"{pattern}\n      stands in exceptions.txt, but "
-                               + ("passes" if known else "there is no such test"))
-        if not self.results:
-            against.append("no test ran")
-        for note in self.notes:
-            print(f"  note: {note}")
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        """Fails if a check has failed."""
+        failures = self.failures()
+        counts = Counter(outcome for outcome, _ in self.results.values())
         for reason, count in self.skips.most_common():
-            print(f"  skipped {count}: {reason[:200]}")
-        for reason, count in Counter(excused.values()).items():
-            print(f"  excused {count}: {reason}")
-        for line in against:
-            print(f"  FAILED: {line}")
-        skipped = sum(self.skips.values())
-        print(f"{passed} passed, {len(against)} failed, {skipped} skipped, {len(excused)} excused "
-              f"(in {time.monotonic() - self.started:.0f} s)", flush=True)
-        self.scratch.cleanup()
-        sys.exit(1 if against else 0)
+            print(f"skipped {count}: {reason[:200]}")
+        if counts:
+            print(f"{counts['passed']} checks passed", flush=True)
+        if failures:
+            raise AssertionError("\n\n".join(f"FAILED: {test}\n{why}" for test, why in failures.items()))
 
 
 def run(name, title, body):
-    """Creates a client, calls `body` to run its tests, and finishes. A suite that cannot run counts as failed."""
-    client = Client(name, title)
-    signal.signal(signal.SIGTERM, client.stop)
-    try:
+    """For a suite with a script `run` of its own."""
+    with Client(name, title) as client:
         body(client)
-    except (Missing, StartFailed) as error:
-        client.record("the suite can run", "failed", str(error))
-    client.finish()
-
-
-def last_line(text):
-    """Returns the last line that names an error, or else the last line."""
-    lines = [line.strip() for line in text.splitlines() if line.strip()]
-    errors = [line for line in lines if re.match(r"(E\s+)?[\w.]*(Error|Exception)\b", line)]
-    return (errors or lines or [""])[-1][:300]
-
-
-def absent_family(why):
-    """Returns the group in ABSENT that contains the last unknown command in `why`."""
-    unknown = re.findall(r"unknown command [`'\"]?([\w.-]+)", why, re.IGNORECASE)
-    return next((family for family, names in ABSENT.items()
-                 if unknown and re.fullmatch(names, unknown[-1], re.IGNORECASE)), None)
-
-
-def matches(pattern, test):
-    """Returns whether a line in exceptions.txt matches `test`. `*` matches any text."""
-    return re.fullmatch(".*".join(re.escape(part) for part in pattern.split("*")), test) is not None
-
-
-def read_exceptions(client):
-    """Returns {test: reason} from the lines `client | test | reason`."""
-    listed = {}
-    for number, line in enumerate(EXCEPTIONS.read_text().splitlines(), 1):
-        if not line.strip() or line.startswith("#"):
-            continue
-        owner, _, rest = line.partition(" | ")
-        test, _, reason = rest.rpartition(" | ")
-        if not owner or not test or not reason:
-            raise SystemExit(f"exceptions.txt:{number}: expected 'client | test | reason'")
-        if owner == client:
-            listed[test] = reason
-    return listed

@@ -1,19 +1,21 @@
 """Builds and starts the programs in third-party/programs/java."""
 
-import subprocess
 
 from lib import ROOT, THIRD_PARTY
+from lib.downloads import Downloads
 
+# Runs JUnit classes for `Client.tap`.
+TAP = ROOT / "redis-tests/lib/Tap.java"
 OPTIONS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx128m", f"-Drecipes={ROOT / 'lua'}"]
 
 
 def with_redisson(version):
     """The command that runs a program with Redisson, which Maven downloads."""
-    project = ROOT / "redis-tests" / "redisson"
-    file = project / "target" / f"cluster-classpath-{version}"
-    subprocess.run(["mvn", "-B", "-q", "-f", project / "pom.xml", "dependency:build-classpath",
-                    f"-Dredisson.version={version}", f"-Dmdep.outputFile={file}"],
-                   check=True, timeout=300, stdout=subprocess.DEVNULL)
+    pom, downloads = ROOT / "redis-tests/redisson/pom.xml", Downloads("redisson")
+    file = downloads.home / version / "classpath"
+    downloads._once(file.parent, pom.read_text(), lambda: downloads.fetch(
+        ["mvn", "-B", "-q", "-f", pom, "dependency:build-classpath", f"-Dredisson.version={version}",
+         f"-Dmdep.outputFile={file}"]))
     return ["java", "-Xmx256m", "-cp", file.read_text().strip()]
 
 

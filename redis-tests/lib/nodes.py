@@ -1,6 +1,7 @@
 """Starts, kills, stops and separates the nodes of a cluster."""
 
 import contextlib
+import fcntl
 import os
 import re
 import shutil
@@ -158,8 +159,6 @@ class Cluster:
 
     def __exit__(self, error, *_):
         for node in self.nodes:
-            if error:
-                print(f"{node.address}:\n{node.log()}")
             if node.process:
                 node.kill()
         if error and "CLUSTER_KEEP" in os.environ:
@@ -171,6 +170,9 @@ class SeparateCluster(Cluster):
     """Each node has its own network namespace, so that nodes can be cut off from each other."""
 
     def make_nodes(self):
+        # The addresses are fixed, so other test runs wait.
+        self.turn = open(tempfile.gettempdir() + "/holdfast-namespaces", "w")  # noqa: SIM115 - `__exit__` closes it
+        fcntl.lockf(self.turn, fcntl.LOCK_EX)
         self.names = [f"holdfast-{os.getpid()}-{number}" for number in (1, 2, 3)]
         for number, name in enumerate(self.names, 1):
             near, far = f"10.77.{number}.1", f"10.77.{number}.2"
@@ -197,8 +199,11 @@ class SeparateCluster(Cluster):
     def __exit__(self, *error):
         super().__exit__(*error)
         FORWARDS.write_text(self.forwards)
-        for name in self.names:
+        for number, name in enumerate(self.names, 1):
+            # The kernel would remove the link only some time after its namespace.
+            ip(f"link del hf{os.getpid()}-{number}")
             ip(f"netns del {name}")
+        self.turn.close()
 
 
 def ip(command):

@@ -1,6 +1,7 @@
 """Ports, and processes that do not outlive the test."""
 
 import contextlib
+import fcntl
 import itertools
 import multiprocessing
 import os
@@ -20,16 +21,23 @@ CLUSTER_OFFSET, SENTINEL_OFFSET = 10_000, 20_000
 # With each offset, these are below the ports of outgoing connections. Browsers refuse 10080, and some below 7000.
 PORTS = [port for port in range(7000, 12700) if port != 10080]
 unused_ports = itertools.cycle(random.sample(PORTS, len(PORTS)))
+# A lock on one byte of this file keeps other test runs from a port, also while its server is down.
+reservations = os.open(f"/tmp/holdfast-ports-{os.getuid()}", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+reserved_ports, RESERVED_PORTS_MAX = [], 300
 forks = multiprocessing.get_context("fork")
 
 
 def free_port():
-    """A port that is free together with the other ports of a node, and that no recent call has returned."""
+    """A port that is free together with the other ports of a node, and that no test run has got recently."""
     while True:
         port = next(unused_ports)
         with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
             for offset in (0, CLUSTER_OFFSET, SENTINEL_OFFSET):
                 sockets.enter_context(socket.socket()).bind(("127.0.0.1", port + offset))
+            fcntl.lockf(reservations, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+            reserved_ports.append(port)
+            if len(reserved_ports) > RESERVED_PORTS_MAX:
+                fcntl.lockf(reservations, fcntl.LOCK_UN, 1, reserved_ports.pop(0))
             return port
 
 
@@ -91,17 +99,17 @@ def end_group(process):
 class Worker:
     """Runs `work(*arguments)` in a new process."""
 
-    def __init__(self, work, *arguments):
+    def __init__(self, work, *arguments, daemon=True):
         self.receiver, sender = forks.Pipe(duplex=False)
-        self.process = forks.Process(target=_run, args=(sender, work, arguments), daemon=True)
+        self.process = forks.Process(target=_run, args=(sender, work, arguments), daemon=daemon)
         self.process.start()
         sender.close()
         self.pid = self.process.pid
 
-    def result(self):
+    def result(self, seconds=LIMIT_S):
         """Returns the result of `work`. Raises an error if `work` failed or the process died."""
-        if not self.receiver.poll(LIMIT_S):
-            raise RuntimeError(f"a process has not ended after {LIMIT_S} s")
+        if not self.receiver.poll(seconds):
+            raise RuntimeError(f"a process has not ended after {seconds} s")
         done, result = self.receiver.recv()
         if not done:
             raise RuntimeError(f"in a process: {result}")

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from lib import BINARY
+from lib import BINARY, evidence
 from lib.processes import bound, children, free_port, stop
 from lib.resp import Connection, ErrorReply
 from lib.waiting import LIMIT_S, wait_until
@@ -36,13 +36,15 @@ class ServerProcess:
     def arguments(self):
         return ["--port", self.port, "--dir", self.directory, "--save", ""]
 
-    def spawn(self, *arguments):
+    def spawn(self, *arguments, stdin=None):
         """Starts the process, and does not wait for it."""
         command = bound(self.binary, *self.arguments(), *arguments, *self.options)
         if self.wrapper:
             command = bound(*self.wrapper, *command)
         with self.log_file.open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**os.environ, **self.environment})
+            self.process = subprocess.Popen(command, stdin=stdin, stdout=log, stderr=log,
+                                            env={**os.environ, **self.environment})
+        evidence.keep_log(f"{type(self).__name__} {self.address}", self.log_file)
 
     def connect(self, timeout=LIMIT_S):
         return Connection(self.port, self.host, timeout)
@@ -124,3 +126,16 @@ class Server(ServerProcess):
             stop(self.process)
         if self.is_temporary:
             shutil.rmtree(self.directory, ignore_errors=True)
+
+
+class ConfiguredServer(Server):
+    """A server in the directory of its config file, with a new log."""
+
+    def __init__(self, binary, file, *options):
+        super().__init__(*options, binary=binary, directory=file.parent)
+        self.file = file
+        self.log_file.unlink(missing_ok=True)
+
+    def arguments(self):
+        return [self.file, "--port", self.port, "--bind", self.host, "--dir", self.directory, "--pidfile", "",
+                "--logfile", ""]
