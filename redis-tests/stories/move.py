@@ -1,47 +1,18 @@
 """The servers and clients of the stories about a move from Redis."""
 
 import contextlib
-import socket
 import subprocess
-import threading
 import time
 from signal import SIGTERM
 
+import redis
 from lib import BINARY
 from lib.processes import bound, free_port
+from lib.server import ConfiguredServer
 from lib.waiting import LIMIT_S, wait_until
-from story import HERE, connect
+from stories.story import HERE, connect
 
 LOCKS = 1000
-
-
-class Proxy:
-    """The address that clients use. New connections go to the port `target`."""
-
-    def __init__(self, target):
-        self.target, self.listener = target, socket.create_server(("127.0.0.1", free_port()))
-        self.port = self.listener.getsockname()[1]
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            client, _ = self.listener.accept()
-            try:
-                server = socket.create_connection(("127.0.0.1", self.target))
-            except OSError:
-                client.close()
-                continue
-            for ends in ((client, server), (server, client)):
-                ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                threading.Thread(target=self.copy, args=ends, daemon=True).start()
-
-    @staticmethod
-    def copy(source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                target.sendall(data)
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_RDWR)
 
 
 class Servers(contextlib.ExitStack):
@@ -53,11 +24,12 @@ class Servers(contextlib.ExitStack):
 
     def start(self, program, port, *options, config=""):
         folder = self.story.client.folder(f"{port}-{time.monotonic_ns()}")
-        self.logs[port] = folder / "log"
         (folder / "conf").write_text(config)
-        command = bound(program, folder / "conf", "--port", port, "--dir", folder, "--logfile", "log", *options)
-        self.processes[port] = self.enter_context(subprocess.Popen(command))
-        self.callback(self.processes[port].kill)
+        server = ConfiguredServer(program, folder / "conf", *options)
+        server.port = port
+        server.spawn()
+        self.callback(server.kill)
+        self.processes[port], self.logs[port] = server.process, server.log_file
 
     def redis(self, program, *options, port=None):
         port = port or free_port()
@@ -86,7 +58,6 @@ class Servers(contextlib.ExitStack):
 
     def replication(self, port):
         """INFO replication; empty while the server does not answer."""
-        import redis
         try:
             return self.connect(port, retry=None).info("replication")
         except redis.RedisError:

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Three candidates elect a leader with `LOCK`; its token is the term. Two observers follow with `LOCKWATCH`, and may
 only read. The first leader is killed, an operator deposes the second, and the third resigns. The deposed leader has not
 noticed anything, and writes: `LOCKCHECK` refuses its transaction.
@@ -7,15 +6,15 @@ noticed anything, and writes: `LOCKCHECK` refuses its transaction.
 import os
 import signal
 
+import redis
 from lib.processes import Worker
 from lib.waiting import wait_until
-from story import connect, run_story
+from stories.story import connect
 
 KEY = "leader"
 
 
 def write(client, name, term, checked):
-    import redis
     transaction = client.pipeline()
     if checked:
         transaction.execute_command("LOCKCHECK", KEY, name, "TOKEN", term)
@@ -85,7 +84,7 @@ def elect(story, client, candidates):
                     [state for state in seen if state != "0 None"] == elected, seen)
 
 
-def body(story):
+def test_election(story):
     with story.server() as server:
         client = connect(server.port)
         client.execute_command("ACL", "SETUSER", "observer", "on", ">secret", f"%R~{KEY}", "+@read", "+@connection")
@@ -97,6 +96,3 @@ def body(story):
         finally:
             for worker in (*observers, *candidates.values()):
                 worker.process.kill()
-
-
-run_story("an election with observers", body)

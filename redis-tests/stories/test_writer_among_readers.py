@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """A Java service reads a price list under the read lock of Redisson, in several threads at once. A Python job changes
 the list in two steps, under `LOCK` on the same key. No reader sees half of a change.
 
@@ -11,7 +10,7 @@ import time
 
 from lib.processes import bound
 from lib.waiting import LIMIT_S
-from story import HERE, command_lock, connect, run_story
+from stories.story import HERE, command_lock, connect
 
 CHANGES = 50
 
@@ -36,7 +35,7 @@ def read_during_changes(client, jar, port, locked):
     return map(int, counts.split())
 
 
-def body(story):
+def test_writer_among_readers(story):
     jar = story.client.jar("org.redisson:redisson-all:4.7.0")
     with story.server() as server:
         client = connect(server.port)
@@ -45,6 +44,3 @@ def body(story):
         story.check("readers share the lock", most > 1, f"{most} at the same time")
         reads, wrong, _ = read_during_changes(client, jar, server.port, locked=False)
         story.check("if Python ignores the lock, readers see half of a change", wrong > 0, f"{wrong} of {reads} reads")
-
-
-run_story("a Python writer among Java readers", body)

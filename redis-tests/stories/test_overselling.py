@@ -1,10 +1,9 @@
-#!/usr/bin/env python3
 """A shop with ten processes has ten items, and a hundred buyers arrive at the same time."""
 
 import time
 from contextlib import nullcontext
 
-from story import command_lock, connect, run_story, together
+from stories.story import command_lock, connect, together
 
 STOCK, PROCESSES, BUYERS = 10, 10, 100
 
@@ -28,7 +27,7 @@ def serve(_, port, lock):
     return sold
 
 
-def body(story):
+def test_overselling(story):
     with story.server() as server:
         def sell(lock):
             connect(server.port).set("stock", STOCK)
@@ -39,6 +38,3 @@ def body(story):
             story.check(f"with {lock}, ten items are sold", (sold, left) == (STOCK, 0), f"{sold} of {STOCK}")
         sold, _ = sell("no lock")
         story.check("without the lock, more than ten items are sold", sold > STOCK, f"{sold} of {STOCK}")
-
-
-run_story("overselling: 100 buyers for 10 items", body)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """A team moves from Redis 8.8, and from Valkey 9.1, to three nodes of holdfast while a Redisson client holds and renews
 1,000 locks, and another one tries to take them. The leader is killed on the way. Later the team moves back. No lock is
 lost, and none has two holders.
@@ -10,9 +9,10 @@ proxy.
 import signal
 import time
 
+import pytest
+from lib.proxy import Proxy
 from lib.waiting import wait_until
-from move import LOCKS, Proxy, Servers, holders, program_of
-from story import run_story
+from stories.move import LOCKS, Servers, holders, program_of
 
 # Half of Redisson's default, so that the story is shorter. Its watchdog renews each lock after a third of this time.
 LEASE_MS = 15_000
@@ -48,11 +48,12 @@ def move_back(servers, proxy, program, nodes):
     return port
 
 
-def move(story, name):
+@pytest.mark.parametrize("name", ["redis", "valkey"])
+def test_move(story, name):
     with Servers(story) as servers:
         program = program_of(name)
         source, nodes = servers.redis(program), servers.cluster()
-        proxy = Proxy(source)
+        proxy = servers.enter_context(Proxy(source))
         with holders(story, proxy.port, LEASE_MS) as result:
             move_to_holdfast(servers, proxy, source, nodes)
             # Each lock ends in this time, unless its holder renews it on the new server.
@@ -67,22 +68,13 @@ def move(story, name):
         story.check(f"{name}: the other client gets none", taken == 0 and refused > 0, f"{refused} attempts")
 
 
-def move_without_following(story):
+def test_move_without_following(story):
     with Servers(story) as servers, story.server() as empty:
         source = servers.redis(program_of("redis"))
-        proxy = Proxy(source)
+        proxy = servers.enter_context(Proxy(source))
         with holders(story, proxy.port, LEASE_MS) as result:
             proxy.target = empty.port
             servers.stop(source)
             wait_until("the other client tries again", lambda: servers.held(empty.port))
             _, _, taken = result()
         story.check("without REPLICAOF, locks get a second holder", taken > 0, taken)
-
-
-def body(story):
-    for name in ("redis", "valkey"):
-        move(story, name)
-    move_without_following(story)
-
-
-run_story("Moving from Redis while locks are held", body)

@@ -1,23 +1,22 @@
-#!/usr/bin/env python3
 """A team moves to three nodes of holdfast from a Redis with a password, an append-only file, a replica and three
 Sentinels, while a Redisson client holds and renews 1,000 locks. The master fails on the way. The team forgets one
 Sentinel, and the old master starts again. Redis is not disturbed before the takeover, and holdfast not after it.
 
-The steps are those of docs/operating/migration.md. The clients keep one address, that of a proxy. The arguments name
-the sources: `redis` (8.8) or `valkey` (9.1); default: both.
+The steps are those of docs/operating/migration.md. The clients keep one address, that of a proxy.
 """
 
 import signal
 import subprocess
-import sys
 import time
 
+import pytest
 from lib.jvm import with_redisson
 from lib.processes import bound, free_port
+from lib.proxy import Proxy
 from lib.resp import Connection
 from lib.waiting import LIMIT_S, wait_until
-from move import LOCKS, Proxy, Servers, holders, program_of
-from story import HERE, connect, run_story
+from stories.move import LOCKS, Servers, holders, program_of
+from stories.story import HERE, connect
 
 PASSWORD = "secret"
 # Redisson's default.
@@ -103,12 +102,13 @@ def survives_sentinel(servers, redis, leader):
         return idle.ask("ROLE")[0] == b"master"
 
 
-def move(story, name):
+@pytest.mark.parametrize("name", ["redis", "valkey"])
+def test_move(story, name):
     program = program_of(name)
     usual_s = failover_without_holdfast(story, program)
     with Servers(story, PASSWORD) as servers:
         redis, (leader, node, _) = Installation(servers, program), servers.cluster()
-        proxy = Proxy(redis.master)
+        proxy = servers.enter_context(Proxy(redis.master))
         with holders(story, proxy.port, LEASE_MS, PASSWORD) as result:
             servers.connect(node).execute_command("REPLICAOF", "127.0.0.1", redis.master)
             wait_until("the full sync ends", lambda: servers.follows(node, redis.master))
@@ -131,11 +131,3 @@ def move(story, name):
             released, refused, taken = result()
         story.check(f"{name}: the holder can release each lock", released == LOCKS, f"{released} of {LOCKS}")
         story.check(f"{name}: the other client gets none", taken == 0 and refused > 0, f"{refused} attempts")
-
-
-def body(story):
-    for name in sys.argv[1:] or ("redis", "valkey"):
-        move(story, name)
-
-
-run_story("Moving from a Redis with Sentinels", body)

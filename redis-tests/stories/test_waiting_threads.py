@@ -1,11 +1,10 @@
-#!/usr/bin/env python3
 """Two hundred threads need the same lock. Each of them tries for half a second at a time, until it gets the lock."""
 
 import threading
 import time
 
 from lib.waiting import LIMIT_S
-from story import connect, run_story
+from stories.story import connect
 
 THREADS = 200
 
@@ -46,7 +45,7 @@ def run_threads(port, locked):
     return resource
 
 
-def body(story):
+def test_waiting_threads(story):
     with story.server() as server:
         resource = run_threads(server.port, locked=True)
         story.check("each thread gets the lock", resource.uses == THREADS, f"{resource.uses} of {THREADS}")
@@ -55,6 +54,3 @@ def body(story):
         resource = run_threads(server.port, locked=False)
         story.check("without the lock, several threads use it together", resource.most_users > 1,
                     f"{resource.most_users} at the same time")
-
-
-run_story("200 threads that wait for one lock", body)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Three hosts have the same cron job, and start it with `holdfast lock -n`. It must never run twice at the same time:
 not when the leader of the three nodes is killed, and not when `holdfast lock` itself is killed or stopped.
 
@@ -13,11 +12,12 @@ import threading
 import time
 from pathlib import Path
 
+import pytest
 from lib import BINARY
 from lib.nodes import Cluster
 from lib.processes import Worker
 from lib.waiting import LIMIT_S, wait_until
-from story import connect, run_story
+from stories.story import connect
 
 TTL_S = 6
 BUSY, LOST = 75, 76
@@ -137,10 +137,8 @@ def without_guard(story, cluster, hosts):
     story.check("without the guard, the job of a killed wrapper overlaps the next", overlaps, f"{len(overlaps)} times")
 
 
-def body(story):
+@pytest.mark.gate
+def test_cron_job(story):
     for part in (with_guard, without_guard):
         with Cluster() as cluster, Hosts(cluster.nodes) as hosts:
             part(story, cluster, hosts)
-
-
-run_story("a cron job on three hosts", body)

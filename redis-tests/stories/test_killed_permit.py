@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """A partner allows three exports at a time. Three workers hold a permit each, and a fourth waits. One of the three is
 killed. Its permit returns, because each permit has its own lease. A semaphore that is only a counter loses the permit.
 """
@@ -9,7 +8,7 @@ import time
 
 from lib.processes import Worker
 from lib.waiting import wait_until
-from story import connect, run_story
+from stories.story import connect
 
 PERMITS, LEASE_S = 3, 4
 LEASES = {"lease": ("EX", LEASE_S), "session": ("SESSION",)}
@@ -56,7 +55,7 @@ def kill_one(port, kind):
             worker.process.join()
 
 
-def body(story):
+def test_killed_permit(story):
     with story.server() as server:
         before, delay, lost = kill_one(server.port, "lease")
         story.check("three work, and the fourth waits", before == PERMITS, f"{before} work")
@@ -69,6 +68,3 @@ def body(story):
                     f"{delay} s after the kill; {before} worked, {lost} lost")
         _, delay, _ = kill_one(server.port, "counter")
         story.check("with a counter, the permit does not return", delay is None, f"waited {3 * LEASE_S} s")
-
-
-run_story("a client that is killed while it holds a permit", body)

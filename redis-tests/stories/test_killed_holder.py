@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """One machine imports a file, and another waits. The first is killed during the work. The second then continues by
 itself: after the lease of the first has ended, and not before, because requests of the first may still arrive.
 """
@@ -9,7 +8,7 @@ import time
 
 from lib.processes import Worker
 from lib.waiting import wait_until
-from story import connect, run_story
+from stories.story import connect
 
 LEASE_S = 2
 
@@ -46,7 +45,7 @@ def take_over(port, locked):
     return asked, killed, began
 
 
-def body(story):
+def test_killed_holder(story):
     with story.server() as server:
         asked, killed, began = take_over(server.port, locked=True)
         story.check("the lock of a killed client is free after its lease, not before", began > asked + LEASE_S,
@@ -63,6 +62,3 @@ def body(story):
         watch.lock("lock:import").acquire()
         free = watch.lock("lock:import", timeout=LEASE_S).acquire(blocking_timeout=LEASE_S + 1)
         story.check("a lock without a lease never becomes free", not free, f"still taken after {LEASE_S + 1} s")
-
-
-run_story("a client that is killed while it holds the lock", body)

@@ -1,18 +1,13 @@
-#!/usr/bin/env python3
 """A lock written with Jedis: it has a short lease, and a watchdog thread that renews the lease during the work. The
 work takes longer than several leases, and no other client gets the lock. Without the watchdog, another client gets it.
 
 The lock is WatchdogLock.java in ../third-party/programs/java, the story is WatchdogStory.java in the same directory.
 """
 
-from lib.harness import run
 from lib.jvm import Programs
 
 
-def body(client):
+def test_jedis_watchdog(client):
     programs = Programs(client)
     programs.tap("WatchdogStory", title="Jedis 8.0.2")
     programs.tap("WatchdogStory", title="Jedis 3.10.0", old=True)
-
-
-run("stories", "a lock written with Jedis, with a watchdog", body)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """A Java service and a Python service deposit money in the same account. Java takes the lock with Redisson, Python takes
 the same one with `LOCK`. No deposit is lost.
 
@@ -11,7 +10,7 @@ import time
 
 from lib.processes import bound
 from lib.waiting import LIMIT_S
-from story import HERE, command_lock, connect, run_story
+from stories.story import HERE, command_lock, connect
 
 DEPOSITS = 200
 
@@ -36,7 +35,7 @@ def balance(client, jar, port, locked):
     return int(client.get("account"))
 
 
-def body(story):
+def test_java_and_python(story):
     jar = story.client.jar("org.redisson:redisson-all:4.7.0")
     with story.server() as server:
         client = connect(server.port)
@@ -44,6 +43,3 @@ def body(story):
         story.check("each deposit counts", found == 2 * DEPOSITS, f"{found} of {2 * DEPOSITS}")
         found = balance(client, jar, server.port, locked=False)
         story.check("if Python ignores the lock, deposits are lost", found < 2 * DEPOSITS, f"{found} of {2 * DEPOSITS}")
-
-
-run_story("Java and Python under one lock", body)

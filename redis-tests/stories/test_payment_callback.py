@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """A payment service informs a shop that a customer has paid. The call arrives twice at the same time, and again later,
 when the lock has expired. The shop must credit the money once.
 
@@ -10,7 +9,7 @@ both or neither, and the next call completes the work.
 import time
 
 from lib.waiting import wait_until
-from story import connect, run_story, together
+from stories.story import connect, together
 
 LEASE_S = 4
 
@@ -29,7 +28,7 @@ def callback(_, port, lock, record):
     return "paid"
 
 
-def body(story):
+def test_payment_callback(story):
     with story.server() as server:
         shop = connect(server.port)
 
@@ -49,6 +48,3 @@ def body(story):
         story.check("without the lock, two calls at the same time both credit it", paid == 2, answers)
         paid, answers = deliver(lock=True, record=False)
         story.check("without the record, the late call credits it again", paid > 1, answers)
-
-
-run_story("a payment callback that arrives three times", body)

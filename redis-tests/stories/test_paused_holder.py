@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """A process takes the lock and then pauses for longer than its lease, for example because of a garbage collection.
 Another process takes the lock and writes. Then the first process continues, believes that it still holds the lock, and
 writes.
@@ -14,7 +13,7 @@ import uuid
 from contextlib import contextmanager
 
 from lib.processes import Worker
-from story import command_lock, connect, recipe, run_story
+from stories.story import command_lock, connect, recipe
 
 LEASE_MS = 500
 
@@ -54,7 +53,7 @@ def late_write(port, lock, fenced):
     return first.result(), connect(port).hget("page", "value")
 
 
-def body(story):
+def test_paused_holder(story):
     with story.server() as server:
         for name, lock in (("the recipe", recipe_lock), ("LOCK", command_lock)):
             written, value = late_write(server.port, lock, fenced=True)
@@ -63,6 +62,3 @@ def body(story):
         written, value = late_write(server.port, command_lock, fenced=False)
         story.check("without the token, the late write replaces the newer one", (written, value) == (True, "old"),
                     f"the page is {value}")
-
-
-run_story("a client that pauses for longer than its lease", body)

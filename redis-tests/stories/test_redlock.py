@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Redlock over five independent servers: a client holds the lock if most of the servers accept it. With two servers
 stopped, the lock still works. With three stopped, no client gets a lock, because the other two cannot know whether it
 is held.
@@ -7,16 +6,16 @@ is held.
 import time
 from contextlib import ExitStack, nullcontext
 
-from story import connect, run_story, together
+from pottery import Redlock
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+from stories.story import connect, together
 
 SERVERS, PROCESSES, ROUNDS = 5, 4, 5
 
 
 def lock(ports):
     """The Redlock of pottery."""
-    from pottery import Redlock
-    from redis.backoff import NoBackoff
-    from redis.retry import Retry
     # With five servers, there is no need to retry on one that is stopped.
     masters = {connect(port, retry=Retry(NoBackoff(), 0), socket_timeout=5) for port in ports}
     return Redlock(key="count", masters=masters, auto_release_time=30)
@@ -32,7 +31,7 @@ def count(_, ports, locked):
             server.set("number", number + 1)
 
 
-def body(story):
+def test_redlock(story):
     with ExitStack() as others, ExitStack() as third, ExitStack() as two:
         ports = [stack.enter_context(story.server()).port for stack in (two, two, third, others, others)]
 
@@ -54,6 +53,3 @@ def body(story):
         story.check("without the lock, they lose some", number < whole, f"{number} of {whole}")
         third.close()
         story.check("with two servers, no client gets the lock", not lock(ports).acquire(timeout=1), "refused for 1 s")
-
-
-run_story("Redlock over five servers", body)

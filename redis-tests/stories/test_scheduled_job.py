@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Five instances of a service have the same schedule: a report at three o'clock. Only one of them must send it.
 
 The name of the lock contains the hour, and no instance releases the lock. So an instance whose clock is late still
@@ -7,7 +6,7 @@ finds the lock, even if the report was sent before. The lease must be longer tha
 
 import time
 
-from story import connect, run_story, together
+from stories.story import connect, together
 
 INSTANCES = 5
 
@@ -25,7 +24,7 @@ def instance(number, port, hour, clock_s, lock=True, release=False):
     return True
 
 
-def body(story):
+def test_scheduled_job(story):
     with story.server() as server:
         def sent(*how, **more):
             return sum(together(INSTANCES, instance, server.port, *how, **more))
@@ -38,6 +37,3 @@ def body(story):
         story.check("without the lock, all five send it", count == INSTANCES, f"{count} sent")
         count = sent("Thursday 3:00", 0.3, release=True)
         story.check("if the lock is released after the report, late ones send it again", count > 1, f"{count} sent")
-
-
-run_story("a scheduled job on five instances", body)

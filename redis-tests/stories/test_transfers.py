@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Eight processes move money between a hundred accounts. Each transfer takes the locks of both accounts with one
 `MLOCK`, in any order. No money is lost, and no two transfers wait for each other.
 """
@@ -9,9 +8,10 @@ import time
 import uuid
 from collections import Counter
 
+import redis
 from lib.processes import forks
 from lib.waiting import LIMIT_S
-from story import connect, run_story, together
+from stories.story import connect, together
 
 ACCOUNTS = [f"account:{number}" for number in range(100)]
 BALANCE, PROCESSES, TRANSFERS = 1000, 8, 250
@@ -54,7 +54,6 @@ def wrong_accounts(port, locked):
 
 def lock_one_by_one(number, port, both_hold_one):
     """One of two opposite transfers. Returns `done`, or the error that the server gives instead of a lock."""
-    import redis
     client, owner = connect(port), f"transfer-{number}"
     first, second = f"lock:account:{number}", f"lock:account:{1 - number}"
     client.execute_command("LOCK", first, owner, "PX", 600_000)
@@ -69,7 +68,7 @@ def lock_one_by_one(number, port, both_hold_one):
         client.execute_command("MUNLOCK", 2, first, second, owner)
 
 
-def body(story):
+def test_transfers(story):
     with story.server() as server:
         wrong, total = wrong_accounts(server.port, locked=True)
         story.check("each account has the sum of its transfers", (wrong, total) == (0, BALANCE * len(ACCOUNTS)),
@@ -81,6 +80,3 @@ def body(story):
         outcomes = together(2, lock_one_by_one, server.port, forks.Barrier(2))
         story.check("with one lock after the other, opposite transfers deadlock, and NODEADLOCK refuses one",
                     sorted(outcome.split()[0] for outcome in outcomes) == ["DEADLOCK", "done"], outcomes)
-
-
-run_story("transfers between 100 accounts", body)
