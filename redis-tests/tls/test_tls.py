@@ -1,23 +1,23 @@
-"""Tests redis-cli, redis-benchmark and redis-py over TLS. Argument: a directory with certificates.
-
-Each test is a function `test_..` with its own server, which requires client certificates.
-"""
+"""Tests redis-cli, redis-benchmark and redis-py over TLS. Each test has a server that requires client certificates."""
 
 import os
 import socket
 import ssl
 import subprocess
-import sys
 import threading
 import time
+from os.path import abspath
 from pathlib import Path
 
+import pytest
 import redis
 from lib.processes import listens
 from lib.server import Server
 
-FILES = Path(sys.argv[1])
-CA, CERT, KEY = (str(FILES / name) for name in ("ca.crt", "client.crt", "client.key"))
+pytestmark = pytest.mark.gate
+
+# In the working directory.
+CA, CERT, KEY = "ca.crt", "client.crt", "client.key"
 REFUSED = (redis.exceptions.ConnectionError, ssl.SSLError, OSError)
 
 
@@ -25,8 +25,8 @@ class TlsServer(Server):
     """A server that only accepts TLS."""
 
     def arguments(self):
-        return [*super().arguments(), "--port", 0, "--tls-port", self.port, "--tls-ca-cert-file", CA,
-                "--tls-cert-file", FILES / "server.crt", "--tls-key-file", FILES / "server.key"]
+        return [*super().arguments(), "--port", 0, "--tls-port", self.port, "--tls-ca-cert-file", abspath(CA),
+                "--tls-cert-file", abspath("server.crt"), "--tls-key-file", abspath("server.key")]
 
     def answers(self):
         return listens(self.port)
@@ -42,6 +42,20 @@ class TlsServer(Server):
         words = [name, "-p", str(self.port), "--tls", "--cacert", CA, "--cert", CERT, "--key", KEY, *words]
         done = subprocess.run(words, input=text, capture_output=True, timeout=60, check=False)
         return done.stdout.decode() + done.stderr.decode()
+
+
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("certificates")
+    subprocess.run([Path(__file__).with_name("certificates"), folder], check=True)
+    return folder
+
+
+@pytest.fixture
+def server(certificates, monkeypatch):
+    monkeypatch.chdir(certificates)
+    with TlsServer() as started:
+        yield started
 
 
 def refused(client):
@@ -161,7 +175,7 @@ def test_client_certificates_are_required_optional_or_ignored(server):
 
 def test_certificates_change_at_run_time(server):
     control = server.client()
-    sealed = {"tls-key-file": str(FILES / "sealed.key"), "tls-key-file-pass": "secret"}
+    sealed = {"tls-key-file": abspath("sealed.key"), "tls-key-file-pass": "secret"}
     try:
         control.config_set("tls-key-file", sealed["tls-key-file"])
     except redis.exceptions.ResponseError as error:
@@ -171,25 +185,6 @@ def test_certificates_change_at_run_time(server):
     control.execute_command("CONFIG", "SET", *[word for pair in sealed.items() for word in pair])
     assert server.client().ping()
     # A certificate without a host name; some versions of openssl make it an X.509 version 1 certificate.
-    bare = {"tls-cert-file": str(FILES / "bare.crt"), "tls-key-file": str(FILES / "bare.key")}
+    bare = {"tls-cert-file": abspath("bare.crt"), "tls-key-file": abspath("bare.key")}
     control.execute_command("CONFIG", "SET", *[word for pair in bare.items() for word in pair])
     assert server.client(ssl_check_hostname=False).ping() and control.ping()
-
-
-def main():
-    passed = failed = 0
-    for name, test in list(globals().items()):
-        if not name.startswith("test_"):
-            continue
-        try:
-            with TlsServer() as server:
-                test(server)
-            passed += 1
-        except Exception as error:  # noqa: BLE001: the other tests must run after any error
-            failed += 1
-            print(f"FAILED {name}: {type(error).__name__}: {str(error)[:1000]}")
-    print(f"{passed} passed, {failed} failed")
-    sys.exit(1 if failed else 0)
-
-
-main()
