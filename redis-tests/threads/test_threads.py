@@ -3,16 +3,17 @@ caches, transactions, slow scripts, killed connections, changed settings, journa
 reports data races; there must be none."""
 
 import os
-import sys
+import subprocess
 import tempfile
 import threading
 import time
 from pathlib import Path
 
+from lib import ROOT
 from lib.resp import Connection
 from lib.server import Server
 
-SECONDS = float(os.environ.get("THREADS_SECONDS", "20"))
+SECONDS = 20
 RELEASE = (Path(__file__).resolve().parents[2] / "lua" / "reentrant_release.lua").read_text()
 ACQUIRE = (Path(__file__).resolve().parents[2] / "lua" / "reentrant_acquire.lua").read_text()
 # The standard library is built without the sanitizer, so it does not see the fence before an Arc is freed.
@@ -107,12 +108,25 @@ def client(port, end, act, number):
             pass
 
 
-def main():
+def build():
+    """The stable compiler contains the sanitizer, but its flag is unstable. The standard library is built without it,
+    so the sanitizer does not see when its Condvar unlocks a Mutex. Therefore tokio must use parking_lot."""
+    target = "x86_64-unknown-linux-gnu"
+    variables = {"RUSTC_BOOTSTRAP": "1", "CARGO_TARGET_DIR": "target/tsan", "CARGO_PROFILE_DEV_OPT_LEVEL": "1",
+                 "RUSTFLAGS": "-Zsanitizer=thread -Cunsafe-allow-abi-mismatch=sanitizer --cfg tsan"}
+    command = ["cargo", "build", "--quiet", "--target", target, "--bin", "holdfast", "--features", "tokio/parking_lot"]
+    subprocess.run(command, cwd=ROOT, env=os.environ | variables, check=True)
+    return ROOT / "target/tsan" / target / "debug/holdfast"
+
+
+def test_no_data_race():
+    server = Server("--io-threads", "3", "--appendonly", "yes", binary=build())
     with tempfile.TemporaryDirectory() as folder:
         suppressions = Path(folder, "suppressions")
         suppressions.write_text(SUPPRESSED)
-        os.environ["TSAN_OPTIONS"] = f"suppressions={suppressions} log_path={folder}/report exitcode=0 history_size=4"
-        with Server("--io-threads", "3", "--appendonly", "yes") as server:
+        options = f"suppressions={suppressions} log_path={folder}/report exitcode=0 history_size=4"
+        server.environment = {"TSAN_OPTIONS": options}
+        with server:
             end = time.monotonic() + SECONDS
             crowd = [threading.Thread(target=listener, args=(server.port, end)) for _ in range(4)]
             acts = [locks] * 4 + [messages] * 3 + [queue] * 2 + [blocked] * 3 + [administration, slow_scripts, kills]
@@ -126,17 +140,6 @@ def main():
     for race in races[:5]:
         print(race[:6000])
     print("rounds:", ", ".join(f"{name} {count}" for name, count in sorted(rounds.items())))
-    checks = {
-        "no data race": not races,
-        "the server stays up": alive,
-        "all clients made progress": len(rounds) == 8 and min(rounds.values()) >= 3,
-    }
-    for name, good in checks.items():
-        print(f"{name}: {'ok' if good else 'FAILED'}")
-    failed = list(checks.values()).count(False)
-    print(f"{len(checks) - failed} passed, {failed} failed")
-    return failed > 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    assert not races
+    assert alive, "the server has ended"
+    assert len(rounds) == 8 and min(rounds.values()) >= 3, "a client made no progress"
