@@ -1,23 +1,18 @@
-"""Moves data from each supported version of Redis and Valkey to holdfast and back.
+"""Moves data from each supported version of Redis and Valkey to holdfast and back."""
 
-For Redis 7.0, also runs the tests of rdb.py.
-"""
-
-import argparse
 import shutil
 import subprocess
-import sys
 import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
-import rdb
-from lib import BINARY
+import pytest
+from lib import BINARY, SEED
 from lib.processes import free_port
 from lib.resp import Status
 from lib.server import Server, StartFailed
 from lib.waiting import wait_until
-from rdb import OK, Data, carry, check, compare, connect, content, image_of
+from rdb.data import OK, REDIS, Data, carry, compare, connect, content, image_of
 
 VERSIONS = ["redis 6.2", "redis 7.0", "redis 7.4", "redis 8.8", "valkey 9.1"]
 WITH_FIELD_DEADLINES = VERSIONS[2:]
@@ -38,7 +33,7 @@ XCFGSET log IDMP-DURATION 10 ; XTRIM log MAXLEN 3 KEEPREF
 def program(version):
     name, number = version.split()
     if number == "7.0":
-        return rdb.REDIS
+        return REDIS
     directory = subprocess.check_output([Path(__file__).parent.parent / "conda-server", name, number], text=True)
     return f"{directory.strip()}/{name}-server"
 
@@ -84,7 +79,10 @@ def without_key_deadlines(keys):
     return {key: (kind, value, deadline > 0) for key, (kind, value, deadline) in keys.items()}
 
 
-def round_trip(version, binary, seed):
+@pytest.mark.parametrize("number", range(ROUNDS))
+@pytest.mark.parametrize("version", [pytest.param(it, marks=[pytest.mark.gate] * ("7.0" in it)) for it in VERSIONS])
+def test_round_trip(version, number):
+    binary, seed = program(version), SEED + number
     name = f"{version}, seed {seed}"
     # With odd seeds, the base of the append-only file is an image.
     options = ["--appendonly", "yes", "--appendfsync", "always", "--aof-use-rdb-preamble", "yes" if seed % 2 else "no"]
@@ -121,18 +119,20 @@ def way_back(name, holdfast, source, expected):
                 compare(f"{name}: image of holdfast", expected, content(back))
 
 
-def cluster_node(version, binary):
+@pytest.mark.parametrize("version", WITH_FIELD_DEADLINES)
+def test_image_of_a_cluster_node(version):
     """The image of a node of a cluster also describes its slots."""
-    with Server("--cluster-enabled", "yes", "--cluster-port", free_port(), binary=binary) as source:
+    with Server("--cluster-enabled", "yes", "--cluster-port", free_port(), binary=program(version)) as source:
         client = connect(source)
         client.ask("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         wait_until("the node has its slots", lambda: b"cluster_state:ok" in client.ask("CLUSTER", "INFO"))
         client.ask("SET", "a", 1, "EX", 100_000), client.ask("SET", "b", 2), client.ask("SAVE")
         with started_on(source.directory, BINARY) as loaded:
-            check(f"{version}: image of a cluster", connect(loaded).ask("MGET", "a", "b") == [b"1", b"2"])
+            assert connect(loaded).ask("MGET", "a", "b") == [b"1", b"2"], f"{version}: image of a cluster"
 
 
-def unsupported_types(binary):
+def test_unsupported_types():
+    binary = program("redis 8.8")
     for kind, command in [("array", "ARSET odd 5 x 12 1.5"), ("vectorset", "VADD odd VALUES 2 1 2 x")]:
         with Server("--appendonly", "yes", "--appendfsync", "always", binary=binary) as source:
             client = connect(source)
@@ -143,33 +143,10 @@ def unsupported_types(binary):
                         log = "it has started"
                 except StartFailed as error:
                     log = str(error)
-                check(f"{kind} {options}: refused", f"key 'odd' has the type {kind}," in log, log)
+                assert f"key 'odd' has the type {kind}," in log, f"{kind} {options}: refused"
                 with started_on(source.directory, BINARY, *options, "--import-skip-unsupported", "yes") as loaded:
                     log = loaded.log_file.read_text()
-                    check(f"{kind} {options}: logged", f"Skipped key 'odd' of the type {kind}" in log, log)
-                    check(f"{kind} {options}: skipped", connect(loaded).ask("KEYS", "*") == [b"kept"])
+                    assert f"Skipped key 'odd' of the type {kind}" in log, f"{kind} {options}: logged"
+                    assert connect(loaded).ask("KEYS", "*") == [b"kept"], f"{kind} {options}: skipped"
                     answer = connect(loaded).ask("RESTORE", "odd", 0, client.ask("DUMP", "odd"))
-                    check(f"{kind}: RESTORE", f"'odd': the type {kind} is not supported".encode() in answer, answer)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=VERSIONS, help="only this version")
-    parser.add_argument("seed", type=int, nargs="?", default=1)
-    arguments = parser.parse_args()
-    for version in [arguments.only] if arguments.only else VERSIONS:
-        binary = program(version)
-        for seed in range(arguments.seed, arguments.seed + ROUNDS):
-            round_trip(version, binary, seed)
-        if version in WITH_FIELD_DEADLINES:
-            cluster_node(version, binary)
-        if version == "redis 7.0":
-            rdb.run(arguments.seed)
-        if version == "redis 8.8":
-            unsupported_types(binary)
-    print(f"{rdb.passed} passed, {rdb.failed} failed")
-    return rdb.failed > 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+                    assert f"'odd': the type {kind} is not supported".encode() in answer, f"{kind}: RESTORE"
