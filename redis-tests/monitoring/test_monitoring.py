@@ -10,7 +10,7 @@ import urllib.request
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from lib import BINARY, ROOT, harness, releases
+from lib import BINARY, ROOT, releases
 from lib.nodes import Cluster
 from lib.processes import free_port, stop
 from lib.waiting import wait_for
@@ -170,7 +170,7 @@ def check_resources(client, cluster, prometheus):
         assert status(*(node.address for node in cluster.nodes)) == (69, "")
 
 
-def check_old_nodes(client):
+def test_status_with_old_nodes(client):
     earlier = releases.program("0.1.1")
     with WatchedCluster(binaries=[earlier, earlier]) as cluster:
         old, other, new = cluster.nodes
@@ -201,10 +201,12 @@ def check_old_nodes(client):
             wait_for((2, ""), lambda: status(old.address))
 
 
-def body(client):
-    with client.check("promtool accepts the rules"):
-        promtool(client, "check", "rules", RULES)
-        promtool(client, "test", "rules", HERE / "rules.yml")
+def test_promtool_accepts_the_rules(client):
+    promtool(client, "check", "rules", RULES)
+    promtool(client, "test", "rules", HERE / "rules.yml")
+
+
+def test_alerts_fire_and_end(client):
     with WatchedCluster() as cluster, start_prometheus(client, cluster) as prometheus:
         cluster.leader().connect().ask("ACL", "SETUSER", "prometheus", "on", ">password", "+locks|slow")
         with client.check("a healthy cluster raises no alert"):
@@ -213,7 +215,3 @@ def body(client):
         check_metrics(client, cluster, prometheus)
         check_lost_nodes(client, cluster, prometheus)
         check_resources(client, cluster, prometheus)
-    check_old_nodes(client)
-
-
-harness.run("monitoring", "Alerts and holdfast status", body)
