@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Sourced before each command of the manual, so that the commands of a reader run unattended.
 
-# The three machines of the manual, after `run` has replaced their addresses.
+# The three machines of the manual, after test_guides.py has replaced their addresses.
 MACHINES=127.0.0.1,127.0.0.2,127.0.0.3
 
 # For a `holdfast` that another program starts.

@@ -1,23 +1,25 @@
-"""Runs the examples in the manual. See `run`."""
+"""Runs the examples in the manual: the code blocks marked `sh`, `console`, `python`, `js`, `go`, `java` and `yaml`, in
+their order. Blocks marked `text` do not run. Other suites run the blocks with a title, and docs/guides/libraries/.
 
-import ctypes
-import fcntl
+The examples use their ports in a network namespace of their own, where the machines 10.0.0.x become 127.0.0.x.
+`shell.sh` changes how some commands run, so that they end.
+"""
+
 import os
 import re
 import shutil
-import socket
-import struct
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from lib import ROOT, THIRD_PARTY, harness
-from lib.downloads import Missing
+import pytest
+from lib import ROOT, THIRD_PARTY, evidence
+from lib.harness import Client
+from lib.network import isolate
 from lib.packages import SOURCES, packages
 
 HERE = Path(__file__).resolve().parent
-GUIDES = sys.argv[1:] or ["README.md", *sorted(
+GUIDES = ["README.md", *sorted(
     str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md") if path.parent.name != "libraries"),
     *(f"clients/{language}/README.md" for language in ("python", "go", "node"))]
 JAVA = """
@@ -46,7 +48,6 @@ func main() {
 	ctx := context.Background()
 %s}
 """
-PROMTOOL = ROOT / "target" / "prometheus" / "usr" / "bin" / "promtool"
 # A module that uses clients/go.
 GO_MODULE = THIRD_PARTY / "programs" / "holder"
 # What a guide expects on the reader's machine.
@@ -84,21 +85,11 @@ BEFORE["docs/operating/security.md"] = "".join(
     text for _, blocks in sections("docs/operating/production.md") for _, text in blocks)
 
 
-def isolate():
-    """Moves this process into a network namespace in which no port is in use."""
-    new_user, new_network, set_flags, up = 0x10000000, 0x40000000, 0x8914, 1
-    unshare = ctypes.CDLL(None, use_errno=True).unshare
-    if unshare(new_network) != 0 and unshare(new_user | new_network) != 0:
-        raise Missing(f"no network namespace: {os.strerror(ctypes.get_errno())}")
-    with socket.socket() as any_socket:
-        fcntl.ioctl(any_socket, set_flags, struct.pack("16sh14x", b"lo", up))
-
-
 class Reader:
     """Follows one guide, in a directory that looks like the top directory."""
 
-    def __init__(self, client, guide, python, node, jar):
-        self.client, self.guide, self.interpreter, self.jar = client, guide, python, jar
+    def __init__(self, client, guide, python, node, jar, promtool):
+        self.client, self.guide, self.interpreter, self.jar, self.promtool = client, guide, python, jar, promtool
         self.folder = client.folder(guide.replace("/", "-"))
         for entry in ROOT.iterdir():
             if entry.name != "target":
@@ -117,6 +108,8 @@ class Reader:
                         getattr(self, language)(text)
         finally:
             self.shell("stop")
+            for log in self.folder.glob("*.log"):
+                evidence.keep_log(log.stem, log)
 
     def run(self, *command):
         done = subprocess.run([str(word) for word in command], cwd=self.folder, stdout=subprocess.PIPE,
@@ -157,36 +150,26 @@ class Reader:
         """A configuration of Prometheus, with the alert rules next to it."""
         (self.folder / "prometheus.yml").write_text(text)
         shutil.copy(ROOT / "docs/deploy/chart/monitoring/prometheus-alerts.yml", self.folder)
-        self.run(PROMTOOL, "check", "config", "prometheus.yml")
+        self.run(self.promtool, "check", "config", "prometheus.yml")
 
     def java(self, text):
         (self.folder / "Example.java").write_text(JAVA % text)
         self.run("java", "-cp", self.jar, "Example.java")
 
 
-def fetch_promtool():
-    """Unpacks Debian's package of Prometheus without installing it."""
-    if PROMTOOL.exists():
-        return
-    folder = PROMTOOL.parents[2]
-    folder.mkdir(parents=True, exist_ok=True)
-    command = "(apt-get download prometheus || { apt-get update && apt-get download prometheus; }) && dpkg -x *.deb ."
-    done = subprocess.run(command, shell=True, cwd=folder, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise Missing(f"prometheus: {done.stderr[-1500:]}")
-
-
-def body(client):
-    fetch_promtool()
-    python, jar = packages.python(), client.jar("org.redisson:redisson-all:4.7.0")
-    node = packages.node_project()
+@pytest.fixture(scope="module")
+def tools():
+    client = Client("guides")
     # Fills the cache of the compiler, as there is no network later.
-    status, out = client.go(GO_MODULE, "build", "-o", client.folder("go") / "locks", ".")
-    if status != 0:
-        raise Missing(f"go build: {out[-1500:]}")
+    status, out = client.go(GO_MODULE, "build", "-o", os.devnull, ".")
+    assert status == 0, out
+    return (packages.python(), packages.node_project(), client.jar("org.redisson:redisson-all:4.7.0"),
+            client.debian("prometheus").with_name("promtool"))
+
+
+@pytest.mark.gate
+@pytest.mark.forked
+@pytest.mark.parametrize("guide", [guide for guide in GUIDES if any(blocks for _, blocks in sections(guide))])
+def test_examples(client, tools, guide):
     isolate()
-    for guide in GUIDES:
-        Reader(client, guide, python, node, jar).follow()
-
-
-harness.run("guides", "The examples in the manual", body)
+    Reader(client, guide, *tools).follow()
