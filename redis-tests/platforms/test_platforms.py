@@ -1,6 +1,8 @@
-"""Builds and tests holdfast for other platforms. See `run`."""
+"""Builds and tests holdfast for other platforms, on Linux x86-64. Each build takes minutes.
 
-import contextlib
+The tools and the builds are in target/platforms, or in PLATFORMS_DIR.
+"""
+
 import os
 import re
 import shutil
@@ -8,9 +10,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from lib import BINARY, ROOT, harness
-from lib.processes import free_port, running
-from lib.resp import Connection
+from lib import BINARY, ROOT
+from lib.nodes import Cluster
+from lib.server import Server
 from lib.waiting import wait_until
 
 HOME = Path(os.environ.get("PLATFORMS_DIR", ROOT / "target" / "platforms")).absolute()
@@ -18,7 +20,7 @@ HOST, ARM, MAC = "x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu", "aarch
 # conda-forge has the standard library of both targets only for some versions.
 CROSS_RUST = "1.94.0"
 ARM_ROOT = Path("/usr/aarch64-linux-gnu")
-ARM_SERVER = ["qemu-aarch64", "-L", ARM_ROOT, HOME / "target" / ARM / "debug" / "holdfast"]
+ARM_SERVER = HOME / "holdfast-in-qemu"
 # Their replies depend on the sign of `char`, on the layout of Lua's structures, and on the hashes of the string table.
 SCRIPTS = {
     "order of long keys": """local t, keys = {}, {}
@@ -61,59 +63,45 @@ def retry(action):
     return wait_until("the server answers", lambda: [action()], 120, pause_s=0.2)[0]
 
 
-def ask(port, *request):
-    with contextlib.closing(Connection(port, timeout=120)) as connection:
-        return connection.ask(*request)
-
-
-def serving(program, folder, port, *options):
-    """A server with a journal, for `with`, which kills it afterwards."""
-    return running([*program, "--port", port, "--bind", "127.0.0.1", "--dir", folder, "--appendonly", "yes",
-                    "--logfile", "log", *options])
-
-
 def check_arm_server(client):
-    folder, port = client.folder("single"), free_port()
-    with serving(ARM_SERVER, folder, port), client.server() as native:
-        retry(lambda: ask(port, "PING"))
+    with Server("--appendonly", "yes", binary=ARM_SERVER) as arm, client.server() as native:
         with client.check("arm: a lock has one holder, and its lease ends"):
-            assert ask(port, "LOCK", "kept", "a", "PX", 3_600_000) < ask(port, "LOCK", "short", "a", "PX", 300)
-            assert ask(port, "LOCK", "kept", "b", "PX", 1000) is None
-            assert ask(port, "LOCK", "short", "b", "PX", 1000, "BLOCK", 60_000)
+            assert arm.ask("LOCK", "kept", "a", "PX", 3_600_000) < arm.ask("LOCK", "short", "a", "PX", 300)
+            assert arm.ask("LOCK", "kept", "b", "PX", 1000) is None
+            assert arm.ask("LOCK", "short", "b", "PX", 1000, "BLOCK", 60_000)
         for name, script in SCRIPTS.items():
             with client.check(f"arm: Lua replies as on x86-64: {name}"):
-                replies = [ask(at, "EVAL", script, 0) for at in (port, native.port)]
+                replies = [server.ask("EVAL", script, 0) for server in (arm, native)]
                 assert replies[0] == replies[1], replies
-    for name, program in (("aarch64", ARM_SERVER), ("x86-64", [BINARY])):
-        with client.check(f"arm: the lock is in the journal after SIGKILL, on {name}"), serving(program, folder, port):
-            assert retry(lambda: ask(port, "LOCK", "kept", "b", "PX", 1000)) is None
+        for name, binary in (("aarch64", ARM_SERVER), ("x86-64", BINARY)):
+            with client.check(f"arm: the lock is in the journal after SIGKILL, on {name}"):
+                arm.kill()
+                arm.binary = binary
+                assert arm.start().ask("LOCK", "kept", "b", "PX", 1000) is None
 
 
 def check_arm_cluster(client):
-    # The ports for the other nodes are 10,000 higher.
-    ports = [free_port() for _ in range(3)]
-    nodes = ["--cluster-nodes", ",".join(f"127.0.0.1:{port}" for port in ports)]
-    with client.check("arm: three nodes keep a lock when the leader is killed"), contextlib.ExitStack() as stack:
-        servers = {at: stack.enter_context(serving(ARM_SERVER, client.folder(str(at)), at, *nodes)) for at in ports}
-        assert retry(lambda: ask(ports[0], "LOCK", "job", "a", "PX", 3_600_000))
-        # A follower passes INFO on to the leader.
-        leader = int(re.search(rb"tcp_port:(\d+)", retry(lambda: ask(ports[0], "INFO", "server")))[1])
-        servers.pop(leader).kill()
-        other = next(iter(servers))
-        assert retry(lambda: ask(other, "LOCK", "job", "b", "PX", 1000)) is None
-        assert retry(lambda: ask(other, "LOCK", "next", "b", "PX", 1000))
+    with client.check("arm: three nodes keep a lock when the leader is killed"), Cluster([ARM_SERVER] * 3) as cluster:
+        assert retry(lambda: cluster.nodes[0].ask("LOCK", "job", "a", "PX", 3_600_000))
+        leader = cluster.leader()
+        leader.kill()
+        other = next(node for node in cluster.nodes if node is not leader)
+        assert retry(lambda: other.ask("LOCK", "job", "b", "PX", 1000)) is None
+        assert retry(lambda: other.ask("LOCK", "next", "b", "PX", 1000))
 
 
-def arm(client):
+def test_server_and_cluster_run_on_arm(client):
     if not (shutil.which("qemu-aarch64") and (ARM_ROOT / "lib").exists()):
         client.fetch(["apt-get", "update"])
         client.fetch(["apt-get", "install", "-y", "--no-install-recommends", "qemu-user", "libc6-arm64-cross"])
     build(install_cross_tools(client), "cargo-zigbuild", "zigbuild", "--locked", "--target", ARM)
+    ARM_SERVER.write_text(f'#!/bin/sh\nexec qemu-aarch64 -L {ARM_ROOT} "{HOME}/target/{ARM}/debug/holdfast" "$@"\n')
+    ARM_SERVER.chmod(0o755)
     check_arm_server(client)
     check_arm_cluster(client)
 
 
-def macos(client):
+def test_binary_links_for_macos(client):
     tools = install_cross_tools(client)
     build(tools, "cargo-zigbuild", "check", "--locked", "--target", MAC, "--tests")
     # zig has the C library of macOS, but not the frameworks that read the certificates of the system. They are empty.
@@ -133,23 +121,12 @@ def macos(client):
         assert "string_table" in client.fetch([llvm / "llvm-objdump", "--disassemble-symbols=_luaS_newlstr", program])
 
 
-def oldest(client):
+def test_oldest_rust_compiles_it(client):
     version = re.search(r'rust-version = "(.*)"', (ROOT / "Cargo.toml").read_text())[1]
     build([install_rust(client, f"rust-{version}", version)], "cargo", "check", "--locked", "--tests")
 
 
-def portable(_):
+def test_portable_code_passes_the_rust_tests():
     skipped = ["--skip", "::measured_", "--skip", "btrfs", "--skip", "xfs"]
     tests = ["--profile", "ci", "--features", "portable", "--lib", "--test", "integration", "--no-fail-fast"]
     build([], "cargo", "test", "--locked", *tests, "--", *skipped, PROPTEST_RNG_SEED="1")
-
-
-def main(client):
-    parts = {part.__name__: part for part in (arm, macos, oldest, portable)}
-    for name in sys.argv[1:] or parts:
-        with client.check(name):
-            parts[name](client)
-
-
-if __name__ == "__main__":
-    harness.run("platforms", "macOS, Arm and the oldest Rust", main)
