@@ -2,7 +2,7 @@
 # Turns the copy that overlay.sh has made into a host with systemd and the user `reader`, who may use sudo.
 #   boot.sh NAME
 set -eu
-[ $$ = 1 ] || { echo "only redis-tests/install/run may start this script"; exit 2; }
+[ $$ = 1 ] || { echo "only redis-tests/install/ways.sh may start this script"; exit 2; }
 hostname "$1"
 echo "$1" >/etc/hostname
 echo "127.0.0.1 localhost $1" >/etc/hosts

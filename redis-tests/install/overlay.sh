@@ -3,7 +3,7 @@
 # namespaces of its own.
 #   overlay.sh DIRECTORY EMPTY-DIRECTORY COMMAND...     DIRECTORY becomes /mnt
 set -eu
-[ $$ = 1 ] || { echo "only redis-tests/install/run may start this script"; exit 2; }
+[ $$ = 1 ] || { echo "only redis-tests/install/ways.sh may start this script"; exit 2; }
 here=$(cd "$(dirname "$0")" && pwd)
 mount -t tmpfs tmpfs "$2"
 cd "$2"

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Follows docs/operating/production.md on five hosts with systemd, and checks the result. The title of a code block
-# names its host. `run` gives this script namespaces of its own, so the hosts end with it.
+# names its host. ways.sh gives this script namespaces of its own, so the hosts end with it.
 #   production.sh PAGE DIRECTORY CGROUP     DIRECTORY has holdfast.deb and prometheus.deb
 set -eEu -o pipefail
-[ $$ = 1 ] || { echo "only redis-tests/install/run may start this script"; exit 2; }
+[ $$ = 1 ] || { echo "only redis-tests/install/ways.sh may start this script"; exit 2; }
 trap 'echo "production.sh:$LINENO failed: $BASH_COMMAND"' ERR
 here=$(cd "$(dirname "$0")" && pwd)
 page=$1 packages=$2 cgroup=$3

@@ -2,7 +2,7 @@
 # Installs the service from /mnt, and runs it with the limits and rights of its unit. overlay.sh starts this script.
 #   service.sh tarball|deb
 set -eEu -o pipefail
-[ $$ = 1 ] || { echo "only redis-tests/install/run may start this script"; exit 2; }
+[ $$ = 1 ] || { echo "only redis-tests/install/ways.sh may start this script"; exit 2; }
 trap 'echo "service.sh:$LINENO failed: $BASH_COMMAND"' ERR
 cd /mnt
 # shellcheck source=checks.sh

@@ -1,17 +1,12 @@
 #!/usr/bin/env bash
-# Installs holdfast in each way that docs/operating/install.md describes, and uses the program outside the checkout.
-#   run [way ...]     ways: git, crate, tarball, deb, production, wheel (default: all)
-# `git` installs the last commit. `production` follows docs/operating/production.md on five hosts with systemd.
-# Environment: PROFILE (of cargo; default: that of each way. `dev` saves the long builds),
-# PACKAGED=yes (use the packages that are in target/dist).
-# Needs root. Servers run in network namespaces, and the .deb goes into an overlay, so the machine is not changed.
-set -u -o pipefail
+# Installs holdfast in one way, and uses the program outside the checkout. See test_install.py.
+#   ways.sh WAY
+set -eEu -o pipefail
+trap 'echo "failed: $BASH_COMMAND"' ERR
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-"$root/.ci/install" redis-cli:redis-tools curl file openssl sudo ip:iproute2 dpkg-shlibdeps:dpkg-dev \
-    systemd-analyze:systemd || exit 1
 cd "$scratch" || exit 1
 # shellcheck source=checks.sh
 . "$here/checks.sh"
@@ -40,11 +35,6 @@ install_crate() {
     cargo_install crate --path packed/holdfast-*/
 }
 
-make_package() {
-    [ "${PACKAGED:-no}" = yes ] || [ -e packaged ] ||
-        { make --silent -C "$root" release PROFILE="${PROFILE:-packaged}" && touch packaged; }
-}
-
 # check_links DIRECTORY: it has each file to which its manual links.
 check_links() {
     local links page target
@@ -53,7 +43,6 @@ check_links() {
 }
 
 install_tarball() {
-    make_package
     mkdir tarball
     tar -xf "$root"/target/dist/holdfast-[0-9]*.tar.gz -C tarball --strip-components 1
     file tarball/holdfast | grep -q ', stripped'
@@ -63,7 +52,6 @@ install_tarball() {
 }
 
 install_deb() {
-    make_package
     mkdir deb
     cp "$root"/target/dist/holdfast_*.deb deb/holdfast.deb
     dpkg-deb --extract deb/holdfast.deb unpacked
@@ -72,7 +60,6 @@ install_deb() {
 }
 
 install_production() {
-    make_package
     mkdir production
     cp "$root"/target/dist/holdfast_*.deb production/holdfast.deb
     apt-get -qq download prometheus 2>/dev/null || { apt-get -qq update && apt-get -qq download prometheus; }
@@ -84,7 +71,6 @@ install_production() {
 }
 
 install_wheel() {
-    make_package
     (cd "$root/target/dist" && sha256sum --quiet --check SHA256SUMS)
     python3 -m venv wheel
     PATH=/usr/sbin:/usr/bin
@@ -102,17 +88,5 @@ in_overlay() {
         "$here/overlay.sh" "$2" "$(mktemp -d "$scratch/overlay.XXXXXX")" /mnt/service.sh "$1"
 }
 
-[ $# -gt 0 ] || set -- git crate tarball deb production wheel
-failed=0
-for way in "$@"; do
-    # Not the condition of `if`, where bash would ignore `set -e`.
-    (
-        set -eE
-        trap 'echo "failed: $BASH_COMMAND"' ERR
-        "install_$way"
-    )
-    status=$?
-    if [ $status -eq 0 ]; then echo "ok      $way"; else echo "FAILED  $way"; failed=$((failed + 1)); fi
-done
-echo "install: $(($# - failed)) passed, $failed failed"
-[ $failed -eq 0 ]
+# In a subshell, because a way may set its own trap.
+("install_$1")
