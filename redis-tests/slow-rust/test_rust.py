@@ -1,0 +1,58 @@
+"""Runs the Rust tests that `make test` leaves out, and compares the public interface with that of the last release."""
+
+import os
+import re
+import time
+
+import pytest
+from lib import IS_LONG, ROOT, SEED, releases
+from lib.downloads import install
+
+
+def run(client, command, **variables):
+    status, out = client.command(command.split(), ROOT, os.environ | variables, None)
+    print(out[-5000:])
+    assert status == 0
+    return out
+
+
+def cargo_test(client, arguments, **variables):
+    out = run(client, f"cargo test --no-fail-fast {arguments}", **variables)
+    assert not re.findall("SKIPPED:.*", out), "a test cannot mount its disk"
+    assert re.search(r"(?m)^(test result: ok\. [1-9]|Success)", out), "no test ran"
+
+
+@pytest.mark.idle
+def test_speed_and_memory(client):
+    """The limits are those of a build without optimisation."""
+    cargo_test(client, "--lib --test integration -- --test-threads 1 ::measured_")
+
+
+def test_btrfs_and_xfs(client):
+    install("mkfs.btrfs:btrfs-progs", "mkfs.xfs:xfsprogs")
+    cargo_test(client, "--profile ci --test integration -- btrfs xfs")
+
+
+def test_properties(client):
+    cargo_test(client, "--profile ci --lib -- --skip ::measured_ --skip simulation::", PROPTEST_RNG_SEED=str(SEED))
+
+
+def test_simulation(client):
+    run(client, "cargo test --profile ci --lib --no-run")
+    cargo_test(client, "--profile ci --lib locks_survive_random_faults", SIMULATION_SEEDS=f"{SEED}000..",
+               SIMULATION_UNTIL=str(int(time.time()) + (1800 if IS_LONG else 180)))
+
+
+def test_benchmarks_run(client):
+    cargo_test(client, "--bench *")
+
+
+def test_public_interface(client):
+    """Programs that use the crate must still compile, as after a minor release. Without `--release-type`, the step from
+    0.2 to 0.3 would permit any change."""
+    run(client, "cargo install --quiet --locked --debug --root target/semver-tool cargo-semver-checks@0.51.0",
+        CARGO_PROFILE_DEV_DEBUG="false")
+    if releases.git("rev-parse", "--is-shallow-repository") == "true":
+        releases.git("fetch", "--quiet", "--unshallow")
+    run(client, "target/semver-tool/bin/cargo-semver-checks semver-checks --package holdfast --default-features "
+                f"--release-type minor --baseline-rev {releases.COMMITS[releases.LAST]}")
