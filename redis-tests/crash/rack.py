@@ -182,11 +182,9 @@ class Rack:
     def __enter__(self):
         return self
 
-    def __exit__(self, error, *_):
+    def __exit__(self, *_):
         for node in self.machines:
             node.end()
-            if error and node.log_file.exists():
-                print(f"node {node}:\n{node.log()}")
         shutil.rmtree(self.data)
 
     def others(self, node):

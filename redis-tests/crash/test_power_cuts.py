@@ -8,8 +8,10 @@ import random
 import threading
 import time
 
+import pytest
+from crash.rack import Rack
+from lib import IS_SHORT, SEED, evidence
 from lib.resp import ErrorReply
-from rack import Rack
 
 HOUR_MS, MEGABYTE = 3_600_000, 1 << 20
 ALL_BUT_ENTRIES = "!(*.log)"
@@ -28,6 +30,7 @@ class Clients:
     def __init__(self, rack, first=0):
         self.rack, self.is_done, self.numbers = rack, False, itertools.count(first)
         self.grants, self.elements, self.checked = [], [], (0, 0)
+        evidence.keep("history.txt", lambda: "\n".join(map(str, self.grants + self.elements)))
         self.threads = [threading.Thread(target=self.run, args=(number,), daemon=True) for number in range(5)]
 
     def __enter__(self):
@@ -260,10 +263,11 @@ def notices_ignored_syncs(rack):
     return False
 
 
-def power_cuts(folder, seed, seconds):
+@pytest.mark.gate
+def test_power_cuts(tmp_path):
     """Plays each phase once, and then repeats them for the rest of the time."""
-    end = time.monotonic() + seconds
-    with Rack(folder, random.Random(seed), options=OPTIONS) as rack:
+    end = time.monotonic() + (10 if IS_SHORT else 120)
+    with Rack(tmp_path, random.Random(SEED), options=OPTIONS) as rack:
         bootstrap(rack)
         fill(rack, 3)
         with Clients(rack) as clients:
@@ -277,6 +281,5 @@ def power_cuts(folder, seed, seconds):
         clients.check()
         rack.wait_until("all nodes have equal data",
                         lambda: len({node.manage("DEBUG", "DIGEST") for node in rack.members}) == 1)
-        summary = f"{len(clients.grants)} locks and {len(clients.elements)} elements survived {rack.cuts} cuts of nodes"
+        print(f"{len(clients.grants)} locks and {len(clients.elements)} elements survived {rack.cuts} cuts of nodes")
         assert notices_ignored_syncs(rack), "the check does not notice a disk that ignores syncs"
-    return summary

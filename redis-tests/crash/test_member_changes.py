@@ -4,7 +4,17 @@ times."""
 import random
 import time
 
-from rack import Rack
+import pytest
+from crash.rack import Rack
+from lib import SEED
+
+
+@pytest.fixture
+def rack(request, tmp_path):
+    # Otherwise a leader with a slow disk may hand over.
+    with Rack(tmp_path, random.Random(SEED), getattr(request, "param", 3), ["--cluster-move-leader", "no"]) as rack:
+        rack.control.is_steady = True
+        yield rack
 
 
 def add_spare(rack, leader):
@@ -13,7 +23,7 @@ def add_spare(rack, leader):
     return spare
 
 
-def new_node_stays(rack):
+def test_new_node_stays(rack):
     """A fast follower tells the new node that it is a member, while the other nodes still state that it is none."""
     leader = rack.heal()
     rack.boot_empty(rack.machines[-1])
@@ -24,7 +34,8 @@ def new_node_stays(rack):
     assert "was removed" not in spare.log()
 
 
-def holder_keeps_lock(rack):
+@pytest.mark.gate
+def test_holder_keeps_its_lock_while_a_member_joins(rack):
     """The change waits for at least three syncs of the leader, which together take longer than the lease."""
     leader = rack.heal()
     rack.boot_empty(rack.machines[-1])
@@ -40,7 +51,8 @@ def holder_keeps_lock(rack):
         rack.wait_until("the new node votes", renews_until_added)
 
 
-def last_voter_leads_again(rack):
+@pytest.mark.parametrize("rack", [2], indirect=True)
+def test_last_voter_leads_again(rack):
     """Two nodes shrink to one, and the leader loses its power while it stores that this is committed."""
     leader = rack.heal()
     [removed] = rack.others(leader)
@@ -56,13 +68,3 @@ def last_voter_leads_again(rack):
     leader.boot()
     rack.wait_until("the removal is made", lambda: list(rack.voters(rack.leader(removed))) == [leader], removed)
     rack.wait_until("the removed node stops", lambda: not removed.runs(), removed)
-
-
-def member_changes(folder, seed):
-    cases = [(new_node_stays, 3), (holder_keeps_lock, 3), (last_voter_leads_again, 2)]
-    for case, size in cases:
-        # Otherwise a leader with a slow disk may hand over.
-        with Rack(folder, random.Random(seed), size, ["--cluster-move-leader", "no"]) as rack:
-            rack.control.is_steady = True
-            case(rack)
-    return f"{len(cases)} cases"

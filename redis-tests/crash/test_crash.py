@@ -1,5 +1,4 @@
-"""Checks that acknowledged data exist after a crash. It kills the real server and uses disks that fail. Needs only the
-standard library, strace and cc; see `run`.
+"""Checks that acknowledged data exist after a crash. It kills the real server and uses disks that fail.
 
 Each client has its own keys. It knows their values at its last reply, and the possible effect of the request that got
 no reply. After the restart, each key must have one of the two values. A reader watches the counters of other clients: a
@@ -12,19 +11,16 @@ import random
 import select
 import shutil
 import subprocess
-import sys
-import tempfile
 import threading
 import time
 
+import pytest
+from lib import IS_SHORT, SEED
 from lib.resp import Connection, ErrorReply
 from lib.server import Server, StartFailed
 from lib.waiting import wait_until
-from member_changes import member_changes
-from power_cuts import power_cuts
 
-SECONDS = float(os.environ.get("CRASH_SECONDS", "240"))
-SEED = int(os.environ.get("CRASH_SEED", str(random.randrange(1 << 32))))
+SECONDS = 20 if IS_SHORT else 240
 LEASE_MS = 3_600_000
 
 ACQUIRE = """
@@ -183,7 +179,8 @@ class Reader(threading.Thread):
                 raise AssertionError(f"a reader got token {seen} of {name}, and now it is {now}")
 
 
-def kills(directory):
+@pytest.mark.gate
+def test_kills_under_load(tmp_path):
     """Kills the server at random times under load, many times with the same files."""
     chance = random.Random(SEED)
     workers = [Worker(f"worker-{nth}", chance.random()) for nth in range(5)]
@@ -191,7 +188,7 @@ def kills(directory):
     end = time.monotonic() + SECONDS
     rounds = acknowledged = rewrites = 0
     while time.monotonic() < end or rounds == 0:
-        server = started(directory, "--appendfsync", "always")
+        server = started(tmp_path, "--appendfsync", "always")
         client = server.connect()
         for checked in [*workers, reader]:
             checked.check(client)
@@ -210,18 +207,19 @@ def kills(directory):
             acknowledged += worker.acknowledged
         client.close()
         rounds += 1
-    server = started(directory)
+    server = started(tmp_path)
     client = server.connect()
     for checked in [*workers, reader]:
         checked.check(client)
     server.kill()
-    return f"{rounds} kills, {acknowledged} acknowledged changes, {rewrites} compactions started"
+    print(f"{rounds} kills, {acknowledged} acknowledged changes, {rewrites} compactions started")
 
 
-def failing_sync(directory):
+@pytest.mark.gate
+def test_failing_sync(tmp_path):
     """fdatasync fails: the server acknowledges no further write and ends. All acknowledged writes are kept."""
     inject = ["strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=30+"]
-    server = started(directory, wrapper=inject)
+    server = started(tmp_path, wrapper=inject)
     client, count = server.connect(), 0
     try:
         while count < 1000:
@@ -233,32 +231,33 @@ def failing_sync(directory):
     status = server.process.wait(timeout=20)
     if status == 0:
         raise AssertionError("the server ended with exit status 0")
-    server = started(directory)
+    server = started(tmp_path)
     now = int(server.ask("GET", "token") or 0)
     server.kill()
     if not count <= now <= count + 1:
         raise AssertionError(f"{count} writes were acknowledged, and {now} were kept")
-    return f"{count} writes acknowledged before syncs failed, exit status {status}"
+    print(f"{count} writes acknowledged before syncs failed, exit status {status}")
 
 
-def failing_stat(directory):
+def test_failing_stat(tmp_path):
     """stat of the lock file fails: the server starts, and holds the lock on that file."""
-    path = os.path.join(directory, "holdfast.lock")
-    server = started(directory, wrapper=["strace", "-f", "-o", "/dev/null", "-P", path, "-e", "inject=statx:error=EIO"])
+    path = os.path.join(tmp_path, "holdfast.lock")
+    server = started(tmp_path, wrapper=["strace", "-f", "-o", "/dev/null", "-P", path, "-e", "inject=statx:error=EIO"])
     expect(server.connect(), b"OK", "SET", "lock", "token", "NX", "PX", LEASE_MS)
     if subprocess.run(["flock", "--nonblock", path, "true"]).returncode == 0:
         raise AssertionError("another process could lock the file")
     server.kill()
-    return "the server starts and locks the file"
+    print("the server starts and locks the file")
 
 
-def slow_sync(directory):
+@pytest.mark.idle
+def test_slow_sync(tmp_path):
     """fdatasync takes 0.4 s: replies and messages that depend on it are delayed until it is done, and no others."""
-    prepared = started(directory)
+    prepared = started(tmp_path)
     prepared.ask("SET", "other", "1")
     prepared.kill()
     inject = ["strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=400000"]
-    server = started(directory, "--notify-keyspace-events", "KEA", wrapper=inject)
+    server = started(tmp_path, "--notify-keyspace-events", "KEA", wrapper=inject)
     talk = [server.connect() for _ in range(6)]
     writer, reader, other_client, listener, blocked, monitor = talk
     listener.ask("PSUBSCRIBE", "*")
@@ -288,7 +287,7 @@ def slow_sync(directory):
     if blocked.reply() != [b"list", b"e"]:
         raise AssertionError("wrong element")
     server.kill()
-    return f"delayed replies after {waited:.2f} s, others after {took:.3f} s, {len(events)} messages after the sync"
+    print(f"delayed replies after {waited:.2f} s, others after {took:.3f} s, {len(events)} messages after the sync")
 
 
 @contextlib.contextmanager
@@ -324,10 +323,10 @@ def wait_until_admitted(client, *words):
     assert wait_until("the write is admitted", lambda: client.ask(*words), 20) == b"OK"
 
 
-def full_disk(directory):
+def test_full_disk(tmp_path):
     """New data are refused; locks can be released and renewed, after crashes too, until the reserve is used up."""
     value = b"x" * 100_000
-    with small_disk(directory, 40) as place:
+    with small_disk(tmp_path, 40) as place:
         server = started(place)
         client = server.connect()
         locks = list(range(60))
@@ -359,14 +358,14 @@ def full_disk(directory):
         expect(client, stored + 2 * len(locks), "DBSIZE")
         expect(client, b"other", "GET", "lock:0")
         server.kill()
-        return f"{stored} values of 100 kB until it was full, then 100 releases, and {renewed} values replaced"
+        print(f"{stored} values of 100 kB until it was full, then 100 releases, and {renewed} values replaced")
 
 
-def filled_disk(directory):
+def test_filled_disk(tmp_path):
     """Another program takes all space: the log is compacted, and new data are stored again."""
     value = b"x" * 100_000
     # On a smaller disk, a compaction would free the first segment before the other program runs.
-    with small_disk(directory, 400) as place:
+    with small_disk(tmp_path, 400) as place:
         server = started(place)
         client = server.connect()
         for nth in range(500):
@@ -384,12 +383,13 @@ def filled_disk(directory):
         server = started(place)
         expect(server.connect(), 11, "DBSIZE")
         server.kill()
-        return "1500 values of 100 kB stored on the full disk"
+        print("1500 values of 100 kB stored on the full disk")
 
 
-def flipped_bits(directory):
+@pytest.mark.gate
+def test_flipped_bits(tmp_path):
     """One bit of a file is flipped: the server names the file and the place and does not start, or no data are lost."""
-    place = os.path.join(directory, "sound")
+    place = os.path.join(tmp_path, "sound")
     os.mkdir(place)
     server = started(place)
     client = server.connect()
@@ -404,7 +404,7 @@ def flipped_bits(directory):
     logs = os.path.join(place, "appendonlydir")
     refused = whole = 0
     for _ in range(60):
-        copy = os.path.join(directory, "copy")
+        copy = os.path.join(tmp_path, "copy")
         shutil.rmtree(copy, ignore_errors=True)
         shutil.copytree(place, copy, ignore=shutil.ignore_patterns("log"))
         name = chance.choice(sorted(file.name for file in os.scandir(logs) if file.stat().st_size > 0))
@@ -427,43 +427,4 @@ def flipped_bits(directory):
         server.kill()
     if refused == 0:
         raise AssertionError("the server noticed no flipped bit")
-    return f"{refused} times refused to start, {whole} times no data lost"
-
-
-PARTS = {
-    "kills": kills,
-    "failing-sync": failing_sync,
-    "failing-stat": failing_stat,
-    "slow-sync": slow_sync,
-    "full-disk": full_disk,
-    "filled-disk": filled_disk,
-    "flipped-bits": flipped_bits,
-    "power-cuts": lambda directory: power_cuts(directory, SEED, SECONDS / 2),
-    "member-changes": lambda directory: member_changes(directory, SEED),
-}
-
-
-def main():
-    passed, failed = 0, []
-    print(f"seed {SEED}")
-    for name in sys.argv[1:] or PARTS:
-        directory = tempfile.mkdtemp(prefix="holdfast-crash-")
-        start = time.monotonic()
-        try:
-            summary = PARTS[name](directory)
-            passed += 1
-            print(f"{name}: {summary} ({time.monotonic() - start:.0f} s)", flush=True)
-        except Exception as error:  # noqa: BLE001 - each failure is reported
-            failed.append(name)
-            print(f"{name}: FAILED: {type(error).__name__}: {error}", flush=True)
-            log = os.path.join(directory, "log")
-            if os.path.exists(log):
-                with open(log, errors="replace") as lines:
-                    print("".join(lines.readlines()[-15:]))
-        finally:
-            shutil.rmtree(directory, ignore_errors=True)
-    print(f"{passed} passed, {len(failed)} failed" + (": " + ", ".join(failed) if failed else ""))
-    sys.exit(bool(failed))
-
-
-main()
+    print(f"{refused} times refused to start, {whole} times no data lost")
