@@ -1,4 +1,4 @@
-//! The files of earlier releases, and clusters whose nodes differ for some time. `redis-tests/cluster/upgrades.py` does
+//! The files of earlier releases, and clusters whose nodes differ for some time. `redis-tests/cluster` does
 //! this under load, and with the programs of these releases.
 
 use crate::certificates::Certificates;

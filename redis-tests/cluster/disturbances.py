@@ -4,6 +4,10 @@ import itertools
 import time
 import uuid
 
+from lib import IS_SHORT
+
+# For how long a test makes faults.
+SECONDS = 20 if IS_SHORT else 40
 # Longer than any request waits, and shorter than a round of faults.
 LEASE_MS = 4000
 

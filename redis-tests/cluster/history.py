@@ -6,12 +6,15 @@ import subprocess
 import time
 from pathlib import Path
 
+from lib import evidence
+
 PROGRAM = Path(__file__).resolve().parent / "programs" / "linearizable"
 
 
 class History:
     def __init__(self, lease_ms, acquire, release):
         self.lease_ms, self.requests = lease_ms, []
+        evidence.keep("history.jsonl", self.lines)
         # By the first arguments: what a request does, where it names lock and owner, and whether its reply is a success.
         self.kinds = {
             ("SET",): ("take", 1, bool),
@@ -44,11 +47,14 @@ class History:
                     "Limit": request[request.index("LIMIT") + 1] if "LIMIT" in request else 0,
                 })
 
+    def lines(self):
+        """The input of the program."""
+        return "\n".join(json.dumps(request) for request in list(self.requests))
+
     def check(self):
         # The test shows that the program refuses wrong histories.
         subprocess.run(["go", "test", "."], cwd=PROGRAM, stdout=subprocess.DEVNULL, timeout=300, check=True)
-        lines = "\n".join(json.dumps(request) for request in self.requests)
-        done = subprocess.run(["go", "run", "."], cwd=PROGRAM, input=lines, capture_output=True, text=True, timeout=300,
-                              check=False)
+        done = subprocess.run(["go", "run", "."], cwd=PROGRAM, input=self.lines(), capture_output=True, text=True,
+                              timeout=300, check=False)
         print(f"  {done.stdout.strip()}")
         assert done.returncode == 0, done.stderr[-1500:]

@@ -8,9 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from lib.nodes import Cluster
+from cluster.load import Load
 from lib.waiting import LIMIT_S, wait_until
-from load import Load
 
 
 def others(cluster, node):
@@ -127,18 +126,3 @@ def check_planned_changes(cluster, node):
             clients[other].check("SIGTERM of the leader")
     node.start(cluster.nodes)
     cluster.wait_for_followers()
-
-
-def after_faults():
-    failures = []
-    for past in PASTS:
-        with Cluster() as cluster:
-            cluster.wait_for_shared_locks()
-            cluster.wait_for_followers()
-            node = past(cluster)
-            try:
-                check_planned_changes(cluster, node)
-                print(f"  after a {past.__name__}: all connections stayed open", flush=True)
-            except AssertionError as error:
-                failures.append(f"after a {past.__name__}: {error}")
-    assert not failures, "\n".join(failures)

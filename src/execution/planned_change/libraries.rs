@@ -3,16 +3,16 @@
 //! Requests have no numbers, so the server guesses from a connection how its client reacts to an error or a close. All
 //! such guesses are in this table. It gets no new rows: a client that needs more uses `holdfast agent`.
 //!
-//! | Library | Recognised by | Treatment | Part of `redis-tests/cluster` |
+//! | Library | Recognised by | Treatment | Test in `redis-tests/cluster` |
 //! |---|---|---|---|
-//! | Redisson 4 | [`is_anonymous`] | In a drain, its requests get `LOADING`. | `rolling-restarts` |
-//! | Redisson 3, 4 | [`is_anonymous_subscriber`] | It closes first, and its address waits. | `rolling-restarts` |
-//! | Redisson 3.20 | [`repeats_refused_batch`] | A delay replaces `LOADING`. | `rolling-restarts` |
+//! | Redisson 4 | [`is_anonymous`] | In a drain, its requests get `LOADING`. | `test_rolling_restarts` |
+//! | Redisson 3, 4 | [`is_anonymous_subscriber`] | It closes first, and its address waits. | `test_rolling_restarts` |
+//! | Redisson 3.20 | [`repeats_refused_batch`] | A delay replaces `LOADING`. | `test_rolling_restarts` |
 //! | Lettuce, ioredis | [`resends_after_close`] | A close replaces `LOADING`. | none; a unit test of the drain |
-//! | Redisson 3, 4 | [`Discovery::Polling`] | The old leader delays its address. | `failovers` |
-//! | go-redis, Jedis | [`Discovery::Subscription`] | The same, for a shorter time. | `all-clients` |
-//! | Redisson 3 | [`repeatable_bytes`] | These requests are not delayed. | `failovers` |
-//! | Redisson 3 | [`awaits_last_replies`] | The delay ends early. | `failovers` |
+//! | Redisson 3, 4 | [`Discovery::Polling`] | The old leader delays its address. | `test_failovers` |
+//! | go-redis, Jedis | [`Discovery::Subscription`] | The same, for a shorter time. | `test_sentinel` |
+//! | Redisson 3 | [`repeatable_bytes`] | These requests are not delayed. | `test_failovers` |
+//! | Redisson 3 | [`awaits_last_replies`] | The delay ends early. | `test_failovers` |
 
 use super::timeline::{SENTINEL_MESSAGE_MS_MAX, SENTINEL_POLL_MS_MAX, SENTINEL_SWITCH_MS_MAX};
 use crate::base::time::Millis;

@@ -3,7 +3,7 @@
 //!
 //! Redis computes other digests. Only missing keys and empty data sets have the same digest, zero.
 //!
-//! `redis-tests/cluster/mixed.py` compares the digests of two versions. So it never goes back to before the last change
+//! `redis-tests/cluster` compares the digests of two versions. So it never goes back to before the last change
 //! of this file.
 
 use crate::data_types::value::stream::{Counters, Pending};

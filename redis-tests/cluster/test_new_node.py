@@ -4,6 +4,7 @@ import os
 import threading
 import time
 
+import pytest
 from lib.nodes import Cluster, Node
 from lib.processes import free_port
 from lib.resp import encode
@@ -49,7 +50,8 @@ class Client(threading.Thread):
         return [1000 * times[min(int(share * len(times)), len(times) - 1)] for share in (0.5, 0.99, 1)]
 
 
-def new_node():
+@pytest.mark.idle
+def test_new_node():
     with Cluster() as cluster:
         leader = cluster.leader()
         take_locks(leader.connect(60))

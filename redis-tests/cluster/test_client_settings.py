@@ -6,22 +6,22 @@ import functools
 import subprocess
 import time
 
+from cluster.redisson import Steps
+from cluster.sentinel import HERE, LATE_REPLY_S, Program
 from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster
 from lib.server import Server
 from lib.waiting import wait_until
-from redisson import Steps
-from sentinel import HERE, LATE_REPLY_S, Program
 
 PROGRAMS = HERE / "programs"
 # Longer than the lease of Redisson's watchdog, 30 seconds.
 OUTAGE_S = 40
 
 
-def frozen_leader():
+def test_frozen_leader():
     """Clients find the next leader although no connection closes. Each node is frozen once, and so is each Sentinel."""
-    client = Client("cluster", "clients that use Sentinel")
+    client = Client("cluster")
     environment = {"NODE_PATH": str(client.npm(ioredis="6.2.0", redis="6.4.0") / "node_modules"), "DETECTS_FREEZE": "1"}
     libraries = client.maven(THIRD_PARTY / "programs" / "java") / "lib"
     commands = {name: ["node", PROGRAMS / "locks.js", name] for name in ("ioredis", "node-redis")}
@@ -47,7 +47,7 @@ def frozen_leader():
 
 @functools.cache
 def python():
-    return Client("cluster", "clients with fixed addresses").venv(
+    return Client("cluster").venv(
         "redis==5.3.1", "pottery==3.0.1", "redlock-py==1.0.8", "valkey-glide==2.6.0", name="fixed")
 
 
@@ -57,7 +57,7 @@ def try_lock(library, nodes):
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=90, check=True).stdout.strip()
 
 
-def redlock():
+def test_redlock():
     with Cluster() as cluster:
         cluster.wait_for_followers()
         for library in ("redlock-py", "pottery"):
@@ -68,7 +68,7 @@ def redlock():
             assert try_lock(library, [follower]) == "taken", f"{library} works with one address"
 
 
-def glide():
+def test_glide():
     with Cluster() as cluster:
         cluster.wait_for_followers()
         assert "No primary node found" in try_lock("glide", cluster.followers()[:1])
@@ -81,9 +81,9 @@ def glide():
         assert [try_lock("glide", [node]) for node in cluster.nodes] == ["taken"] * 3
 
 
-def socket_timeout():
+def test_socket_timeout():
     """A wait of redis-py 8 that is longer than its default timeout."""
-    python = Client("cluster", "redis-py").venv("redis==8.2.1")
+    python = Client("cluster").venv("redis==8.2.1")
     with Server() as server:
         def wait(settings):
             code = f"import redis; print(redis.from_url('redis://{server.address}', {settings}).blpop('none', 6))"
@@ -93,7 +93,7 @@ def socket_timeout():
         assert wait("socket_timeout=None").stdout == "None\n"
 
 
-def watchdog():
+def test_watchdog():
     """Redisson renews its locks again after a long time without a majority."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         direct, patient = {"address": cluster.leader().address}, {"retryAttempts": 100}
@@ -111,8 +111,3 @@ def watchdog():
         wait_until("the lease ends", lambda: not cluster.leader().connect().ask("EXISTS", "lease"), 90)
         held = {key.decode() for key in cluster.leader().connect().ask("KEYS", "*")}
         assert held == set(holders) - {"lost"}, f"these locks are held: {held}"
-
-
-def client_settings():
-    for check in (redlock, glide, socket_timeout, frozen_leader, watchdog):
-        check()

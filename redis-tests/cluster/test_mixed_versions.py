@@ -1,13 +1,12 @@
 """Two versions in one cluster: an earlier release and this one. Each leads once, while a client sends all commands that
-write. All nodes must have the same data, whichever version leads. Then come the tests of upgrades.py."""
+write. All nodes must have the same data, whichever version leads."""
 
-import os
+import random
 import re
 import time
-from functools import partial
 
-import upgrades
-from lib import ROOT, releases
+import pytest
+from lib import ROOT, SEED, releases
 from lib.nodes import Cluster
 from lib.waiting import wait_until
 
@@ -101,9 +100,10 @@ def replace_follower(cluster, node, chance):
     wait_for_equal_data(cluster, ["a snapshot"])
 
 
-def all_writes(release, chance):
+@pytest.mark.parametrize("release", releases.COMMITS)
+def test_all_writes(release):
     """The release must compute the same DEBUG DIGEST as this version."""
-    earlier = releases.program(release)
+    earlier, chance = releases.program(release), random.Random(SEED)
     with Cluster(binaries=[earlier, earlier]) as cluster:
         old, other, new = cluster.nodes
         for leader, follower, version in ((old, new, "earlier"), (new, other, "this")):
@@ -113,19 +113,3 @@ def all_writes(release, chance):
             cluster.restart(node, [], new.binary)
             cluster.wait_for_followers()
         wait_for_equal_data(cluster, ["an upgrade"])
-
-
-def mixed(chance):
-    steps = {
-        **{f"all writes beside {release}": partial(all_writes, release, chance) for release in releases.COMMITS},
-        **{f"upgrade from {release} and back": partial(upgrades.under_load, release) for release in releases.COMMITS},
-        "a single server goes back": upgrades.single_server,
-        "upgrade while following Redis": upgrades.following,
-        "planned changes between two versions": upgrades.planned_changes,
-        "cure of a cluster with a past": upgrades.cure,
-    }
-    chosen = [name for name in steps if re.search(os.environ.get("MIXED_STEPS", ""), name)]
-    assert chosen, f"MIXED_STEPS matches none of {list(steps)}"
-    for name in chosen:
-        print(f" {name}", flush=True)
-        steps[name]()

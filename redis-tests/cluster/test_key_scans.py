@@ -8,7 +8,7 @@ from lib.nodes import Cluster
 SCANS = {"redis": ["--scan", "--bigkeys", "--memkeys", "--keystats"], "valkey": ["--scan", "--bigkeys", "--memkeys"]}
 
 
-def key_scans():
+def test_key_scans():
     with Cluster() as cluster:
         cluster.wait_for_followers()
         cluster.leader().ask("MSET", "small", "x", "largest", "x" * 1000)

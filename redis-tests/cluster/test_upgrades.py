@@ -4,12 +4,13 @@ import contextlib
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-import past
+import pytest
+from cluster import past
+from cluster.load import Load, error_of
 from lib import BINARY, releases
 from lib.nodes import Cluster
 from lib.server import Server
 from lib.waiting import wait_until
-from load import Load, error_of
 
 NEW_SETTING = ("CONFIG", "SET", "lock-shared-tokens", "yes")
 LAST_LEVEL = releases.LEVELS[releases.LAST]
@@ -38,7 +39,8 @@ def wait_for_reason(leader, level, reason):
         wait_until(f"the error says '{reason}'", lambda: reason in error_of(leader.connect(), *NEW_SETTING))
 
 
-def under_load(release):
+@pytest.mark.parametrize("release", releases.COMMITS)
+def test_upgrade_and_downgrade_under_load(release):
     """From `release` to this version, back, and to this version for good."""
     old, level = releases.program(release), releases.LEVELS[release]
     with Cluster(binaries=[old] * 3) as cluster, Load(cluster) as load:
@@ -83,7 +85,7 @@ def refuse_old_node(cluster, old, level):
     cluster.add(last)
 
 
-def single_server():
+def test_single_server_goes_back():
     """The last release opens the log and the snapshot of a server that was held at its level."""
     old = releases.program()
     with Server("--appendonly", "yes", binary=old) as server:
@@ -151,14 +153,14 @@ def while_following(first_binary, rounds):
         print(f"  {len(numbers)} changes of Redis arrived once each", flush=True)
 
 
-def following():
+def test_upgrade_while_following_redis():
     old = releases.program()
     while_following(old, [(BINARY, LAST_LEVEL), (old, LAST_LEVEL), (BINARY, releases.LEVEL)])
     # This version also begins and ends to follow at the level of the last release.
     while_following(BINARY, [])
 
 
-def planned_changes():
+def test_planned_failovers_between_two_versions():
     """Connections move from the last release to this version and back, with a third node of either."""
     old = releases.program()
     for binaries in [old, BINARY, BINARY], [BINARY, old, old]:
@@ -167,7 +169,7 @@ def planned_changes():
             past.check_planned_changes(cluster, cluster.nodes[0])
 
 
-def cure():
+def test_upgrade_cures_a_cluster_with_a_past():
     """After these faults, each planned change of 0.1.2 closed all connections. The upgrade alone must end that."""
     for fault in past.kill, past.replacement:
         with Cluster(binaries=[releases.program("0.1.2")] * 3) as cluster:

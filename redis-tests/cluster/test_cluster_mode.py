@@ -8,10 +8,10 @@ in ms. With DEFAULT_SETTINGS it changes no setting of its library.
 import os
 import time
 
+from cluster.sentinel import HERE, LATE_REPLY_S, START_S, Program
 from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster
-from sentinel import HERE, LATE_REPLY_S, START_S, Program
 
 PROGRAMS = HERE / "programs"
 # Shorter than the pauses of Lettuce and go-redis with their default settings.
@@ -20,7 +20,7 @@ PAUSE_MAX_S = 25
 
 def commands():
     """The command of each library, and the variables that they need."""
-    client = Client("cluster", "clients of Redis Cluster")
+    client = Client("cluster")
     go = client.home / "go-redis"
     status, out = client.go(PROGRAMS / "go-redis", "build", "-o", go, ".")
     assert status == 0, out[-1500:]
@@ -31,7 +31,7 @@ def commands():
     return programs, {"NODE_PATH": str(client.npm(ioredis="6.2.0", redis="6.4.0") / "node_modules")}
 
 
-def cluster_mode():
+def test_cluster_mode():
     """A killed node starts again only after all clients have found the next leader."""
     programs, environment = commands()
     limit_s = 150 if "DEFAULT_SETTINGS" in os.environ else PAUSE_MAX_S

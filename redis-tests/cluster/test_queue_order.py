@@ -77,7 +77,7 @@ class PatientCluster(Cluster):
             node.options = ["--lock-session-timeout", "120", *options]
 
 
-def queue_order():
+def test_queue_order():
     with PatientCluster() as cluster:
         cluster.wait_for_shared_locks()
         for what, kills_all in (("the leader", False), ("all nodes", True)):

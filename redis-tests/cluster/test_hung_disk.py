@@ -7,15 +7,15 @@ import time
 from pathlib import Path
 from unittest.mock import patch
 
-from clocks import build
+from cluster.clocks import build
+from cluster.sentinel import leader_of
 from lib.nodes import Cluster
 from lib.resp import Connection, encode
 from lib.server import Server
 from lib.waiting import wait_until
-from sentinel import leader_of
 
 
-def hung_disk():
+def test_hung_disk():
     """The leader commits on the other disks, and then hands over with its connections, also after a FAILOVER."""
     cluster = Cluster()
     library = build(cluster.folder, "hung_disk")
@@ -44,7 +44,7 @@ def hung_disk():
         assert old.connect().ask("GET", "kept") == b"owner", "the old leader follows the new one"
 
 
-def import_to_hung_disk():
+def test_import_to_hung_disk():
     """A single server stops reading from a client whose writes wait for the disk, because these writes would delay
     renewals. It continues when the disk answers, also if the client has turned replies off."""
     with tempfile.TemporaryDirectory() as folder:

@@ -2,10 +2,10 @@
 
 import time
 
+from cluster.sentinel import HERE, START_S, Program, commands_of_clients, leader_of
 from lib.jvm import with_redisson
 from lib.nodes import Cluster
 from lib.waiting import wait_until
-from sentinel import HERE, START_S, Program, commands_of_clients, leader_of
 
 PASSWORD = "secret"
 # They ask only the first Sentinel that accepts a connection.
@@ -34,10 +34,9 @@ def set_password(cluster):
     return leader
 
 
-def open_lookup(has_more=False):
-    commands, environment = commands_of_clients(has_more)
-    if has_more:
-        commands["Redisson"] = [*with_redisson("4.7.0"), HERE / "programs" / "Locks.java"]
+def test_open_lookup():
+    commands, environment = commands_of_clients()
+    commands["Redisson"] = [*with_redisson("4.7.0"), HERE / "programs" / "Locks.java"]
     options = ["--sentinel-open-lookup", "yes"]
     with Cluster(options=[*options, "--cluster-always-master", "yes"]) as cluster:
         set_password(cluster)

@@ -7,16 +7,19 @@ accepted. Without them it must lose some, or the test proves nothing."""
 import contextlib
 import ctypes
 import itertools
+import json
 import os
 import random
 import signal
 import subprocess
 import time
 import uuid
+from functools import partial
 
-from clocks import SkewedCluster
-from disturbances import cut_off, kill_or_stop, show
-from lib import ROOT
+import pytest
+from cluster.clocks import SkewedCluster
+from cluster.disturbances import SECONDS, cut_off, kill_or_stop, show
+from lib import ROOT, SEED, evidence
 from lib.nodes import SeparateCluster
 from lib.processes import Worker
 from lib.resp import Connection
@@ -127,10 +130,11 @@ def add_elements(kind, client, nodes, store_port, end):
     return accepted
 
 
-def lock_set(seconds, seed):
-    chance, times, lost = random.Random(seed), {}, {}
+@pytest.mark.gate
+def test_lock_set():
+    chance, times, lost = random.Random(SEED), {}, {}
     with Server() as store, SkewedSeparateCluster() as cluster:
-        end = time.monotonic() + seconds
+        end = time.monotonic() + SECONDS
         workers = {kind: [Worker(add_elements, kind, client, cluster.nodes, store.port, end)
                           for client in range(CLIENTS)] for kind in LOCKS}
         while time.monotonic() < end:
@@ -139,6 +143,7 @@ def lock_set(seconds, seed):
         for kind in LOCKS:
             accepted = {element for worker in workers[kind] for element in worker.result()}
             found = set(Connection(store.port).ask("HGET", kind.name, "value").decode().split())
+            evidence.keep(f"{kind.name}.json", partial(json.dumps, {"accepted": [*accepted], "stored": [*found]}))
             lost[kind] = len(accepted - found)
             print(f"  {kind.name:32} {len(accepted)} elements accepted, {lost[kind]} lost")
             assert len(accepted) > 20, "the clients added too little"

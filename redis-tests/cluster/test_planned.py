@@ -1,24 +1,20 @@
 """Redisson with default settings works in tight loops during FAILOVERs and rolling restarts. It must get no exception,
-leave no lock, and count each permit once.
-
-Environment: PLANNED_FAILOVERS (default 20), PLANNED_RESTARTS (rounds over all nodes, default 3), PLANNED_CLIENTS (a
-part of the names of the clients that run, such as "3.20.0 by Sentinel")."""
+leave no lock, and count each permit once."""
 
 import contextlib
-import os
-import subprocess
 import time
 from pathlib import Path
 
+import pytest
+from cluster.redisson import VERSIONS
 from lib.cycles import SEMAPHORES, Cycles
-from lib.nodes import Cluster
+from lib.downloads import install
 from lib.processes import free_port, listens, running
 from lib.waiting import wait_until
-from redisson import VERSIONS
 
-INSTALL = Path(__file__).resolve().parents[2] / ".ci" / "install"
-FAILOVERS = int(os.environ.get("PLANNED_FAILOVERS", "20"))
-RESTARTS = int(os.environ.get("PLANNED_RESTARTS", "3"))
+FAILOVERS = 20
+# Rounds over all nodes.
+RESTARTS = 3
 # Redisson 4 repeats a request after one to two seconds. If each attempt meets another change, it gives up.
 RETRY_S = 2
 HAPROXY = """
@@ -37,17 +33,13 @@ listen holdfast
 @contextlib.contextmanager
 def haproxy(cluster):
     """Yields one port that leads to all nodes."""
-    subprocess.run([INSTALL, "haproxy"], check=True)
+    install("haproxy")
     port, file = free_port(), Path(cluster.folder, "haproxy.cfg")
     servers = [f"    server node{node.port} {node.address}\n" for node in cluster.nodes]
     file.write_text(HAPROXY.format(port=port) + "".join(servers))
     with running(["haproxy", "-q", "-db", "-n", 1000, "-f", file]):
         wait_until("HAProxy listens", lambda: listens(port))
         yield port
-
-
-def first_node(cluster):
-    return contextlib.nullcontext(cluster.nodes[0].port)
 
 
 def wait_for_work(cluster, pause_s):
@@ -78,7 +70,9 @@ def restart(cluster, pause_s):
         wait_for_work(cluster, pause_s)
 
 
-def check(cluster, version, ports, disturb):
+def check(cluster, version, mode, port, disturb):
+    cluster.wait_for_followers()
+    ports = [node.sentinel_port for node in cluster.nodes] if mode == "sentinel" else [port]
     with Cycles(version, ports) as cycles:
         cycles.start()
         try:
@@ -89,20 +83,15 @@ def check(cluster, version, ports, disturb):
             cycles.stop_and_check(cluster.leader())
 
 
-def check_all(disturb, one_address):
-    for version in VERSIONS:
-        for mode in ("with one address", "by Sentinel"):
-            if os.environ.get("PLANNED_CLIENTS", "") in f"{version} {mode}":
-                print(f"  Redisson {version} {mode}", end=" ", flush=True)
-                with Cluster() as cluster, one_address(cluster) as port:
-                    cluster.wait_for_followers()
-                    sentinels = [node.sentinel_port for node in cluster.nodes]
-                    check(cluster, version, sentinels if mode == "by Sentinel" else [port], disturb)
+# With Sentinel and in restarts, the outcome depends on how fast the machine runs Redisson, so the gate omits them.
+@pytest.mark.parametrize("mode", [pytest.param("address", marks=pytest.mark.gate), "sentinel"])
+@pytest.mark.parametrize("version", VERSIONS)
+def test_failovers(cluster, version, mode):
+    check(cluster, version, mode, cluster.nodes[0].port, fail_over)
 
 
-def failovers():
-    check_all(fail_over, first_node)
-
-
-def rolling_restarts():
-    check_all(restart, haproxy)
+@pytest.mark.parametrize("mode", ["address", "sentinel"])
+@pytest.mark.parametrize("version", VERSIONS)
+def test_rolling_restarts(cluster, version, mode):
+    with haproxy(cluster) as port:
+        check(cluster, version, mode, port, restart)

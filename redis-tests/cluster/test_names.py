@@ -3,6 +3,7 @@ test is the hosts file, and the only source of names."""
 
 from pathlib import Path
 
+import pytest
 from lib.nodes import Cluster, Node
 from lib.processes import free_port
 from lib.waiting import wait_until
@@ -67,7 +68,8 @@ class AnnouncingCluster(NamedCluster):
     announces = True
 
 
-def name_returns(kind):
+@pytest.mark.parametrize("kind", [NamedCluster, AnnouncingCluster])
+def test_name_returns(kind):
     with kind() as cluster:
         cluster.wait_for_followers()
         moved = cluster.followers()[0]
@@ -78,7 +80,8 @@ def name_returns(kind):
         cluster.wait_until_clients_get(moved, moved.name)
 
 
-def name_decides_replacement(kind):
+@pytest.mark.parametrize("kind", [NamedCluster, AnnouncingCluster])
+def test_name_decides_replacement(kind):
     """The name never leads to the moved node before that loses its files. All others restart meanwhile."""
     with kind() as cluster:
         cluster.wait_for_followers()
@@ -106,9 +109,3 @@ def name_decides_replacement(kind):
         cluster.check_names()
         leader.kill()
         assert cluster.leader().connect().ask("GET", "lock") == b"a", "the cluster survives another loss"
-
-
-def names():
-    for kind in NamedCluster, AnnouncingCluster:
-        name_returns(kind)
-        name_decides_replacement(kind)

@@ -7,6 +7,8 @@ import statistics
 import threading
 import time
 
+from cluster.disturbances import SECONDS
+from lib import SEED
 from lib.nodes import Cluster
 
 WORKERS = 8
@@ -61,11 +63,11 @@ class Counter(threading.Thread):
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
 
-def transfers(seconds, seed):
+def test_transfers():
     """Counts requests whose outcome the client cannot know. There must be none."""
-    chance, periods = random.Random(seed), {}
+    chance, periods = random.Random(SEED), {}
     with Cluster() as cluster:
-        end = time.monotonic() + seconds
+        end = time.monotonic() + SECONDS
         workers = [Counter(number, cluster.nodes, end) for number in range(WORKERS)]
         [worker.start() for worker in workers]
         while time.monotonic() < end - 2:

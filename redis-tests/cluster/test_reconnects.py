@@ -2,20 +2,18 @@
 
 import contextlib
 import re
-import select
-import socket
-import socketserver
 import subprocess
 import tempfile
 import threading
 import time
 
+from cluster.redisson import HERE, java
 from lib import THIRD_PARTY
 from lib.harness import Client
 from lib.nodes import Cluster, Node
 from lib.processes import bound, free_port
+from lib.proxy import Proxy
 from lib.waiting import wait_until
-from redisson import HERE, java
 
 LOCKS = ("spring", "lock", "fair", "reader")
 KINDS = (*LOCKS, "semaphore", "latch")
@@ -23,32 +21,12 @@ KINDS = (*LOCKS, "semaphore", "latch")
 LIMIT_S = 120
 
 
-class Proxy(socketserver.ThreadingTCPServer):
-    """Passes connections on to a node, except while `is_cut`."""
-
-    daemon_threads = True
-    request_queue_size = 128
-
-    def __init__(self, node):
-        super().__init__(("127.0.0.1", 0), None)
-        self.node, self.is_cut = node, False
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def finish_request(self, request, _address):
-        with contextlib.suppress(OSError), socket.create_connection((self.node.host, self.node.port)) as server:
-            while not self.is_cut:
-                for source in select.select([request, server], [], [], 0.1)[0]:
-                    if not (data := source.recv(65536)):
-                        return
-                    (server if source is request else request).sendall(data)
-
-
 class Clients:
     """A holder that uses the node `direct`, and waiters that reach the node `proxied` through a proxy."""
 
     def __init__(self, command, direct, proxied):
-        self.node, self.proxy, self.lines = direct, Proxy(proxied), set()
-        ports = [str(direct.port), str(self.proxy.server_address[1])]
+        self.node, self.proxy, self.lines = direct, Proxy(proxied.port), set()
+        ports = [str(direct.port), str(self.proxy.port)]
         self.process = subprocess.Popen(bound(*command, *ports), text=True,
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         threading.Thread(target=self._read, daemon=True).start()
@@ -59,8 +37,7 @@ class Clients:
 
     def close(self):
         self.process.kill()
-        self.proxy.shutdown()
-        self.proxy.server_close()
+        self.proxy.__exit__()
 
     def ask(self, *request):
         with contextlib.closing(self.node.connect(LIMIT_S)) as connection:
@@ -112,8 +89,8 @@ def restart(node, nodes):
     wait_until(lambda: f"the node answers:\n{node.log()}", lambda: node.ask("PING"), LIMIT_S)
 
 
-def reconnects():
-    spring = Client("reconnects", "Redisson and Spring Integration").maven(THIRD_PARTY / "programs" / "java")
+def test_reconnects():
+    spring = Client("reconnects").maven(THIRD_PARTY / "programs" / "java")
     *options, class_path = java()
     command = [*options, f"{class_path}:{spring}/lib/*", HERE / "programs" / "Reconnects.java"]
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:

@@ -3,9 +3,9 @@
 import subprocess
 from pathlib import Path
 
+from cluster.load import Load, error_of
 from lib.nodes import Cluster
 from lib.waiting import wait_until
-from load import Load, error_of
 
 
 def secret_rounds(old, new):
@@ -39,7 +39,7 @@ def refuse_options(load, options, reason):
     load.restart([node], valid)
 
 
-def rotation():
+def test_rotation():
     """From no secret to one and to another, then to TLS and back."""
     with Cluster() as cluster, Load(cluster) as load:
         for old, new in ("", "first"), ("first", "second"):

@@ -1,45 +1,23 @@
-"""Checks a cluster of three real nodes: any client can use any node, no lock has two holders, no acknowledged lock is
-lost, and fencing tokens grow, whatever happens to one node. The replies also fit one order of all requests."""
+"""Checks a cluster of three real nodes: no lock has two holders, no acknowledged lock is lost, and fencing tokens
+grow, whatever happens to one node. The replies also fit one order of all requests."""
 
 import contextlib
 import itertools
 import os
 import random
-import subprocess
-import sys
 import threading
 import time
-import traceback
 import uuid
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from clocks import SPEEDS, SkewedCluster, check_clocks
-from cluster_mode import cluster_mode
-from disturbances import LEASE_MS, cut_off, kill_or_stop, show
-from history import History
-from hung_disk import hung_disk, import_to_hung_disk
-from jobs import bullmq, rq, stream_readers
-from key_scans import key_scans
+import pytest
+from cluster.clocks import SPEEDS, SkewedCluster, check_clocks
+from cluster.disturbances import LEASE_MS, SECONDS, cut_off, kill_or_stop, show
+from cluster.history import History
+from lib import SEED
 from lib.nodes import Cluster, SeparateCluster
-from lib.waiting import wait_until
-from lock_set import lock_set
-from lookup import open_lookup
-from mixed import mixed
-from names import names
-from new_node import new_node
-from past import after_faults
-from planned import failovers, rolling_restarts
-from queue_order import queue_order
-from reconnects import reconnects
-from redisson import redisson
-from rotation import rotation
-from sentinel import sentinel
-from settings import client_settings
-from transfers import transfers
 
-SECONDS = float(os.environ.get("CLUSTER_SECONDS", "40"))
-SEED = int(os.environ.get("CLUSTER_SEED", str(random.randrange(1 << 32))))
 LOCKS = 4
 PERMITS = 2
 
@@ -232,7 +210,8 @@ def check_times(times):
     assert worst < 4 or os.environ.get("CHECK_SPEED") == "no", f"a client waited {worst:.1f} s for a lock"
 
 
-def faults():
+@pytest.mark.gate
+def test_kills_and_freezes():
     """Kills, stops and restarts the leader or a follower, again and again, while clients take locks."""
     with Cluster() as cluster:
         ledger, chance, times = Ledger(), random.Random(SEED), {}
@@ -241,7 +220,8 @@ def faults():
     check_times(times)
 
 
-def skewed_clocks():
+@pytest.mark.gate
+def test_skewed_clocks():
     """Does the same while the clocks of the nodes run at different speeds, and the wall clocks step."""
     with SkewedCluster() as cluster:
         check_clocks(cluster)
@@ -257,123 +237,10 @@ def skewed_clocks():
     check_times(times)
 
 
-def partitions():
+@pytest.mark.gate
+def test_partitions():
     """Cuts the leader or a follower off from one or both other nodes, while clients reach all nodes."""
     with SeparateCluster() as cluster:
         ledger, chance, times = Ledger(), random.Random(SEED), {}
         run_workers(cluster, ledger, SECONDS, lambda: cut_off(cluster, chance, times))
     report(ledger, times)
-
-
-def refusal(node):
-    """The error that a node without a majority gives for a write."""
-    try:
-        reply = node.ask("SET", "alone", 1)
-    except RuntimeError as error:
-        assert "no leader" in str(error), error
-        return str(error)
-    raise AssertionError(f"a node without a majority replied {reply}")
-
-
-def clients():
-    """Uses a follower as if it were the only server."""
-    with Cluster() as cluster:
-        cluster.wait_for_followers()
-        leader, (follower, other) = cluster.leader(), cluster.followers()
-        here, there = follower.connect(), other.connect()
-
-        there.ask("SET", "a", 1)
-        peers = [line for line in leader.connect().ask("INFO", "replication").splitlines() if b"cluster_peer" in line]
-        assert [b",state=online," in peer for peer in peers] == [True, True], peers
-
-        role, host, port, state, _ = here.ask("ROLE")
-        assert [role, int(port), state] == [b"slave", leader.port, b"connected"], "ROLE is that of the node"
-        info = dict(line.split(b":", 1) for line in here.ask("INFO", "replication").splitlines() if b":" in line)
-        assert info[b"role"] == b"slave" and info[b"master_port"] == str(leader.port).encode(), info
-        assert info[b"connected_slaves"] == b"0", info
-        hello = here.ask("HELLO", 2)
-        assert hello[hello.index(b"role") + 1] == b"replica", hello
-
-        here.ask("MULTI")
-        here.ask("SET", "a", 1)
-        here.ask("INCR", "a")
-        assert here.ask("EXEC") == [b"OK", 2], "a transaction runs"
-
-        assert here.ask("LOCK", "job", "one", "PX", 30_000) > 0
-        there.socket.sendall(b"LOCK job two PX 30000 BLOCK 3000\r\n")
-        time.sleep(0.1)
-        assert here.ask("UNLOCK", "job", "one") == 1
-        assert there.reply() > 0, "a blocked client gets the lock"
-
-        here.ask("SUBSCRIBE", "news")
-        assert there.ask("PUBLISH", "news", "x" * 1_000_000) == 1
-        assert here.reply() == [b"message", b"news", b"x" * 1_000_000], "a message of 1 MB arrives"
-
-        administrator = leader.connect()
-        administrator.ask("CONFIG", "SET", "maxclients", 1)
-        for _ in range(20):
-            try:
-                raise AssertionError(f"one client too many got {follower.connect().ask('PING')}")
-            except RuntimeError as error:
-                assert "max number of clients" in str(error), error
-        administrator.ask("CONFIG", "SET", "maxclients", 1000)
-
-        address = "%s:%d" % there.socket.getsockname()
-        assert f"addr={address} laddr={other.address} ".encode() in there.ask("CLIENT", "LIST"), "the client's address"
-
-        there.socket.sendall(b"PING\r\n")
-        there.socket.shutdown(1)
-        assert there.reply() == b"PONG", "a half-closed client gets its reply"
-
-        leader.stop()
-        start = time.monotonic()
-        assert here.socket.recv(1) == b"", "subscriptions close when the leader's machine vanishes"
-        print(f"  a subscription closed after {1000 * (time.monotonic() - start):.0f} ms")
-        leader.resume()
-        cluster.wait_for_followers()
-
-        old = cluster.leader()
-        survivors = [node for node in cluster.nodes if node is not old]
-        for node in survivors:
-            node.stop()
-        wait_until("the leader steps down", lambda: b"no-leader" in old.manage("INFO", "nodes"))
-        # For a moment after that, it still closes the connections of its leadership.
-        wait_until("the node refuses requests", lambda: refusal(old))
-        quiet, start = old.connect(), time.monotonic()
-        print(f"  without a majority: {refusal(old)} after {1000 * (time.monotonic() - start):.0f} ms")
-        for node in survivors:
-            node.resume()
-        cluster.wait_for_followers()
-        assert quiet.ask("PING") == b"PONG", "a client that sent nothing waited"
-
-
-PARTS = {"clients": clients, "faults": faults, "transfers": lambda: transfers(SECONDS, SEED), "failovers": failovers,
-         "rolling-restarts": rolling_restarts, "partitions": partitions, "hung-disk": hung_disk,
-         "bulk-import": import_to_hung_disk, "skewed-clocks": skewed_clocks,
-         "lock-set": lambda: lock_set(SECONDS, SEED), "mixed-versions": lambda: mixed(random.Random(SEED)),
-         "rotation": rotation, "sentinel": sentinel, "open-lookup": open_lookup, "redisson": redisson, "names": names,
-         "bullmq": bullmq, "rq": rq, "stream-readers": stream_readers,
-         "client-settings": client_settings, "reconnects": reconnects, "cluster-mode": cluster_mode,
-         "queue-order": queue_order, "after-faults": after_faults, "key-scans": key_scans}
-# Only on request: the first two build programs for some minutes, the last one needs a quiet machine.
-MORE_PARTS = {"all-clients": lambda: sentinel(has_more=True), "all-lookups": lambda: open_lookup(has_more=True),
-              "new-node": new_node}
-
-
-def main():
-    failures = []
-    print(f"seed {SEED}", flush=True)
-    for name in sys.argv[1:] or PARTS:
-        try:
-            (PARTS | MORE_PARTS)[name]()
-            print(f"{name}: ok", flush=True)
-        except (AssertionError, RuntimeError, OSError, subprocess.SubprocessError) as error:
-            print(f"{name}: FAILED", flush=True)
-            failures.append(f"{name} failed with seed {SEED}:\n{''.join(traceback.format_exception(error))}")
-    total = len(sys.argv[1:] or PARTS)
-    print(*failures, f"{total - len(failures)} passed, {len(failures)} failed", sep="\n")
-    return bool(failures)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

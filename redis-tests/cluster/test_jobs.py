@@ -36,16 +36,16 @@ def run_jobs(command, environment):
         assert KILLS <= set(lines) and lines[-1] == b"finished %d\n" % JOBS, lines[-3:]
 
 
-def bullmq():
-    modules = Client("bullmq", "BullMQ").npm(bullmq="6.9.0", ioredis="6.2.0") / "node_modules"
+def test_bullmq():
+    modules = Client("bullmq").npm(bullmq="6.9.0", ioredis="6.2.0") / "node_modules"
     run_jobs(["node", HERE / "programs" / "bullmq_jobs.js"], {"NODE_PATH": str(modules)})
 
 
-def rq():
-    run_jobs([Client("rq", "RQ").venv("rq==3.1.0", "redis==8.2.1"), HERE / "programs" / "rq_jobs.py"], {})
+def test_rq():
+    run_jobs([Client("rq").venv("rq==3.1.0", "redis==8.2.1"), HERE / "programs" / "rq_jobs.py"], {})
 
 
-def stream_readers():
+def test_stream_readers():
     """Each change of the leader happens while a reader and a consumer wait on each node."""
     with Cluster() as cluster:
         cluster.wait_for_followers()
