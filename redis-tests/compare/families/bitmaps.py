@@ -1,6 +1,6 @@
 """Bitmaps and BITFIELD. Replies are compared unchanged."""
 
-from choices import damaged, maybe
+from compare.choices import damaged, maybe
 
 REFERENCE = "7.0"
 

@@ -1,6 +1,6 @@
 """Geo commands. Replies are compared unchanged, also the order of unsorted results."""
 
-from choices import damaged, maybe, shuffled
+from compare.choices import damaged, maybe, shuffled
 
 REFERENCE = "7.0"
 

@@ -1,6 +1,6 @@
 """Hashes whose fields have deadlines. Each deadline has passed or is far away, so no field expires during the test."""
 
-from choices import damaged, maybe, shuffled
+from compare.choices import damaged, maybe, shuffled
 
 REFERENCE = "8.8"
 

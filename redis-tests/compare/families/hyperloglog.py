@@ -1,6 +1,6 @@
 """HyperLogLog. Replies are compared unchanged, so both servers must store the same bytes."""
 
-from choices import damaged
+from compare.choices import damaged
 
 REFERENCE = "7.0"
 

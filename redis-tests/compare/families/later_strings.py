@@ -1,6 +1,6 @@
 """MSETEX, DIGEST, comparisons in SET and DELEX, and the later operations of BITOP. Replies are compared unchanged."""
 
-from choices import damaged, maybe, shuffled
+from compare.choices import damaged, maybe, shuffled
 
 REFERENCE = "8.8"
 

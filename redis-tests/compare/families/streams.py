@@ -2,7 +2,7 @@
 
 import itertools
 
-from choices import damaged, maybe, shuffled
+from compare.choices import damaged, maybe, shuffled
 
 REFERENCE = "7.0"
 

@@ -1,6 +1,6 @@
 """The string commands of Redis 7.0. Replies are compared unchanged."""
 
-from choices import damaged, maybe, shuffled
+from compare.choices import damaged, maybe, shuffled
 
 REFERENCE = "7.0"
 
