@@ -1,29 +1,19 @@
-#!/usr/bin/env python3
-"""Runs the test suite of Redis 7.0.15 with holdfast in the place of redis-server. See README.md.
-
-    run [UNIT ...]     units as units.txt names them (default: all)
-
-Environment: HOLDFAST_BIN (server binary, default target/release/holdfast), OFFICIAL_BUDGET_S (time limit in seconds,
-default 1500). The output of each unit is in target/redis-suite/out/.
-"""
+"""Runs a unit of the test suite of Redis 7.0.15 with another program in the place of redis-server."""
 
 import os
 import re
 import shutil
-import signal
 import subprocess
-import sys
-import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
+from lib import downloads
+
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
-CACHE = ROOT / "target" / "redis-suite"
+CACHE = downloads.CACHE / "official" / "source"
 SUITE = CACHE / "redis-7.0.15"
-OUT = CACHE / "out"
 UNIT_LIMIT_S = 240
-BUDGET_S = int(os.environ.get("OFFICIAL_BUDGET_S", "1500"))
 WHOLE_UNIT = "*"
 
 
@@ -48,16 +38,10 @@ class Unit:
     failed: list = field(default_factory=list)
     broken: list = field(default_factory=list)
     skipped: int = 0
-    seconds: float = 0.0
 
     @property
     def missing(self):
         return max(0, self.expected - len(self.passed) - len(self.failed))
-
-
-def fail(text):
-    print(text)
-    sys.exit(2)
 
 
 def read_units():
@@ -80,7 +64,7 @@ def read_skips(units):
         test, _, reason = rest.rpartition(" | ")
         never_run = test.startswith("!")
         if unit not in units or not test or not reason:
-            fail(f"skip.txt:{number}: expected 'unit | test | reason' with a unit of units.txt")
+            pytest.fail(f"skip.txt:{number}: expected 'unit | test | reason' with a unit of units.txt")
         skips.append(Skip(unit, test.removeprefix("!"), reason, never_run))
     return skips
 
@@ -102,45 +86,42 @@ def apt(*command):
 
 
 def fetch_suite():
-    """Downloads and unpacks the source package of Debian's redis, which contains the suite, unless it exists."""
-    if (SUITE / "tests" / "test_helper.tcl").exists():
-        return
+    """Downloads and unpacks the source package of Debian's redis, which contains the suite."""
     parts = CACHE / "apt" / "parts"
     parts.mkdir(parents=True, exist_ok=True)
     found = False
     for source in [Path("/etc/apt/sources.list"), Path("/etc/apt/sources.list.d/debian.sources")]:
         if source.exists():
-            text = re.sub(r"^Types:.*$", "Types: deb-src", source.read_text(), flags=re.M)
-            text = re.sub(r"^deb ", "deb-src ", text, flags=re.M)
+            text = re.sub(r"^Types:.*$", "Types: deb-src", source.read_text(), flags=re.MULTILINE)
+            text = re.sub(r"^deb ", "deb-src ", text, flags=re.MULTILINE)
             (parts / f"machine{source.suffix}").write_text(text)
             found = True
     if not found:
-        fail("this machine has no package sources of Debian: put the source code of Redis 7.0.15 into " + str(SUITE))
+        pytest.fail("this machine has no package sources of Debian")
     print("downloading the source package of redis 7.0.15")
     steps = [apt("update"), apt("source", "redis")]
     if not (SUITE / "tests" / "test_helper.tcl").exists():
-        fail("\n".join(step.stdout + step.stderr for step in steps) + f"\nthere is no suite in {SUITE}")
+        pytest.fail("\n".join(step.stdout + step.stderr for step in steps) + f"\nthere is no suite in {SUITE}")
 
 
-def link_programs(binary):
-    """Creates links to the server and to Debian's tools where the suite expects them."""
-    tools = {"redis-server": binary}
+def copy_suite(folder, binary):
+    """Copies the tests, and links the server and Debian's tools where these expect them."""
+    downloads.install("tclsh:tcl", "dpkg-source:dpkg-dev")
+    downloads.Downloads("official")._once(CACHE, SUITE.name, fetch_suite)
+    shutil.copytree(SUITE / "tests", folder / "tests")
+    (folder / "src").mkdir()
+    (folder / "src" / "redis-server").symlink_to(binary)
     for name in ("redis-cli", "redis-benchmark", "redis-check-aof", "redis-check-rdb"):
-        tools[name] = shutil.which(name)
-    for name, target in tools.items():
-        if target is None:
-            fail(f"{name} is needed (package redis-tools)")
-        link = SUITE / "src" / name
-        link.unlink(missing_ok=True)
-        link.symlink_to(target)
+        (folder / "src" / name).symlink_to(shutil.which(name))
+    patch_suite(folder)
 
 
-def patch_suite():
+def patch_suite(suite):
     """Changes three things. The suite waits 10 s instead of two minutes for a server that does not start. After an
     error outside a test, only the tests of that server end: with --durable the suite intends this, but it then uses a
     server that it has already stopped, and ends the unit. An error inside a test fails that test. The test
     "CONFIG sanity" does not change the settings that only holdfast has and that are fixed at the start."""
-    path = SUITE / "tests" / "support" / "server.tcl"
+    path = suite / "tests" / "support" / "server.tcl"
     text = path.read_text()
     text = text.replace("expr {120*1000/$checkperiod}", "expr {10*1000/$checkperiod}")
     report = 'send_data_packet $::test_server_fd err [join $details "\\n"]\n'
@@ -148,7 +129,7 @@ def patch_suite():
     skip_server += " " * 16 + "if {$::cur_test ne {}} { error $error $backtrace }\n" + " " * 16 + "return\n"
     broken = " " * 16 + report + " " * 12 + "} else {"
     path.write_text(text.replace(broken, " " * 16 + report + skip_server + " " * 12 + "} else {"))
-    path = SUITE / "tests" / "unit" / "introspection.tcl"
+    path = suite / "tests" / "unit" / "introspection.tcl"
     names = ("cluster-nodes sentinel-port sentinel-master-name sentinel-open-lookup tls-sentinel cluster-always-master "
              "masterauth-alternate tls-cluster-optional cluster-feature-level-max cluster-election-timeout "
              "requirepass-alternate cluster-bootstrap cluster-rejoin")
@@ -156,36 +137,26 @@ def patch_suite():
     path.write_text(re.sub(r"set skip_configs \{.*\n", immutable, path.read_text()))
 
 
-def end_group(process):
-    for number in (signal.SIGTERM, signal.SIGKILL):
-        try:
-            os.killpg(process.pid, number)
-        except ProcessLookupError:
-            return
-        time.sleep(0.5)
-
-
-def run_unit(unit, skips, limit_s):
-    unit.passed, unit.failed, unit.broken = [], [], []
-    start = time.monotonic()
-    base = 20000 + os.getpid() % 100 * 100
+def run_unit(client, name, binary, **variables):
+    """Returns the problems of the unit."""
+    units, suite = read_units(), client.folder("suite")
+    unit, skips = units[name], [skip for skip in read_skips(units) if skip.unit == name]
+    copy_suite(suite, binary)
+    # Between the cluster ports and the Sentinel ports of `free_port`.
+    base = 22800 + os.getpid() % 40 * 100
     command = ["tclsh", "tests/test_helper.tcl", "--single", unit.name, "--clients", "1", "--durable"]
     command += ["--baseport", str(base + 40), "--portcount", "60"]
     for skip in skips:
         if skip.never_run:
             command += ["--skiptest", skip.test]
-    path = OUT / (unit.name.replace("/", "-") + ".log")
-    with path.open("wb") as log:
-        process = subprocess.Popen(command, cwd=SUITE, stdout=log, stderr=log, start_new_session=True,
-                                   env={**os.environ, "TERM": "dumb", "LC_ALL": "C.UTF-8"})
-        try:
-            process.wait(timeout=limit_s)
-        except subprocess.TimeoutExpired:
-            unit.broken.append(f"stopped after {limit_s:.0f} s")
-        finally:
-            end_group(process)
-    unit.seconds = time.monotonic() - start
-    read_results(unit, path.read_text(errors="replace"))
+    status, out = client.command(command, suite, {**os.environ, "TERM": "dumb", "LC_ALL": "C.UTF-8", **variables},
+                                 UNIT_LIMIT_S)
+    if status not in (0, 1):
+        unit.broken.append(status)
+    read_results(unit, out)
+    problems = find_problems(unit, skips)
+    print(f"{len(unit.passed)} passed, {len(unit.failed)} failed, {unit.missing} did not run; {unit.skipped} excused")
+    return problems
 
 
 def read_results(unit, text):
@@ -222,48 +193,3 @@ def find_problems(unit, skips):
         problems.append(f"{unit.name}: {unit.missing} tests did not run, and skip.txt lists only {absent} of them")
         problems += [f"{unit.name}: {line}" for line in unit.broken]
     return problems
-
-
-def main():
-    units = read_units()
-    skips = read_skips(units)
-    names = sys.argv[1:] or list(units)
-    for name in names:
-        if name not in units:
-            fail(f"unknown unit: {name}")
-    for tool in ("tclsh", "apt-get", "dpkg-source"):
-        if shutil.which(tool) is None:
-            fail(f"{tool} is needed (packages tcl, apt, dpkg-dev)")
-    binary = Path(os.environ.get("HOLDFAST_BIN", ROOT / "target" / "release" / "holdfast")).absolute()
-    if not os.access(binary, os.X_OK):
-        fail(f"no server binary at {binary}: build it, or set HOLDFAST_BIN")
-    OUT.mkdir(parents=True, exist_ok=True)
-    fetch_suite()
-    link_programs(binary)
-    patch_suite()
-
-    deadline = time.monotonic() + BUDGET_S
-    problems = []
-    print(f"{'unit':34}{'passed':>8}{'failed':>8}{'not run':>9}{'7.0.15':>8}{'s':>6}")
-    for name in names:
-        unit = units[name]
-        own = [skip for skip in skips if skip.unit == name]
-        found = ["the time limit for all units is reached"]
-        left_s = deadline - time.monotonic()
-        if left_s > 1:
-            run_unit(unit, own, min(UNIT_LIMIT_S, left_s))
-            found = find_problems(unit, own)
-        problems += found
-        print(f"{name:34}{len(unit.passed):8}{len(unit.failed):8}{unit.missing:9}{unit.expected:8}{unit.seconds:6.0f}"
-              + ("" if unit.required else "  (reported only)"), flush=True)
-    for line in problems:
-        print(line)
-    required = [units[name] for name in names if units[name].required]
-    passed = sum(len(unit.passed) for unit in required)
-    skipped = sum(unit.skipped for unit in required)
-    failed = sum(len(unit.failed) + unit.missing for unit in required) - skipped
-    print(f"{passed} passed, {failed} failed, {skipped} skipped as in skip.txt, {len(problems)} problems")
-    sys.exit(1 if problems else 0)
-
-
-main()
