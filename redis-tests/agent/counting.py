@@ -1,16 +1,9 @@
 """Plain sockets that never connect again: no error, no gap, no repeat and no stale read, whatever fails."""
 
 import itertools
-import random
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
-import faults
-import service
-from lib.agent import PATIENT, Agent
-from lib.nodes import SeparateCluster
-from lib.server import Server
 from lib.waiting import wait_until
 
 
@@ -99,52 +92,3 @@ def count_through(nodes, agent, of_leader, of_follower, count):
                 load.wait_for_progress()
             nodes.wait_for_followers()
             load.wait_for_progress()
-
-
-def cluster(client, count):
-    kinds = [faults.kill, faults.freeze, faults.restart]
-    with client.check(f"counting through {count} faults"), faults.cluster_with_agent(*PATIENT) as (nodes, agent):
-        count_through(nodes, agent, [*kinds, faults.failover], kinds, count)
-
-
-def partitions(client, count):
-    kinds = [faults.cut_from_nodes, faults.cut_from_agent, faults.cut_from_all]
-    with faults.cluster_with_agent(*PATIENT, make_cluster=SeparateCluster) as (nodes, agent):
-        with client.check(f"counting through {count} partitions"):
-            count_through(nodes, agent, kinds, [faults.cut_from_all], count)
-        with client.check("remote clients need servers with a password"):
-            service.remote_clients(nodes, faults.near_address(nodes.nodes[0]))
-
-
-def single(client, count):
-    with client.check(f"counting through {count} restarts"), Server("--appendonly", "yes") as server:
-        cutter = faults.Cutter(server.port, lambda: random.randint(500, 10_000))
-        with Agent([cutter], *PATIENT) as agent, Load(agent) as load:
-            for end in itertools.islice(itertools.cycle([server.kill, server.terminate]), count):
-                load.wait_for_progress()
-                end()
-                server.start()
-            load.wait_for_progress()
-        assert cutter.cuts, "no link was cut"
-
-
-def queue_order(client):
-    with faults.cluster_with_agent(*PATIENT) as (nodes, agent):
-        # A crash keeps the places that are a second old.
-        for fault, wait_s in [(faults.failover, 0), (faults.restart, 0), (faults.kill, 2)]:
-            with client.check(f"waiters keep their order through a {fault.__name__}"):
-                nodes.wait_for_followers()
-                key, waiters = fault.__name__, [agent.connect() for _ in range(20)]
-                agent.ask("LOCK", key, "first", "PX", 600_000)
-                for number, waiter in enumerate(waiters):
-                    waiter.send("LOCK", key, number, "PX", 600_000, "BLOCK", 0)
-                    waiter.send("UNLOCK", key, number)
-                    nodes.wait_for_blocked_clients(number + 1)
-                time.sleep(wait_s)
-                # The lock is free before the waiters come back.
-                agent.stop()
-                with fault(nodes, nodes.leader()):
-                    nodes.leader().ask("UNLOCK", key, "first")
-                    agent.resume()
-                    tokens = [waiter.reply() for waiter in waiters]
-                assert tokens == sorted(tokens), tokens

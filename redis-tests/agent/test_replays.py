@@ -3,7 +3,8 @@
 import re
 import socket
 
-import faults
+import pytest
+from agent import faults
 from lib import BINARY, releases
 from lib.agent import PATIENT, Agent
 from lib.nodes import Cluster
@@ -79,7 +80,9 @@ def locks_through(fault, cluster, servers, users, survives=True):
     cluster.wait_for_followers()
 
 
-def ruby_lookup_delays_no_request(cluster):
+@pytest.mark.gate
+def test_ruby_lookup_delays_no_request(cluster):
+    cluster.wait_for_followers()
     with cluster.nodes[0].connect_to_sentinel() as sentinel:
         _, (_, port), _ = sentinel.ask_all([["HELLO", 3], ["SENTINEL", "get-master-addr-by-name", "mymaster"],
                                             ["SENTINEL", "sentinels", "mymaster"]])
@@ -92,7 +95,8 @@ def ruby_lookup_delays_no_request(cluster):
             assert connection.reply() == b"OK"
 
 
-def probes_get_no_readonly():
+@pytest.mark.gate
+def test_probes_get_no_readonly():
     with Server() as server, Agent([server], "--request-timeout", 0.2) as agent:
         server.kill()
         for probe in PROBES:
@@ -101,27 +105,21 @@ def probes_get_no_readonly():
                 assert isinstance(reply, ErrorReply) and str(reply).startswith("LOADING"), reply
 
 
-def replays(client):
-    with client.check("without a server, StackExchange.Redis does not take the agent for a replica"):
-        probes_get_no_readonly()
-    with faults.cluster_with_agent(*PATIENT) as (cluster, agent):
-        add_users(agent)
-        with client.check("the locks of StackExchange.Redis through a planned failover"):
-            locks_through(faults.failover, cluster, [*cluster.nodes, agent], USERS)
-        with client.check("the locks of StackExchange.Redis through a crash, with the agent"):
-            locks_through(faults.kill, cluster, [agent], ["all"])
-        with client.check("a lookup of redis-client is not taken for Redisson"):
-            ruby_lookup_delays_no_request(cluster)
+@pytest.mark.gate
+def test_stackexchange_through_a_planned_failover_and_a_crash(cluster, agent):
+    add_users(agent)
+    locks_through(faults.failover, cluster, [*cluster.nodes, agent], USERS)
+    locks_through(faults.kill, cluster, [agent], ["all"])
 
 
-def older_versions(client):
+@pytest.mark.parametrize("older", ["agent", "node", "cluster"])
+def test_watch_with_version_0_3(older):
     """Watches need feature level 5 on all nodes, and nothing of the agent."""
     old = releases.program("0.3.0")
-    for title, servers, program in [("the agent", [BINARY] * 3, old), ("one node", [old, BINARY, BINARY], BINARY),
-                                    ("all nodes", [old] * 3, BINARY)]:
-        with client.check(f"WATCH with {title} of version 0.3.0"), Cluster(servers) as cluster:
-            cluster.wait_for_level(releases.LEVELS["0.3.0"] if old in servers else releases.LEVEL)
-            with Agent(cluster.nodes, *PATIENT, binary=program) as agent:
-                add_users(agent)
-                for _ in range(3):
-                    locks_through(faults.failover, cluster, [*cluster.nodes, agent], ["no-info"], old not in servers)
+    servers, program = {"agent": ([], old), "node": ([old], BINARY), "cluster": ([old] * 3, BINARY)}[older]
+    with Cluster(servers) as cluster:
+        cluster.wait_for_level(releases.LEVELS["0.3.0"] if old in servers else releases.LEVEL)
+        with Agent(cluster.nodes, *PATIENT, binary=program) as agent:
+            add_users(agent)
+            for _ in range(3):
+                locks_through(faults.failover, cluster, [*cluster.nodes, agent], ["no-info"], old not in servers)

@@ -10,13 +10,14 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import faults
+import pytest
+from agent import faults
+from agent.helpers import make_certificate
 from lib import releases
 from lib.agent import PATIENT, Agent
 from lib.nodes import Cluster
 from lib.processes import free_port
 from lib.waiting import LIMIT_S, wait_until
-from service import make_certificate
 
 
 def block(connection, ask, *request):
@@ -199,7 +200,7 @@ def a_rolling_restart(cluster, nodes):
 
 @contextlib.contextmanager
 def cluster_with_tls():
-    """The links of the agent use TLS. The other parts of the suite have plain ones."""
+    """The links of the agent use TLS. The other tests have plain ones."""
     cluster, port, tls_port = Cluster(), free_port(), free_port()
     cert, key = Path(cluster.folder, "cert"), Path(cluster.folder, "key")
     for number, node in enumerate(cluster.nodes, 1):
@@ -215,7 +216,8 @@ def cluster_with_tls():
         yield cluster, agent
 
 
-def table(client):
+@pytest.mark.gate
+def test_connection_state_survives_planned_failovers(client):
     numbers = itertools.count()
     with cluster_with_tls() as (cluster, agent), publishing(agent), contextlib.ExitStack() as stack:
         agent.ask("CONFIG", "SET", "lock-session-timeout", 600_000)

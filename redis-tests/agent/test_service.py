@@ -3,30 +3,37 @@
 import re
 import socket
 import subprocess
-import urllib.error
 
+import pytest
+from agent import faults
+from agent.helpers import error_of, make_certificate
 from lib import BINARY, releases
 from lib.agent import PATIENT, Agent
-from lib.nodes import Cluster
+from lib.nodes import Cluster, SeparateCluster
 from lib.processes import free_port, listens
-from lib.resp import Connection, ErrorReply, encode
+from lib.resp import Connection, encode
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
 
 
-def error_of(call, *arguments):
-    try:
-        reply = call(*arguments)
-    except (ErrorReply, ConnectionError, urllib.error.HTTPError) as error:
-        return str(error)
-    raise AssertionError(f"{arguments} returned {reply}")
+@pytest.fixture
+def server():
+    with Server("--lock-session-timeout", 600_000) as started:
+        yield started
+
+
+@pytest.fixture
+def agent(server):
+    with Agent([server], *PATIENT) as started:
+        yield started
 
 
 def wait_for_blocked(server, count):
     wait_until(f"{count} clients wait", lambda: b"\nblocked_clients:%d\r" % count in server.ask("INFO", "clients"))
 
 
-def wrong_usage_is_explained(server, agent):
+@pytest.mark.gate
+def test_wrong_usage_is_explained(server, agent):
     free, url = ["--listen", f"127.0.0.1:{free_port()}"], ["--url", server.address]
     for arguments, status, text in [
         (["--listen", f"0.0.0.0:{agent.port}", *url], 64, "--allow-remote-clients"),
@@ -41,7 +48,8 @@ def wrong_usage_is_explained(server, agent):
         assert ended.returncode == status and text in ended.stderr and "hidden" not in ended.stderr, ended
 
 
-def long_pipelines_and_values_pass(_, agent):
+@pytest.mark.gate
+def test_long_pipelines_and_values_pass(agent):
     with agent.connect() as connection:
         value = b"v" * 3000
         reply = b"$3000\r\n%s\r\n" % value
@@ -49,7 +57,8 @@ def long_pipelines_and_values_pass(_, agent):
         assert connection.ask("ECHO", value * 3000) == value * 3000
 
 
-def last_replies_arrive_before_the_close(_, agent):
+@pytest.mark.gate
+def test_last_replies_arrive_before_the_close(agent):
     for end, reply in [(b"", b""), (b"QUIT\r\nPING\r\n", b"+OK\r\n"),
                        (b"*x\r\n", b"-ERR Protocol error: invalid multibulk length\r\n")]:
         with agent.connect() as connection:
@@ -59,7 +68,8 @@ def last_replies_arrive_before_the_close(_, agent):
             assert connection.file.read() == b"+PONG\r\n" * 2000 + reply, end
 
 
-def a_client_that_leaves_loses_its_session_lock_and_its_wait(server, agent):
+@pytest.mark.gate
+def test_a_client_that_leaves_loses_its_session_lock_and_its_wait(server, agent):
     for blocks in (0, 1):
         with agent.connect() as connection:
             assert connection.ask("LOCK", "k", "a", "SESSION")
@@ -70,7 +80,8 @@ def a_client_that_leaves_loses_its_session_lock_and_its_wait(server, agent):
         wait_for_blocked(server, 0)
 
 
-def a_new_client_kills_a_slow_script(server, agent):
+@pytest.mark.gate
+def test_a_new_client_kills_a_slow_script(server, agent):
     server.ask("CONFIG", "SET", "busy-reply-threshold", 10)
     with agent.connect() as connection:
         connection.send("EVAL", "while true do end", 0)
@@ -78,7 +89,8 @@ def a_new_client_kills_a_slow_script(server, agent):
         assert "killed" in error_of(connection.reply)
 
 
-def the_server_can_close_a_client(server, agent):
+@pytest.mark.gate
+def test_the_server_can_close_a_client(server, agent):
     with agent.connect() as killed, agent.connect() as idle:
         server.ask("CLIENT", "KILL", "ID", killed.ask("CLIENT", "ID"))
         assert "closed" in error_of(killed.reply)
@@ -87,7 +99,8 @@ def the_server_can_close_a_client(server, agent):
     assert agent.closed() == {"server": 2}, agent.closed()
 
 
-def sigterm_lets_open_requests_finish(server, agent):
+@pytest.mark.gate
+def test_sigterm_lets_open_requests_finish(server, agent):
     with agent.connect() as holder, agent.connect() as writer, agent.connect() as blocked, agent.connect() as idle:
         holder.ask("LOCK", "k", "a", "SESSION")
         blocked.send("BLPOP", "list", 0)
@@ -106,7 +119,8 @@ def sigterm_lets_open_requests_finish(server, agent):
         assert server.ask("EXISTS", "k"), "the application may still work under its session lock"
 
 
-def without_a_leader_a_request_gets_an_error(server, _):
+@pytest.mark.gate
+def test_without_a_leader_a_request_gets_an_error(server):
     server.kill()
     with Agent([server], "--request-timeout", 0.2) as agent:
         assert error_of(agent.ask, "INCR", "n").startswith("READONLY")
@@ -117,20 +131,15 @@ def without_a_leader_a_request_gets_an_error(server, _):
         assert server.ask("GET", "n") is None
 
 
-def make_certificate(cert, key, names="DNS:localhost"):
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-out", cert,
-                    "-keyout", key, "-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE"],
-                   check=True, capture_output=True)
-
-
-def tls_and_a_unix_socket_work(server, _):
+@pytest.mark.gate
+def test_tls_and_a_unix_socket_work(server):
     cert, key, path = (server.directory / name for name in ("cert", "key", "socket"))
     make_certificate(cert, key)
     port = free_port()
     options = ["--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert]
     own = ["--cacert", cert, "--cert", cert, "--key", key, "--listen", f"unix://{path}", *PATIENT]
-    with Server(*options) as secure, Agent([f"rediss://localhost:{port}"], *own) as agent:
-        long_pipelines_and_values_pass(secure, agent)
+    with Server(*options), Agent([f"rediss://localhost:{port}"], *own) as agent:
+        test_long_pipelines_and_values_pass(agent)
         agent.kill()
         agent.start()
         with socket.socket(socket.AF_UNIX) as client:
@@ -140,27 +149,18 @@ def tls_and_a_unix_socket_work(server, _):
     assert not path.exists()
 
 
-def service(client):
-    for test in (wrong_usage_is_explained, long_pipelines_and_values_pass, last_replies_arrive_before_the_close,
-                 a_client_that_leaves_loses_its_session_lock_and_its_wait, a_new_client_kills_a_slow_script,
-                 the_server_can_close_a_client, sigterm_lets_open_requests_finish,
-                 without_a_leader_a_request_gets_an_error, tls_and_a_unix_socket_work):
-        with (client.check(test.__name__.replace("_", " ")), Server("--lock-session-timeout", 600_000) as server,
-              Agent([server], *PATIENT) as agent):
-            test(server, agent)
-
-
-def remote_clients(cluster, host):
-    """`host` is an address of this machine that is no loopback address."""
-    port = free_port()
-    with Agent(cluster.nodes, "--listen", f"{host}:{port}", "--allow-remote-clients", *PATIENT) as agent:
+def test_remote_clients_need_servers_with_a_password():
+    cluster, port = SeparateCluster(), free_port()
+    host = faults.near_address(cluster.nodes[0])
+    with cluster, Agent(cluster.nodes, "--listen", f"{host}:{port}", "--allow-remote-clients", *PATIENT) as agent:
+        cluster.wait_for_level(releases.LEVEL)
         assert error_of(Connection(port, host, LIMIT_S).ask, "PING").startswith("DENIED")
         agent.ask("CONFIG", "SET", "requirepass", "secret")
         assert Connection(port, host, LIMIT_S).ask_all([["AUTH", "secret"], ["PING"]]) == [b"OK", b"PONG"]
 
 
-def members(client):
-    with client.check("the agent learns the members"), Cluster() as cluster:
+def test_agent_learns_the_members():
+    with Cluster() as cluster:
         cluster.wait_for_level(releases.LEVEL)
         known = cluster.leader()
         known.ask("ACL", "SETUSER", "default", ">secret")
@@ -171,7 +171,10 @@ def members(client):
             assert connection.ask("INCR", "n") == 2
             assert re.findall(r"(\S+) does not serve, and is no member", agent.log()) == [stranger]
             assert agent.log().count("The leader of term") == 1 + agent.metric("leader_changes_total") > 1
-    with (client.check("the agent only forwards to version 0.1"), Cluster([releases.program("0.1.2")] * 3) as cluster,
+
+
+def test_agent_only_forwards_to_version_0_1():
+    with (Cluster([releases.program("0.1.2")] * 3) as cluster,
           Agent(cluster.nodes, *PATIENT) as agent, agent.connect() as connection):
         assert connection.ask("INCR", "n") == 1
         assert "only forwards" in agent.log() and agent.metric("unprotected_connections") == 1

@@ -3,15 +3,16 @@
 import subprocess
 import time
 
-import counting
-import faults
+import pytest
+from agent import counting, faults
+from agent.helpers import error_of, make_certificate
 from lib import BINARY, releases
 from lib.agent import PATIENT, ActivatedAgent, Agent
 from lib.nodes import Cluster
 from lib.processes import free_port
+from lib.proxy import Proxy
 from lib.server import Server
 from lib.waiting import LIMIT_S, wait_until
-from service import error_of, make_certificate
 
 
 def wait_for_log(agent, text):
@@ -28,7 +29,8 @@ def wait_until_unready(agent):
     wait_until("the agent is not ready", is_unready)
 
 
-def the_socket_of_systemd_outlasts_a_restart(server):
+@pytest.mark.gate
+def test_the_socket_of_systemd_outlasts_a_restart(server):
     with ActivatedAgent([server], *PATIENT) as agent:
         agent.terminate()
         with agent.connect() as connection:
@@ -37,7 +39,8 @@ def the_socket_of_systemd_outlasts_a_restart(server):
             assert connection.reply() == 1
 
 
-def the_agent_can_wait_for_its_clients(server):
+@pytest.mark.gate
+def test_the_agent_can_wait_for_its_clients(server):
     with Agent([server], *PATIENT, "--wait-for-clients", 600) as agent:
         with agent.connect() as connection:
             connection.ask("PING")
@@ -47,7 +50,8 @@ def the_agent_can_wait_for_its_clients(server):
         assert agent.process.wait(LIMIT_S) == 0
 
 
-def separate_servers_are_never_both_used(server):
+@pytest.mark.gate
+def test_separate_servers_are_never_both_used(server):
     with Server() as other:
         command = [BINARY, "agent", "--listen", f"127.0.0.1:{free_port()}", "--url", server.address,
                    "--url", other.address]
@@ -66,7 +70,8 @@ def separate_servers_are_never_both_used(server):
             assert other.ask("DBSIZE") == 0
 
 
-def certificates_are_reloaded_and_a_failing_link_is_reported(server):
+@pytest.mark.gate
+def test_certificates_are_reloaded_and_a_failing_link_is_reported(server):
     cert, key, own_cert, own_key = (server.directory / name for name in ("cert", "key", "own-cert", "own-key"))
 
     def copy_to_agent():
@@ -95,30 +100,21 @@ def certificates_are_reloaded_and_a_failing_link_is_reported(server):
         agent.wait_until_ready()
 
 
-def an_idle_agent_keeps_its_connection_on_a_slow_link(server):
-    slow = faults.Cutter(server.port, lambda: 1 << 30, delay_s=0.1)
-
+@pytest.mark.gate
+def test_an_idle_agent_keeps_its_connection_on_a_slow_link(server):
     def opens_none():
         before = slow.connections
         time.sleep(2.5)
         return slow.connections == before
 
-    with Agent([slow]) as agent:
+    with Proxy(server.port, delay_s=0.1) as slow, Agent([slow]) as agent:
         agent.wait_until_ready()
         wait_until("the agent opens no further connection", opens_none)
 
 
-def operation(client):
-    for test in (the_socket_of_systemd_outlasts_a_restart, the_agent_can_wait_for_its_clients,
-                 separate_servers_are_never_both_used, certificates_are_reloaded_and_a_failing_link_is_reported,
-                 an_idle_agent_keeps_its_connection_on_a_slow_link):
-        with client.check(test.__name__.replace("_", " ")), Server() as server:
-            test(server)
-
-
-def stalls(client):
-    with (client.check("a leader that stalls closes no subscriber"),
-          faults.cluster_with_agent(*PATIENT) as (cluster, agent), agent.connect() as subscriber):
+@pytest.mark.idle
+def test_leader_that_stalls_closes_no_subscriber(cluster, agent):
+    with agent.connect() as subscriber:
         subscriber.ask("SUBSCRIBE", "news")
         with counting.Load(agent) as load:
             for number in range(10):
@@ -128,16 +124,20 @@ def stalls(client):
                 assert agent.ask("PUBLISH", "news", number) == 1 and int(subscriber.reply()[2]) == number
 
 
-def versions(client):
+@pytest.mark.parametrize("older", ["agent", "servers"])
+def test_counting_with_version_0_2(older):
     old = releases.program("0.2.0")
-    for title, servers, program, level in [("an agent", BINARY, old, releases.LEVEL), ("servers", old, BINARY, 3)]:
-        with client.check(f"counting with {title} of version 0.2.0"), Cluster([servers] * 3) as cluster:
-            cluster.wait_for_level(level)
-            with Agent(cluster.nodes, *PATIENT, binary=program) as agent:
-                counting.count_through(cluster, agent, [faults.failover, faults.kill, faults.restart], [], 3)
-                agent.terminate()
-                assert agent.process.returncode == 0
-    with client.check("counting through an upgrade of the servers"), Cluster([old] * 3) as cluster:
+    servers, program, level = (BINARY, old, releases.LEVEL) if older == "agent" else (old, BINARY, 3)
+    with Cluster([servers] * 3) as cluster:
+        cluster.wait_for_level(level)
+        with Agent(cluster.nodes, *PATIENT, binary=program) as agent:
+            counting.count_through(cluster, agent, [faults.failover, faults.kill, faults.restart], [], 3)
+            agent.terminate()
+            assert agent.process.returncode == 0
+
+
+def test_counting_through_an_upgrade_of_the_servers():
+    with Cluster([releases.program("0.2.0")] * 3) as cluster:
         cluster.wait_for_level(3)
         with Agent(cluster.nodes, *PATIENT) as agent, counting.Load(agent) as load:
             for node in cluster.nodes:
