@@ -1,7 +1,7 @@
 # A cluster of three nodes, for any namespace. It needs your image and the Secret `holdfast`:
 # see docs/operating/kubernetes.md.
 #
-# Generated from the chart with `UPDATE_MANIFEST=1 redis-tests/deploy/run chart`.
+# Generated from the chart with `UPDATE_MANIFEST=1 redis-tests/run deploy -k manifest`.
 ---
 # `kubectl drain` takes one node at a time. `maxUnavailable` would overlook members whose pods were scaled away.
 apiVersion: policy/v1

@@ -5,7 +5,7 @@ import json
 import shutil
 import ssl
 
-from containers import NETWORK, Container
+from deploy.containers import NETWORK, Container
 from lib.image import output
 from lib.waiting import wait_until
 

@@ -5,8 +5,8 @@ import re
 import subprocess
 from contextlib import contextmanager
 
-from compose import read_compose_file
-from containers import Container
+from deploy.compose import read_compose_file
+from deploy.containers import Container
 from lib.processes import running
 from lib.waiting import wait_until
 

@@ -1,4 +1,5 @@
-"""The parts of the suite. The client is redis-py with its default settings."""
+"""Checks the Dockerfile and the Compose files, and runs their commands in namespaces, without a container engine.
+The client is redis-py with its default settings."""
 
 import random
 import re
@@ -7,11 +8,13 @@ import threading
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 import redis
-import sidecars
-from compose import SECRETS, Compose, http_status, read_compose_file, write_secrets
-from containers import Container
-from lib.image import output
+from deploy import sidecars
+from deploy.compose import SECRETS, Compose, http_status, read_compose_file, write_secrets
+from deploy.containers import Container, Machine
+from lib import BINARY, IS_LONG, ROOT
+from lib.image import Image, output
 from lib.waiting import wait_until
 
 PASSWORD = SECRETS["password"]
@@ -77,16 +80,13 @@ def working(nodes):
     print(f"  {sum(counts)} locks taken meanwhile", flush=True)
 
 
-@contextmanager
-def step(client, machine, title):
-    """One test, which prints the logs if it fails."""
-    with client.check(title):
-        try:
-            yield
-        except Exception:
-            for container in machine.containers[-4:]:
-                print(f"{title}: {container.address}:", *container.log().splitlines()[-15:], sep="\n  ")
-            raise
+@pytest.fixture(scope="module")
+def image(tmp_path_factory):
+    """With TEST_SIZE=long, its binary comes from the build command of the Dockerfile."""
+    image = Image(ROOT / "docs/deploy/Dockerfile", BINARY)
+    if IS_LONG:
+        image.build(image.copy_context(tmp_path_factory.mktemp("build")))
+    return image
 
 
 def check_protection(container):
@@ -100,14 +100,14 @@ def check_protection(container):
     assert not any(secret in shown for secret in SECRETS.values()) and "is ignored" not in shown, shown
 
 
-def validators(client, image, programs):
+def test_validators(client, image, programs):
     with client.check("hadolint accepts the Dockerfile"):
         output(programs["hadolint"], image.path)
     with client.check("the context of the build has all sources, and Cargo.lock is current"):
         context = image.copy_context(client.folder("context"))
         assert (context / ".cargo/config.toml").exists() and not (context / "docs/deploy").exists()
         output("cargo", "tree", "--locked", "--depth", "0", cwd=context)
-        for source in (context / "src").rglob("*.rs"):
+        for source in {*context.glob("src/**/*.rs")} - {*context.glob("src/**/tests/*.rs")}:
             for name in re.findall(r'include_(?:str|bytes)!\("(.*?)"\)', source.read_text().split("#[cfg(test)]")[0]):
                 assert (source.parent / name).exists(), f"{source} includes {name}"
     with client.check("Compose accepts its file, and finds the Dockerfile"):
@@ -117,7 +117,7 @@ def validators(client, image, programs):
             assert service["build"] == {"context": str(folder), "dockerfile": str(image.path.relative_to(image.top))}
 
 
-def image(client, machine, _):
+def single_server(client, machine, _):
     image = machine.image
     data, secrets = image.fill_volume(machine.new_folder()), write_secrets(machine.new_folder())
     mounts = [(data, image.volume, False), (secrets, "/run/secrets", True)]
@@ -128,14 +128,14 @@ def image(client, machine, _):
         wait_until("the container is healthy", lambda: container.execute(image.health_check).returncode == 0)
         return container
 
-    with step(client, machine, "image: a single server keeps its locks in the volume"):
+    with client.check("image: a single server keeps its locks in the volume"):
         for owner, gets_lock in (("a", True), ("b", False)):
             container = start({})
             check_protection(container)
             locks = redis.Redis(container.address, password=PASSWORD)
             assert bool(locks.execute_command("LOCK", "held", owner, "PX", LEASE_MS)) == gets_lock
             container.stop(10)
-    with step(client, machine, "image: with TLS, only the health checks need no certificate"):
+    with client.check("image: with TLS, only the health checks need no certificate"):
         output(image.top / "redis-tests/tls/certificates", secrets)
         (secrets / "key-password").write_text("secret\n")
         output("chmod", "-R", "a+r", secrets)
@@ -156,21 +156,28 @@ def compose(client, machine, programs):
             for name in nodes.names:
                 action(name)
 
-    with step(client, machine, "compose: first start"):
+    with client.check("compose: first start"):
         start_all()
         for container in nodes.containers.values():
             check_protection(container)
         held = HeldLocks(nodes)
-    with step(client, machine, "compose: each container is replaced while clients work"):
+    with client.check("compose: each container is replaced while clients work"):
         with working(nodes), sidecars.counting(*sidecars.in_compose(machine, programs["docker-compose"])):
             for name in nodes.names:
                 nodes.stop(name)
                 nodes.start(name)
                 nodes.wait_until_ready(name)
         held.check()
-    with step(client, machine, "compose: down and up, with the addresses of each other"):
+    with client.check("compose: down and up, with the addresses of each other"):
         for name in nodes.names:
             nodes.stop(name)
         nodes.names.append(nodes.names.pop(0))
         start_all()
         held.check()
+
+
+@pytest.mark.forked
+@pytest.mark.parametrize("scenario", [single_server, compose])
+def test_containers(client, image, programs, scenario):
+    with Machine(client.folder("machine"), image) as machine:
+        scenario(client, machine, programs)

@@ -1,0 +1,133 @@
+"""Checks the Helm chart without a Kubernetes, and generates the plain manifest from it."""
+
+import os
+import re
+import subprocess
+
+import pytest
+import yaml
+from lib import ROOT
+from lib.image import output
+
+DEPLOY = ROOT / "docs/deploy"
+IMAGE = "image.repository=holdfast,image.tag=local"
+HEADER = """\
+# A cluster of three nodes, for any namespace. It needs your image and the Secret `holdfast`:
+# see docs/operating/kubernetes.md.
+#
+# Generated from the chart with `UPDATE_MANIFEST=1 redis-tests/run deploy -k manifest`.
+"""
+# kubectl cannot change the image of a Job, so the finished one must be gone before the next update.
+PLAIN = "existingSecret=holdfast,jobs.ttlSecondsAfterFinished=60"
+SWITCHES = ("tls.enabled=true,networkPolicy.enabled=true,backup.enabled=true,restore.claim=old,allowSameMachine=true,"
+            "replicas=5,networkPolicy.monitoring[0].namespaceSelector.matchLabels.a=b,imagePullSecrets[0].name=a,"
+            "nodeSelector.a=b,tolerations[0].key=a,priorityClassName=a,podLabels.a=b,podAnnotations.a=b,"
+            "jobs.podAnnotations.a=b,storage.className=a,backup.className=a,config.databases=20,"
+            "commonLabels.team=a,jobs.podLabels.job=b,networkPolicy.egress.enabled=true,"
+            "networkPolicy.egress.extra[0].ports[0].port=15012")
+# Each wrong value, and what its error must mention.
+WRONG = {"image.repository=": "image.repository", "replicas=4": "replicas", "replica=5": "replica",
+         "resources.limits.memory=1GB": "memory", "resources.limits.memory=64Mi": "128Mi",
+         "config.requirepass=a": "existingSecret", "config.cluster-bootstrap=yes": "cannot be set",
+         "restore.file=a.rdb": "restore.claim", "tls.existingSecret=a": "tls.enabled"}
+
+
+@pytest.fixture(autouse=True)
+def helm_in_path(programs, monkeypatch):
+    monkeypatch.setenv("PATH", str(programs["helm"].parent), prepend=os.pathsep)
+
+
+def command(values, *flags):
+    return ["helm", "template", "holdfast", DEPLOY / "chart", f"--set={IMAGE},{values}", *flags]
+
+
+def objects(values):
+    return list(yaml.safe_load_all(output(*command(values))))
+
+
+def first(kind, values):
+    return next(it for it in objects(values) if it["kind"] == kind)
+
+
+def options(values):
+    nodes = first("StatefulSet", values)
+    return {it["name"]: it.get("value") for it in nodes["spec"]["template"]["spec"]["containers"][0]["env"]}
+
+
+def test_helm_lint_accepts_the_chart():
+    output("helm", "lint", "--strict", DEPLOY / "chart", f"--set={IMAGE},monitoring.enabled=true")
+
+
+def test_manifest_is_generated_from_the_chart_and_has_no_secret():
+    rendered = output(*command(PLAIN, "--no-hooks", "--namespace=any"))
+    manifest = HEADER + re.sub(r'\n*# Source: .*|\n  namespace: "any"| +(?=\n)', "", rendered).rstrip() + "\n"
+    if os.environ.get("UPDATE_MANIFEST"):
+        (DEPLOY / "kubernetes.yaml").write_text(manifest)
+    assert (DEPLOY / "kubernetes.yaml").read_text() == manifest, "run again with UPDATE_MANIFEST=1"
+    assert "Secret" not in {it["kind"] for it in yaml.safe_load_all(manifest)}
+
+
+def test_objects_match_the_schemas_of_kubernetes(client, programs):
+    switches = client.folder("chart") / "all-switches.yaml"
+    switches.write_text(output(*command(SWITCHES)))
+    for path, oldest in [(DEPLOY / "kubernetes.yaml", "1.27"), (switches, "1.27"),
+                         (DEPLOY / "kubernetes-application.yaml", "1.29")]:
+        for version in (oldest, "1.37"):
+            with client.check(f"{path.name} matches the schemas of Kubernetes {version}"):
+                report = output(programs["kubernetes-validate"], "--strict", "-k", version, path)
+                assert report.count(" passed for ") == path.read_text().count("\nkind: "), report
+
+
+@pytest.mark.parametrize("values", WRONG)
+def test_chart_refuses(values):
+    done = subprocess.run(command(values), capture_output=True, text=True, check=False)
+    assert done.returncode and WRONG[values] in done.stderr, done.stderr
+
+
+def test_maxmemory_follows_the_memory_limit_unless_it_is_set():
+    for limit, expected in {"256Mi": "64mb", "1Gi": "256mb", "1.5Gi": "512mb", "8G": "3558mb"}.items():
+        assert options(f"resources.limits.memory={limit}")["HOLDFAST_MAXMEMORY"] == expected, limit
+    assert options("config.maxmemory=300mb")["HOLDFAST_MAXMEMORY"] == "300mb"
+
+
+def test_options_keep_their_meaning_as_environment_variables():
+    found = options("config.cluster-rejoin=false,config.maxclients=2000000,config.save=")
+    for name, value in {"CLUSTER_REJOIN": "no", "MAXCLIENTS": "2000000", "SAVE": '""'}.items():
+        assert found[f"HOLDFAST_{name}"] == value, name
+
+
+def test_objects_have_a_namespace_common_labels_and_memory_limits():
+    for it in objects(f"{SWITCHES},monitoring.enabled=true"):
+        assert it["metadata"]["namespace"] and it["metadata"]["labels"]["team"] == "a", it["metadata"]
+        spec = it.get("spec", {})
+        if pod := it if it["kind"] == "Pod" else spec.get("jobTemplate", {}).get("spec", spec).get("template"):
+            labels = pod["metadata"]["labels"]
+            assert labels["team"] == "a" and ("job" in labels) == (it["kind"] != "StatefulSet"), labels
+            assert pod["spec"]["containers"][0]["resources"]["limits"]["memory"], it["metadata"]
+
+
+def test_memory_limit_of_a_job_is_never_below_its_request():
+    limits = {"requests.cpu=1": "256Mi", "requests.memory=2Gi": "2Gi", "limits.memory=99Mi": "99Mi"}
+    for value, expected in limits.items():
+        [container] = first("Job", f"jobs.resources.{value}")["spec"]["template"]["spec"]["containers"]
+        assert container["resources"]["limits"]["memory"] == expected, value
+
+
+def test_names_can_be_chosen_and_long_ones_stay_different():
+    values = ["nameOverride=locks", "fullnameOverride=locks", *(f"nameOverride={'a' * 50}{it}" for it in "bc")]
+    names = [first("StatefulSet", it)["metadata"]["name"] for it in values]
+    assert names[:2] == ["holdfast-locks", "locks"] and names[2] != names[3] and len(names[2]) == 40, names
+
+
+def test_affinity_keeps_the_nodes_on_separate_machines():
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    nodes = first("StatefulSet", f"affinity.podAntiAffinity.{required}[0].topologyKey=rack")
+    rules = nodes["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"][required]
+    assert [it["topologyKey"] for it in rules] == ["rack", "kubernetes.io/hostname"], rules
+
+
+def test_argo_cd_gets_the_same_objects_each_time_and_never_deletes_the_backups():
+    for once, again in zip(objects(SWITCHES), objects(SWITCHES), strict=True):
+        assert once == again or once["metadata"]["annotations"]["argocd.argoproj.io/hook"] == "Skip", once["kind"]
+    annotations = first("PersistentVolumeClaim", SWITCHES)["metadata"]["annotations"]
+    assert annotations["argocd.argoproj.io/sync-options"] == "Prune=false,Delete=false"
