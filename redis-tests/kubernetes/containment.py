@@ -15,10 +15,10 @@ import signal
 import subprocess
 from pathlib import Path
 
+from kubernetes.packages import HELM, HOME, PROGRAMS
 from lib.downloads import Missing
 from lib.image import output
 from lib.waiting import wait_until
-from packages import HELM, HOME, PROGRAMS
 
 RUN = HOME / "run"
 GROUP = "holdfast-kube-" + hashlib.sha256(bytes(HOME)).hexdigest()[:8]

@@ -3,10 +3,10 @@
 import json
 import re
 
-import kube
-from containment import RUN
+from kubernetes import kube
+from kubernetes.containment import RUN
+from kubernetes.release import BASE_VALUES, Namespace
 from lib.image import output
-from release import BASE_VALUES, Namespace
 
 
 def annotation(it, name):

@@ -12,10 +12,10 @@ import secrets
 import signal
 import subprocess
 
-from containment import ENVIRONMENT, RUN, boot, cgroups, first_process, inside, on_hub, spawn, start_hub
+from kubernetes.containment import ENVIRONMENT, RUN, boot, cgroups, first_process, inside, on_hub, spawn, start_hub
+from kubernetes.packages import DEBIAN, PROGRAMS, write_images
 from lib.image import output
 from lib.waiting import wait_until
-from packages import DEBIAN, PROGRAMS, write_images
 
 HUB = "10.200.0.254"
 # The machines for the nodes are in three zones. The spare ones run only when a test asks for them.

@@ -5,8 +5,8 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
-import kube
-from release import DEPLOY
+from kubernetes import kube
+from kubernetes.release import DEPLOY
 
 
 class Clients:

@@ -4,7 +4,7 @@ import base64
 import json
 import secrets
 
-import kube
+from kubernetes import kube
 from lib import ROOT
 
 DEPLOY = ROOT / "docs/deploy"

@@ -1,27 +1,14 @@
-"""The parts of the suite. Each is a story in a namespace of its own, which ends at its first failure."""
+"""The Helm chart and the plain manifest through updates, faults, scaling and restores, while clients hold locks."""
 
 import json
 import secrets
 import time
 
-import kube
+from kubernetes import kube
+from kubernetes.load import Clients
+from kubernetes.release import DEPLOY, Release
+from kubernetes.steps import LONG_LOCK, LongLock, back_up
 from lib import releases
-from load import Clients
-from release import DEPLOY, Release
-
-LONG_LOCK = "LOCK long {} PX 7200000"
-
-
-class LongLock:
-    """A lock whose lease outlasts each outage."""
-
-    def __init__(self, release):
-        self.release, self.token = release, release.redis_cli(LONG_LOCK.format("holder"))
-        assert self.token.isdigit(), self.token
-
-    def check(self):
-        assert self.release.redis_cli(LONG_LOCK.format("other")) == ""
-        assert self.release.redis_cli(LONG_LOCK.format("holder")) == self.token
 
 
 def update_while_a_pod_is_down(release):
@@ -61,7 +48,7 @@ def rotate_password(release, clients):
     return successors
 
 
-def faults(step, namespace):
+def test_faults(step, namespace):
     release = Release(namespace)
     with step("an installation with a wrong image is repaired as the manual says"):
         # This Service would give each pod the variable HOLDFAST_HTTP_PORT.
@@ -127,7 +114,7 @@ def faults(step, namespace):
         assert not any(pod["status"]["containerStatuses"][0]["restartCount"] for pod in release.pods().values())
 
 
-def scaling(step, namespace):
+def test_scaling(step, namespace):
     release = Release(namespace)
     with step("helm install"):
         release.install()
@@ -196,15 +183,7 @@ def scrape(release):
     assert json.loads(namespace.get("configmap", f"{release.name}-dashboard")["data"]["holdfast.json"])["panels"]
 
 
-def back_up(release):
-    """Starts the scheduled Job now, and returns its log."""
-    job = f"backup-{secrets.token_hex(2)}"
-    release.kubectl("create", "job", job, f"--from=cronjob/{release.name}-backup")
-    release.kubectl("wait", f"job/{job}", "--for=condition=Complete", f"--timeout={kube.LIMIT_S}s")
-    return release.kubectl("logs", f"job/{job}")
-
-
-def restore(step, namespace):
+def test_restore(step, namespace):
     first, second = Release(namespace), Release(namespace, "restored-holdfast")
     values = ["tls.enabled=true", "monitoring.enabled=true", "networkPolicy.enabled=true", "backup.enabled=true",
               "backup.keep=2", "networkPolicy.egress.enabled=true"]
@@ -268,7 +247,7 @@ def restore(step, namespace):
         assert second.redis_cli("DBSIZE") == "0"
 
 
-def manifest(step, namespace):
+def test_manifest(step, namespace):
     release = Release(namespace)
     with step("a cluster of 0.3.0"):
         # With a line end, as `openssl rand -hex 32 > FILE` writes it.

@@ -1,22 +1,22 @@
-"""The parts in which the tools of a platform team handle the chart."""
+"""The tools of a platform team handle the chart."""
 
 import json
 import shutil
 
-import kube
-from containment import RUN
-from imitations import copy_namespace, render, sync
+from kubernetes import kube
+from kubernetes.containment import RUN
+from kubernetes.imitations import copy_namespace, render, sync
+from kubernetes.load import Clients
+from kubernetes.packages import HELM_VERSION
+from kubernetes.release import BASE_VALUES, CHART, Release
+from kubernetes.steps import LongLock, back_up
 from lib import releases
 from lib.image import output
-from load import Clients
-from packages import HELM_VERSION
-from parts import LongLock, back_up
-from release import BASE_VALUES, CHART, Release
 
 FORCE = ["--force"] if HELM_VERSION < "4" else ["--force-replace", "--server-side=false"]
 
 
-def drill(step, namespace):
+def test_drill(step, namespace):
     release = Release(namespace)
     with step("helm install under a quota for memory limits"):
         namespace.kubectl("create", "quota", "memory", "--hard=limits.memory=4Gi")
@@ -59,7 +59,7 @@ def parent_chart(folder):
     return folder
 
 
-def subchart(step, namespace):
+def test_subchart(step, namespace):
     shop, release = Release(namespace, "shop", parent_chart(RUN / namespace.name)), Release(namespace, "shop-holdfast")
     with step("an application adds holdfast to its release"):
         shop.change("install", "holdfast.enabled=false", *(f"holdfast.{it}" for it in BASE_VALUES))
@@ -86,7 +86,7 @@ def subchart(step, namespace):
         assert "The Secret shop-holdfast is missing" in shop.upgrade(check=False)
 
 
-def argo(step, namespace):
+def test_argo(step, namespace):
     release = Release(namespace)
     # It stands for an ExternalSecret in the same application.
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "own"},
@@ -163,7 +163,7 @@ def argo(step, namespace):
         release.wait_for_log("holdfast-3", "were written by a node of another cluster")
 
 
-def upgrade(step, namespace):
+def test_upgrade(step, namespace):
     folder = RUN / namespace.name
     releases.git("archive", "--prefix=holdfast/", f"--output={folder}.tgz",
                  f"{releases.COMMITS['0.4.0']}:docs/deploy/chart")
