@@ -6,12 +6,12 @@ import time
 from collections.abc import Callable, Iterator
 
 from agents import AGENTS, POOL_SIZES
-from clusters import PORT, Etcd, Holdfast, Load
-from lab import NODES, Lab, address
 from lib.fleet import Fleet
 from lib.processes import SENTINEL_OFFSET
 from lib.secure import Certificates
 from markdown import figure, rounded, table
+from network.clusters import PORT, Etcd, Holdfast, Load
+from network.lab import NODES, Lab, address
 from setup import Setup, short_version
 from zones import ROUND_TRIP_MS
 

@@ -7,9 +7,9 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from clusters import Etcd
 from lib import BINARY, ROOT
 from lib.downloads import Downloads
+from network.clusters import Etcd
 
 REDISSON = "4.7.0"
 SERVER_CORE, CLIENT_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))

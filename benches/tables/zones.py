@@ -6,13 +6,13 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import load
-from clusters import PORT, Etcd, Holdfast
-from lab import CLIENT, Lab, address
 from lib.processes import running
 from lib.resp import Connection
 from lib.waiting import wait_until
 from load import LOCK, OWNER, SET_NX, Load, alternate, load_scripts, resp
 from markdown import figure, ratio, table
+from network.clusters import PORT, Etcd, Holdfast
+from network.lab import CLIENT, Lab, address
 from setup import Setup, short_version
 
 ROUND_TRIP_MS = 2

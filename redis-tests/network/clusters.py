@@ -12,12 +12,12 @@ import subprocess
 import threading
 import time
 
-from lab import NODES, address
 from lib import BINARY, ROOT
 from lib.agent import Agent
 from lib.processes import SENTINEL_OFFSET
 from lib.resp import Connection, ErrorReply
 from lib.waiting import wait_until
+from network.lab import NODES, address
 
 PORT, SECOND_PORT = 6379, 6380
 ERRORS = (OSError, ErrorReply, http.client.HTTPException)

@@ -17,6 +17,7 @@ import time
 from pathlib import Path
 
 from lib.processes import running
+from lib.server import ServerProcess
 
 NODES, CLIENT, HOSTS = range(3), 3, 4
 NEW_NETWORK, SET_TUN, BARE_PACKETS = 0x40000000, 0x400454CA, 0x1001
@@ -34,7 +35,14 @@ def address(host):
 
 def check(result):
     if result:
-        raise SystemExit(f"cannot use network namespaces: {os.strerror(ctypes.get_errno())}")
+        raise OSError(f"cannot use network namespaces: {os.strerror(ctypes.get_errno())}")
+
+
+class Guest(ServerProcess):
+    """A server on a host of the lab. It gets no default options, because it may be etcd."""
+
+    def arguments(self):
+        return []
 
 
 class Lab(contextlib.ExitStack):
@@ -76,9 +84,13 @@ class Lab(contextlib.ExitStack):
         finally:
             check(libc.setns(self.namespaces[CLIENT], NEW_NETWORK))
 
-    def spawn(self, host, *command):
-        with self.on(host), open(self.folder / f"{host}.log", "ab") as log:
-            return self.enter_context(running([*self.command, "disk", host, *command], stdout=log, stderr=log))
+    def spawn(self, host, binary, *options):
+        guest = Guest(self.folder, address(host), "")
+        guest.binary, guest.wrapper, guest.log_file = binary, [*self.command, "disk", host], self.folder / f"{host}.log"
+        with self.on(host):
+            guest.spawn(*options)
+        self.callback(guest.kill)
+        return guest.process
 
     def set_round_trip(self, ms, near=()):
         """Between all hosts, except between those that are `near` each other."""
@@ -95,8 +107,3 @@ class Lab(contextlib.ExitStack):
 
     def drop_packets(self, seconds):
         self.control.silent_until = time.monotonic() + seconds
-
-    def __exit__(self, error, *more):
-        for log in sorted(self.folder.glob("*.log")) if error else []:
-            print(log.name, *log.read_text().splitlines()[-12:], sep="\n  ")
-        return super().__exit__(error, *more)

@@ -1,15 +1,18 @@
-"""The parts of the suite. Each gets a new lab and a kind of cluster, and returns its figures."""
+"""Three nodes with default settings, on slow links and slow disks. Elections and closed connections are checked.
 
+Each scenario also returns its times, which `-s` shows beside those of etcd. `-k 'not Etcd'` omits etcd.
+"""
+
+import itertools
 import signal
 import statistics
 import subprocess
-import sys
 import time
 
-from clusters import PORT, Etcd, Holdfast, Load
-from lab import CLIENT, NODES, Lab, address
-from lib import harness
+import pytest
 from lib.waiting import wait_until
+from network.clusters import PORT, Etcd, Holdfast, Load
+from network.lab import CLIENT, NODES, Lab, address
 
 
 def direct(node):
@@ -141,20 +144,15 @@ def far_kills(lab, kind):
     return f"{sum(pause > 2.5 for pause in pauses)} of {len(pauses)} pauses exceed 2.5 s: {describe(pauses)}"
 
 
-PARTS = {part.__name__: part for part in (stalls, slow_leader, slow_disks, planned, far_leader, failures, far_kills)}
-# These test mechanisms of holdfast.
-ONLY_HOLDFAST = (planned, far_leader)
-
-
-def body(client):
-    kinds = [Holdfast]
-    # Before the first lab, because the download needs the network.
-    if "--without-etcd" not in sys.argv and Etcd.program():
-        kinds.append(Etcd)
-    for name in [word for word in sys.argv[1:] if word != "--without-etcd"] or PARTS:
-        for kind in kinds[:1] if PARTS[name] in ONLY_HOLDFAST else kinds:
-            with client.check(f"{name}: {kind.name}"), Lab() as lab:
-                print(f"  {name}, {kind.name}: {PARTS[name](lab, kind)}", flush=True)
-
-
-harness.run("network", "Slow links and slow disks", body)
+@pytest.mark.idle
+@pytest.mark.forked
+@pytest.mark.parametrize(("scenario", "kind"), [
+    *itertools.product([stalls, slow_leader, slow_disks, failures, far_kills], [Holdfast, Etcd]),
+    (planned, Holdfast), (far_leader, Holdfast),
+])
+def test_network(scenario, kind):
+    # The lab has no network for the download.
+    if kind is Etcd:
+        Etcd.program()
+    with Lab() as lab:
+        print(scenario(lab, kind), flush=True)
