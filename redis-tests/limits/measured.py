@@ -22,10 +22,6 @@ def free_files(count):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-def keep_off_server_core():
-    os.sched_setaffinity(0, {LOAD_CORE})
-
-
 def run_first(priority):
     """Gives this process real-time priority, so that the results do not contain its own waiting time for a core.
     Returns whether that is permitted."""

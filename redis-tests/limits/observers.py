@@ -11,8 +11,8 @@ import socket
 import struct
 import time
 
-import measured
 from lib.resp import encode
+from limits import measured
 
 context = multiprocessing.get_context("fork")
 

@@ -7,16 +7,16 @@ The delay of an `expired` event does not contain stalls either. The output also 
 Measurements that still depend on other load have several attempts. All of them are printed, and the best one counts.
 """
 
-import sys
+import os
 import time
-import traceback
 from contextlib import suppress
 from pathlib import Path
 
-import measured
+import pytest
 from lib.resp import Connection, encode
 from lib.waiting import WaitedInVain, wait_until
-from observers import Crowd, ExpiryWatcher, Prober, percentile
+from limits import measured
+from limits.observers import Crowd, ExpiryWatcher, Prober, percentile
 
 CROWD = 10_000
 MILLION = 1_000_000
@@ -27,14 +27,20 @@ ATTEMPTS = 5
 # A stall also delays the keys that expire shortly after it, because the server first deletes those that it has missed.
 CATCH_UP_NS = 20_000_000
 
-passed = failed = 0
+pytestmark = [pytest.mark.idle, pytest.mark.forked]
+
+
+@pytest.fixture(autouse=True)
+def keep_off_server_core():
+    os.sched_setaffinity(0, {measured.LOAD_CORE})
+    yield
+    os.sched_setaffinity(0, measured.CORES)
 
 
 def report(name, value, limit, unit, good, note=""):
-    global passed, failed
-    passed, failed = passed + good, failed + (not good)
     shown = f"{value:,.2f}".rstrip("0").rstrip(".") if isinstance(value, float) else f"{value:,}"
-    print(f"{name}: {shown} {unit} (limit {limit} {unit}{note}) {'ok' if good else 'FAILED'}", flush=True)
+    print(f"{name}: {shown} {unit} (limit {limit} {unit}{note})", flush=True)
+    assert good, name
 
 
 def at_most(name, value, limit, unit, note=""):
@@ -71,7 +77,7 @@ class Attempts:
             at_most(name, min(values), limit, unit, note)
 
 
-def connections():
+def test_connections():
     """Ten thousand idle connections, which then subscribe to one channel."""
     measured.free_files(CROWD + 500)
     with measured.MeasuredServer("--maxclients", str(CROWD + 100)) as server:
@@ -121,7 +127,7 @@ def publish_to(server, control, crowd):
     print(f"  a message reached all subscribers within {sorted(delivered_ms)[len(delivered_ms) // 2]:.0f} ms (median)")
 
 
-def expiry():
+def test_expiry():
     """A million keys that expire within one second. A slow machine cannot delete them that fast, so the later attempts
     allow two seconds."""
     # More attempts, because the host of a virtual machine can take the core of the server for milliseconds.
@@ -193,7 +199,7 @@ def lateness_ms(watched, base_ms, within_s, latencies):
     return sorted(late) or [1e9], sorted(all_late) or [1e9], sum(keys)
 
 
-def locks():
+def test_locks():
     """Takes a million locks with Redisson's script."""
     # More attempts, because a pause of the machine spoils one attempt. A pause of the server would spoil all. The
     # resident memory differs by 2 % between runs.
@@ -221,7 +227,7 @@ def locks():
     attempts.report()
 
 
-def restart():
+def test_restart():
     """Kills the server while it has a million locks. It restarts from its journal, and then from a snapshot."""
     attempts = Attempts({
         "restart with a million locks in the journal": (2, "s"),
@@ -264,24 +270,3 @@ def idle(server):
         time.sleep(2)
         attempts.add(server.cpu_ticks() - ticks)
     attempts.report()
-
-
-def main(names):
-    global failed
-    parts = {"connections": connections, "expiry": expiry, "locks": locks, "restart": restart}
-    measured.keep_off_server_core()
-    start = time.monotonic()
-    for name in names or parts:
-        try:
-            parts[name]()
-        except Exception:
-            failed += 1
-            print(f"{name}: the measurement FAILED")
-            traceback.print_exc(file=sys.stdout)
-    print(f"  took {time.monotonic() - start:.0f} s")
-    print(f"{passed} passed, {failed} failed")
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
